@@ -1,5 +1,5 @@
-//! COMMENT ON: kept for schemas, relations, columns, indexes, types and constraints; of what is one
-//! of a kind (the database, its roles) accepted.
+//! COMMENT ON. Comments are stored for schemas, relations, columns, indexes, types and constraints,
+//! and accepted for singular objects (the database, its roles).
 
 use catalog::objects::Comment;
 use catalog::state::CatalogState;
@@ -30,11 +30,11 @@ pub(crate) async fn execute(
         return Err(Report::internal("COMMENT without its statement"));
     };
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let Some((object, attnum)) = target(&around, *object_type, object_name)? else {
+        let context = DdlContext::of(session);
+        let Some((object, attnum)) = target(&context, *object_type, object_name)? else {
             return Ok(StatementResult::Command("COMMENT".into()));
         };
-        if propose(session, around.state.version(), &[change(object, attnum, comment.as_deref())])
+        if propose(session, context.state.version(), &[change(object, attnum, comment.as_deref())])
             .await?
             .is_some()
         {
@@ -79,18 +79,18 @@ async fn on_constraint(
     text: Option<&str>,
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
+        let context = DdlContext::of(session);
         let object = if of_domain {
-            of_domain_named(&around, name, constraint)?
+            of_domain_named(&context, name, constraint)?
         } else {
-            of_table(&around, name, constraint)?
+            of_table(&context, name, constraint)?
         };
-        let column = if objects::by_oid(&around.state, object).is_some() {
+        let column = if objects::by_oid(&context.state, object).is_some() {
             objects::KEY_CONSTRAINT
         } else {
             0
         };
-        if propose(session, around.state.version(), &[change(object, column, text)])
+        if propose(session, context.state.version(), &[change(object, column, text)])
             .await?
             .is_some()
         {
@@ -108,8 +108,8 @@ async fn on_trigger(
     text: Option<&str>,
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let (table, view) = (around.table(name)?, around.view(name)?);
+        let context = DdlContext::of(session);
+        let (table, view) = (context.table(name)?, context.view(name)?);
         let triggers = match (&table, &view) {
             (Some(table), _) => &table.triggers,
             (None, Some(view)) => &view.triggers,
@@ -123,7 +123,7 @@ async fn on_trigger(
             Report::new(SqlState::UNDEFINED_OBJECT, message)
         };
         let object = triggers.iter().find(|known| known.name == trigger).ok_or_else(missing)?.oid;
-        if propose(session, around.state.version(), &[change(object, 0, text)]).await?.is_some() {
+        if propose(session, context.state.version(), &[change(object, 0, text)]).await?.is_some() {
             return Ok(StatementResult::Command("COMMENT".into()));
         }
     }
@@ -138,29 +138,29 @@ async fn on_policy(
     text: Option<&str>,
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let table = around.table(name)?.ok_or_else(|| missing_relation(name))?;
+        let context = DdlContext::of(session);
+        let table = context.table(name)?.ok_or_else(|| missing_relation(name))?;
         let missing = || {
             let message =
                 format!("policy \"{policy}\" for table \"{}\" does not exist", table.name);
             Report::new(SqlState::UNDEFINED_OBJECT, message)
         };
-        let object = around
+        let object = context
             .state
             .policies_of(table.oid)
             .into_iter()
             .find(|known| known.name == policy)
             .ok_or_else(missing)?
             .oid;
-        if propose(session, around.state.version(), &[change(object, 0, text)]).await?.is_some() {
+        if propose(session, context.state.version(), &[change(object, 0, text)]).await?.is_some() {
             return Ok(StatementResult::Command("COMMENT".into()));
         }
     }
     Err(too_many_attempts())
 }
 
-fn of_table(around: &DdlContext, name: &ObjectName, constraint: &str) -> Result<Oid, Report> {
-    let table = around.table(name)?.ok_or_else(|| missing_relation(name))?;
+fn of_table(context: &DdlContext, name: &ObjectName, constraint: &str) -> Result<Oid, Report> {
+    let table = context.table(name)?.ok_or_else(|| missing_relation(name))?;
     let checks = table.checks.iter().map(|check| (&check.name, check.oid));
     let uniques = table.uniques.iter().map(|unique| (&unique.name, unique.oid));
     let keys = table.foreign_keys.iter().map(|key| (&key.name, key.oid));
@@ -172,11 +172,11 @@ fn of_table(around: &DdlContext, name: &ObjectName, constraint: &str) -> Result<
 }
 
 fn of_domain_named(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
     constraint: &str,
 ) -> Result<Oid, Report> {
-    let ty = around.existing_type(name)?;
+    let ty = context.existing_type(name)?;
     let check =
         ty.domain().and_then(|domain| domain.checks.iter().find(|check| check.name == constraint));
     let missing = || format!("constraint \"{constraint}\" for domain {} does not exist", ty.name);
@@ -185,7 +185,7 @@ fn of_domain_named(
 
 /// What is commented on; `None` where a comment is accepted and not kept.
 fn target(
-    around: &DdlContext,
+    context: &DdlContext,
     kind: CommentObject,
     name: &ObjectName,
 ) -> Result<Option<(Oid, i16)>, Report> {
@@ -194,7 +194,7 @@ fn target(
         let bare = split_name(name).map(|(_, name)| name).unwrap_or_default();
         Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" is not {what}"))
     };
-    let relation = found(around, name)?;
+    let relation = found(context, name)?;
     match kind {
         CommentObject::Schema => {
             let name = split_name(name)?.1;
@@ -204,9 +204,9 @@ fn target(
                     format!("schema \"{name}\" does not exist"),
                 )
             };
-            whole(lookup::schema_named(&around.state, &name).ok_or_else(missing)?)
+            whole(lookup::schema_named(&context.state, &name).ok_or_else(missing)?)
         }
-        CommentObject::Column => column(around, name).map(Some),
+        CommentObject::Column => column(context, name).map(Some),
         CommentObject::Table
         | CommentObject::View
         | CommentObject::MaterializedView
@@ -218,7 +218,7 @@ fn target(
                     .ok_or_else(|| missing_relation(name));
             };
             let (state, is) = (
-                &around.state,
+                &context.state,
                 |what: &str, there: bool| if there { whole(oid) } else { Err(wrong(what)) },
             );
             match kind {
@@ -241,25 +241,25 @@ fn target(
             }
         }
         CommentObject::Type | CommentObject::Domain => match built_in_objects::own_type(name) {
-            Some(own) if around.user_type(name)?.is_none() => whole(own),
-            _ => whole(around.existing_type(name)?.oid),
+            Some(own) if context.user_type(name)?.is_none() => whole(own),
+            _ => whole(context.existing_type(name)?.oid),
         },
         CommentObject::Database | CommentObject::Role | CommentObject::User => Ok(None),
         other => Err(Report::unsupported(format!("COMMENT ON {other}"))),
     }
 }
 
-fn found(around: &DdlContext, name: &ObjectName) -> Result<Option<Oid>, Report> {
+fn found(context: &DdlContext, name: &ObjectName) -> Result<Option<Oid>, Report> {
     if name.0.len() > 2 {
         return Ok(None);
     }
-    Ok(match around.named(name, CatalogState::relation_named)? {
+    Ok(match context.named(name, CatalogState::relation_named)? {
         Some(oid) => Some(oid),
-        None => key_constraint(around, name)?.map(|(_, oid)| oid),
+        None => key_constraint(context, name)?.map(|(_, oid)| oid),
     })
 }
 
-fn column(around: &DdlContext, name: &ObjectName) -> Result<(Oid, i16), Report> {
+fn column(context: &DdlContext, name: &ObjectName) -> Result<(Oid, i16), Report> {
     let mut parts = name.0.clone();
     let column = parts.pop().filter(|_| !parts.is_empty());
     let column = column
@@ -271,19 +271,19 @@ fn column(around: &DdlContext, name: &ObjectName) -> Result<(Oid, i16), Report> 
         let message = format!("column \"{column}\" of relation \"{bare}\" does not exist");
         Report::new(SqlState::UNDEFINED_COLUMN, message)
     };
-    let Some(oid) = found(around, &relation)? else {
+    let Some(oid) = found(context, &relation)? else {
         if let Some(own) = built_in_objects::column(&relation, &column) {
             return Ok(own);
         }
-        let ty = around.user_type(&relation)?.ok_or_else(|| missing_relation(&relation))?;
+        let ty = context.user_type(&relation)?.ok_or_else(|| missing_relation(&relation))?;
         let rows = ty.rows().ok_or_else(|| missing_relation(&relation))?;
         let (at, _) = rows.definition().named(&column).ok_or_else(missing)?;
         return Ok((row_type_oids(ty.oid).0, attnum(at)?));
     };
-    if let Some(table) = around.state.table(oid) {
+    if let Some(table) = context.state.table(oid) {
         return Ok((oid, table.column_named(&column).ok_or_else(missing)?.attnum));
     }
-    if let Some(view) = around.state.view(oid) {
+    if let Some(view) = context.state.view(oid) {
         let at =
             view.columns.iter().zip(1..).find(|((name, _), _)| *name == column).map(|(_, at)| at);
         return Ok((oid, at.ok_or_else(missing)?));

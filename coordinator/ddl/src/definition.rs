@@ -2,7 +2,7 @@
 //! CREATE INDEX alike.
 //!
 //! A `draft` collects the columns and constraints of a statement, including those from `like` and
-//! `of_type`. The `table_builder` then assigns ids, names, keys and partitions.
+//! `of_type`. The `table_builder` and `index_builder` then assign ids, names, keys and partitions.
 //!
 //! | file | contents |
 //! | --- | --- |
@@ -19,6 +19,7 @@ pub(crate) mod draft;
 mod exclusion;
 pub(crate) mod foreign_key;
 pub(crate) mod ignored_options;
+pub(crate) mod index_builder;
 pub(crate) mod inverted;
 pub(crate) mod like;
 pub(crate) mod of_type;

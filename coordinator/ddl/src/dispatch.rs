@@ -142,7 +142,11 @@ pub async fn execute_object(
             .await
             .map(|()| StatementResult::Command(tag));
     }
-    let is_online = matches!(statement, ObjectStatement::AlterTable(alter) if stands_alone(session) && alter_relation::is_online(session, alter));
+    let is_online = matches!(
+        statement,
+        ObjectStatement::AlterTable(alter)
+            if stands_alone(session) && alter_relation::is_online(session, alter)
+    );
     let is_alone = session.open_block(true);
     let done = execute_object_open(session, statement, is_online)
         .await

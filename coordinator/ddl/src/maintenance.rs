@@ -72,8 +72,8 @@ fn check_tables(
     tables: &[TableColumns],
     verb: &str,
 ) -> Result<bool, Report> {
-    let (around, role) = (DdlContext::of(session), session.role());
-    let state = &around.state;
+    let (context, role) = (DdlContext::of(session), session.role());
+    let state = &context.state;
     let owns = |object: Oid| state.has_privileges_of(role, state.owner(object));
     let may = |table: Oid| owns(state.own_database()) || owns(table);
     let statistics = &session.coordinator.planner.statistics;
@@ -86,7 +86,7 @@ fn check_tables(
     }
     let mut is_any_left = false;
     for TableColumns { table: name, columns } in tables {
-        let reason = match find_relation(&around, name)? {
+        let reason = match find_relation(&context, name)? {
             Relation::Table(table) if may(table.oid) => {
                 statistics.forget(table.storage);
                 check_columns(&table, columns).map(|()| None)?
@@ -122,15 +122,15 @@ fn check_columns(table: &Table, columns: &[Ident]) -> Result<(), Report> {
 }
 
 fn cluster(session: &SessionState, name: &ObjectName, index: Option<&Ident>) -> Result<(), Report> {
-    let (around, bare) = (DdlContext::of(session), split_name(name)?.1);
-    match find_relation(&around, name)? {
+    let (context, bare) = (DdlContext::of(session), split_name(name)?.1);
+    match find_relation(&context, name)? {
         Relation::Table(table) => {
-            must_own(&around.state, session.role(), table.oid, "table", &bare)?;
+            must_own(&context.state, session.role(), table.oid, "table", &bare)?;
             index.map_or(Ok(()), |index| {
-                ignored_options::check_cluster_index(&around.state, &table, index)
+                ignored_options::check_cluster_index(&context.state, &table, index)
             })
         }
-        Relation::Catalog(oid) => must_own(&around.state, session.role(), oid, "table", &bare),
+        Relation::Catalog(oid) => must_own(&context.state, session.role(), oid, "table", &bare),
         Relation::Other => Err(no_table(&bare)),
     }
 }

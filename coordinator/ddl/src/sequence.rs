@@ -31,9 +31,9 @@ pub(crate) async fn create(
 ) -> Result<StatementResult, Report> {
     let temporary = prepare_temporary_schema(session, name, temporary).await?;
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let (schema, name) = around.new_name(name, temporary)?;
-        if around.state.relation_named(&schema.name, &name).is_some() {
+        let context = DdlContext::of(session);
+        let (schema, name) = context.new_name(name, temporary)?;
+        if context.state.relation_named(&schema.name, &name).is_some() {
             let report = Report::new(
                 SqlState::DUPLICATE_TABLE,
                 format!("relation \"{name}\" already exists"),
@@ -49,9 +49,9 @@ pub(crate) async fn create(
         let oid = Ids::take(session, 1).await?.oid()?;
         let mut sequence = new_sequence(oid, schema.oid, name, options)?;
         if let Some(owned_by) = &options.owned_by {
-            sequence.owner = owner(&around, schema.oid, owned_by.as_ref())?;
+            sequence.owner = owner(&context, schema.oid, owned_by.as_ref())?;
         }
-        if propose(session, around.state.version(), &[Change::PutSequence(sequence)])
+        if propose(session, context.state.version(), &[Change::PutSequence(sequence)])
             .await?
             .is_some()
         {
@@ -68,26 +68,26 @@ pub(crate) async fn alter(
     options: &SequenceOptions,
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let Some(sequence) = around.sequence(name)? else {
+        let context = DdlContext::of(session);
+        let Some(sequence) = context.sequence(name)? else {
             if if_exists {
                 session.notices.push(skipped_relation(name));
                 return Ok(StatementResult::Command("ALTER SEQUENCE".into()));
             }
             return Err(missing_relation(name));
         };
-        let mut altered = with_options(session, &around, &sequence, options).await?;
+        let mut altered = with_options(session, &context, &sequence, options).await?;
         if let Some(owned_by) = &options.owned_by {
             if sequence.owner.is_some_and(|o| o.is_identity) {
                 return Err(Report::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
                     "cannot change ownership of identity sequence",
                 )
-                .with_detail(identity_detail(&around, &sequence)));
+                .with_detail(identity_detail(&context, &sequence)));
             }
-            altered.owner = owner(&around, sequence.schema, owned_by.as_ref())?;
+            altered.owner = owner(&context, sequence.schema, owned_by.as_ref())?;
         }
-        if propose(session, around.state.version(), &[Change::PutSequence(altered)])
+        if propose(session, context.state.version(), &[Change::PutSequence(altered)])
             .await?
             .is_some()
         {
@@ -100,15 +100,16 @@ pub(crate) async fn alter(
 /// The sequence with other options.
 async fn with_options(
     session: &SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     sequence: &Sequence,
     options: &SequenceOptions,
 ) -> Result<Sequence, Report> {
-    let reader = session.sequence_reader(&around.state);
+    let reader = session.sequence_reader(&context.state);
     reader.give_back(sequence).await?;
     let mut altered = defined(sequence.clone(), options, false)?;
     if options.restart.is_none() {
-        // It goes on where it stands; values in hand anywhere are of the former definition.
+        // The sequence continues from its current state; any reserved ranges belong to the old
+        // definition.
         check_position(&altered, reader.position(sequence).await?.last)?;
         altered.generation += 1;
     }
@@ -122,13 +123,13 @@ pub(crate) async fn alter_by_oid(
     options: &SequenceOptions,
 ) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let sequence = around
+        let context = DdlContext::of(session);
+        let sequence = context
             .state
             .sequence(oid)
             .ok_or_else(|| Report::internal("an identity column has no sequence"))?;
-        let altered = with_options(session, &around, &sequence, options).await?;
-        if propose(session, around.state.version(), &[Change::PutSequence(altered)])
+        let altered = with_options(session, &context, &sequence, options).await?;
+        if propose(session, context.state.version(), &[Change::PutSequence(altered)])
             .await?
             .is_some()
         {
@@ -138,10 +139,10 @@ pub(crate) async fn alter_by_oid(
     Err(too_many_attempts())
 }
 
-fn identity_detail(around: &DdlContext, sequence: &Sequence) -> String {
+fn identity_detail(context: &DdlContext, sequence: &Sequence) -> String {
     let table = sequence
         .owner
-        .and_then(|o| around.state.table(o.table))
+        .and_then(|o| context.state.table(o.table))
         .map(|t| t.name.clone())
         .unwrap_or_default();
     format!("Sequence \"{}\" is linked to table \"{table}\".", sequence.name)
@@ -149,7 +150,7 @@ fn identity_detail(around: &DdlContext, sequence: &Sequence) -> String {
 
 /// The column that OWNED BY names.
 fn owner(
-    around: &DdlContext,
+    context: &DdlContext,
     schema: Oid,
     name: Option<&ObjectName>,
 ) -> Result<Option<SequenceOwner>, Report> {
@@ -163,7 +164,7 @@ fn owner(
         }
     };
     let table_name = ObjectName(parts);
-    let table = around.table(&table_name)?.ok_or_else(|| missing_relation(&table_name))?;
+    let table = context.table(&table_name)?.ok_or_else(|| missing_relation(&table_name))?;
     if table.schema != schema {
         return Err(Report::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -186,7 +187,7 @@ fn new_sequence(
     options: &SequenceOptions,
 ) -> Result<Sequence, Report> {
     let position = SequencePosition { last: 1, is_called: false };
-    let blank = Sequence {
+    let initial = Sequence {
         oid,
         schema,
         name,
@@ -201,7 +202,7 @@ fn new_sequence(
         generation: 1,
         restart: SequenceRestart { generation: 1, position },
     };
-    let mut sequence = defined(blank, options, true)?;
+    let mut sequence = defined(initial, options, true)?;
     sequence.restart.position.last = sequence.start;
     Ok(sequence)
 }
@@ -351,22 +352,22 @@ fn new_sequence_of_type(
     ty: SqlType,
     options: &SequenceOptions,
 ) -> Result<Sequence, Report> {
-    let blank = new_sequence(oid, schema, name, &SequenceOptions::default())?;
-    let mut sequence = defined(Sequence { ty, ..blank }, options, true)?;
+    let initial = new_sequence(oid, schema, name, &SequenceOptions::default())?;
+    let mut sequence = defined(Sequence { ty, ..initial }, options, true)?;
     sequence.restart.position.last = sequence.start;
     Ok(sequence)
 }
 
 /// DROP SEQUENCE: the sequence with the defaults that ask it, if `cascade`.
 pub(crate) fn drop_sequence(
-    around: &DdlContext,
+    context: &DdlContext,
     sequence: &Arc<Sequence>,
     cascade: bool,
     session: &mut SessionState,
     changes: &mut Vec<Change>,
 ) -> Result<(), Report> {
     if let Some(owner) = sequence.owner.filter(|o| o.is_identity) {
-        let table = around.state.table(owner.table);
+        let table = context.state.table(owner.table);
         let (table, column) = table
             .as_ref()
             .and_then(|t| t.column(owner.attnum).map(|c| (t.name.as_str(), c.name.as_str())))
@@ -379,7 +380,7 @@ pub(crate) fn drop_sequence(
             .with_hint(format!("You can drop column {column} of table {table} instead.")));
     }
     let mut dependents = Vec::new();
-    for table in around.state.tables_mentioning(sequence.oid) {
+    for table in context.state.tables_mentioning(sequence.oid) {
         let mut altered = Table::clone(table);
         let mut names = false;
         for column in &mut altered.columns {

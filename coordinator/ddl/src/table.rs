@@ -4,12 +4,14 @@
 //! | --- | --- |
 //! | `create_table`, `create_as_execute` | CREATE TABLE, CREATE TABLE AS |
 //! | `alter_children`, `alter_table` | an action of ALTER TABLE on an inheritance tree; on one table |
+//! | `inherited_constraints` | actions on constraints in an inheritance tree |
 //! | `alter_column`, `identity` | actions on columns |
 //! | `add_key`, `using_index`, `alter_foreign_key` | actions on keys |
 //! | `rewrite` | copying all rows into a new definition, for the actions that need it |
-//! | `cut`, `repartition` | SPLIT AT and MERGE AT; PARTITION BY and the parameters of partitioning |
+//! | `split_merge`, `repartition` | SPLIT AT and MERGE AT; PARTITION BY and the parameters of partitioning |
 //! | `mirror`, `mirror_fill`, `salting` | another key or salt while others write the table |
 //! | `inherits`, `partitions`, `typed_tables` | INHERITS; PARTITION OF, ATTACH and DETACH; OF and NOT OF |
+//! | `partition_bounds` | FOR VALUES |
 //! | `truncate`, `temporary` | TRUNCATE; ON COMMIT and DISCARD TEMP |
 //! | `statistics` | CREATE, ALTER and DROP STATISTICS |
 
@@ -21,9 +23,11 @@ pub(crate) mod alter_table;
 mod create_as_execute;
 pub(crate) mod create_table;
 mod identity;
+mod inherited_constraints;
 mod inherits;
 mod mirror;
 mod mirror_fill;
+mod partition_bounds;
 mod partitions;
 pub(crate) mod repartition;
 pub(crate) mod rewrite;

@@ -1,5 +1,5 @@
-//! CREATE, ALTER and DROP TRIGGER. A trigger is a part of its table's definition; who writes the
-//! table without knowing it is refused.
+//! CREATE, ALTER and DROP TRIGGER. A trigger is part of its table's definition, so a write that was
+//! planned without it is refused.
 
 use crate::definition::partition_triggers;
 use catalog::objects::triggers::SEARCH_TRIGGERS;
@@ -45,9 +45,9 @@ pub(crate) async fn execute(
         TriggerStatement::Rename { table, .. } => ("ALTER TRIGGER", table, false),
     };
     let done = || Ok(StatementResult::Command(tag.to_owned()));
-    let around = DdlContext::of(session);
-    let Some(found) = around.table(table)? else {
-        if around.view(table)?.is_some() {
+    let context = DdlContext::of(session);
+    let Some(found) = context.table(table)? else {
+        if context.view(table)?.is_some() {
             return of_view(session, table, statement).await.and_then(|()| done());
         }
         if if_exists {
@@ -58,7 +58,7 @@ pub(crate) async fn execute(
     };
     for _ in 0..ATTEMPTS_MAX {
         let old = locked(session, found.oid).await?;
-        let around = DdlContext::of(session);
+        let context = DdlContext::of(session);
         let mut table = Table::clone(&old);
         let mut triggers = std::mem::take(&mut table.triggers);
         let columns = table
@@ -66,7 +66,7 @@ pub(crate) async fn execute(
             .map(|column| (column.name.clone(), column.attnum, column.ty))
             .collect();
         let owner = Owner { name: table.name.clone(), columns, is_view: false };
-        if !change(session, &around, &owner, &mut triggers, statement).await? {
+        if !change(session, &context, &owner, &mut triggers, statement).await? {
             return done();
         }
         table.triggers = triggers;
@@ -84,10 +84,10 @@ pub(crate) async fn execute(
                 "ROW triggers with transition tables are not supported on partitioned tables.",
             ));
         }
-        let epochs = with_next_epochs(&around.state, &old)?;
+        let epochs = with_next_epochs(&context.state, &old)?;
         if propose(
             session,
-            around.state.version(),
+            context.state.version(),
             &[Change::AlterTable(table), Change::PutPartitionMap(epochs)],
         )
         .await?
@@ -184,8 +184,8 @@ async fn of_view(
     statement: &TriggerStatement,
 ) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let Some(found) = around.view(name)? else { return Err(missing_relation(name)) };
+        let context = DdlContext::of(session);
+        let Some(found) = context.view(name)? else { return Err(missing_relation(name)) };
         let mut view = View::clone(&found);
         let mut triggers = std::mem::take(&mut view.triggers);
         let columns = view
@@ -195,11 +195,11 @@ async fn of_view(
             .map(|((name, ty), attnum)| (name.clone(), attnum, *ty))
             .collect();
         let owner = Owner { name: view.name.clone(), columns, is_view: true };
-        if !change(session, &around, &owner, &mut triggers, statement).await? {
+        if !change(session, &context, &owner, &mut triggers, statement).await? {
             return Ok(());
         }
         view.triggers = triggers;
-        if propose(session, around.state.version(), &[Change::PutView(view)]).await?.is_some() {
+        if propose(session, context.state.version(), &[Change::PutView(view)]).await?.is_some() {
             return Ok(());
         }
     }
@@ -239,13 +239,13 @@ impl Owner {
 /// Changes the triggers of a relation; whether there is something to do.
 async fn change(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     owner: &Owner,
     triggers: &mut Vec<Trigger>,
     statement: &TriggerStatement,
 ) -> Result<bool, Report> {
     match statement {
-        TriggerStatement::Create(create) => add(session, around, owner, triggers, create).await?,
+        TriggerStatement::Create(create) => add(session, context, owner, triggers, create).await?,
         TriggerStatement::Drop { if_exists, name, .. } => {
             match position_of(&owner.name, triggers, &folded(name)) {
                 Ok(at) if triggers[at].parent.is_some() => {
@@ -302,13 +302,12 @@ fn refuse_taken(owner: &Owner, triggers: &[Trigger], name: &str) -> Result<(), R
 
 async fn add(
     session: &SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     owner: &Owner,
     triggers: &mut Vec<Trigger>,
     create: &CreateTrigger,
 ) -> Result<(), Report> {
     let mut events = TriggerEvents::default();
-    let mut columns = Vec::new();
     if create.or_replace && create.constraint.is_some() {
         return Err(Report::unsupported("CREATE OR REPLACE CONSTRAINT TRIGGER"));
     }
@@ -325,14 +324,56 @@ async fn add(
     }
     refuse_timing(owner, create, events)?;
     if let Some(name) = &create.referenced {
-        around
+        context
             .named(name, catalog::state::CatalogState::relation_named)?
-            .ok_or_else(|| around.missing(name))?;
+            .ok_or_else(|| context.missing(name))?;
     }
     let names_columns =
         |event: &TriggerEvent| matches!(event, TriggerEvent::Update(of) if !of.is_empty());
     let (old_table, new_table) =
         transition_names(create, events, create.events.iter().any(names_columns))?;
+    let columns = update_columns(owner, create)?;
+    refuse_condition(create, events)?;
+    let function = function_of(context, &create.function)?;
+    let name = folded(&create.name);
+    let oid = match position_of(&owner.name, triggers, &name) {
+        Ok(at) if create.or_replace => triggers.remove(at).oid,
+        _ => {
+            refuse_taken(owner, triggers, &name)?;
+            Ids::take(session, 1).await?.oid()?
+        }
+    };
+    triggers.push(Trigger {
+        oid,
+        name,
+        is_before: create.timing == TriggerTiming::Before,
+        is_row: create.is_row,
+        events,
+        columns,
+        condition: create
+            .condition
+            .as_ref()
+            .map(|tree| owner.stored_condition(tree, &context.settings))
+            .transpose()?,
+        function,
+        arguments: create.arguments.clone(),
+        is_enabled: true,
+        firing: TriggerFiring::Origin,
+        is_instead: create.timing == TriggerTiming::InsteadOf,
+        old_table,
+        new_table,
+        parent: None,
+        constraint: create.constraint.map(|(is_deferrable, initially_deferred)| ConstraintTiming {
+            is_deferrable,
+            initially_deferred,
+        }),
+    });
+    Ok(())
+}
+
+/// The attribute numbers of the columns in UPDATE OF.
+fn update_columns(owner: &Owner, create: &CreateTrigger) -> Result<Vec<i16>, Report> {
+    let mut columns = Vec::new();
     for column in create
         .events
         .iter()
@@ -354,42 +395,7 @@ async fn add(
         }
         columns.push(*attnum);
     }
-    refuse_condition(create, events)?;
-    let function = function_of(around, &create.function)?;
-    let name = folded(&create.name);
-    let oid = match position_of(&owner.name, triggers, &name) {
-        Ok(at) if create.or_replace => triggers.remove(at).oid,
-        _ => {
-            refuse_taken(owner, triggers, &name)?;
-            Ids::take(session, 1).await?.oid()?
-        }
-    };
-    triggers.push(Trigger {
-        oid,
-        name,
-        is_before: create.timing == TriggerTiming::Before,
-        is_row: create.is_row,
-        events,
-        columns,
-        condition: create
-            .condition
-            .as_ref()
-            .map(|tree| owner.stored_condition(tree, &around.settings))
-            .transpose()?,
-        function,
-        arguments: create.arguments.clone(),
-        is_enabled: true,
-        firing: TriggerFiring::Origin,
-        is_instead: create.timing == TriggerTiming::InsteadOf,
-        old_table,
-        new_table,
-        parent: None,
-        constraint: create.constraint.map(|(is_deferrable, initially_deferred)| ConstraintTiming {
-            is_deferrable,
-            initially_deferred,
-        }),
-    });
-    Ok(())
+    Ok(columns)
 }
 
 /// Refuses what tables or views do not have.
@@ -518,13 +524,13 @@ fn names_row(condition: &Expr, row: &str) -> bool {
     found.is_break()
 }
 
-fn function_of(around: &DdlContext, name: &ObjectName) -> Result<Oid, Report> {
+fn function_of(context: &DdlContext, name: &ObjectName) -> Result<Oid, Report> {
     let wanted = RoutineName { name: name.clone(), arguments: Some(Vec::new()) };
     let (schema, bare) = schema::names::split_name(name)?;
     let built_in = SEARCH_TRIGGERS.iter().find(|known| {
         known.1 == bare && schema.as_ref().is_none_or(|schema| schema == "pg_catalog")
     });
-    let found = match (find_routine(around, RoutineWord::Function, &wanted), built_in) {
+    let found = match (find_routine(context, RoutineWord::Function, &wanted), built_in) {
         (Err(_), Some((oid, _))) => return Ok(*oid),
         (found, _) => found?,
     };
@@ -532,6 +538,6 @@ fn function_of(around: &DdlContext, name: &ObjectName) -> Result<Oid, Report> {
         let message = format!("function {} must return type trigger", found.name);
         return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
-    may_call(around, found.oid, name)?;
+    may_call(context, found.oid, name)?;
     Ok(found.oid)
 }

@@ -1,5 +1,5 @@
-//! Aggregates that users made, as functions in PL/pgSQL that go through the values of the rows with
-//! the transition function.
+//! User-defined aggregates, as generated PL/pgSQL functions that apply the transition function to
+//! the values of each row.
 
 use std::fmt::Write;
 
@@ -12,8 +12,8 @@ use functions::resolve::routines::concrete;
 use schema::routine_signatures::called_type;
 use types::text::quoting::quote_literal;
 
-/// The function behind an aggregate for an array of values, of rows if there are several for each
-/// row.
+/// The function that computes an aggregate over an array of values, or of rows if the aggregate has
+/// several arguments.
 pub(super) fn program(
     routine: &Routine,
     aggregate: &Aggregate,

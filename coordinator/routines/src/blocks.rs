@@ -1,4 +1,4 @@
-//! Blocks: first values of their variables, and handlers of errors. A block with handlers is a
+//! Blocks: initialisation of their variables, and exception handlers. A block with handlers is a
 //! savepoint.
 
 use common::datum::Datum;

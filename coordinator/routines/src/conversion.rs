@@ -1,4 +1,4 @@
-//! From one type to another as assignments in PL/pgSQL do it: by an assignment cast, or else
+//! Type conversion in PL/pgSQL assignments: by an assignment cast, or else
 //! through text.
 
 use common::datum::Datum;

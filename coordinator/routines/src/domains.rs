@@ -1,4 +1,4 @@
-//! Arguments and results of functions that are of domains.
+//! Domain checks of the arguments and results of functions.
 
 use catalog::objects::routines::RoutineType;
 use common::datum::Datum;
@@ -12,7 +12,7 @@ use crate::conversion::convert;
 
 /// A value that is of a domain.
 pub(super) struct DomainValue {
-    /// Its place among the arguments, or among the columns of a result.
+    /// Its position among the arguments, or among the columns of a result.
     position: usize,
     /// The domain's values, with their modifier.
     base: SqlType,

@@ -126,8 +126,8 @@ impl Interpreter<'_> {
         }
     }
 
-    /// The expression, bound: as it was before, or anew when something that it stands on is
-    /// another.
+    /// The bound expression: the cached one, or bound again if something that it depends on has
+    /// changed.
     fn bound(
         &self,
         fragment: &Fragment,
@@ -420,7 +420,7 @@ fn outcome_of(result: StatementResult) -> Result<Outcome, Report> {
     })
 }
 
-/// An error of a piece of SQL: its place there is none in what the client has sent.
+/// An error in an SQL fragment. Its position refers to the fragment, not to the client's statement.
 pub(super) fn in_sql(mut error: Report, what: &str, text: &str) -> Report {
     // What a record holds is known when it is read, not when its name is.
     let is_of_record = error.message.starts_with("record \"");

@@ -15,7 +15,7 @@ use schema::privileges;
 use crate::instance::Instance;
 use crate::interpreter::Interpreter;
 
-/// The name under which errors tell of it.
+/// The name that errors use for it.
 const NAME: &str = "inline_code_block";
 
 /// Runs an anonymous block.

@@ -1,4 +1,4 @@
-//! A program whose variables have types, and what was made of its pieces of SQL so far.
+//! An instance of a program: the types of its variables, and the SQL fragments bound so far.
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ pub(super) struct Bound {
 
 /// A program that can be run, again and again.
 pub(crate) struct Instance {
-    /// As contexts of errors tell it.
+    /// As it appears in the context of an error.
     pub(super) name: String,
     pub(super) program: Program,
     pub(super) declared: Vec<Declared>,

@@ -11,7 +11,7 @@
 //! | `call`, `trigger`, `search_trigger`, [`inline`] | functions and procedures; trigger functions; the built-in triggers of text search; DO |
 //! | `aggregates` | user-defined aggregates, as generated PL/pgSQL |
 //! | `instance`, `names`, `slots` | the types of variables, their names in SQL, and their values |
-//! | `interpreter` | statements |
+//! | `interpreter`, `assignment` | statements; assignment to variables and their parts |
 //! | `blocks`, `loops`, `cursors`, `messages`, `returned` | blocks with exception handlers; loops; cursors; RAISE and ASSERT; RETURN |
 //! | `evaluate` | SQL expressions and statements inside a body |
 //! | `conversion`, `domains` | assignment casts; domain checks of arguments and results |
@@ -24,6 +24,7 @@
 //! - Call depth is limited (`executor::session::call_stack`), and the stack grows on demand.
 
 mod aggregates;
+mod assignment;
 mod blocks;
 mod call;
 mod conversion;

@@ -212,25 +212,7 @@ impl Interpreter<'_> {
                     ty,
                 ),
             };
-            match into.as_slice() {
-                [target] => self.assign(target, value, ty).await?,
-                targets => {
-                    let Slot::Row(Some(row), values) = Slot::row(ty, &value)? else {
-                        return Err(Report::new(
-                            SqlState::DATATYPE_MISMATCH,
-                            "FOREACH loop variable must not be of more columns than the elements",
-                        ));
-                    };
-                    let columns: Vec<_> =
-                        row.definition().visible().map(|(_, attribute)| attribute.ty).collect();
-                    let mut values = values.unwrap_or_default().into_iter().zip(columns);
-                    for target in targets {
-                        let (value, ty) =
-                            values.next().unwrap_or((Datum::Null, Scalar::Text.into()));
-                        self.assign(target, value, ty).await?;
-                    }
-                }
-            }
+            self.assign_element(into, value, ty).await?;
             if let After::Leave(out) = after(self.statements(body).await?, label) {
                 flow = out;
                 break;
@@ -238,5 +220,33 @@ impl Interpreter<'_> {
         }
         self.set_found(found);
         Ok(flow)
+    }
+
+    /// Assigns an element to the variable of FOREACH, or its fields to several variables.
+    async fn assign_element(
+        &mut self,
+        into: &Targets,
+        value: Datum,
+        ty: SqlType,
+    ) -> Result<(), Report> {
+        match into.as_slice() {
+            [target] => self.assign(target, value, ty).await?,
+            targets => {
+                let Slot::Row(Some(row), values) = Slot::row(ty, &value)? else {
+                    return Err(Report::new(
+                        SqlState::DATATYPE_MISMATCH,
+                        "FOREACH loop variable must not be of more columns than the elements",
+                    ));
+                };
+                let columns: Vec<_> =
+                    row.definition().visible().map(|(_, attribute)| attribute.ty).collect();
+                let mut values = values.unwrap_or_default().into_iter().zip(columns);
+                for target in targets {
+                    let (value, ty) = values.next().unwrap_or((Datum::Null, Scalar::Text.into()));
+                    self.assign(target, value, ty).await?;
+                }
+            }
+        }
+        Ok(())
     }
 }

@@ -74,14 +74,7 @@ impl Interpreter<'_> {
                 RaiseOption::Schema => report.schema = Some(text),
             }
         }
-        let severity = match raise.level {
-            Level::Exception => None,
-            Level::Warning => Some(Severity::Warning),
-            Level::Notice => Some(Severity::Notice),
-            Level::Info => Some(Severity::Info),
-            Level::Log => Some(Severity::Log),
-            Level::Debug => Some(Severity::Debug),
-        };
+        let severity = severity_of(raise.level);
         let usual = match severity {
             None => SqlState::RAISE_EXCEPTION,
             Some(Severity::Warning) => SqlState::WARNING,
@@ -92,6 +85,11 @@ impl Interpreter<'_> {
         if severity.is_none() {
             return Err(report);
         }
+        self.send_notice(report, severity)
+    }
+
+    /// Queues a message of RAISE below the level EXCEPTION for the client.
+    fn send_notice(&mut self, report: Report, severity: Option<Severity>) -> Result<(), Report> {
         if self.session.notices.len() >= NOTICES_MAX {
             return Err(Report::new(
                 SqlState::PROGRAM_LIMIT_EXCEEDED,
@@ -141,11 +139,24 @@ impl Interpreter<'_> {
         if self.holds(condition).await? {
             return Ok(());
         }
-        let told = match message {
+        let evaluated = match message {
             Some(message) => self.value(message, Scalar::Text.into()).await?,
             None => Datum::Null,
         };
-        let text = if let Datum::Text(text) = told { text } else { "assertion failed".to_owned() };
+        let text =
+            if let Datum::Text(text) = evaluated { text } else { "assertion failed".to_owned() };
         Err(Report::new(SqlState::ASSERT_FAILURE, text))
+    }
+}
+
+/// The severity of the notice that a level sends; `None` for the level that raises an error.
+fn severity_of(level: Level) -> Option<Severity> {
+    match level {
+        Level::Exception => None,
+        Level::Warning => Some(Severity::Warning),
+        Level::Notice => Some(Severity::Notice),
+        Level::Info => Some(Severity::Info),
+        Level::Log => Some(Severity::Log),
+        Level::Debug => Some(Severity::Debug),
     }
 }

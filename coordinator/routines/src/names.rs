@@ -19,7 +19,7 @@ use crate::slots::{Shape, Slot};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Use {
     pub(super) variable: VariableId,
-    /// The place of the column.
+    /// The index of the column.
     pub(super) field: Option<usize>,
     /// What the variable was when the piece was bound.
     pub(super) shape: Shape,

@@ -1,4 +1,4 @@
-//! The functions that a session keeps compiled, and the executor's way to them.
+//! A session's cache of compiled functions, and the executor's entry point to them.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Functions of triggers: NEW, OLD and TG_… are variables of theirs, and what they return is the
-//! row that goes on.
+//! Trigger functions. NEW, OLD and TG_… are variables in them, and the operation continues with the
+//! row that they return.
 
 use catalog::objects::triggers::SEARCH_TRIGGERS;
 use std::sync::Arc;

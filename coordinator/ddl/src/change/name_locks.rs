@@ -60,10 +60,10 @@ pub(crate) async fn of_object(
 }
 
 async fn new_object(session: &mut SessionState, name: &ObjectName) -> Result<(), Report> {
-    let around = DdlContext::of(session);
-    // What is wrong with the name is told by who makes the object.
-    let Ok((schema, name)) = around.new_name(name, false) else { return Ok(()) };
-    if around.state.relation_named(&schema.name, &name).is_some() || schema.owner.is_some() {
+    let context = DdlContext::of(session);
+    // The code that creates the object reports an invalid name.
+    let Ok((schema, name)) = context.new_name(name, false) else { return Ok(()) };
+    if context.state.relation_named(&schema.name, &name).is_some() || schema.owner.is_some() {
         return Ok(());
     }
     claim(session, &schema.name, &name).await

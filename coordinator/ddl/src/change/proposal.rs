@@ -61,16 +61,16 @@ pub(crate) async fn redefine(
     mut step: impl FnMut(&mut Table, &DdlContext) -> Result<Vec<Change>, Report>,
 ) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let table = around.state.table(oid).ok_or_else(|| {
+        let context = DdlContext::of(session);
+        let table = context.state.table(oid).ok_or_else(|| {
             Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile")
         })?;
         let mut table = Table::clone(&table);
-        let more = step(&mut table, &around)?;
-        let epochs = with_next_epochs(&around.state, &table)?;
+        let more = step(&mut table, &context)?;
+        let epochs = with_next_epochs(&context.state, &table)?;
         let mut changes = vec![Change::AlterTable(table), Change::PutPartitionMap(epochs)];
         changes.extend(more);
-        if propose(session, around.state.version(), &changes).await?.is_some() {
+        if propose(session, context.state.version(), &changes).await?.is_some() {
             return Ok(());
         }
     }

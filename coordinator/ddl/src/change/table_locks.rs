@@ -41,7 +41,7 @@ pub(crate) async fn locked_in(
             return Ok(Some(table));
         }
         lock_table(session, &state, &table, mode).await?;
-        // Who was waited for may have given its rows another place.
+        // The transaction that was waited for may have moved the rows to other storage.
         if let Some(now) = session.state().table(oid).filter(|now| now.storage == table.storage) {
             return Ok(Some(now));
         }

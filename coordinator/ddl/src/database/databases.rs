@@ -22,7 +22,7 @@ use txn::databases::missing;
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::transaction::{end_alone, refuse_in_block};
-use crate::database::options::{Wanted, check_tablespace};
+use crate::database::options::{DatabaseOptions, check_tablespace};
 use crate::database::template_copy;
 
 /// How long sessions have to leave a database, as in PostgreSQL: those of clients that have just
@@ -116,7 +116,7 @@ fn makes_databases(session: &SessionState) -> bool {
         .is_some_and(|role| role.attributes.superuser || role.attributes.create_database)
 }
 
-/// 42501 unless the current role has the rights of a database's owner.
+/// 42501 unless the current role has the privileges of the database's owner.
 fn must_own(session: &SessionState, database: &Database) -> Result<(), Report> {
     let state = session.state();
     if state.has_privileges_of(session.role(), state.owner(database.oid)) {
@@ -130,7 +130,7 @@ async fn create(
     name: &str,
     options: &[DatabaseOption],
 ) -> Result<(), Report> {
-    let mut wanted = Wanted::read(options, true)?;
+    let mut wanted = DatabaseOptions::read(options, true)?;
     session.notices.append(&mut wanted.notices);
     let owner = match &wanted.owner {
         Some(name) => owner(session, name)?,
@@ -141,23 +141,7 @@ async fn create(
     }
     let coordinator = Arc::clone(&session.coordinator);
     let state = coordinator.cache.current();
-    let template = match &wanted.template {
-        Some(name) => {
-            let missing = || {
-                Report::new(
-                    SqlState::INVALID_CATALOG_NAME,
-                    format!("template database \"{name}\" does not exist"),
-                )
-            };
-            state.database_named(name).ok_or_else(missing)?
-        }
-        None => state.database(TEMPLATE1).ok_or_else(|| missing("template1"))?,
-    };
-    let is_open = template.is_template
-        || session.state().has_privileges_of(session.role(), state.owner(template.oid));
-    if !is_open {
-        return Err(refused(format!("permission denied to copy database \"{}\"", template.name)));
-    }
+    let template = copyable_template(session, &state, wanted.template.as_deref())?;
     let mut database = Database::new(Oid(0), name, &owner);
     wanted.localise(&mut database, template)?;
     database.is_template = wanted.is_template.unwrap_or(false);
@@ -206,6 +190,32 @@ async fn create(
             _ => error,
         },
     )
+}
+
+/// The template with this name, or `template1`, if the current role may copy it.
+fn copyable_template<'a>(
+    session: &SessionState,
+    state: &'a CatalogState,
+    name: Option<&str>,
+) -> Result<&'a Database, Report> {
+    let template = match name {
+        Some(name) => {
+            let missing = || {
+                Report::new(
+                    SqlState::INVALID_CATALOG_NAME,
+                    format!("template database \"{name}\" does not exist"),
+                )
+            };
+            state.database_named(name).ok_or_else(missing)?
+        }
+        None => state.database(TEMPLATE1).ok_or_else(|| missing("template1"))?,
+    };
+    let is_open = template.is_template
+        || session.state().has_privileges_of(session.role(), state.owner(template.oid));
+    if !is_open {
+        return Err(refused(format!("permission denied to copy database \"{}\"", template.name)));
+    }
+    Ok(template)
 }
 
 /// 55006 when others are in a database and do not leave.
@@ -389,7 +399,7 @@ async fn altered(
             with_value(session, database, setting, Some(value))?
         }
         DatabaseStatement::Options { name, options } => {
-            let wanted = Wanted::read(options, false)?;
+            let wanted = DatabaseOptions::read(options, false)?;
             if let Some(tablespace) = &wanted.tablespace {
                 refuse_in_block_of_client(session)?;
                 check_tablespace(tablespace)?;

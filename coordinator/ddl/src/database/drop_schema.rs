@@ -1,4 +1,4 @@
-//! DROP SCHEMA: what is in it, and what elsewhere cannot be without that.
+//! DROP SCHEMA: drops its contents, and the objects elsewhere that depend on them.
 
 use std::sync::Arc;
 
@@ -29,73 +29,73 @@ use crate::lookup::descriptions::{
 };
 use crate::lookup::type_names::range_of;
 
-/// What is in a schema: what it is, and the change that drops it. What goes along with something
-/// else is told by no name.
-fn schema_parts(around: &DdlContext, schema: &Schema) -> Vec<(Oid, String, Change)> {
-    let tables = around.state.tables_in(schema.oid);
-    let sequences = around.state.sequences_in(schema.oid).filter(|s| s.owner.is_none());
-    let views = around.state.views_in(schema.oid);
+/// The objects in a schema, each with its description and the change that drops it. An object that
+/// is dropped with another one has no description.
+fn schema_parts(context: &DdlContext, schema: &Schema) -> Vec<(Oid, String, Change)> {
+    let tables = context.state.tables_in(schema.oid);
+    let sequences = context.state.sequences_in(schema.oid).filter(|s| s.owner.is_none());
+    let views = context.state.views_in(schema.oid);
     let mut parts: Vec<(Oid, String, Change)> = tables
         .map(|t| {
-            (t.oid, format!("table {}", shown(around, schema, &t.name)), Change::DropTable(t.oid))
+            (t.oid, format!("table {}", shown(context, schema, &t.name)), Change::DropTable(t.oid))
         })
         .chain(views.map(|v| {
-            (v.oid, format!("view {}", shown(around, schema, &v.name)), Change::DropView(v.oid))
+            (v.oid, format!("view {}", shown(context, schema, &v.name)), Change::DropView(v.oid))
         }))
         .chain(sequences.map(|s| {
             (
                 s.oid,
-                format!("sequence {}", shown(around, schema, &s.name)),
+                format!("sequence {}", shown(context, schema, &s.name)),
                 Change::DropSequence(s.oid),
             )
         }))
         .collect();
-    let collations = around.state.collations().filter(|c| c.schema == schema.oid);
+    let collations = context.state.collations().filter(|c| c.schema == schema.oid);
     parts.extend(collations.map(|c| {
         (
             c.oid,
-            format!("collation {}", shown(around, schema, &c.name)),
+            format!("collation {}", shown(context, schema, &c.name)),
             Change::DropCollation(c.oid),
         )
     }));
-    let extensions = around.state.extensions().filter(|installed| installed.schema == schema.oid);
+    let extensions = context.state.extensions().filter(|installed| installed.schema == schema.oid);
     parts.extend(extensions.map(|own| {
         (own.oid, format!("extension {}", own.extension.name()), Change::DropExtension(own.oid))
     }));
-    let of_search = around.state.search_objects().filter(|object| object.schema == schema.oid);
+    let of_search = context.state.search_objects().filter(|object| object.schema == schema.oid);
     parts.extend(of_search.map(|object| {
         (object.oid, extension_dependents::described(object), Change::DropSearchObject(object.oid))
     }));
-    for ty in around.state.types_in(schema.oid) {
+    for ty in context.state.types_in(schema.oid) {
         // What came with a type of ranges goes without a word.
-        let is_told = range_of(around, ty).is_none();
-        let what = if is_told {
-            format!("type {}", qualified_name(around, schema, &ty.name))
+        let is_listed = range_of(context, ty).is_none();
+        let what = if is_listed {
+            format!("type {}", qualified_name(context, schema, &ty.name))
         } else {
             String::new()
         };
         parts.push((ty.oid, what, Change::DropType(ty.oid)));
     }
-    for routine in around.state.routines_in(schema.oid) {
+    for routine in context.state.routines_in(schema.oid) {
         let types: Vec<String> = routine.inputs().map(|argument| argument.ty.name()).collect();
         let what = match schema::routine_signatures::constructed(routine).is_some() {
             true => String::new(),
             false => format!(
                 "function {}({})",
-                qualified_name(around, schema, &routine.name),
+                qualified_name(context, schema, &routine.name),
                 types.join(",")
             ),
         };
         parts.push((routine.oid, what, Change::DropRoutine(routine.oid)));
     }
-    parts.extend(operators_and_casts_in(around, schema.oid));
+    parts.extend(operators_and_casts_in(context, schema.oid));
     parts.sort_by_key(|(oid, ..)| *oid);
     parts
 }
 
-/// What goes along with the contents of a schema.
-struct Going<'a> {
-    around: &'a DdlContext,
+/// The objects that are dropped with the contents of a schema.
+struct SchemaDependents<'a> {
+    context: &'a DdlContext,
     schema: Oid,
     gone: Vec<Oid>,
     /// Each with what it depends on, as messages name them.
@@ -103,55 +103,55 @@ struct Going<'a> {
     changes: Vec<Change>,
 }
 
-impl Going<'_> {
-    fn tell(&mut self, name: String, on: &str) {
+impl SchemaDependents<'_> {
+    fn list(&mut self, name: String, on: &str) {
         self.listed.push((name, on.to_owned()));
     }
 
     /// What hangs on one of the contents.
     fn follow(&mut self, oid: Oid, what: &str) -> Result<(), Report> {
-        let around = self.around;
-        if let Some(table) = around.state.table(oid) {
+        let context = self.context;
+        if let Some(table) = context.state.table(oid) {
             let gone = &self.gone;
             let keys =
-                referencing_keys(around, &table, what, |child, _| !gone.contains(&child.oid));
-            self.listed.extend(keys.iter().map(|key| (key.described(around), key.on.clone())));
-            self.changes.extend(drop_foreign_keys(around, &keys)?);
-            for sequence in around.state.sequences_of(oid) {
-                self.defaults(sequence.oid, &describe_relation(around, sequence.oid));
+                referencing_keys(context, &table, what, |child, _| !gone.contains(&child.oid));
+            self.listed.extend(keys.iter().map(|key| (key.described(context), key.on.clone())));
+            self.changes.extend(drop_foreign_keys(context, &keys)?);
+            for sequence in context.state.sequences_of(oid) {
+                self.defaults(sequence.oid, &describe_relation(context, sequence.oid));
             }
-            for heir in heirs(around, &[oid]) {
+            for heir in heirs(context, &[oid]) {
                 if !self.gone.contains(&heir) {
                     self.gone.push(heir);
-                    self.tell(describe_relation(around, heir), what);
-                    self.follow(heir, &describe_relation(around, heir))?;
+                    self.list(describe_relation(context, heir), what);
+                    self.follow(heir, &describe_relation(context, heir))?;
                     self.changes.push(Change::DropTable(heir));
                 }
             }
-        } else if around.state.sequence(oid).is_some() {
+        } else if context.state.sequence(oid).is_some() {
             self.defaults(oid, what);
-        } else if around.state.routine(oid).is_some() {
+        } else if context.state.routine(oid).is_some() {
             self.callers(oid, what);
-        } else if let Some(ty) = around.state.user_type(oid) {
-            let dependents = around.dependents(ty, &self.gone).outside(self.schema);
+        } else if let Some(ty) = context.state.user_type(oid) {
+            let dependents = context.dependents(ty, &self.gone).outside(self.schema);
             self.listed.extend(dependents.listed());
-            self.changes.extend(dependents.dropped(around)?);
+            self.changes.extend(dependents.dropped(context)?);
         }
-        for policy in policies_reading(&around.state, oid, None) {
+        for policy in policies_reading(&context.state, oid, None) {
             if !self.gone.contains(&policy.table) && !self.gone.contains(&policy.oid) {
                 self.gone.push(policy.oid);
-                self.tell(describe_policy(around, &policy), what);
+                self.list(describe_policy(context, &policy), what);
                 self.changes.push(RoleChange::DropPolicy(policy.oid).into());
             }
         }
-        for dependent in views_reading(&around.state, oid) {
+        for dependent in views_reading(&context.state, oid) {
             if !self.gone.contains(&dependent.view.oid) {
                 self.gone.push(dependent.view.oid);
-                self.tell(
-                    describe_relation(around, dependent.view.oid),
-                    &describe_relation(around, dependent.of),
+                self.list(
+                    describe_relation(context, dependent.view.oid),
+                    &describe_relation(context, dependent.of),
                 );
-                self.changes.push(drop_view_change(&around.state, dependent.view.oid));
+                self.changes.push(drop_view_change(&context.state, dependent.view.oid));
             }
         }
         Ok(())
@@ -159,15 +159,15 @@ impl Going<'_> {
 
     /// What depends, from other schemas, on the extensions and text search objects of this one.
     fn follow_extensions(&mut self) -> Result<(), Report> {
-        let (around, mut removals) =
-            (self.around, Removals::sparing(&self.gone, &self.around.state));
+        let (context, mut removals) =
+            (self.context, Removals::sparing(&self.gone, &self.context.state));
         for installed in
-            around.state.extensions().filter(|installed| installed.schema == self.schema)
+            context.state.extensions().filter(|installed| installed.schema == self.schema)
         {
-            extension_dependents::add(&mut removals, around, installed.extension)?;
+            extension_dependents::add(&mut removals, context, installed.extension)?;
         }
-        for object in around.state.search_objects().filter(|object| object.schema == self.schema) {
-            extension_dependents::add_of_search_object(&mut removals, around, object)?;
+        for object in context.state.search_objects().filter(|object| object.schema == self.schema) {
+            extension_dependents::add_of_search_object(&mut removals, context, object)?;
         }
         self.listed.extend(removals.sorted().into_iter().cloned());
         self.changes.extend(removals.into_changes());
@@ -175,8 +175,8 @@ impl Going<'_> {
     }
 
     fn defaults(&mut self, sequence: Oid, what: &str) {
-        for (table, names) in defaults_using(self.around, sequence, &self.gone) {
-            names.into_iter().for_each(|name| self.tell(name, what));
+        for (table, names) in defaults_using(self.context, sequence, &self.gone) {
+            names.into_iter().for_each(|name| self.list(name, what));
             self.changes.push(Change::AlterTable(table));
         }
     }
@@ -184,10 +184,10 @@ impl Going<'_> {
     /// Triggers, operators and whatever else calls a function.
     fn callers(&mut self, routine: Oid, what: &str) {
         let mut tables: Vec<Arc<Table>> = Vec::new();
-        for (table, _, trigger) in triggers_calling(self.around, routine) {
+        for (table, _, trigger) in triggers_calling(self.context, routine) {
             if !self.gone.contains(&table.oid) {
-                self.tell(
-                    format!("trigger {trigger} on {}", describe_relation(self.around, table.oid)),
+                self.list(
+                    format!("trigger {trigger} on {}", describe_relation(self.context, table.oid)),
                     what,
                 );
                 tables.push(table);
@@ -199,7 +199,7 @@ impl Going<'_> {
             table.triggers.retain(|trigger| trigger.function != routine);
             self.changes.push(Change::AlterTable(table));
         }
-        for (_, name, changes) in objects_built_on(self.around, routine) {
+        for (_, name, changes) in objects_built_on(self.context, routine) {
             let is_inside = changes.iter().all(|change| match change {
                 Change::DropOperator(oid) | Change::DropCast(oid) | Change::DropRoutine(oid) => {
                     self.gone.contains(oid)
@@ -207,7 +207,7 @@ impl Going<'_> {
                 _ => true,
             });
             if !is_inside {
-                self.tell(name, what);
+                self.list(name, what);
                 self.changes.extend(changes);
             }
         }
@@ -216,7 +216,7 @@ impl Going<'_> {
 
 /// Several new definitions of one table, each made of the one that it has, as one: what one of them
 /// lacks is gone.
-fn combined(around: &DdlContext, changes: Vec<Change>) -> Vec<Change> {
+fn combined(context: &DdlContext, changes: Vec<Change>) -> Vec<Change> {
     let mut out: Vec<Change> = Vec::with_capacity(changes.len());
     for change in changes {
         let Change::AlterTable(mut table) = change else {
@@ -226,7 +226,7 @@ fn combined(around: &DdlContext, changes: Vec<Change>) -> Vec<Change> {
         let before = out
             .iter()
             .position(|other| matches!(other, Change::AlterTable(other) if other.oid == table.oid));
-        if let (Some(at), Some(base)) = (before, around.state.table(table.oid))
+        if let (Some(at), Some(base)) = (before, context.state.table(table.oid))
             && let Change::AlterTable(other) = out.remove(at)
         {
             for ((column, other), base) in
@@ -251,7 +251,7 @@ fn combined(around: &DdlContext, changes: Vec<Change>) -> Vec<Change> {
 
 /// The changes of DROP SCHEMA.
 pub(crate) fn drop_schema(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
     if_exists: bool,
     cascade: bool,
@@ -259,7 +259,7 @@ pub(crate) fn drop_schema(
     changes: &mut Vec<Change>,
 ) -> Result<(), Report> {
     let (_, name) = split_name(name)?;
-    let Some(schema) = around.state.schema_named(&name) else {
+    let Some(schema) = context.state.schema_named(&name) else {
         if if_exists {
             session.notices.push(skipped_object("schema", &name));
             return Ok(());
@@ -272,42 +272,47 @@ pub(crate) fn drop_schema(
             format!("schema \"{name}\" does not exist"),
         ));
     };
-    let parts = schema_parts(around, schema);
+    let parts = schema_parts(context, schema);
     let gone = parts.iter().map(|(oid, ..)| *oid).collect();
-    let mut going =
-        Going { around, schema: schema.oid, gone, listed: Vec::new(), changes: Vec::new() };
+    let mut dependents = SchemaDependents {
+        context,
+        schema: schema.oid,
+        gone,
+        listed: Vec::new(),
+        changes: Vec::new(),
+    };
     let of_schema = format!("schema {name}");
     for (oid, what, _) in &parts {
         if !what.is_empty() {
-            going.tell(what.clone(), &of_schema);
+            dependents.list(what.clone(), &of_schema);
         }
-        going.follow(*oid, what)?;
+        dependents.follow(*oid, what)?;
     }
-    going.follow_extensions()?;
+    dependents.follow_extensions()?;
     if !parts.is_empty() && !cascade {
         let lines: Vec<String> =
-            going.listed.iter().map(|(name, on)| format!("{name} depends on {on}")).collect();
+            dependents.listed.iter().map(|(name, on)| format!("{name} depends on {on}")).collect();
         let message = format!("cannot drop schema {name} because other objects depend on it");
         return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
             .with_detail(lines.join("\n"))
             .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
-    if !going.listed.is_empty() {
-        session
-            .notices
-            .push(cascades_to(&going.listed.into_iter().map(|(name, _)| name).collect::<Vec<_>>()));
+    if !dependents.listed.is_empty() {
+        session.notices.push(cascades_to(
+            &dependents.listed.into_iter().map(|(name, _)| name).collect::<Vec<_>>(),
+        ));
     }
-    changes.extend(combined(around, going.changes));
+    changes.extend(combined(context, dependents.changes));
     changes.extend(parts.into_iter().map(|(_, _, change)| change));
     changes.push(Change::DropSchema(schema.oid));
     Ok(())
 }
 
 /// The name of a relation in a schema, qualified unless the search path finds it.
-fn shown(around: &DdlContext, schema: &Schema, name: &str) -> String {
+fn shown(context: &DdlContext, schema: &Schema, name: &str) -> String {
     use types::text::quoting::quote_ident;
-    let found = around.bare_relation(name);
-    if found.is_some() && found == around.state.relation_named(&schema.name, name) {
+    let found = context.bare_relation(name);
+    if found.is_some() && found == context.state.relation_named(&schema.name, name) {
         return quote_ident(name);
     }
     format!("{}.{}", quote_ident(&schema.name), quote_ident(name))
@@ -315,8 +320,8 @@ fn shown(around: &DdlContext, schema: &Schema, name: &str) -> String {
 
 /// The operators of a schema and the casts that are made of its functions and types, each with its
 /// name in messages and the change that drops it.
-fn operators_and_casts_in(around: &DdlContext, schema: Oid) -> Vec<(Oid, String, Change)> {
-    let state = &around.state;
+fn operators_and_casts_in(context: &DdlContext, schema: Oid) -> Vec<(Oid, String, Change)> {
+    let state = &context.state;
     let is_there = |ty: SqlType| {
         state.user_types().by_either_oid(ty.oid()).is_some_and(|(ty, _)| ty.schema == schema)
     };
@@ -333,7 +338,7 @@ fn operators_and_casts_in(around: &DdlContext, schema: Oid) -> Vec<(Oid, String,
     let operators = operators.map(|operator| {
         (
             operator.oid,
-            format!("operator {}", operator_signature(around, operator)),
+            format!("operator {}", operator_signature(context, operator)),
             Change::DropOperator(operator.oid),
         )
     });

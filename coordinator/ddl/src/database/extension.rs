@@ -34,15 +34,15 @@ pub(crate) async fn execute(
     statement: &ExtensionStatement,
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
+        let context = DdlContext::of(session);
         let changes = match statement.subject {
-            Subject::Extension => changes(session, &around, statement).await?,
+            Subject::Extension => changes(session, &context, statement).await?,
             Subject::Configuration | Subject::Dictionary => {
-                text_search::changes(session, &around, statement).await?
+                text_search::changes(session, &context, statement).await?
             }
         };
         if !changes.is_empty()
-            && around
+            && context
                 .state
                 .hosts()
                 .any(|worker| worker.protocol < FIRST_PROTOCOL && !worker.is_removed)
@@ -51,7 +51,8 @@ pub(crate) async fn execute(
             return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .with_hint("Upgrade all nodes first."));
         }
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        if changes.is_empty()
+            || propose(session, context.state.version(), &changes).await?.is_some()
         {
             return Ok(StatementResult::Command(statement.tag()));
         }
@@ -59,8 +60,8 @@ pub(crate) async fn execute(
     Err(too_many_attempts())
 }
 
-fn installed<'a>(around: &'a DdlContext, name: &str) -> Option<&'a InstalledExtension> {
-    around
+fn installed<'a>(context: &'a DdlContext, name: &str) -> Option<&'a InstalledExtension> {
+    context
         .state
         .extensions()
         .find(|installed| installed.extension.name() == name)
@@ -73,20 +74,20 @@ fn missing(name: &str) -> Report {
 
 async fn changes(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     statement: &ExtensionStatement,
 ) -> Result<Vec<Change>, Report> {
     let name = split_name(&statement.name)?.1;
     match &statement.action {
         Action::Create { if_not_exists, options } => {
-            return create(session, around, &name, *if_not_exists, options).await;
+            return create(session, context, &name, *if_not_exists, options).await;
         }
         Action::Drop { if_exists, others, cascade } => {
             let names =
                 std::iter::once(&statement.name).chain(others).map(|name| Ok(split_name(name)?.1));
             return drop(
                 session,
-                around,
+                context,
                 &names.collect::<Result<Vec<_>, Report>>()?,
                 *if_exists,
                 *cascade,
@@ -97,19 +98,19 @@ async fn changes(
         }
         _ => {}
     }
-    let found = installed(around, &name);
+    let found = installed(context, &name);
     if found.is_none() && name != OWN {
         return Err(missing(&name));
     }
     let Some(found) = found else {
         return of_extension(session, &name, false).map(|()| Vec::new());
     };
-    must_own(&around.state, session.role(), found.oid, "extension", &name)?;
+    must_own(&context.state, session.role(), found.oid, "extension", &name)?;
     Ok(match &statement.action {
         Action::Comment(text) => vec![comment::change(found.oid, 0, text.as_deref())],
         Action::SetSchema(schema) => {
             vec![Change::PutExtension(InstalledExtension {
-                schema: schema_named(around, &folded(schema))?,
+                schema: schema_named(context, &folded(schema))?,
                 ..*found
             })]
         }
@@ -134,8 +135,8 @@ async fn changes(
     })
 }
 
-fn schema_named(around: &DdlContext, name: &str) -> Result<Oid, Report> {
-    let found = around
+fn schema_named(context: &DdlContext, name: &str) -> Result<Oid, Report> {
+    let found = context
         .state
         .schema_named(name)
         .filter(|schema| schema.owner.is_none())
@@ -162,12 +163,12 @@ fn unknown_version(extension: Extension, options: &[NamedOption]) -> Option<Stri
 
 async fn create(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     name: &str,
     if_not_exists: bool,
     options: &[NamedOption],
 ) -> Result<Vec<Change>, Report> {
-    if name == OWN || installed(around, name).is_some() {
+    if name == OWN || installed(context, name).is_some() {
         let report =
             Report::new(SqlState::DUPLICATE_OBJECT, format!("extension \"{name}\" already exists"));
         if !if_not_exists {
@@ -194,12 +195,12 @@ async fn create(
     }
     of_extension(session, name, true)?;
     let schema = match options.iter().find(|option| option.0 == "schema") {
-        Some((_, schema)) => schema_named(around, &schema.join("."))?,
-        None => around.new_name(&Ident::with_quote('"', name).into(), false)?.0.oid,
+        Some((_, schema)) => schema_named(context, &schema.join("."))?,
+        None => context.new_name(&Ident::with_quote('"', name).into(), false)?.0.oid,
     };
-    let database = around
+    let database = context
         .state
-        .database_named(&around.settings.database)
+        .database_named(&context.settings.database)
         .ok_or_else(|| Report::internal("the database has gone"))?
         .oid;
     let oid = Ids::take(session, 1).await?.oid()?;
@@ -211,17 +212,17 @@ async fn create(
 
 fn drop(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     names: &[String],
     if_exists: bool,
     cascade: bool,
 ) -> Result<Vec<Change>, Report> {
     let (mut removals, mut dropped) = (Removals::default(), Vec::new());
     for name in names {
-        match installed(around, name) {
+        match installed(context, name) {
             Some(found) => {
-                must_own(&around.state, session.role(), found.oid, "extension", name)?;
-                extension_dependents::add(&mut removals, around, found.extension)?;
+                must_own(&context.state, session.role(), found.oid, "extension", name)?;
+                extension_dependents::add(&mut removals, context, found.extension)?;
                 dropped.push(Change::DropExtension(found.oid));
             }
             None if name == OWN => of_extension(session, name, false)?,

@@ -15,7 +15,7 @@ const SERVER_ENCODING_MAX: i32 = 34;
 
 /// What the options say; `None` where they say nothing, or DEFAULT.
 #[derive(Default)]
-pub(crate) struct Wanted {
+pub(crate) struct DatabaseOptions {
     pub(crate) owner: Option<String>,
     pub(crate) template: Option<String>,
     pub(crate) encoding: Option<i32>,
@@ -44,7 +44,7 @@ fn at(report: Report, option: &DatabaseOption) -> Report {
     }
 }
 
-impl Wanted {
+impl DatabaseOptions {
     /// Reads options; `is_new`: those of CREATE DATABASE.
     pub(crate) fn read(options: &[DatabaseOption], is_new: bool) -> Result<Self, Report> {
         let mut wanted = Self::default();

@@ -34,8 +34,8 @@ pub(crate) async fn create_schema(
     };
     refuse_system_schema_name(&name)?;
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let exists = around.state.schema_named(&name).is_some()
+        let context = DdlContext::of(session);
+        let exists = context.state.schema_named(&name).is_some()
             || matches!(name.as_str(), "information_schema" | "partita");
         if exists {
             let report = Report::new(
@@ -55,12 +55,12 @@ pub(crate) async fn create_schema(
             oid,
             name: name.clone(),
             owner: None,
-            database: around.state.own_database(),
+            database: context.state.own_database(),
         });
         let owned = owner
             .map(|owner| RoleChange::PutPrivileges(ObjectPrivileges::of_owner(oid, owner)).into());
         let changes: Vec<Change> = std::iter::once(change).chain(owned).collect();
-        if propose(session, around.state.version(), &changes).await?.is_some() {
+        if propose(session, context.state.version(), &changes).await?.is_some() {
             return Ok(StatementResult::Command("CREATE SCHEMA".into()));
         }
     }

@@ -31,7 +31,7 @@ pub(super) async fn copy(
     if made.tables.is_empty() {
         return Ok(());
     }
-    let source = Seen::new(session, source);
+    let source = DatabaseView::new(session, source);
     let target = renew_indexes(session, &made).await?;
     for (old, new) in &made.tables {
         copy_rows(session, (&source, *old), (&target, *new)).await?;
@@ -72,13 +72,13 @@ async fn make(
     Err(too_many_attempts())
 }
 
-/// A database as statements in it would see it.
-struct Seen {
+/// The schema and settings that statements in a database would see.
+struct DatabaseView {
     view: SchemaView,
     settings: SessionSettings,
 }
 
-impl Seen {
+impl DatabaseView {
     fn new(session: &SessionState, state: CatalogState) -> Self {
         let view = SchemaView::of_database(Arc::new(state), session.coordinator.system_catalog);
         let (types, routines) =
@@ -100,10 +100,13 @@ impl Seen {
 
 /// What indexes compute of rows is kept bound, to the types and functions of the template: it is
 /// bound again.
-async fn renew_indexes(session: &SessionState, made: &DatabaseCopy) -> Result<Seen, Report> {
+async fn renew_indexes(
+    session: &SessionState,
+    made: &DatabaseCopy,
+) -> Result<DatabaseView, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let version = session.coordinator.cache.current().version();
-        let seen = Seen::of_transaction(session, made.oid)?;
+        let seen = DatabaseView::of_transaction(session, made.oid)?;
         let state = seen.view.state();
         let mut changes = Vec::new();
         for index in state.indexes().filter(|index| index.computations().next().is_some()) {
@@ -111,7 +114,7 @@ async fn renew_indexes(session: &SessionState, made: &DatabaseCopy) -> Result<Se
             changes.push(Change::AlterIndex(bound_again(index, &table.columns, &seen.settings)?));
         }
         if changes.is_empty() || propose(session, version, &changes).await?.is_some() {
-            return Seen::of_transaction(session, made.oid);
+            return DatabaseView::of_transaction(session, made.oid);
         }
     }
     Err(too_many_attempts())
@@ -119,8 +122,8 @@ async fn renew_indexes(session: &SessionState, made: &DatabaseCopy) -> Result<Se
 
 async fn copy_rows(
     session: &mut SessionState,
-    (source, old): (&Seen, Oid),
-    (target, new): (&Seen, Oid),
+    (source, old): (&DatabaseView, Oid),
+    (target, new): (&DatabaseView, Oid),
 ) -> Result<(), Report> {
     let missing = || Report::internal("a table that is copied has gone");
     let from = source.view.target_table(old, &source.settings)?.ok_or_else(missing)?;

@@ -27,18 +27,18 @@ use crate::role::{owners, roles};
 
 pub(super) async fn changes(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     statement: &ExtensionStatement,
 ) -> Result<Vec<Change>, Report> {
     let subject = statement.subject;
     let mut object = match &statement.action {
         Action::Create { options, .. } => {
-            let (schema, name) = around.new_name(&statement.name, false)?;
+            let (schema, name) = context.new_name(&statement.name, false)?;
             creates_in(session, &statement.name)?;
             let kind = if subject == Subject::Dictionary {
-                new_dictionary(around, options)?
+                new_dictionary(context, options)?
             } else {
-                new_configuration(around, options)?
+                new_configuration(context, options)?
             };
             let object = SearchObject {
                 oid: Ids::take(session, 1).await?.oid()?,
@@ -46,13 +46,13 @@ pub(super) async fn changes(
                 name,
                 kind,
             };
-            return put(around, subject, object);
+            return put(context, subject, object);
         }
         Action::Drop { if_exists, others, cascade } => {
             let names: Vec<&ObjectName> = std::iter::once(&statement.name).chain(others).collect();
-            return drop(session, around, subject, &names, (*if_exists, *cascade));
+            return drop(session, context, subject, &names, (*if_exists, *cascade));
         }
-        _ => own(session, around, subject, &statement.name)?.clone(),
+        _ => own(session, context, subject, &statement.name)?.clone(),
     };
     match (&statement.action, &mut object.kind) {
         (Action::Comment(text), _) => {
@@ -69,21 +69,25 @@ pub(super) async fn changes(
         (Action::Rename(name), _) => object.name = folded(name),
         (Action::SetSchema(schema), _) => {
             let name = ObjectName::from(vec![schema.clone(), Ident::with_quote('"', &object.name)]);
-            object.schema = around.new_name(&name, false)?.0.oid;
+            object.schema = context.new_name(&name, false)?.0.oid;
             creates_in(session, &name)?;
         }
         (Action::SetOptions(options), SearchKind::Dictionary(dictionary)) => {
             set_options(dictionary, options)?
         }
-        (action, SearchKind::Configuration(mappings)) => remap(session, around, mappings, action)?,
+        (action, SearchKind::Configuration(mappings)) => remap(session, context, mappings, action)?,
         _ => return Err(Report::internal("a dictionary has no mappings")),
     }
-    put(around, subject, object)
+    put(context, subject, object)
 }
 
-fn put(around: &DdlContext, subject: Subject, object: SearchObject) -> Result<Vec<Change>, Report> {
+fn put(
+    context: &DdlContext,
+    subject: Subject,
+    object: SearchObject,
+) -> Result<Vec<Change>, Report> {
     let position = |of: &SearchObject| (of.schema, of.name.clone(), of.is_dictionary());
-    if around
+    if context
         .state
         .search_objects()
         .any(|other| other.oid != object.oid && position(other) == position(&object))
@@ -97,26 +101,27 @@ fn put(around: &DdlContext, subject: Subject, object: SearchObject) -> Result<Ve
 }
 
 fn named<'a>(
-    around: &'a DdlContext,
+    context: &'a DdlContext,
     subject: Subject,
     name: &str,
 ) -> Result<&'a SearchObject, Report> {
     let kind =
         if subject == Subject::Dictionary { Scalar::Regdictionary } else { Scalar::Regconfig };
-    let oid = search_object_named(&around.settings, kind, name)?;
-    let found =
-        search_objects(&around.settings).map(|(_, object)| object).find(|object| object.oid == oid);
+    let oid = search_object_named(&context.settings, kind, name)?;
+    let found = search_objects(&context.settings)
+        .map(|(_, object)| object)
+        .find(|object| object.oid == oid);
     found.ok_or_else(|| types::system::object_names::undefined_object(name, kind).into())
 }
 
 /// An object that the current role may change.
 fn own<'a>(
     session: &SessionState,
-    around: &'a DdlContext,
+    context: &'a DdlContext,
     subject: Subject,
     name: &ObjectName,
 ) -> Result<&'a SearchObject, Report> {
-    let object = named(around, subject, &name.to_string())?;
+    let object = named(context, subject, &name.to_string())?;
     if object.oid < FIRST_USER_OID {
         return Err(Report::unsupported(format!(
             "changing the built-in {} \"{}\"",
@@ -124,22 +129,22 @@ fn own<'a>(
             object.name
         )));
     }
-    must_own(&around.state, session.role(), object.oid, subject.words(), &object.name)
+    must_own(&context.state, session.role(), object.oid, subject.words(), &object.name)
         .map(|()| object)
 }
 
 fn drop(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     subject: Subject,
     names: &[&ObjectName],
     (if_exists, cascade): (bool, bool),
 ) -> Result<Vec<Change>, Report> {
     let (mut removals, mut dropped) = (Removals::default(), Vec::new());
     for name in names {
-        match own(session, around, subject, name) {
+        match own(session, context, subject, name) {
             Ok(object) => {
-                extension_dependents::add_of_search_object(&mut removals, around, object)?;
+                extension_dependents::add_of_search_object(&mut removals, context, object)?;
                 dropped.push(Change::DropSearchObject(object.oid));
             }
             Err(error) if if_exists && error.sqlstate == SqlState::UNDEFINED_OBJECT => {
@@ -159,11 +164,11 @@ fn drop(
     Ok([removals.decided(session, &what, cascade)?, dropped].concat())
 }
 
-fn new_configuration(around: &DdlContext, options: &[NamedOption]) -> Result<SearchKind, Report> {
+fn new_configuration(context: &DdlContext, options: &[NamedOption]) -> Result<SearchKind, Report> {
     match options {
         [(option, name)] if option == "copy" => {
             let name: Vec<String> = name.iter().map(|part| quote_ident(part)).collect();
-            Ok(named(around, Subject::Configuration, &name.join("."))?.kind.clone())
+            Ok(named(context, Subject::Configuration, &name.join("."))?.kind.clone())
         }
         [(option, name)] if option == "parser" => match name.last() {
             Some(parser) if parser == "default" => Ok(SearchKind::Configuration(Vec::new())),
@@ -182,13 +187,13 @@ fn new_configuration(around: &DdlContext, options: &[NamedOption]) -> Result<Sea
     }
 }
 
-fn new_dictionary(around: &DdlContext, options: &[NamedOption]) -> Result<SearchKind, Report> {
+fn new_dictionary(context: &DdlContext, options: &[NamedOption]) -> Result<SearchKind, Report> {
     let (templates, options): (Vec<_>, Vec<_>) =
         options.iter().cloned().partition(|option| option.0 == "template");
     let template = match templates.last().and_then(|option| option.1.last()).map(String::as_str) {
         Some("simple") => Template::Simple,
         Some("snowball") => Template::Snowball,
-        Some("unaccent") if around.settings.types.schema_of(Extension::Unaccent).is_some() => {
+        Some("unaccent") if context.settings.types.schema_of(Extension::Unaccent).is_some() => {
             Template::Unaccent
         }
         Some(name @ ("ispell" | "synonym" | "thesaurus")) => {
@@ -233,12 +238,12 @@ fn token_type(name: &Ident) -> Result<u8, Report> {
 
 fn remap(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     mappings: &mut Vec<Mapping>,
     action: &Action,
 ) -> Result<(), Report> {
     let dictionary = |name: &ObjectName| {
-        named(around, Subject::Dictionary, &name.to_string()).map(|object| object.oid)
+        named(context, Subject::Dictionary, &name.to_string()).map(|object| object.oid)
     };
     let mut take = |name: &Ident| {
         let token_type = token_type(name)?;

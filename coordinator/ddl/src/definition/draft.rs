@@ -117,7 +117,7 @@ impl TableDraft {
         &mut self,
         tree: &ColumnDef,
         table: &str,
-        around: &DdlContext,
+        context: &DdlContext,
     ) -> Result<(), Report> {
         let name = folded(&tree.name);
         if self.columns.iter().any(|c| c.name == name && !c.dropped) {
@@ -136,7 +136,7 @@ impl TableDraft {
         let serial = serial_type(&tree.data_type);
         let named = match serial {
             Some(ty) => NamedType::from(ty),
-            None => named_type(&tree.data_type, &around.settings).map_err(|e| e.report())?,
+            None => named_type(&tree.data_type, &context.settings).map_err(|e| e.report())?,
         };
         let ty = named.ty;
         refuse_pseudo_type(&name, ty)?;
@@ -163,7 +163,7 @@ impl TableDraft {
             });
         }
         for option in &tree.options {
-            self.column_option(&mut column, option, table, around)?;
+            self.column_option(&mut column, option, table, context)?;
         }
         if serial.is_some() && (column.default.is_some() || column.generated.is_some()) {
             let message = format!(
@@ -180,7 +180,7 @@ impl TableDraft {
         column: &mut Column,
         tree: &ColumnOptionDef,
         table: &str,
-        around: &DdlContext,
+        context: &DdlContext,
     ) -> Result<(), Report> {
         let constraint = tree.name.as_ref().map(folded);
         let name = column.name.clone();
@@ -192,8 +192,8 @@ impl TableDraft {
             }
             ColumnOption::NotNull => column.not_null = true,
             ColumnOption::Default(expr) => {
-                refuse_second(column, Second::Default, table)?;
-                column.default = column_default(expr, column, around)?;
+                refuse_second(column, ValueSource::Default, table)?;
+                column.default = column_default(expr, column, context)?;
             }
             ColumnOption::PrimaryKey(key) => {
                 let timing = timing(key.characteristics.as_ref())?;
@@ -219,19 +219,19 @@ impl TableDraft {
             }
             ColumnOption::Check(check) => self.checks.push(CheckDraft::of(check, constraint)),
             ColumnOption::Collation(name) => {
-                column.collation = column_collation(name, column.ty, &around.settings)?
+                column.collation = column_collation(name, column.ty, &context.settings)?
             }
             ColumnOption::ForeignKey(key) => {
                 self.foreign_keys.push(ForeignDraft::of(key, constraint, Some(&name))?)
             }
             ColumnOption::Generated { generation_expr: Some(expr), .. } => {
-                refuse_second(column, Second::Generated, table)?;
+                refuse_second(column, ValueSource::Generated, table)?;
                 column.generated = Some(Generated::Stored);
                 // Bound when all columns are known.
                 column.default = Some(unqualified_text(&expr.to_string(), table)?);
             }
             ColumnOption::Generated { generated_as, sequence_options, .. } => {
-                refuse_second(column, Second::Identity, table)?;
+                refuse_second(column, ValueSource::Identity, table)?;
                 column.generated = Some(identity_kind(column.ty, *generated_as)?);
                 let options = of_parser_options(sequence_options.as_deref().unwrap_or_default());
                 column.not_null = true;
@@ -349,29 +349,31 @@ fn serial_type(ty: &DataType) -> Option<SqlType> {
 
 /// What gives a column its value; there may be one.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Second {
+enum ValueSource {
     Default,
     Identity,
     Generated,
 }
 
-fn refuse_second(column: &Column, new: Second, table: &str) -> Result<(), Report> {
+fn refuse_second(column: &Column, new: ValueSource, table: &str) -> Result<(), Report> {
     let old = match column.generated {
-        Some(Generated::Stored) => Second::Generated,
-        Some(_) => Second::Identity,
-        None if column.default.is_some() => Second::Default,
+        Some(Generated::Stored) => ValueSource::Generated,
+        Some(_) => ValueSource::Identity,
+        None if column.default.is_some() => ValueSource::Default,
         None => return Ok(()),
     };
     let what = match (old, new) {
-        (Second::Default, Second::Default) => "multiple default values specified",
-        (Second::Identity, Second::Identity) => "multiple identity specifications",
-        (Second::Generated, Second::Generated) => "multiple generation clauses specified",
-        (Second::Default | Second::Identity, Second::Default | Second::Identity) => {
-            "both default and identity specified"
-        }
-        (Second::Default | Second::Generated, Second::Default | Second::Generated) => {
-            "both default and generation expression specified"
-        }
+        (ValueSource::Default, ValueSource::Default) => "multiple default values specified",
+        (ValueSource::Identity, ValueSource::Identity) => "multiple identity specifications",
+        (ValueSource::Generated, ValueSource::Generated) => "multiple generation clauses specified",
+        (
+            ValueSource::Default | ValueSource::Identity,
+            ValueSource::Default | ValueSource::Identity,
+        ) => "both default and identity specified",
+        (
+            ValueSource::Default | ValueSource::Generated,
+            ValueSource::Default | ValueSource::Generated,
+        ) => "both default and generation expression specified",
         _ => "both identity and generation expression specified",
     };
     Err(Report::new(

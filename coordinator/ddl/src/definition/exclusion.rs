@@ -13,10 +13,11 @@ use schema::names::folded;
 use sqlparser::ast::{ExcludeConstraint, ExcludeConstraintOperator};
 
 use crate::definition::draft::{Exclusion, UniqueDraft};
-use crate::definition::table_builder::{IndexDraft, NewTable, TableBuilder, copied_index};
+use crate::definition::index_builder::{IndexDraft, copied_index};
+use crate::definition::table_builder::{NewTable, TableBuilder};
 use crate::expression::index_expression::{self, index_column_name};
 
-/// The operators whose operands can change places.
+/// The operators whose operands can be swapped.
 const COMMUTATIVE: [&str; 6] = ["=", "<>", "&&", "-|-", "~=", "%"];
 
 impl TableBuilder<'_> {

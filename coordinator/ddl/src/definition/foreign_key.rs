@@ -234,8 +234,8 @@ impl TableBuilder<'_> {
         Ok((wanted, index))
     }
 
-    /// The name that was given, or one of PostgreSQL's making: no other constraint of the schema
-    /// has it.
+    /// The name that was given, or one generated as in PostgreSQL that no other constraint of the
+    /// schema has.
     fn foreign_key_name(&mut self, table: &Table, draft: &ForeignDraft) -> Result<String, Report> {
         if let Some(name) = &draft.name {
             if constraint_names(table).any(|taken| taken == name) {

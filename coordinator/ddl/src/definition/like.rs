@@ -1,4 +1,5 @@
-//! CREATE TABLE … (LIKE other …): columns of another table, and what the options say of the rest.
+//! CREATE TABLE … (LIKE other …): copies the columns of another table, and whatever else the
+//! options include.
 
 use crate::definition::draft::Exclusion;
 use std::sync::Arc;
@@ -65,23 +66,23 @@ impl Included {
 pub(crate) fn expand(
     draft: &mut TableDraft,
     like: &Like,
-    around: &DdlContext,
+    context: &DdlContext,
 ) -> Result<(), Report> {
-    let other = around.table(&like.table)?.ok_or_else(|| missing_relation(&like.table))?;
+    let other = context.table(&like.table)?.ok_or_else(|| missing_relation(&like.table))?;
     let included = Included::of(&like.options)?;
     if allowed(
-        &around.state,
-        around.settings.role,
+        &context.state,
+        context.settings.role,
         ObjectClass::Table,
         other.oid,
         Privileges::SELECT,
     )
     .is_empty()
     {
-        return Err(denied(relation_kind(&around.state, other.oid), &other.name));
+        return Err(denied(relation_kind(&context.state, other.oid), &other.name));
     }
     for column in other.visible_columns() {
-        let copy = copied(draft, column, &other, included, around)?;
+        let copy = copied(draft, column, &other, included, context)?;
         if draft.columns.iter().any(|c| c.name == copy.name) {
             return Err(Report::new(
                 SqlState::DUPLICATE_COLUMN,
@@ -99,17 +100,17 @@ pub(crate) fn expand(
         }));
     }
     if included.indexes {
-        take_indexes(draft, &other, around);
+        take_indexes(draft, &other, context);
     }
     Ok(())
 }
 
 /// Adds keys and indexes after the model of another table's.
-pub(crate) fn take_indexes(draft: &mut TableDraft, other: &Arc<Table>, around: &DdlContext) {
+pub(crate) fn take_indexes(draft: &mut TableDraft, other: &Arc<Table>, context: &DdlContext) {
     let of_constraint = |index: &Index| {
         other.uniques.iter().any(|u| u.enforced_by == Enforcement::Index(index.oid))
     };
-    let indexes = around.state.indexes_of(other).filter(|index| !of_constraint(index));
+    let indexes = context.state.indexes_of(other).filter(|index| !of_constraint(index));
     draft.indexes.extend(indexes.map(|index| (Arc::clone(other), Arc::clone(index))));
     for unique in &other.uniques {
         let columns = unique
@@ -119,7 +120,7 @@ pub(crate) fn take_indexes(draft: &mut TableDraft, other: &Arc<Table>, around: &
             .map(|c| c.name.clone())
             .collect();
         let index = if let Enforcement::Index(index) = unique.enforced_by {
-            around.state.index(index)
+            context.state.index(index)
         } else {
             None
         };
@@ -145,7 +146,7 @@ fn copied(
     column: &Column,
     other: &Table,
     included: Included,
-    around: &DdlContext,
+    context: &DdlContext,
 ) -> Result<Column, Report> {
     let mut copy = Column {
         attnum: attnum(draft.columns.len())?,
@@ -165,7 +166,7 @@ fn copied(
                 s.owner.is_some_and(|o| o.attnum == column.attnum)
             };
             let options =
-                around.state.sequences_of(other.oid).find(owned).map(|s| SequenceOptions {
+                context.state.sequences_of(other.oid).find(owned).map(|s| SequenceOptions {
                     increment: Some(s.increment),
                     min: Some(Some(s.min)),
                     max: Some(Some(s.max)),

@@ -15,8 +15,8 @@ use crate::lookup::context::DdlContext;
 
 impl TableDraft {
     /// Adds the columns of a composite type.
-    pub(crate) fn add_type(&mut self, name: &DataType, around: &DdlContext) -> Result<(), Report> {
-        let of = composite_type(around, name)?;
+    pub(crate) fn add_type(&mut self, name: &DataType, context: &DdlContext) -> Result<(), Report> {
+        let of = composite_type(context, name)?;
         self.of_type = Some(of.oid);
         for (_, attribute) in of.visible() {
             self.columns.push(Column {
@@ -42,7 +42,7 @@ impl TableDraft {
         &mut self,
         tree: &ColumnDef,
         table: &str,
-        around: &DdlContext,
+        context: &DdlContext,
     ) -> Result<(), Report> {
         let name = folded(&tree.name);
         let missing =
@@ -50,7 +50,7 @@ impl TableDraft {
         let at = self.columns.iter().position(|column| column.name == name).ok_or_else(missing)?;
         let mut column = self.columns[at].clone();
         for option in &tree.options {
-            self.column_option(&mut column, option, table, around)?;
+            self.column_option(&mut column, option, table, context)?;
         }
         self.columns[at] = column;
         Ok(())
@@ -59,14 +59,14 @@ impl TableDraft {
 
 /// The definition of a type that CREATE TYPE … AS made.
 pub(crate) fn composite_type(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &DataType,
 ) -> Result<&'static RowDefinition, Report> {
-    let named = named_type(name, &around.settings).map_err(|e| e.report())?;
+    let named = named_type(name, &context.settings).map_err(|e| e.report())?;
     let of = named
         .ty
         .row_definition()
-        .filter(|of| named.ty.alias.is_none() && around.state.user_type(of.oid).is_some());
+        .filter(|of| named.ty.alias.is_none() && context.state.user_type(of.oid).is_some());
     of.ok_or_else(|| {
         Report::new(
             SqlState::WRONG_OBJECT_TYPE,

@@ -14,7 +14,7 @@ use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::definition::draft::UniqueDraft;
 
-/// The key that a clause declares; `None` for one that says how Partita is to cut the table.
+/// The key that a clause declares; `None` for one that specifies Partita's own partitioning.
 pub(crate) fn partition_key(
     clause: Option<&PartitionClause>,
     options: &[(String, String)],

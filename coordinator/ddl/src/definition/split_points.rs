@@ -37,7 +37,8 @@ pub(crate) fn hash_lowers(partitions: u32) -> Vec<Bytes> {
     std::iter::once(Bytes::new()).chain(hash_split_points(partitions)).collect()
 }
 
-/// The lower bounds of a relation that is cut at values. `names` are those of the key's columns.
+/// The lower bounds of a relation that is partitioned by range. `names` are those of the key's
+/// columns.
 pub(crate) fn range_lowers(
     key: &KeySchema,
     names: &[String],

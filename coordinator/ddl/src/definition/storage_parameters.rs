@@ -70,7 +70,7 @@ fn is_ignored(name: &str) -> bool {
 pub(crate) fn partition_options<'a>(
     parameters: &[Parameter],
     clause: Option<&'a PartitionClause>,
-    around: &DdlContext,
+    context: &DdlContext,
 ) -> Result<PartitionOptions<'a>, Report> {
     let mut wish = PartitionOptions {
         clause,
@@ -85,7 +85,7 @@ pub(crate) fn partition_options<'a>(
                 wish.key_columns = syntax::statement::partition_clause::parse_columns(value)
                     .map_err(|cause| invalid_value(name, value, cause))?;
             }
-            COLOCATE_WITH => wish.colocate_with = Some(partner(value, around)?),
+            COLOCATE_WITH => wish.colocate_with = Some(partner(value, context)?),
             PARTITION_BY | SPLIT_AT | COLOCATION_GROUP => {}
             known
                 if is_ignored(known)
@@ -114,16 +114,16 @@ pub(crate) fn partition_options<'a>(
         if wish.colocate_with.is_some() {
             return Err(invalid("cannot specify both colocation_group and colocate_with".into()));
         }
-        wish.colocate_with = ColocationGroups::of(&around.state)
+        wish.colocate_with = ColocationGroups::of(&context.state)
             .member(group)
-            .and_then(|member| around.state.table(member));
+            .and_then(|member| context.state.table(member));
     }
-    refuse_contradictions(&wish, &around.state)?;
+    refuse_contradictions(&wish, &context.state)?;
     if wish.colocate_with.is_none() && clause.is_none_or(|clause| clause.method == Method::Hash) {
         let whole = |count: &u32| wish.buckets.is_none_or(|buckets| buckets.is_multiple_of(*count));
         wish.partitions =
             wish.partitions
-                .or(partition_policy::first_partitions(wish.policy, &around.state).filter(whole));
+                .or(partition_policy::first_partitions(wish.policy, &context.state).filter(whole));
         let grows = wish.policy.is_some_and(|policy| policy != PartitionPolicy::Fixed)
             && value(parameters, COLOCATION_GROUP).is_none();
         if grows && (clause.is_some() || wish.partitions.is_some()) {
@@ -134,14 +134,14 @@ pub(crate) fn partition_options<'a>(
 }
 
 /// The table that `colocate_with` names.
-fn partner(text: &str, around: &DdlContext) -> Result<Arc<Table>, Report> {
+fn partner(text: &str, context: &DdlContext) -> Result<Arc<Table>, Report> {
     let parts: Vec<Ident> = match schema::names::split(text) {
         Ok(parts) => parts.into_iter().map(|part| Ident::with_quote('"', part)).collect(),
         // A name with spaces needs no quotes here.
         Err(_) => text.split('.').map(Ident::new).collect(),
     };
     let name = ObjectName::from(parts);
-    around.table(&name)?.ok_or_else(|| missing_relation(&name))
+    context.table(&name)?.ok_or_else(|| missing_relation(&name))
 }
 
 fn refuse_contradictions(wish: &PartitionOptions<'_>, state: &CatalogState) -> Result<(), Report> {

@@ -7,30 +7,28 @@ use binder::pinning::pinned_text;
 use bytes::Bytes;
 use catalog::objects::triggers::Trigger;
 use catalog::objects::{
-    Check, Column, Enforcement, Index, IndexColumn, IndexScope, IndexState, Inheritance,
-    Maintenance, PartitionMap, PartitionMethod, PartitionPolicy, Partitioning, RowComputation,
-    Sequence, Table, UniqueConstraint,
+    Check, Column, Enforcement, Index, IndexColumn, IndexState, Inheritance, PartitionMap,
+    PartitionMethod, PartitionPolicy, Partitioning, Sequence, Table, UniqueConstraint,
 };
 use catalog::placement;
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
-use common::ids::Oid;
+use common::ids::{Oid, RelationId};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
-use partition::hash::{buckets_for, buckets_to_grow};
+use partition::hash::buckets_for;
 use partition::key::{KeyColumn, KeySchema};
 use schema::storage_parameters::{IndexShape, colocation};
 use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::change::ids::Ids;
 use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
-use crate::definition::partition_policy;
+use crate::definition::index_builder::{IndexDraft, copied_index};
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
 use crate::definition::storage_parameters::index_placement;
 use crate::expression::defaults::check_generated;
-use crate::expression::index_expression::{bound_again, index_column_name};
 use crate::expression::stored_expression;
 use crate::lookup::collation_names::refuse_loose_key;
 use crate::lookup::columns::attnum;
@@ -41,7 +39,7 @@ use crate::sequence::{self, OwnedSequence};
 /// The name of the hidden row id of tables without a primary key.
 const ROW_ID: &str = "\u{1}row_id";
 
-/// How a relation is to be cut, from the clause and the options.
+/// How a relation is to be partitioned, from the clause and the options.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionOptions<'a> {
     pub(crate) clause: Option<&'a PartitionClause>,
@@ -76,10 +74,10 @@ pub(crate) struct TableBuilder<'a> {
 
 impl<'a> TableBuilder<'a> {
     /// What adds to a table that is there.
-    pub(crate) fn of(around: &'a DdlContext, table: &'a Table, ids: &'a mut Ids) -> Self {
+    pub(crate) fn of(context: &'a DdlContext, table: &'a Table, ids: &'a mut Ids) -> Self {
         Self {
-            state: &around.state,
-            settings: &around.settings,
+            state: &context.state,
+            settings: &context.settings,
             schema: table.schema,
             name: &table.name,
             ids,
@@ -94,11 +92,7 @@ impl<'a> TableBuilder<'a> {
         mut draft: TableDraft,
         options: Vec<(String, String)>,
     ) -> Result<NewTable, Report> {
-        if draft.uniques.iter().filter(|u| u.is_primary).count() > 1 {
-            let message =
-                format!("multiple primary keys for table \"{}\" are not allowed", self.name);
-            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
-        }
+        self.refuse_second_primary_key(&draft)?;
         let oid = self.ids.oid()?;
         let storage = self.ids.relation()?;
         let key = draft.uniques.iter().find(|u| u.is_primary);
@@ -109,16 +103,7 @@ impl<'a> TableBuilder<'a> {
         }
         let primary = primary.filter(|_| is_kept_by_it);
         let (partitioning, lowers) = self.partitioning(&mut draft, primary.as_deref())?;
-        let map = match &self.wish.colocate_with {
-            Some(other) => {
-                let map = self.colocated_map(other, &partitioning, &lowers)?;
-                placement::colocate(&map, storage, self.ids.run(map.partitions.len())?)
-            }
-            None if partitioning.is_unasked() => {
-                placement::place_at_home(self.state, storage, &lowers, self.ids.run(lowers.len())?)?
-            }
-            None => placement::position(self.state, storage, &lowers, self.ids.run(lowers.len())?)?,
-        };
+        let map = self.table_map(storage, &partitioning, &lowers)?;
         let mut table = Table {
             oid,
             schema: self.schema,
@@ -175,7 +160,36 @@ impl<'a> TableBuilder<'a> {
         Ok(new)
     }
 
-    /// How the table is keyed and where it is cut.
+    /// Assigns the partitions of a new table to groups.
+    fn table_map(
+        &mut self,
+        storage: RelationId,
+        partitioning: &Partitioning,
+        lowers: &[Bytes],
+    ) -> Result<PartitionMap, Report> {
+        let map = match &self.wish.colocate_with {
+            Some(other) => {
+                let map = self.colocated_map(other, partitioning, lowers)?;
+                placement::colocate(&map, storage, self.ids.run(map.partitions.len())?)
+            }
+            None if partitioning.is_unasked() => {
+                placement::place_at_home(self.state, storage, lowers, self.ids.run(lowers.len())?)?
+            }
+            None => placement::position(self.state, storage, lowers, self.ids.run(lowers.len())?)?,
+        };
+        Ok(map)
+    }
+
+    fn refuse_second_primary_key(&self, draft: &TableDraft) -> Result<(), Report> {
+        if draft.uniques.iter().filter(|u| u.is_primary).count() > 1 {
+            let message =
+                format!("multiple primary keys for table \"{}\" are not allowed", self.name);
+            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        Ok(())
+    }
+
+    /// The key of the table and the lower bounds of its partitions.
     fn partitioning(
         &mut self,
         draft: &mut TableDraft,
@@ -276,7 +290,7 @@ impl<'a> TableBuilder<'a> {
         Ok(map)
     }
 
-    /// A name for a constraint or index: the one that was given, or one of PostgreSQL's making.
+    /// A name for a constraint or index: the one that was given, or one generated as in PostgreSQL.
     pub(crate) fn constraint_name(
         &mut self,
         given: Option<String>,
@@ -356,16 +370,7 @@ impl<'a> TableBuilder<'a> {
         draft: UniqueDraft,
         state: IndexState,
     ) -> Result<(), Report> {
-        if let Some(name) = draft
-            .name
-            .as_ref()
-            .filter(|name| *name == self.name || is_name_taken(self.state, self.schema, name))
-        {
-            return Err(Report::new(
-                SqlState::DUPLICATE_TABLE,
-                format!("relation \"{name}\" already exists"),
-            ));
-        }
+        self.refuse_taken_index_name(&draft)?;
         if let Some(exclusion) = &draft.exclusion {
             return self.exclusion(new, (&draft, exclusion), state);
         }
@@ -432,133 +437,19 @@ impl<'a> TableBuilder<'a> {
         Ok(())
     }
 
-    /// An index with its map, if it has one of its own.
-    pub(crate) fn index(
-        &mut self,
-        table: &Table,
-        draft: IndexDraft<'_>,
-    ) -> Result<(Index, Option<PartitionMap>), Report> {
-        let mut key_columns = Vec::with_capacity(draft.columns.len());
-        let mut computations = draft
-            .columns
-            .iter()
-            .filter_map(|column| column.expression.as_ref())
-            .chain(&draft.predicate);
-        let is_definition =
-            !draft.unique && computations.any(|computation| computation.calls_routines);
-        let has_entries =
-            !is_definition && (draft.is_ordered || Index::has_entries_by(draft.method.as_deref()));
-        for column in draft.columns.iter().filter(|_| has_entries) {
-            let plain = match &column.expression {
-                Some(expression) => ordered(expression.ty)?,
-                None => key_column(&table.columns, column.attnum)?,
-            };
-            key_columns.push(KeyColumn {
-                descending: column.descending,
-                nulls_first: column.nulls_first,
-                ..plain
-            });
+    /// The index of a constraint has the name of the constraint, so no relation may have it.
+    fn refuse_taken_index_name(&self, draft: &UniqueDraft) -> Result<(), Report> {
+        if let Some(name) = draft
+            .name
+            .as_ref()
+            .filter(|name| *name == self.name || is_name_taken(self.state, self.schema, name))
+        {
+            return Err(Report::new(
+                SqlState::DUPLICATE_TABLE,
+                format!("relation \"{name}\" already exists"),
+            ));
         }
-        let key = KeySchema {
-            columns: key_columns.clone(),
-            hash_columns: 0,
-            hash_buckets: 0,
-            salts: Vec::new(),
-        };
-        let storage = self.ids.relation()?;
-        let (scope, map) = if draft.local {
-            (IndexScope::Local, None)
-        } else {
-            let (partitioning, lowers) = self.index_partitioning(table, &draft, &key_columns)?;
-            let position = if lowers.len() == 1 && table.partitioning.is_unasked() {
-                placement::place_at_home
-            } else {
-                placement::position
-            };
-            let map = position(self.state, storage, &lowers, self.ids.run(lowers.len())?)?;
-            (IndexScope::Global { partitioning, maintenance: draft.maintenance }, Some(map))
-        };
-        let index = Index {
-            oid: self.ids.oid()?,
-            schema: table.schema,
-            name: draft.name,
-            table: table.oid,
-            storage,
-            columns: draft.columns,
-            include: draft.include,
-            key,
-            unique: draft.unique,
-            scope,
-            state: draft.state,
-            options: draft.options,
-            predicate: draft.predicate,
-            nulls_not_distinct: draft.nulls_not_distinct,
-            method: draft.method,
-            damage: None,
-            is_ordered: draft.is_ordered,
-        };
-        Ok((index, map))
-    }
-
-    /// A global index is hashed on its columns, in as many partitions as its table, unless its
-    /// clause says otherwise.
-    fn index_partitioning(
-        &self,
-        table: &Table,
-        draft: &IndexDraft<'_>,
-        columns: &[KeyColumn],
-    ) -> Result<(Partitioning, Vec<Bytes>), Report> {
-        let attnums: Vec<i16> = draft.columns.iter().map(|c| c.attnum).collect();
-        let count = self.state.partition_map(table.storage).map_or(1, |m| m.partitions.len());
-        let given = partition_policy::given(&draft.options)?;
-        let follows =
-            draft.partitions.is_none() && table.partitioning.policy != PartitionPolicy::Fixed;
-        let policy = given.unwrap_or(if follows {
-            PartitionPolicy::Dynamic
-        } else {
-            PartitionPolicy::Fixed
-        });
-        let count = draft
-            .partitions
-            .or(partition_policy::first_partitions(given, self.state))
-            .unwrap_or_else(|| u32::try_from(count).unwrap_or(1));
-        let hash_buckets = if given.is_some_and(|given| given != PartitionPolicy::Fixed) {
-            buckets_to_grow(count)
-        } else {
-            buckets_for(count)
-        };
-        let (method, hashed) = match draft.clause {
-            Some(clause) if clause.method == Method::Range => (PartitionMethod::Range, 0),
-            Some(clause) => {
-                let named = partition_columns(&table.columns, &clause.columns)?;
-                if !attnums.starts_with(&named) {
-                    return Err(Report::new(
-                        SqlState::INVALID_TABLE_DEFINITION,
-                        "an index is partitioned by its first columns",
-                    ));
-                }
-                (PartitionMethod::Hash, named.len())
-            }
-            None => (PartitionMethod::Hash, attnums.len()),
-        };
-        let key = KeySchema {
-            columns: columns.to_vec(),
-            hash_columns: hashed,
-            hash_buckets,
-            salts: Vec::new(),
-        };
-        let lowers = match draft.clause {
-            Some(clause) if method == PartitionMethod::Range => {
-                range_lowers(&key, &clause.columns, &clause.splits, self.settings)?
-            }
-            _ => hash_lowers(count),
-        };
-        let partition_columns =
-            if hashed > 0 { attnums[..hashed].to_vec() } else { attnums.clone() };
-        Ok((
-            Partitioning { method, policy, columns: partition_columns, key_columns: attnums, key },
-            lowers,
-        ))
+        Ok(())
     }
 }
 
@@ -575,24 +466,6 @@ fn shape(partitioning: &Partitioning) -> String {
         .take(partitioning.columns.len())
         .map(|column| column.ty.without_typmod().to_string());
     format!("by {method} ({})", types.collect::<Vec<_>>().join(", "))
-}
-
-/// An index as written.
-pub(crate) struct IndexDraft<'a> {
-    pub(crate) name: String,
-    pub(crate) columns: Vec<IndexColumn>,
-    pub(crate) include: Vec<i16>,
-    pub(crate) unique: bool,
-    pub(crate) local: bool,
-    pub(crate) maintenance: Maintenance,
-    pub(crate) partitions: Option<u32>,
-    pub(crate) clause: Option<&'a PartitionClause>,
-    pub(crate) state: IndexState,
-    pub(crate) options: Vec<(String, String)>,
-    pub(crate) predicate: Option<RowComputation>,
-    pub(crate) nulls_not_distinct: bool,
-    pub(crate) method: Option<String>,
-    pub(crate) is_ordered: bool,
 }
 
 pub(crate) fn sorted(attnums: &[i16]) -> Vec<i16> {
@@ -689,48 +562,5 @@ pub(crate) fn key_schema(
         hash_columns: hashed,
         hash_buckets: buckets,
         salts: Vec::new(),
-    })
-}
-
-/// The same index over a table that has copies of the columns.
-pub(crate) fn copied_index<'a>(
-    index: &Index,
-    from: &Table,
-    to: &Table,
-    builder: &mut TableBuilder<'_>,
-) -> Result<IndexDraft<'a>, Report> {
-    let position = |attnum: i16| {
-        let name = from.column(attnum).map(|column| column.name.as_str()).unwrap_or_default();
-        let copy = to.column_named(name).map(|column| column.attnum);
-        copy.ok_or_else(|| Report::internal(format!("column \"{name}\" was not copied")))
-    };
-    let mut copy = bound_again(index, &to.columns, builder.settings)?;
-    let mut plain = copy.columns.iter_mut().filter(|column| column.expression.is_none());
-    plain.try_for_each(|column| position(column.attnum).map(|attnum| column.attnum = attnum))?;
-    let shown: Vec<String> =
-        copy.columns.iter().filter_map(|column| index_column_name(to, column)).collect();
-    let name =
-        builder.constraint_name(None, &shown.iter().map(String::as_str).collect::<Vec<_>>(), "idx");
-    let has_partition_columns =
-        to.partitioning.columns.iter().all(|a| copy.columns.iter().any(|c| c.attnum == *a));
-    let maintenance = match &index.scope {
-        IndexScope::Local => Maintenance::Sync,
-        IndexScope::Global { maintenance, .. } => *maintenance,
-    };
-    Ok(IndexDraft {
-        name,
-        include: index.include.iter().map(|attnum| position(*attnum)).collect::<Result<_, _>>()?,
-        unique: index.unique,
-        local: matches!(index.scope, IndexScope::Local) && (!index.unique || has_partition_columns),
-        maintenance,
-        partitions: None,
-        clause: None,
-        state: IndexState::Ready,
-        options: copy.options,
-        columns: copy.columns,
-        predicate: copy.predicate,
-        nulls_not_distinct: index.nulls_not_distinct,
-        method: copy.method,
-        is_ordered: copy.is_ordered,
     })
 }

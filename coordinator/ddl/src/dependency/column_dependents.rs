@@ -4,6 +4,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use catalog::objects::Enforcement;
 use catalog::objects::triggers::Trigger;
 use catalog::objects::{Column, Index, Table, View};
 use catalog::state::changes::Change;
@@ -17,18 +18,18 @@ use crate::expression::index_expression;
 use crate::lookup::context::DdlContext;
 
 /// The views that are stored as depending on a column.
-pub(super) fn views_on(around: &DdlContext, table: &Table, attnum: i16) -> Vec<Arc<View>> {
+pub(super) fn views_on(context: &DdlContext, table: &Table, attnum: i16) -> Vec<Arc<View>> {
     let needs = |v: &Arc<View>| {
         v.query.uses.iter().any(|u| u.relation == table.oid && u.needed.contains(&attnum))
     };
-    around.state.views_of(table.oid).into_iter().filter(needs).collect()
+    context.state.views_of(table.oid).into_iter().filter(needs).collect()
 }
 
 /// Takes a column out of a table whose type goes; one that rows are found by cannot go so.
 pub(super) fn drop_plain_column(
     table: &mut Table,
     number: i16,
-    around: &DdlContext,
+    context: &DdlContext,
 ) -> Result<Vec<Change>, Report> {
     if table.partitioning.columns.contains(&number)
         || table.primary_key().is_some_and(|key| key.columns.contains(&number))
@@ -37,11 +38,11 @@ pub(super) fn drop_plain_column(
             "DROP … CASCADE of a type that a primary key's column has",
         ));
     }
-    Ok(without_column(table, number, around))
+    Ok(without_column(table, number, context))
 }
 
 /// Takes a column out of a table with its checks, unique constraints, indexes and sequence.
-pub(crate) fn without_column(table: &mut Table, number: i16, around: &DdlContext) -> Vec<Change> {
+pub(crate) fn without_column(table: &mut Table, number: i16, context: &DdlContext) -> Vec<Change> {
     let bool = Scalar::Bool.into();
     if let Some(column) = table.column(number) {
         let triggers: Vec<Oid> =
@@ -51,7 +52,7 @@ pub(crate) fn without_column(table: &mut Table, number: i16, around: &DdlContext
     let checks: Vec<Oid> = table
         .checks
         .iter()
-        .filter(|c| names_of(&c.expression, table, bool, around).contains(&number))
+        .filter(|c| names_of(&c.expression, table, bool, context).contains(&number))
         .map(|c| c.oid)
         .collect();
     table.checks.retain(|c| !checks.contains(&c.oid));
@@ -60,7 +61,7 @@ pub(crate) fn without_column(table: &mut Table, number: i16, around: &DdlContext
         let names_itself = key.referenced == table.oid && key.referenced_columns.contains(&number);
         !key.columns.contains(&number) && !names_itself
     });
-    let indexes = around.state.indexes_of(table);
+    let indexes = context.state.indexes_of(table);
     let is_of = |i: &Index| {
         let computes = table
             .column(number)
@@ -68,9 +69,11 @@ pub(crate) fn without_column(table: &mut Table, number: i16, around: &DdlContext
         computes || i.columns.iter().any(|c| c.attnum == number) || i.include.contains(&number)
     };
     let gone: Vec<Oid> = indexes.filter(|i| is_of(i)).map(|i| i.oid).collect();
-    table.uniques.retain(|unique| !matches!(unique.enforced_by, catalog::objects::Enforcement::Index(index) if gone.contains(&index)));
+    table.uniques.retain(
+        |unique| !matches!(unique.enforced_by, Enforcement::Index(index) if gone.contains(&index)),
+    );
     table.forget_key_checks();
-    let owned = around
+    let owned = context
         .state
         .sequences_of(table.oid)
         .filter(|s| s.owner.is_some_and(|o| o.attnum == number));
@@ -86,11 +89,11 @@ pub(crate) fn without_column(table: &mut Table, number: i16, around: &DdlContext
     changes
 }
 
-/// The places in the visible columns that an expression names.
-pub(crate) fn names_of(text: &str, table: &Table, ty: SqlType, around: &DdlContext) -> Vec<i16> {
+/// The positions, among the visible columns, of those that an expression names.
+pub(crate) fn names_of(text: &str, table: &Table, ty: SqlType, context: &DdlContext) -> Vec<i16> {
     let visible: Vec<&Column> = table.visible_columns().collect();
     let columns: Vec<_> = visible.iter().map(|c| c.named()).collect();
-    let Ok(bound) = binder::bind_expression(text, &columns, ty, &around.settings.for_definition())
+    let Ok(bound) = binder::bind_expression(text, &columns, ty, &context.settings.for_definition())
     else {
         return Vec::new();
     };

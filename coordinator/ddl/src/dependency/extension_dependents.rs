@@ -30,10 +30,10 @@ use crate::lookup::descriptions::{describe_relation, routine_signature};
 /// Adds what cannot be without an extension.
 pub(crate) fn add(
     removals: &mut Removals,
-    around: &DdlContext,
+    context: &DdlContext,
     extension: Extension,
 ) -> Result<(), Report> {
-    let (state, on) = (&around.state, format!("extension {}", extension.name()));
+    let (state, on) = (&context.state, format!("extension {}", extension.name()));
     let is_its = |ty: SqlType| Extension::of_type(ty.scalar) == Some(extension);
     let mut found: Found = Vec::new();
     for table in state.tables() {
@@ -41,12 +41,12 @@ pub(crate) fn add(
         for column in
             table.visible_columns().filter(|column| is_its(column.ty) && column.domain.is_none())
         {
-            let views = views_on(around, table, column.attnum).into_iter();
+            let views = views_on(context, table, column.attnum).into_iter();
             found.extend(views.map(|view| {
-                (view.oid, describe_relation(around, view.oid), Caller::View(view.oid))
+                (view.oid, describe_relation(context, view.oid), Caller::View(view.oid))
             }));
             let name =
-                format!("column {} of {}", column.name, describe_relation(around, table.oid));
+                format!("column {} of {}", column.name, describe_relation(context, table.oid));
             found.push((table.oid, name, Caller::Column(Arc::clone(table), column.attnum)));
             lost.push(column.attnum);
         }
@@ -70,9 +70,12 @@ pub(crate) fn add(
     found.extend(domains.map(|ty| {
         (ty.oid, format!("type {}", ty.value_type().plain_name()), Caller::Type(Arc::clone(ty)))
     }));
-    found.extend(users(around, None, &|text| names(text, extension)));
-    removals.add_found(around, found, &on, None)?;
-    let names_type = |ty: &RoutineType| matches!(ty, RoutineType::Value(ty) if is_its(*ty) && ty.alias.is_none());
+    found.extend(users(context, None, &|text| names(text, extension)));
+    removals.add_found(context, found, &on, None)?;
+    let names_type = |ty: &RoutineType| match ty {
+        RoutineType::Value(ty) => is_its(*ty) && ty.alias.is_none(),
+        _ => false,
+    };
     for routine in state.routines().filter(|routine| {
         names_type(&routine.result) || routine.arguments.iter().any(|own| names_type(&own.ty))
     }) {
@@ -96,7 +99,7 @@ pub(crate) fn add(
             &on,
             vec![Change::DropSearchObject(object.oid)],
         );
-        add_of_search_object(removals, around, object)?;
+        add_of_search_object(removals, context, object)?;
     }
     Ok(())
 }
@@ -105,19 +108,19 @@ pub(crate) fn add(
 /// a dictionary.
 pub(crate) fn add_of_search_object(
     removals: &mut Removals,
-    around: &DdlContext,
+    context: &DdlContext,
     object: &SearchObject,
 ) -> Result<(), Report> {
     let (on, literal) = (described(object), format!("'{}'", object.oid.reference()));
-    for user in around
+    for user in context
         .state
         .search_objects()
         .filter(|user| user.dictionaries().any(|oid| oid == object.oid))
     {
         removals.add(user.oid, described(user), &on, vec![Change::DropSearchObject(user.oid)]);
-        add_of_search_object(removals, around, user)?;
+        add_of_search_object(removals, context, user)?;
     }
-    removals.add_found(around, users(around, None, &|text| text.contains(&literal)), &on, None)
+    removals.add_found(context, users(context, None, &|text| text.contains(&literal)), &on, None)
 }
 
 pub(crate) fn described(object: &SearchObject) -> String {

@@ -25,29 +25,29 @@ pub(crate) struct DependentKey {
 
 impl DependentKey {
     /// `constraint … on table …`
-    pub(crate) fn described(&self, around: &DdlContext) -> String {
+    pub(crate) fn described(&self, context: &DdlContext) -> String {
         format!(
             "constraint {} on {}",
             quote_ident(&self.key.name),
-            describe_relation(around, self.child.oid)
+            describe_relation(context, self.child.oid)
         )
     }
 
     /// As the detail of a refusal has it.
-    pub(crate) fn line(&self, around: &DdlContext) -> String {
-        format!("{} depends on {}", self.described(around), self.on)
+    pub(crate) fn line(&self, context: &DdlContext) -> String {
+        format!("{} depends on {}", self.described(context), self.on)
     }
 }
 
 /// The foreign keys to a table for which `depends` holds, by oid.
 pub(crate) fn referencing_keys(
-    around: &DdlContext,
+    context: &DdlContext,
     parent: &Table,
     on: &str,
     depends: impl Fn(&Table, &ForeignKey) -> bool,
 ) -> Vec<DependentKey> {
     let mut found = Vec::new();
-    for (named, child) in around.state.referencing_rows_of(parent) {
+    for (named, child) in context.state.referencing_rows_of(parent) {
         let keys =
             child.foreign_keys.iter().filter(|key| key.referenced == named && depends(child, key));
         found.extend(keys.map(|key| DependentKey {
@@ -62,7 +62,7 @@ pub(crate) fn referencing_keys(
 
 /// The changes by which foreign keys go.
 pub(crate) fn drop_foreign_keys(
-    around: &DdlContext,
+    context: &DdlContext,
     dependents: &[DependentKey],
 ) -> Result<Vec<Change>, Report> {
     let mut children: BTreeMap<Oid, Table> = BTreeMap::new();
@@ -73,7 +73,7 @@ pub(crate) fn drop_foreign_keys(
     }
     let mut changes = Vec::with_capacity(2 * children.len());
     for child in children.into_values() {
-        changes.push(Change::PutPartitionMap(with_next_epochs(&around.state, &child)?));
+        changes.push(Change::PutPartitionMap(with_next_epochs(&context.state, &child)?));
         changes.push(Change::AlterTable(child));
     }
     Ok(changes)
@@ -82,7 +82,7 @@ pub(crate) fn drop_foreign_keys(
 /// 2BP01 when foreign keys depend on what is to go and nobody has said CASCADE; otherwise the
 /// notice of it, and the changes.
 pub(crate) fn cascade_to_foreign_keys(
-    around: &DdlContext,
+    context: &DdlContext,
     session: &mut SessionState,
     what: &str,
     dependents: &[DependentKey],
@@ -93,14 +93,14 @@ pub(crate) fn cascade_to_foreign_keys(
     }
     if !cascade {
         let lines: Vec<String> =
-            dependents.iter().map(|dependent| dependent.line(around)).collect();
+            dependents.iter().map(|dependent| dependent.line(context)).collect();
         let message = format!("cannot drop {what} because other objects depend on it");
         return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
             .with_detail(lines.join("\n"))
             .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
     let names: Vec<String> =
-        dependents.iter().map(|dependent| dependent.described(around)).collect();
+        dependents.iter().map(|dependent| dependent.described(context)).collect();
     session.notices.push(cascades_to(&names));
-    drop_foreign_keys(around, dependents)
+    drop_foreign_keys(context, dependents)
 }

@@ -51,7 +51,7 @@ pub(crate) fn drop_view_change(state: &CatalogState, view: Oid) -> Change {
 /// foreign keys to all of these, the views that read them. Refuses when there is any of it and no
 /// CASCADE.
 pub(crate) fn drop_dependents(
-    around: &DdlContext,
+    context: &DdlContext,
     session: &mut SessionState,
     (named, heirs): (&[Oid], &[Oid]),
     cascade: bool,
@@ -59,28 +59,28 @@ pub(crate) fn drop_dependents(
 ) -> Result<(), Report> {
     let gone = &[named, heirs].concat();
     let mut lines = Vec::new();
-    for heir in heirs.iter().filter_map(|oid| around.state.table(*oid)) {
+    for heir in heirs.iter().filter_map(|oid| context.state.table(*oid)) {
         let parent =
             heir.parents.iter().find(|parent| gone.contains(parent)).copied().unwrap_or(heir.oid);
         lines.push(format!(
             "{} depends on {}",
-            describe_relation(around, heir.oid),
-            describe_relation(around, parent)
+            describe_relation(context, heir.oid),
+            describe_relation(context, parent)
         ));
     }
     let mut dropped: Vec<Arc<View>> = Vec::new();
     let mut keys = Vec::new();
-    for table in gone.iter().filter_map(|oid| around.state.table(*oid)) {
+    for table in gone.iter().filter_map(|oid| context.state.table(*oid)) {
         keys.extend(referencing_keys(
-            around,
+            context,
             &table,
-            &describe_relation(around, table.oid),
+            &describe_relation(context, table.oid),
             |child, _| !gone.contains(&child.oid),
         ));
     }
-    lines.extend(keys.iter().map(|key| key.line(around)));
+    lines.extend(keys.iter().map(|key| key.line(context)));
     for relation in gone {
-        for dependent in views_reading(&around.state, *relation) {
+        for dependent in views_reading(&context.state, *relation) {
             if gone.contains(&dependent.view.oid)
                 || dropped.iter().any(|v| v.oid == dependent.view.oid)
             {
@@ -88,21 +88,21 @@ pub(crate) fn drop_dependents(
             }
             lines.push(format!(
                 "{} depends on {}",
-                describe_relation(around, dependent.view.oid),
-                describe_relation(around, dependent.of)
+                describe_relation(context, dependent.view.oid),
+                describe_relation(context, dependent.of)
             ));
             dropped.push(dependent.view);
         }
     }
     let mut reading: Vec<Arc<Policy>> = Vec::new();
     for relation in gone.iter().copied().chain(dropped.iter().map(|view| view.oid)) {
-        for policy in policies_reading(&around.state, relation, None) {
+        for policy in policies_reading(&context.state, relation, None) {
             if !gone.contains(&policy.table) && !reading.iter().any(|known| known.oid == policy.oid)
             {
                 lines.push(format!(
                     "{} depends on {}",
-                    describe_policy(around, &policy),
-                    describe_relation(around, relation)
+                    describe_policy(context, &policy),
+                    describe_relation(context, relation)
                 ));
                 reading.push(policy);
             }
@@ -112,31 +112,36 @@ pub(crate) fn drop_dependents(
         return Ok(());
     }
     if !cascade {
-        let what = match named {
-            [only] => describe_relation(around, *only),
-            _ => "desired object(s)".to_owned(),
-        };
-        return Err(Report::new(
-            SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-            format!(
-                "cannot drop {what} because other objects depend on {}",
-                if named.len() == 1 { "it" } else { "them" }
-            ),
-        )
-        .with_detail(lines.join("\n"))
-        .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        return Err(dependents_exist(context, named, &lines));
     }
-    let heir_names = heirs.iter().map(|heir| describe_relation(around, *heir));
+    let heir_names = heirs.iter().map(|heir| describe_relation(context, *heir));
     let names = heir_names
-        .chain(keys.iter().map(|key| key.described(around)))
-        .chain(dropped.iter().map(|v| describe_relation(around, v.oid)));
-    let names = names.chain(reading.iter().map(|policy| describe_policy(around, policy)));
+        .chain(keys.iter().map(|key| key.described(context)))
+        .chain(dropped.iter().map(|v| describe_relation(context, v.oid)));
+    let names = names.chain(reading.iter().map(|policy| describe_policy(context, policy)));
     session.notices.push(cascades_to(&names.collect::<Vec<_>>()));
     changes.extend(reading.iter().map(|policy| RoleChange::DropPolicy(policy.oid).into()));
-    changes.extend(drop_foreign_keys(around, &keys)?);
-    changes.extend(dropped.iter().map(|v| drop_view_change(&around.state, v.oid)));
+    changes.extend(drop_foreign_keys(context, &keys)?);
+    changes.extend(dropped.iter().map(|v| drop_view_change(&context.state, v.oid)));
     changes.extend(heirs.iter().map(|heir| Change::DropTable(*heir)));
     Ok(())
+}
+
+/// The error of a DROP without CASCADE. Each of `lines` describes one dependency.
+fn dependents_exist(context: &DdlContext, named: &[Oid], lines: &[String]) -> Report {
+    let what = match named {
+        [only] => describe_relation(context, *only),
+        _ => "desired object(s)".to_owned(),
+    };
+    Report::new(
+        SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+        format!(
+            "cannot drop {what} because other objects depend on {}",
+            if named.len() == 1 { "it" } else { "them" }
+        ),
+    )
+    .with_detail(lines.join("\n"))
+    .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
 }
 
 /// The policies of other tables that read a relation; of one column, all that need it.
@@ -159,9 +164,9 @@ pub(crate) fn policies_reading(
 
 /// The tables that inherit from some that are dropped, and go with them: each is followed by its
 /// own children.
-pub(crate) fn heirs(around: &DdlContext, gone: &[Oid]) -> Vec<Oid> {
+pub(crate) fn heirs(context: &DdlContext, gone: &[Oid]) -> Vec<Oid> {
     let children = |table: &Oid| {
-        around.state.children(*table).map(|child| child.oid).rev().collect::<Vec<_>>()
+        context.state.children(*table).map(|child| child.oid).rev().collect::<Vec<_>>()
     };
     let mut heirs: Vec<Oid> = Vec::new();
     let mut waiting: Vec<Oid> = gone.iter().rev().flat_map(children).collect();
@@ -175,11 +180,11 @@ pub(crate) fn heirs(around: &DdlContext, gone: &[Oid]) -> Vec<Oid> {
 }
 
 /// Adds the partitions of tables that are dropped: they are a part of their table.
-pub(crate) fn add_partitions(around: &DdlContext, gone: &mut Vec<Oid>) {
-    let divided = gone.iter().filter(|oid| {
-        around.state.table(**oid).is_some_and(|table| table.is_declaratively_partitioned())
+pub(crate) fn add_partitions(context: &DdlContext, gone: &mut Vec<Oid>) {
+    let partitioned = gone.iter().filter(|oid| {
+        context.state.table(**oid).is_some_and(|table| table.is_declaratively_partitioned())
     });
-    let partitions: Vec<Oid> = divided.flat_map(|table| heirs(around, &[*table])).collect();
+    let partitions: Vec<Oid> = partitioned.flat_map(|table| heirs(context, &[*table])).collect();
     for partition in partitions {
         if !gone.contains(&partition) {
             gone.push(partition);
@@ -190,13 +195,14 @@ pub(crate) fn add_partitions(around: &DdlContext, gone: &mut Vec<Oid>) {
 /// The tables beside those that go which have a sequence in a default: without these defaults, and
 /// with their names.
 pub(crate) fn defaults_using(
-    around: &DdlContext,
+    context: &DdlContext,
     sequence: Oid,
     gone: &[Oid],
 ) -> Vec<(Table, Vec<String>)> {
     let asks = format!("'{sequence}'::regclass");
     let mut found = Vec::new();
-    for table in around.state.tables_mentioning(sequence).filter(|table| !gone.contains(&table.oid))
+    for table in
+        context.state.tables_mentioning(sequence).filter(|table| !gone.contains(&table.oid))
     {
         let mut altered = Table::clone(table);
         let mut names = Vec::new();
@@ -206,7 +212,7 @@ pub(crate) fn defaults_using(
             names.push(format!(
                 "default value for column {} of {}",
                 quote_ident(&column.name),
-                describe_relation(around, table.oid)
+                describe_relation(context, table.oid)
             ));
             column.default = None;
         }

@@ -42,8 +42,8 @@ pub(crate) enum Caller {
     TypeCheck(Arc<UserType>, Oid),
 }
 
-/// What is called, as its callers name it.
-pub(crate) struct Called {
+/// A function or operator, as its callers name it.
+pub(crate) struct CalledObject {
     pub(crate) oid: Oid,
     /// As messages name it: `function f(integer)`.
     pub(crate) described: String,
@@ -83,16 +83,17 @@ impl Removals {
         }
     }
 
-    /// What calls something; behind `made`, where that is an operator that goes with its function.
+    /// The callers of an object. They come after `made` if that is an operator that is dropped with
+    /// its function.
     pub(crate) fn add_callers(
         &mut self,
-        around: &DdlContext,
-        called: &Called,
+        context: &DdlContext,
+        called: &CalledObject,
         made: Option<Oid>,
     ) -> Result<(), Report> {
         self.add_found(
-            around,
-            users(around, Some(called.oid), &|text| uses(text, called.oid)),
+            context,
+            users(context, Some(called.oid), &|text| uses(text, called.oid)),
             &called.described,
             made,
         )
@@ -101,7 +102,7 @@ impl Removals {
     /// The same for definitions that were found in another way.
     pub(crate) fn add_found(
         &mut self,
-        around: &DdlContext,
+        context: &DdlContext,
         mut callers: Found,
         on: &str,
         made: Option<Oid>,
@@ -115,17 +116,17 @@ impl Removals {
             }
             let mut lines = vec![(name, on.to_owned())];
             if let Caller::View(view) = &caller {
-                for dependent in views_reading(&around.state, *view) {
+                for dependent in views_reading(&context.state, *view) {
                     lines.push((
-                        describe_relation(around, dependent.view.oid),
-                        describe_relation(around, dependent.of),
+                        describe_relation(context, dependent.view.oid),
+                        describe_relation(context, dependent.of),
                     ));
-                    self.changes.push(drop_view_change(&around.state, dependent.view.oid));
+                    self.changes.push(drop_view_change(&context.state, dependent.view.oid));
                 }
             }
-            self.remove(around, caller)?;
+            self.remove(context, caller)?;
             match self.found.iter_mut().find(|(known, _)| Some(*known) == made) {
-                Some((_, behind)) => behind.extend(lines),
+                Some((_, following)) => following.extend(lines),
                 None => self.found.push((oid, lines)),
             }
         }
@@ -142,7 +143,7 @@ impl Removals {
         self.tables.entry(table.oid).or_insert_with(|| Table::clone(table))
     }
 
-    fn remove(&mut self, around: &DdlContext, caller: Caller) -> Result<(), Report> {
+    fn remove(&mut self, context: &DdlContext, caller: Caller) -> Result<(), Report> {
         match caller {
             Caller::Default(table, attnum) => {
                 let columns = &mut self.table(&table).columns;
@@ -152,7 +153,7 @@ impl Removals {
                     .for_each(|column| column.default = None);
             }
             Caller::Column(table, attnum) => {
-                let more = drop_plain_column(self.table(&table), attnum, around)?;
+                let more = drop_plain_column(self.table(&table), attnum, context)?;
                 self.changes.extend(more);
             }
             Caller::Check(table, check) => self.table(&table).checks.retain(|own| own.oid != check),
@@ -161,7 +162,7 @@ impl Removals {
             }
             Caller::Index(index) => self.changes.push(Change::DropIndex(index)),
             Caller::Policy(policy) => self.changes.push(RoleChange::DropPolicy(policy).into()),
-            Caller::View(view) => self.changes.push(drop_view_change(&around.state, view)),
+            Caller::View(view) => self.changes.push(drop_view_change(&context.state, view)),
             Caller::TypeCheck(ty, check) => {
                 let ty = self.types.entry(ty.oid).or_insert_with(|| UserType::clone(&ty));
                 if let UserTypeKind::Domain(domain) = &mut ty.kind {
@@ -169,7 +170,7 @@ impl Removals {
                 }
             }
             Caller::Type(ty) => {
-                self.changes.extend(around.dependents(&ty, &[]).dropped(around)?);
+                self.changes.extend(context.dependents(&ty, &[]).dropped(context)?);
                 self.changes.push(Change::DropType(ty.oid));
             }
         }
@@ -234,11 +235,11 @@ pub(crate) type Found = Vec<(Oid, String, Caller)>;
 /// The definitions with a text that `uses` something: among those that mention an object, or among
 /// all.
 pub(crate) fn users(
-    around: &DdlContext,
+    context: &DdlContext,
     mentioned: Option<Oid>,
     uses: &dyn Fn(&str) -> bool,
 ) -> Found {
-    let state = &around.state;
+    let state = &context.state;
     macro_rules! among {
         ($mentioning:ident, $all:ident) => {
             mentioned
@@ -255,21 +256,21 @@ pub(crate) fn users(
             Some(view) if uses(&view.query.text) => {
                 found.push((
                     table.oid,
-                    describe_relation(around, table.oid),
+                    describe_relation(context, table.oid),
                     Caller::View(table.oid),
                 ));
             }
             Some(_) => {}
-            None => of_table(around, table, uses, &mut found),
+            None => of_table(context, table, uses, &mut found),
         }
     }
     for view in among!(views_mentioning, views).filter(|view| uses(&view.query.text)) {
-        found.push((view.oid, describe_relation(around, view.oid), Caller::View(view.oid)));
+        found.push((view.oid, describe_relation(context, view.oid), Caller::View(view.oid)));
     }
     for policy in among!(policies_mentioning, policies)
         .filter(|policy| policy.using.iter().chain(&policy.check).any(|query| uses(&query.text)))
     {
-        found.push((policy.oid, describe_policy(around, policy), Caller::Policy(policy.oid)));
+        found.push((policy.oid, describe_policy(context, policy), Caller::Policy(policy.oid)));
     }
     for ty in among!(types_mentioning, all_user_types) {
         let Some(domain) = ty.domain() else { continue };
@@ -294,12 +295,12 @@ pub(crate) fn users(
 }
 
 fn of_table(
-    around: &DdlContext,
+    context: &DdlContext,
     table: &Arc<Table>,
     uses: &dyn Fn(&str) -> bool,
     found: &mut Found,
 ) {
-    let name = describe_relation(around, table.oid);
+    let name = describe_relation(context, table.oid);
     for column in table
         .visible_columns()
         .filter(|column| column.default.as_ref().is_some_and(|text| uses(text)))
@@ -322,7 +323,7 @@ fn of_table(
             Caller::Check(Arc::clone(table), check.oid),
         ));
     }
-    for index in around.state.indexes_of(table) {
+    for index in context.state.indexes_of(table) {
         let mut parts = index
             .columns
             .iter()
@@ -347,35 +348,35 @@ fn of_table(
 
 /// The triggers that call a function, with their tables.
 pub(crate) fn triggers_calling(
-    around: &DdlContext,
+    context: &DdlContext,
     function: Oid,
 ) -> Vec<(Arc<Table>, Oid, String)> {
     let of_table = |table: &Arc<Table>| -> Vec<(Arc<Table>, Oid, String)> {
         let calling = table.triggers.iter().filter(|trigger| trigger.function == function);
         calling.map(|trigger| (Arc::clone(table), trigger.oid, trigger.name.clone())).collect()
     };
-    around.state.tables_mentioning(function).flat_map(of_table).collect()
+    context.state.tables_mentioning(function).flat_map(of_table).collect()
 }
 
 /// What is made of a function: each with its name in messages, and the change that drops it.
 pub(crate) fn objects_built_on(
-    around: &DdlContext,
+    context: &DdlContext,
     routine: Oid,
 ) -> Vec<(Oid, String, Vec<Change>)> {
     let mut found: Vec<(Oid, String, Vec<Change>)> = Vec::new();
-    for operator in around.state.operators().filter(|operator| {
+    for operator in context.state.operators().filter(|operator| {
         operator.function.as_ref().is_some_and(|function| function.oid == routine)
     }) {
         found.push((
             operator.oid,
-            format!("operator {}", operator_signature(around, operator)),
-            drop_operator_changes(around, operator),
+            format!("operator {}", operator_signature(context, operator)),
+            drop_operator_changes(context, operator),
         ));
     }
-    for cast in around.state.casts().filter(|cast| cast.method == CastMethod::Function(routine)) {
+    for cast in context.state.casts().filter(|cast| cast.method == CastMethod::Function(routine)) {
         found.push((cast.oid, describe_cast(cast), vec![Change::DropCast(cast.oid)]));
     }
-    for aggregate in aggregates_using(around, routine) {
+    for aggregate in aggregates_using(context, routine) {
         found.push((
             aggregate.oid,
             format!("function {}", routine_signature(aggregate)),
@@ -386,8 +387,8 @@ pub(crate) fn objects_built_on(
 }
 
 /// The aggregates that call a function.
-fn aggregates_using(around: &DdlContext, function: Oid) -> impl Iterator<Item = &Arc<Routine>> {
-    around.state.routines_mentioning(function).filter(move |routine| {
+fn aggregates_using(context: &DdlContext, function: Oid) -> impl Iterator<Item = &Arc<Routine>> {
+    context.state.routines_mentioning(function).filter(move |routine| {
         let steps = routine
             .aggregate
             .iter()
@@ -396,7 +397,7 @@ fn aggregates_using(around: &DdlContext, function: Oid) -> impl Iterator<Item = 
     })
 }
 
-pub(crate) fn drop_operator_changes(around: &DdlContext, operator: &Operator) -> Vec<Change> {
+pub(crate) fn drop_operator_changes(context: &DdlContext, operator: &Operator) -> Vec<Change> {
     // Nobody speaks of it any more.
     let speaks = |other: &&Arc<Operator>| {
         other.oid != operator.oid && [other.commutator, other.negator].contains(&Some(operator.oid))
@@ -409,7 +410,7 @@ pub(crate) fn drop_operator_changes(around: &DdlContext, operator: &Operator) ->
             ..Operator::clone(other)
         })
     };
-    let mut changes: Vec<Change> = around.state.operators().filter(speaks).map(without).collect();
+    let mut changes: Vec<Change> = context.state.operators().filter(speaks).map(without).collect();
     changes.push(Change::DropOperator(operator.oid));
     changes
 }

@@ -40,7 +40,7 @@ enum Object {
 }
 
 impl Object {
-    /// By what it is sorted, and told from others.
+    /// The key by which it is sorted and distinguished from others.
     fn position(&self) -> (Oid, std::cmp::Reverse<usize>) {
         let (oid, part) = match self {
             Self::Type(ty) => (ty.oid, 0),
@@ -326,17 +326,17 @@ impl Dependents {
     }
 
     /// The changes that drop them.
-    pub(crate) fn dropped(&self, around: &DdlContext) -> Result<Vec<Change>, Report> {
+    pub(crate) fn dropped(&self, context: &DdlContext) -> Result<Vec<Change>, Report> {
         let (mut tables, mut types): (Vec<Table>, Vec<UserType>) = (Vec::new(), Vec::new());
         let (mut first, mut last) = (Vec::new(), Vec::new());
         for (object, _) in &self.found {
             match object {
                 Object::Type(ty) => {
-                    last.extend(dropped_with(around, ty));
+                    last.extend(dropped_with(context, ty));
                     last.push(Change::DropType(ty.oid));
                 }
                 Object::Routine(routine) => first.push(Change::DropRoutine(routine.oid)),
-                Object::View(view, _) => first.push(drop_view_change(&around.state, view.oid)),
+                Object::View(view, _) => first.push(drop_view_change(&context.state, view.oid)),
                 Object::Table(table) => last.push(Change::DropTable(table.oid)),
                 Object::Column(of, attnum) => {
                     let at =
@@ -344,7 +344,7 @@ impl Dependents {
                             tables.push(Table::clone(of));
                             tables.len() - 1
                         });
-                    first.extend(drop_plain_column(&mut tables[at], *attnum, around)?);
+                    first.extend(drop_plain_column(&mut tables[at], *attnum, context)?);
                 }
                 Object::Attribute(of, position) => {
                     let at = types.iter().position(|ty| ty.oid == of.oid).unwrap_or_else(|| {
@@ -370,10 +370,10 @@ impl Dependents {
 }
 
 /// What goes with a type: with one of ranges that of its multiranges, and the constructors of both.
-pub(crate) fn dropped_with(around: &DdlContext, ty: &UserType) -> Vec<Change> {
-    let Some(multirange) = multirange_of(around, ty) else { return Vec::new() };
+pub(crate) fn dropped_with(context: &DdlContext, ty: &UserType) -> Vec<Change> {
+    let Some(multirange) = multirange_of(context, ty) else { return Vec::new() };
 
-    let constructors = around
+    let constructors = context
         .state
         .routines_mentioning(ty.oid)
         .filter(|routine| constructed(routine) == Some(ty.oid));
@@ -384,8 +384,8 @@ pub(crate) fn dropped_with(around: &DdlContext, ty: &UserType) -> Vec<Change> {
 }
 
 /// What drops the casts from and to a type.
-pub(crate) fn casts_of_type(around: &DdlContext, ty: Oid) -> impl Iterator<Item = Change> {
+pub(crate) fn casts_of_type(context: &DdlContext, ty: Oid) -> impl Iterator<Item = Change> {
     let is_of =
         move |cast: &&Arc<Cast>| [cast.from, cast.to].iter().any(|side| side.element().oid() == ty);
-    around.state.casts().filter(is_of).map(|cast| Change::DropCast(cast.oid))
+    context.state.casts().filter(is_of).map(|cast| Change::DropCast(cast.oid))
 }

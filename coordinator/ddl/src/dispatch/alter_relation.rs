@@ -43,10 +43,18 @@ pub(super) async fn execute(
     let (kind, if_exists, name) = (alter.kind, alter.if_exists, &alter.name);
     match alter.actions.as_slice() {
         [TableAction::Rename(to)] => {
-            rename::execute(session, kind, if_exists, name, &rename::To::Name(folded(to))).await?
+            rename::execute(session, kind, if_exists, name, &rename::Destination::Name(folded(to)))
+                .await?
         }
         [TableAction::SetSchema(to)] => {
-            rename::execute(session, kind, if_exists, name, &rename::To::Schema(folded(to))).await?
+            rename::execute(
+                session,
+                kind,
+                if_exists,
+                name,
+                &rename::Destination::Schema(folded(to)),
+            )
+            .await?
         }
         [TableAction::OwnerTo(to)] => {
             let object = OwnedObject::Relation { kind, if_exists, name: name.clone() };
@@ -59,11 +67,11 @@ pub(super) async fn execute(
 
 /// Whether the statement only makes rows or index entries again, and can do so while others write.
 pub(super) fn is_online(session: &SessionState, alter: &AlterTable) -> bool {
-    let around = DdlContext::of(session);
+    let context = DdlContext::of(session);
     let is_shared = |table: Arc<Table>| {
-        !is_temporary(&around.state, &table) && require_protocol(&around.state).is_ok()
+        !is_temporary(&context.state, &table) && require_protocol(&context.state).is_ok()
     };
-    let is_shared = around.table(&alter.name).ok().flatten().map(is_shared);
+    let is_shared = context.table(&alter.name).ok().flatten().map(is_shared);
     match (alter.actions.as_slice(), is_shared) {
         ([TableAction::PartitionBy { .. }], Some(is_shared)) => is_shared,
         ([TableAction::Options(options)], Some(is_shared)) => {
@@ -76,12 +84,12 @@ pub(super) fn is_online(session: &SessionState, alter: &AlterTable) -> bool {
 
 /// Actions that relations have or have not by their kind.
 async fn change(session: &mut SessionState, alter: &AlterTable) -> Result<(), Report> {
-    let (around, name) = (DdlContext::of(session), &alter.name);
+    let (context, name) = (DdlContext::of(session), &alter.name);
     let bare = split_name(name)?.1;
     let must_be = |kinds: &[ObjectKind]| {
         if kinds.contains(&alter.kind) { Ok(()) } else { Err(wrong_kind(name, alter.kind)) }
     };
-    if let Some(table) = around.table(name)? {
+    if let Some(table) = context.table(name)? {
         must_be(if table.materialized.is_some() {
             &[ObjectKind::Table, ObjectKind::MaterializedView]
         } else {
@@ -89,27 +97,27 @@ async fn change(session: &mut SessionState, alter: &AlterTable) -> Result<(), Re
         })?;
         return of_table(session, alter, &table).await;
     }
-    if around.view(name)?.is_some() {
+    if context.view(name)?.is_some() {
         must_be(&[ObjectKind::Table, ObjectKind::View])?;
         for action in &alter.actions {
             views::alter(session, name, action).await?;
         }
         return Ok(());
     }
-    if around.index(name)?.is_some() || key_constraint(&around, name)?.is_some() {
+    if context.index(name)?.is_some() || key_constraint(&context, name)?.is_some() {
         must_be(&[ObjectKind::Table, ObjectKind::Index])?;
         return of_index(session, alter, &bare).await;
     }
-    if around.sequence(name)?.is_some() {
+    if context.sequence(name)?.is_some() {
         must_be(&[ObjectKind::Table, ObjectKind::Sequence])?;
         return alter.actions.iter().try_for_each(|action| match action {
             TableAction::Storage { words: "SET LOGGED" | "SET UNLOGGED", .. } => Ok(()),
             other => Err(unsupported_action(other, &bare, "sequences")),
         });
     }
-    if let Some(ty) = around
+    if let Some(ty) = context
         .user_type(name)?
-        .filter(|ty| ty.rows().is_some() && around.state.user_type(ty.oid).is_some())
+        .filter(|ty| ty.rows().is_some() && context.state.user_type(ty.oid).is_some())
     {
         let message = format!("\"{}\" is a composite type", ty.name);
         return Err(
@@ -117,7 +125,7 @@ async fn change(session: &mut SessionState, alter: &AlterTable) -> Result<(), Re
         );
     }
     if !alter.if_exists {
-        return Err(around.missing(name));
+        return Err(context.missing(name));
     }
     session.notices.push(skipped_relation(name));
     Ok(())
@@ -129,10 +137,10 @@ async fn of_index(
     bare: &str,
 ) -> Result<(), Report> {
     for action in &alter.actions {
-        let around = DdlContext::of(session);
+        let context = DdlContext::of(session);
         match action {
             TableAction::AttachPartition { partition, bound: None } => {
-                partition_indexes::attach(&around, &alter.name, partition)?
+                partition_indexes::attach(&context, &alter.name, partition)?
             }
             TableAction::Options(_) | TableAction::Storage { .. } => {
                 ignored_options::check_index(bare, action)?
@@ -147,12 +155,12 @@ async fn of_index(
             )
         };
         if placement::changes_entries(options) {
-            let index = around
+            let index = context
                 .index(&alter.name)?
                 .ok_or_else(|| gone().with_detail("The table's rows are stored by this key."))?;
             Box::pin(placement::change(session, &index, options)).await?;
         } else if options.iter().any(|(name, _)| OF_POLICIES.contains(&folded(name).as_str())) {
-            let found = around.index(&alter.name)?.ok_or_else(gone)?;
+            let found = context.index(&alter.name)?.ok_or_else(gone)?;
             locked(session, found.table).await?;
             let index = session.state().index(found.oid).ok_or_else(gone)?;
             repartition::set_of_index(session, &index, options).await?;

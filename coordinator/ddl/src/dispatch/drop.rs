@@ -53,78 +53,36 @@ pub(super) async fn execute(
                 other => return Err(Report::unsupported(format!("DROP {other}"))),
             };
             for _ in 0..ATTEMPTS_MAX {
-                let around = DdlContext::of(session);
+                let context = DdlContext::of(session);
                 let mut changes = Vec::new();
                 let mut gone = Vec::new();
                 for name in names {
-                    match object_type {
-                        ObjectType::Type => drop_type(
-                            &around,
-                            name,
-                            (*if_exists, *cascade),
-                            None,
-                            session,
-                            &mut changes,
-                        )?,
-                        ObjectType::Sequence => {
-                            sequence(&around, name, *if_exists, *cascade, session, &mut changes)?
-                        }
-                        ObjectType::Table => {
-                            gone.extend(found_table(&around, name, false, *if_exists, session)?)
-                        }
-                        ObjectType::MaterializedView => {
-                            gone.extend(found_table(&around, name, true, *if_exists, session)?)
-                        }
-                        ObjectType::View => {
-                            gone.extend(found_view(&around, name, *if_exists, session)?)
-                        }
-                        ObjectType::Collation => match around.drop_collation(name, *cascade)? {
-                            Some(change) => changes.push(change),
-                            None if *if_exists => {
-                                session.notices.push(skipped_object("collation", &plain_name(name)))
-                            }
-                            None => {
-                                let message = format!(
-                                    "collation \"{}\" for encoding \"UTF8\" does not exist",
-                                    plain_name(name)
-                                );
-                                return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
-                            }
-                        },
-                        ObjectType::Index => drop_index(
-                            &around,
-                            name,
-                            (*if_exists, *cascade),
-                            session,
-                            &mut changes,
-                        )?,
-                        _ => drop_schema::drop_schema(
-                            &around,
-                            name,
-                            *if_exists,
-                            *cascade,
-                            session,
-                            &mut changes,
-                        )?,
-                    }
+                    drop_one(
+                        &context,
+                        session,
+                        (*object_type, name),
+                        (*if_exists, *cascade),
+                        &mut gone,
+                        &mut changes,
+                    )?;
                 }
-                add_partitions(&around, &mut gone);
-                let heirs = heirs(&around, &gone);
-                if !are_locked(session, &around, &gone).await?
-                    || !are_locked(session, &around, &heirs).await?
+                add_partitions(&context, &mut gone);
+                let heirs = heirs(&context, &gone);
+                if !are_locked(session, &context, &gone).await?
+                    || !are_locked(session, &context, &heirs).await?
                 {
                     continue;
                 }
-                drop_dependents(&around, session, (&gone, &heirs), *cascade, &mut changes)?;
-                used_rows(&around, session, &gone, *cascade, &mut changes)?;
-                used_sequences(&around, session, (&gone, &heirs), *cascade, &mut changes)?;
+                drop_dependents(&context, session, (&gone, &heirs), *cascade, &mut changes)?;
+                used_rows(&context, session, &gone, *cascade, &mut changes)?;
+                used_sequences(&context, session, (&gone, &heirs), *cascade, &mut changes)?;
                 changes.extend(gone.iter().map(|oid| match object_type {
                     ObjectType::View => Change::DropView(*oid),
                     _ => Change::DropTable(*oid),
                 }));
-                changes.extend(partitioned_tables(&around.state, &gone)?);
+                changes.extend(partitioned_tables(&context.state, &gone)?);
                 if changes.is_empty()
-                    || propose(session, around.state.version(), &changes).await?.is_some()
+                    || propose(session, context.state.version(), &changes).await?.is_some()
                 {
                     return Ok(StatementResult::Command(verb.into()));
                 }
@@ -134,6 +92,43 @@ pub(super) async fn execute(
         Statement::DropDomain(drop) => drop_domain(session, drop).await,
         other => Err(Report::unsupported(format!("the statement {other}"))),
     }
+}
+
+/// Handles one name of a DROP. A table or view is added to `gone`, because it must be locked first;
+/// the removal of any other object is added to `changes`.
+fn drop_one(
+    context: &DdlContext,
+    session: &mut SessionState,
+    (object_type, name): (ObjectType, &ObjectName),
+    (if_exists, cascade): (bool, bool),
+    gone: &mut Vec<Oid>,
+    changes: &mut Vec<Change>,
+) -> Result<(), Report> {
+    match object_type {
+        ObjectType::Type => drop_type(context, name, (if_exists, cascade), None, session, changes)?,
+        ObjectType::Sequence => sequence(context, name, if_exists, cascade, session, changes)?,
+        ObjectType::Table => gone.extend(found_table(context, name, false, if_exists, session)?),
+        ObjectType::MaterializedView => {
+            gone.extend(found_table(context, name, true, if_exists, session)?)
+        }
+        ObjectType::View => gone.extend(found_view(context, name, if_exists, session)?),
+        ObjectType::Collation => match context.drop_collation(name, cascade)? {
+            Some(change) => changes.push(change),
+            None if if_exists => {
+                session.notices.push(skipped_object("collation", &plain_name(name)))
+            }
+            None => {
+                let message = format!(
+                    "collation \"{}\" for encoding \"UTF8\" does not exist",
+                    plain_name(name)
+                );
+                return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
+            }
+        },
+        ObjectType::Index => drop_index(context, name, (if_exists, cascade), session, changes)?,
+        _ => drop_schema::drop_schema(context, name, if_exists, cascade, session, changes)?,
+    }
+    Ok(())
 }
 
 /// The tables that lose partitions and stay: a snapshot from before has the partitions' rows in
@@ -154,17 +149,18 @@ async fn drop_domain(
 ) -> Result<StatementResult, Report> {
     let cascade = matches!(drop.drop_behavior, Some(DropBehavior::Cascade));
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
+        let context = DdlContext::of(session);
         let mut changes = Vec::new();
         drop_type(
-            &around,
+            &context,
             &drop.name,
             (drop.if_exists, cascade),
             Some("domain"),
             session,
             &mut changes,
         )?;
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        if changes.is_empty()
+            || propose(session, context.state.version(), &changes).await?.is_some()
         {
             return Ok(StatementResult::Command("DROP DOMAIN".into()));
         }
@@ -175,13 +171,13 @@ async fn drop_domain(
 /// Locks the tables that go; `false` when they have changed before they were locked.
 async fn are_locked(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     gone: &[Oid],
 ) -> Result<bool, Report> {
-    for table in gone.iter().filter_map(|oid| around.state.table(*oid)) {
+    for table in gone.iter().filter_map(|oid| context.state.table(*oid)) {
         refuse_pending(session, &table, "DROP TABLE")?;
         if !session.schema_changes.as_ref().is_some_and(|changes| changes.has_made(&table)) {
-            lock_to_drop(session, &around.state, &table).await?;
+            lock_to_drop(session, &context.state, &table).await?;
         }
         if session.state().table(table.oid).is_none_or(|now| now != table) {
             return Ok(false);
@@ -192,21 +188,21 @@ async fn are_locked(
 
 /// A table does not go while columns of others have its row type, unless they go too.
 fn used_rows(
-    around: &DdlContext,
+    context: &DdlContext,
     session: &mut SessionState,
     gone: &[Oid],
     cascade: bool,
     changes: &mut Vec<Change>,
 ) -> Result<(), Report> {
     for (relation, ty) in
-        gone.iter().filter_map(|oid| Some((oid, around.state.user_types().of_relation(*oid)?)))
+        gone.iter().filter_map(|oid| Some((oid, context.state.user_types().of_relation(*oid)?)))
     {
-        let used = around.dependents(ty, gone);
+        let used = context.dependents(ty, gone);
         if used.is_empty() {
             continue;
         }
         if !cascade {
-            let kind = if around.state.view(*relation).is_some() { "view" } else { "table" };
+            let kind = if context.state.view(*relation).is_some() { "view" } else { "table" };
             let message =
                 format!("cannot drop {kind} {} because other objects depend on it", ty.name);
             return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
@@ -214,14 +210,14 @@ fn used_rows(
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
         session.notices.push(cascades_to(&used.names()));
-        changes.extend(used.dropped(around)?);
+        changes.extend(used.dropped(context)?);
     }
     Ok(())
 }
 
 /// A table does not go while a default elsewhere asks one of its sequences, unless that goes too.
 fn used_sequences(
-    around: &DdlContext,
+    context: &DdlContext,
     session: &mut SessionState,
     (gone, heirs): (&[Oid], &[Oid]),
     cascade: bool,
@@ -229,9 +225,9 @@ fn used_sequences(
 ) -> Result<(), Report> {
     let all = [gone, heirs].concat();
     let (mut names, mut lines) = (Vec::new(), Vec::new());
-    for sequence in all.iter().flat_map(|table| around.state.sequences_of(*table)) {
-        for (table, defaults) in defaults_using(around, sequence.oid, &all) {
-            let on = describe_relation(around, sequence.oid);
+    for sequence in all.iter().flat_map(|table| context.state.sequences_of(*table)) {
+        for (table, defaults) in defaults_using(context, sequence.oid, &all) {
+            let on = describe_relation(context, sequence.oid);
             lines.extend(defaults.iter().map(|name| format!("{name} depends on {on}")));
             names.extend(defaults);
             changes.push(Change::AlterTable(table));
@@ -242,7 +238,7 @@ fn used_sequences(
     }
     if !cascade {
         let what = if let [only] = gone {
-            describe_relation(around, *only)
+            describe_relation(context, *only)
         } else {
             "desired object(s)".to_owned()
         };
@@ -260,21 +256,21 @@ fn used_sequences(
 
 /// DROP TYPE, or DROP DOMAIN, which wants a domain.
 fn drop_type(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
     (if_exists, cascade): (bool, bool),
     kind: Option<&str>,
     session: &mut SessionState,
     changes: &mut Vec<Change>,
 ) -> Result<(), Report> {
-    match around.user_type(name)? {
+    match context.user_type(name)? {
         Some(ty) if kind.is_some() && ty.domain().is_none() => {
             return Err(Report::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("\"{}\" is not a domain", plain_name(name)),
             ));
         }
-        Some(ty) => changes.extend(type_statements::drop_type(around, session, &ty, cascade)?),
+        Some(ty) => changes.extend(type_statements::drop_type(context, session, &ty, cascade)?),
         None if if_exists => session.notices.push(skipped_object("type", &plain_name(name))),
         None => {
             let own = built_in_objects::own_type(name).and_then(SqlType::from_oid);
@@ -288,64 +284,63 @@ fn drop_type(
 }
 
 fn sequence(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
     if_exists: bool,
     cascade: bool,
     session: &mut SessionState,
     changes: &mut Vec<Change>,
 ) -> Result<(), Report> {
-    match around.sequence(name)? {
-        Some(sequence) => sequence::drop_sequence(around, &sequence, cascade, session, changes),
-        None => not_found(around, name, ("sequence", "a"), if_exists, session).map(|_| ()),
+    match context.sequence(name)? {
+        Some(sequence) => sequence::drop_sequence(context, &sequence, cascade, session, changes),
+        None => not_found(context, name, ("sequence", "a"), if_exists, session).map(|_| ()),
     }
 }
 
 fn found_table(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
     materialized: bool,
     if_exists: bool,
     session: &mut SessionState,
 ) -> Result<Option<Oid>, Report> {
     let kind = if materialized { "materialized view" } else { "table" };
-    match around.table(name)? {
+    match context.table(name)? {
         Some(table) if table.materialized.is_some() == materialized => Ok(Some(table.oid)),
-        _ => not_found(around, name, (kind, "a"), if_exists, session),
+        _ => not_found(context, name, (kind, "a"), if_exists, session),
     }
 }
 
 fn found_view(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
     if_exists: bool,
     session: &mut SessionState,
 ) -> Result<Option<Oid>, Report> {
-    match around.view(name)? {
+    match context.view(name)? {
         Some(view) => Ok(Some(view.oid)),
-        None => not_found(around, name, ("view", "a"), if_exists, session),
+        None => not_found(context, name, ("view", "a"), if_exists, session),
     }
 }
 
-/// What there is in place of the object that was to be dropped: something of another kind, or
-/// nothing.
+/// What exists instead of the object to drop: an object of another kind, or nothing.
 fn not_found(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
     (kind, article): (&str, &str),
     if_exists: bool,
     session: &mut SessionState,
 ) -> Result<Option<Oid>, Report> {
     let (schema, bare) = split_name(name)?;
-    let other = if around.table(name)?.is_some_and(|table| table.materialized.is_some()) {
+    let other = if context.table(name)?.is_some_and(|table| table.materialized.is_some()) {
         Some(("MATERIALIZED VIEW", "a materialized view"))
-    } else if around.table(name)?.is_some() {
+    } else if context.table(name)?.is_some() {
         Some(("TABLE", "a table"))
-    } else if around.view(name)?.is_some() {
+    } else if context.view(name)?.is_some() {
         Some(("VIEW", "a view"))
-    } else if around.sequence(name)?.is_some() {
+    } else if context.sequence(name)?.is_some() {
         Some(("SEQUENCE", "a sequence"))
-    } else if around.index(name)?.is_some() {
+    } else if context.index(name)?.is_some() {
         Some(("INDEX", "an index"))
     } else {
         None
@@ -357,9 +352,9 @@ fn not_found(
         )
         .with_hint(format!("Use DROP {verb} to remove {what}.")));
     }
-    let schema = schema.map(|schema| around.settings.schema_meant(&schema).to_owned());
+    let schema = schema.map(|schema| context.settings.schema_meant(&schema).to_owned());
     if let Some(schema) =
-        schema.filter(|s| around.state.schema_named(s).is_none() && !lookup::schema_exists(s))
+        schema.filter(|s| context.state.schema_named(s).is_none() && !lookup::schema_exists(s))
     {
         if if_exists {
             session.notices.push(skipped_object("schema", &schema));
@@ -381,15 +376,15 @@ fn not_found(
 }
 
 fn drop_index(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
     (if_exists, cascade): (bool, bool),
     session: &mut SessionState,
     changes: &mut Vec<Change>,
 ) -> Result<(), Report> {
-    match around.index(name)? {
+    match context.index(name)? {
         Some(index) => {
-            let owner = around.state.table(index.table);
+            let owner = context.state.table(index.table);
             let constraint = owner.as_ref().and_then(|t| {
                 t.uniques
                     .iter()
@@ -407,20 +402,21 @@ fn drop_index(
                     )));
             }
             if let Some(table) = &owner {
-                partition_indexes::refuse_part(around, table, &index)?;
+                partition_indexes::refuse_part(context, table, &index)?;
                 changes.extend(
-                    partition_indexes::parts(around, table, &index)
+                    partition_indexes::parts(context, table, &index)
                         .into_iter()
                         .map(Change::DropIndex),
                 );
                 let what = format!("index {}", index.name);
-                let keys = referencing_keys(around, table, &what, |_, key| key.unique == index.oid);
-                changes.extend(cascade_to_foreign_keys(around, session, &what, &keys, cascade)?);
+                let keys =
+                    referencing_keys(context, table, &what, |_, key| key.unique == index.oid);
+                changes.extend(cascade_to_foreign_keys(context, session, &what, &keys, cascade)?);
             }
             changes.push(Change::DropIndex(index.oid));
         }
         None => {
-            if let Some((table, _)) = key_constraint(around, name)? {
+            if let Some((table, _)) = key_constraint(context, name)? {
                 let index = split_name(name)?.1;
                 let message = format!(
                     "cannot drop index {index} because constraint {index} on table {} requires it",
@@ -432,7 +428,7 @@ fn drop_index(
                         table.name
                     )));
             }
-            not_found(around, name, ("index", "an"), if_exists, session).map_err(|error| {
+            not_found(context, name, ("index", "an"), if_exists, session).map_err(|error| {
                 match error.sqlstate {
                     SqlState::UNDEFINED_TABLE => {
                         Report { sqlstate: SqlState::UNDEFINED_OBJECT, ..error }

@@ -12,7 +12,8 @@ use syntax::statement::role::RoleName;
 use types::text::quoting::quote_ident;
 
 use crate::dispatch::drop;
-use crate::role::owners::{owned_objects, required, roles_of};
+use crate::role::owners::{required, roles_of};
+use crate::role::role_dependents::owned_objects;
 use crate::role::roles::{Work, is_bootstrap};
 
 /// Drops what roles own, kind by kind.
@@ -151,37 +152,14 @@ fn drop_statements(
             let drop = DropDomain { if_exists: false, name, drop_behavior: Some(behavior) };
             statements.push(DropStatement::Plain(Box::new(Statement::DropDomain(drop))));
         } else {
-            let relation = state.table(oid).map(|table| (table.schema, table.name.clone()));
-            let relation =
-                relation.or_else(|| state.view(oid).map(|view| (view.schema, view.name.clone())));
-            let relation = relation.or_else(|| {
-                state.sequence(oid).map(|sequence| (sequence.schema, sequence.name.clone()))
-            });
-            let other = || state.user_type(oid).map(|ty| (ty.schema, ty.name.to_string()));
-            let collation = || {
-                state
-                    .collations()
-                    .find(|found| found.oid == oid)
-                    .map(|found| (found.schema, found.name.to_string()))
-            };
-            let named = relation
-                .or_else(other)
-                .or_else(collation)
-                .and_then(|(schema, name)| in_schema(schema, &name));
+            let named =
+                schema_and_name(state, oid).and_then(|(schema, name)| in_schema(schema, &name));
             names.extend(named.or_else(|| {
                 state.schema(oid).map(|schema| ObjectName::from(vec![quoted(&schema.name)]))
             }));
         }
     }
-    let object_type = match kind {
-        "view" => ObjectType::View,
-        "materialized view" => ObjectType::MaterializedView,
-        "table" => ObjectType::Table,
-        "sequence" => ObjectType::Sequence,
-        "type" => ObjectType::Type,
-        "collation" => ObjectType::Collation,
-        _ => ObjectType::Schema,
-    };
+    let object_type = object_type(kind);
     if !names.is_empty() {
         let drop = Statement::Drop {
             object_type,
@@ -196,4 +174,33 @@ fn drop_statements(
         statements.push(DropStatement::Plain(Box::new(drop)));
     }
     statements
+}
+
+fn object_type(kind: &str) -> ObjectType {
+    match kind {
+        "view" => ObjectType::View,
+        "materialized view" => ObjectType::MaterializedView,
+        "table" => ObjectType::Table,
+        "sequence" => ObjectType::Sequence,
+        "type" => ObjectType::Type,
+        "collation" => ObjectType::Collation,
+        _ => ObjectType::Schema,
+    }
+}
+
+/// The schema and name of a table, view, sequence, type or collation.
+fn schema_and_name(state: &CatalogState, oid: Oid) -> Option<(Oid, String)> {
+    let relation = state.table(oid).map(|table| (table.schema, table.name.clone()));
+    let relation =
+        relation.or_else(|| state.view(oid).map(|view| (view.schema, view.name.clone())));
+    let relation = relation
+        .or_else(|| state.sequence(oid).map(|sequence| (sequence.schema, sequence.name.clone())));
+    let other = || state.user_type(oid).map(|ty| (ty.schema, ty.name.to_string()));
+    let collation = || {
+        state
+            .collations()
+            .find(|found| found.oid == oid)
+            .map(|found| (found.schema, found.name.to_string()))
+    };
+    relation.or_else(other).or_else(collation)
 }

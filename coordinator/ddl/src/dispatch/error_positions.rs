@@ -12,10 +12,11 @@ use syntax::parse::{ParsedStatement, Syntax};
 use syntax::rewrite::domain::domain_name;
 use syntax::statement::object::ObjectStatement;
 
-/// The error with its place in the statement. PostgreSQL tells the place of those alone that it
-/// finds while it still has the statement's text.
+/// The error with its position in the statement. PostgreSQL reports a position only for errors that
+/// it finds while it still has the statement's text.
 pub(super) fn located(report: Report, statement: &ParsedStatement) -> Report {
-    if matches!(&statement.syntax, Syntax::Object(object) if !matches!(object.as_ref(), ObjectStatement::AlterTable(_)))
+    if let Syntax::Object(object) = &statement.syntax
+        && !matches!(object.as_ref(), ObjectStatement::AlterTable(_))
     {
         return report;
     }

@@ -16,7 +16,7 @@ use crate::lookup::new_names::{is_name_taken, refuse_taken_name};
 use crate::lookup::relations::{key_constraint, skipped_relation, wrong_kind};
 
 /// What becomes of a relation.
-pub(crate) enum To {
+pub(crate) enum Destination {
     Name(String),
     Schema(String),
 }
@@ -26,21 +26,22 @@ pub(super) async fn execute(
     kind: ObjectKind,
     if_exists: bool,
     name: &ObjectName,
-    to: &To,
+    to: &Destination,
 ) -> Result<(), Report> {
     if let Some(table) = DdlContext::of(session).table(name)? {
         locked(session, table.oid).await?;
     }
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let Some(changes) = relation(&around, kind, name, to)? else {
+        let context = DdlContext::of(session);
+        let Some(changes) = relation(&context, kind, name, to)? else {
             if !if_exists {
-                return Err(around.missing(name));
+                return Err(context.missing(name));
             }
             session.notices.push(skipped_relation(name));
             return Ok(());
         };
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        if changes.is_empty()
+            || propose(session, context.state.version(), &changes).await?.is_some()
         {
             return Ok(());
         }
@@ -50,42 +51,42 @@ pub(super) async fn execute(
 
 /// The changes of a relation; `None` when there is none of the name.
 fn relation(
-    around: &DdlContext,
+    context: &DdlContext,
     kind: ObjectKind,
     name: &ObjectName,
-    to: &To,
+    to: &Destination,
 ) -> Result<Option<Vec<Change>>, Report> {
     // PostgreSQL lets ALTER INDEX give a new name to anything.
-    let renames = kind == ObjectKind::Index && matches!(to, To::Name(_));
+    let renames = kind == ObjectKind::Index && matches!(to, Destination::Name(_));
     let must_be = |kinds: &[ObjectKind]| {
         if renames || kinds.contains(&kind) { Ok(()) } else { Err(wrong_kind(name, kind)) }
     };
-    if let Some(sequence) = around.sequence(name)? {
+    if let Some(sequence) = context.sequence(name)? {
         must_be(&[ObjectKind::Sequence, ObjectKind::Table])?;
-        return Ok(Some(sequence_changes(around, &sequence, to)?));
+        return Ok(Some(sequence_changes(context, &sequence, to)?));
     }
-    if let Some(view) = around.view(name)? {
+    if let Some(view) = context.view(name)? {
         must_be(&[ObjectKind::View, ObjectKind::Table])?;
-        return Ok(Some(view_changes(around, &view, to)?));
+        return Ok(Some(view_changes(context, &view, to)?));
     }
-    if let Some(index) = around.index(name)? {
+    if let Some(index) = context.index(name)? {
         must_be(&[ObjectKind::Index, ObjectKind::Table])?;
         return match (kind, to) {
-            (ObjectKind::Index, To::Schema(_)) => Err(wrong_kind(name, ObjectKind::Table)),
-            _ => Ok(Some(index_changes(around, &index, to)?)),
+            (ObjectKind::Index, Destination::Schema(_)) => Err(wrong_kind(name, ObjectKind::Table)),
+            _ => Ok(Some(index_changes(context, &index, to)?)),
         };
     }
-    if let Some(table) = around.table(name)? {
+    if let Some(table) = context.table(name)? {
         must_be(if table.materialized.is_some() {
             &[ObjectKind::Table, ObjectKind::MaterializedView]
         } else {
             &[ObjectKind::Table]
         })?;
-        return Ok(Some(table_changes(around, &table, to)?));
+        return Ok(Some(table_changes(context, &table, to)?));
     }
-    match key_constraint(around, name)? {
+    match key_constraint(context, name)? {
         Some((table, oid)) if kind == ObjectKind::Index => {
-            Ok(Some(key_changes(around, &table, oid, to)?))
+            Ok(Some(key_changes(context, &table, oid, to)?))
         }
         Some(_) => Err(wrong_kind(name, kind)),
         None => Ok(None),
@@ -94,7 +95,7 @@ fn relation(
 
 /// A schema that something moves to, in which its name must be free.
 fn target_schema(
-    around: &DdlContext,
+    context: &DdlContext,
     schema: &str,
     name: &str,
     from: Oid,
@@ -102,18 +103,18 @@ fn target_schema(
     let missing = || {
         Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"))
     };
-    let found = around.state.schema_named(schema).ok_or_else(missing)?.oid;
+    let found = context.state.schema_named(schema).ok_or_else(missing)?.oid;
     if found == from {
         return Ok(None);
     }
     let is_temporary =
-        |oid: Oid| around.state.schema(oid).is_some_and(|schema| schema.owner.is_some());
+        |oid: Oid| context.state.schema(oid).is_some_and(|schema| schema.owner.is_some());
     if is_temporary(found) || is_temporary(from) {
         let message = "cannot move objects into or out of temporary schemas";
         return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    refuse_taken_there(around, found, name)?;
-    if let Some(ty) = around.state.user_types().named(schema, name) {
+    refuse_taken_there(context, found, name)?;
+    if let Some(ty) = context.state.user_types().named(schema, name) {
         // Types of rows are relations to PostgreSQL.
         let (what, code) = match ty.rows() {
             Some(_) => ("relation", SqlState::DUPLICATE_TABLE),
@@ -127,11 +128,11 @@ fn target_schema(
     Ok(Some(found))
 }
 
-fn refuse_taken_there(around: &DdlContext, schema: Oid, name: &str) -> Result<(), Report> {
-    if !is_name_taken(&around.state, schema, name) {
+fn refuse_taken_there(context: &DdlContext, schema: Oid, name: &str) -> Result<(), Report> {
+    if !is_name_taken(&context.state, schema, name) {
         return Ok(());
     }
-    let schema = around.state.schema(schema).map(|schema| schema.name.clone()).unwrap_or_default();
+    let schema = context.state.schema(schema).map(|schema| schema.name.clone()).unwrap_or_default();
     Err(Report::new(
         SqlState::DUPLICATE_TABLE,
         format!("relation \"{name}\" already exists in schema \"{schema}\""),
@@ -139,21 +140,21 @@ fn refuse_taken_there(around: &DdlContext, schema: Oid, name: &str) -> Result<()
 }
 
 fn sequence_changes(
-    around: &DdlContext,
+    context: &DdlContext,
     sequence: &Sequence,
-    to: &To,
+    to: &Destination,
 ) -> Result<Vec<Change>, Report> {
     let mut changed = sequence.clone();
     match to {
-        To::Name(name) => {
-            refuse_taken_name(around, sequence.schema, name)?;
+        Destination::Name(name) => {
+            refuse_taken_name(context, sequence.schema, name)?;
             changed.name.clone_from(name);
         }
-        To::Schema(schema) => {
+        Destination::Schema(schema) => {
             if sequence.owner.is_some() {
                 let table = sequence
                     .owner
-                    .and_then(|o| around.state.table(o.table))
+                    .and_then(|o| context.state.table(o.table))
                     .map(|t| t.name.clone())
                     .unwrap_or_default();
                 return Err(Report::new(
@@ -165,7 +166,7 @@ fn sequence_changes(
                     sequence.name
                 )));
             }
-            match target_schema(around, schema, &sequence.name, sequence.schema)? {
+            match target_schema(context, schema, &sequence.name, sequence.schema)? {
                 Some(schema) => changed.schema = schema,
                 None => return Ok(Vec::new()),
             }
@@ -174,27 +175,37 @@ fn sequence_changes(
     Ok(vec![Change::PutSequence(changed)])
 }
 
-fn view_changes(around: &DdlContext, view: &View, to: &To) -> Result<Vec<Change>, Report> {
+fn view_changes(
+    context: &DdlContext,
+    view: &View,
+    to: &Destination,
+) -> Result<Vec<Change>, Report> {
     let mut changed = view.clone();
     match to {
-        To::Name(name) => {
-            refuse_taken_name(around, view.schema, name)?;
+        Destination::Name(name) => {
+            refuse_taken_name(context, view.schema, name)?;
             changed.name.clone_from(name);
         }
-        To::Schema(schema) => match target_schema(around, schema, &view.name, view.schema)? {
-            Some(schema) => changed.schema = schema,
-            None => return Ok(Vec::new()),
-        },
+        Destination::Schema(schema) => {
+            match target_schema(context, schema, &view.name, view.schema)? {
+                Some(schema) => changed.schema = schema,
+                None => return Ok(Vec::new()),
+            }
+        }
     }
     Ok(vec![Change::PutView(changed)])
 }
 
 /// An index has the name of its constraint.
-fn index_changes(around: &DdlContext, index: &Index, to: &To) -> Result<Vec<Change>, Report> {
-    let To::Name(name) = to else { return Ok(Vec::new()) };
-    refuse_taken_name(around, index.schema, name)?;
+fn index_changes(
+    context: &DdlContext,
+    index: &Index,
+    to: &Destination,
+) -> Result<Vec<Change>, Report> {
+    let Destination::Name(name) = to else { return Ok(Vec::new()) };
+    refuse_taken_name(context, index.schema, name)?;
     let mut changes = vec![Change::AlterIndex(Index { name: name.clone(), ..index.clone() })];
-    if let Some(table) = around.state.table(index.table) {
+    if let Some(table) = context.state.table(index.table) {
         let mut table = Table::clone(&table);
         let by = catalog::objects::Enforcement::Index(index.oid);
         if let Some(unique) = table.uniques.iter_mut().find(|u| u.enforced_by == by) {
@@ -206,13 +217,13 @@ fn index_changes(around: &DdlContext, index: &Index, to: &To) -> Result<Vec<Chan
 }
 
 fn key_changes(
-    around: &DdlContext,
+    context: &DdlContext,
     table: &Table,
     constraint: Oid,
-    to: &To,
+    to: &Destination,
 ) -> Result<Vec<Change>, Report> {
-    let To::Name(name) = to else { return Ok(Vec::new()) };
-    refuse_taken_name(around, table.schema, name)?;
+    let Destination::Name(name) = to else { return Ok(Vec::new()) };
+    refuse_taken_name(context, table.schema, name)?;
     let mut table = table.clone();
     if let Some(unique) = table.uniques.iter_mut().find(|u| u.oid == constraint) {
         unique.name.clone_from(name);
@@ -222,37 +233,43 @@ fn key_changes(
 
 /// A table takes its indexes and sequences along to another schema. Who has planned to write it by
 /// its old name plans again.
-fn table_changes(around: &DdlContext, table: &Table, to: &To) -> Result<Vec<Change>, Report> {
+fn table_changes(
+    context: &DdlContext,
+    table: &Table,
+    to: &Destination,
+) -> Result<Vec<Change>, Report> {
     let mut changed = table.clone();
-    let epochs = Change::PutPartitionMap(with_next_epochs(&around.state, table)?);
+    let epochs = Change::PutPartitionMap(with_next_epochs(&context.state, table)?);
     let schema = match to {
-        To::Name(name) => {
-            refuse_taken_name(around, table.schema, name)?;
+        Destination::Name(name) => {
+            refuse_taken_name(context, table.schema, name)?;
             changed.name.clone_from(name);
             return Ok(vec![Change::AlterTable(changed), epochs]);
         }
-        To::Schema(schema) => match target_schema(around, schema, &table.name, table.schema)? {
-            Some(schema) => schema,
-            None => return Ok(Vec::new()),
-        },
+        Destination::Schema(schema) => {
+            match target_schema(context, schema, &table.name, table.schema)? {
+                Some(schema) => schema,
+                None => return Ok(Vec::new()),
+            }
+        }
     };
     let (indexes, sequences) =
-        (around.state.indexes_of(table), around.state.sequences_of(table.oid));
+        (context.state.indexes_of(table), context.state.sequences_of(table.oid));
     let names =
         table.uniques.iter().map(|unique| &unique.name).chain(indexes.map(|index| &index.name));
     names
         .chain(sequences.map(|sequence| &sequence.name))
-        .try_for_each(|name| refuse_taken_there(around, schema, name))?;
+        .try_for_each(|name| refuse_taken_there(context, schema, name))?;
     changed.schema = schema;
     let mut changes = vec![Change::AlterTable(changed), epochs];
     changes.extend(
-        around
+        context
             .state
             .indexes_of(table)
             .map(|i| Change::AlterIndex(Index { schema, ..Index::clone(i) })),
     );
     changes.extend(
-        around
+        context
             .state
             .sequences_of(table.oid)
             .map(|s| Change::PutSequence(Sequence { schema, ..Sequence::clone(s) })),

@@ -16,7 +16,7 @@ pub(crate) fn default_text(
     expr: &Expr,
     name: &str,
     ty: SqlType,
-    around: &DdlContext,
+    context: &DdlContext,
 ) -> Result<String, Report> {
     let names_relation = ty == Scalar::Regclass.into() && matches!(expr, Expr::Value(_));
     let typed = || Expr::Cast {
@@ -26,14 +26,14 @@ pub(crate) fn default_text(
         format: None,
     };
     let text =
-        if names_relation { stored_text(&typed(), around)? } else { stored_text(expr, around)? };
+        if names_relation { stored_text(&typed(), context)? } else { stored_text(expr, context)? };
     if stored_expression::names_columns(expr) {
         return Err(Report::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "cannot use column reference in DEFAULT expression",
         ));
     }
-    let bound = binder::bind_expression(&text, &[], ty, &around.settings).map_err(|e| {
+    let bound = binder::bind_expression(&text, &[], ty, &context.settings).map_err(|e| {
         let report = default_error(e.report(), name, ty);
         Report {
             message: report.message.replace("this expression", "DEFAULT expressions"),
@@ -44,7 +44,7 @@ pub(crate) fn default_text(
     let meaning = |text: &str, settings: &SessionSettings| {
         binder::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr)
     };
-    pinned_text(&text, &around.settings, meaning)
+    pinned_text(&text, &context.settings, meaning)
 }
 
 /// The default of a column; `None` for NULL, which is the same as none unless a domain or a cast to
@@ -52,9 +52,9 @@ pub(crate) fn default_text(
 pub(crate) fn column_default(
     expr: &Expr,
     column: &Column,
-    around: &DdlContext,
+    context: &DdlContext,
 ) -> Result<Option<String>, Report> {
-    let text = default_text(expr, &column.name, column.ty, around)?;
+    let text = default_text(expr, &column.name, column.ty, context)?;
     let is_null = matches!(expr, Expr::Value(value) if value.value == sqlparser::ast::Value::Null);
     Ok((!is_null || column.domain.is_some() || column.ty != column.ty.without_typmod())
         .then_some(text))

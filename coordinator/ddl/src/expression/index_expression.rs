@@ -1,5 +1,4 @@
-//! What an index computes of rows: its expressions and its condition, from text to what the catalog
-//! keeps.
+//! Index expressions and predicates: their conversion from SQL text to the form in the catalog.
 
 use binder::IndexPart;
 use binder::expr::collation::named_collation;
@@ -224,7 +223,7 @@ pub(crate) fn computation(
     })
 }
 
-/// The index over other columns at the same places: of other types, or with other names in the
+/// The index over other columns at the same positions: of other types, or with other names in the
 /// texts.
 pub(crate) fn bound_again(
     index: &Index,
@@ -274,13 +273,13 @@ pub(crate) fn reads(index: &Index, column: &Column) -> Result<bool, Report> {
 /// The indexes of a table that compute something of a column, with the column's new name in their
 /// texts.
 pub(crate) fn with_new_name(
-    around: &DdlContext,
+    context: &DdlContext,
     table: &Table,
     column: &Column,
     new: &str,
 ) -> Result<Vec<Index>, Report> {
     let mut changed = Vec::new();
-    for index in around.state.indexes_of(table) {
+    for index in context.state.indexes_of(table) {
         if !reads(index, column)? {
             continue;
         }

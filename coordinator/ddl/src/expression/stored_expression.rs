@@ -1,4 +1,4 @@
-//! Expressions as the catalog keeps them: SQL text in which sequences stand by oid, so that they
+//! Stored expressions: SQL text that refers to sequences by oid, so that they
 //! may be renamed.
 
 use catalog::objects::Table;
@@ -16,10 +16,10 @@ use types::text::quoting::quote_ident;
 use crate::lookup::context::DdlContext;
 
 /// The text of a default, a check or a generation expression.
-pub(crate) fn stored_text(expr: &Expr, around: &DdlContext) -> Result<String, Report> {
+pub(crate) fn stored_text(expr: &Expr, context: &DdlContext) -> Result<String, Report> {
     let mut expr = expr.clone();
     let found = visit_expressions_mut(&mut expr, |part| {
-        match with_oid(part, around).and_then(|()| with_type_name(part, around)) {
+        match with_oid(part, context).and_then(|()| with_type_name(part, context)) {
             Ok(()) => ControlFlow::Continue(()),
             Err(report) => ControlFlow::Break(report),
         }
@@ -85,7 +85,7 @@ pub(super) fn names_columns(expr: &Expr) -> bool {
     found.is_break()
 }
 
-/// What an expression names by itself or behind the name of a row.
+/// The name that an expression consists of, bare or qualified by the name of a row.
 pub(crate) fn column_names(text: &str) -> Result<Vec<String>, Report> {
     let mut names = Vec::new();
     let _ = visit_expressions(&syntax::parse::parse_expression(text)?, |part| {
@@ -99,9 +99,9 @@ pub(crate) fn column_names(text: &str) -> Result<Vec<String>, Report> {
     Ok(names)
 }
 
-/// Puts sequences' oids in a query in place of their names.
-pub(super) fn with_oids(query: &mut Query, around: &DdlContext) -> Result<(), Report> {
-    let found = visit_expressions_mut(query, |part| match with_oid(part, around) {
+/// Replaces the names of sequences in a query with their oids.
+pub(super) fn with_oids(query: &mut Query, context: &DdlContext) -> Result<(), Report> {
+    let found = visit_expressions_mut(query, |part| match with_oid(part, context) {
         Ok(()) => ControlFlow::Continue(()),
         Err(report) => ControlFlow::Break(report),
     });
@@ -113,7 +113,7 @@ pub(super) fn with_oids(query: &mut Query, around: &DdlContext) -> Result<(), Re
 
 /// Writes the type of a cast as PostgreSQL does: the parser would write what was written, in
 /// capitals.
-fn with_type_name(part: &mut Expr, around: &DdlContext) -> Result<(), Report> {
+fn with_type_name(part: &mut Expr, context: &DdlContext) -> Result<(), Report> {
     // Which fields an interval has is not in its type's name.
     let has_fields = |ty: &DataType| {
         matches!(
@@ -126,7 +126,7 @@ fn with_type_name(part: &mut Expr, around: &DdlContext) -> Result<(), Report> {
         && !matches!(data_type, DataType::Custom(..) | DataType::Regclass)
         && !has_fields(data_type)
     {
-        let named = binder::expr::type_name::named_type(data_type, &around.settings)
+        let named = binder::expr::type_name::named_type(data_type, &context.settings)
             .map_err(|e| e.report())?;
         // The name of a user-defined type may need its schema; pinning replaces it.
         if named.ty.oid() < common::ids::FIRST_USER_OID {
@@ -139,15 +139,15 @@ fn with_type_name(part: &mut Expr, around: &DdlContext) -> Result<(), Report> {
     Ok(())
 }
 
-/// Puts the oid in place of the name in `nextval('name')` and its relatives, and in
+/// Replaces the name with the oid in `nextval('name')` and its relatives, and in
 /// `'name'::regclass`.
-fn with_oid(part: &mut Expr, around: &DdlContext) -> Result<(), Report> {
+fn with_oid(part: &mut Expr, context: &DdlContext) -> Result<(), Report> {
     if let Expr::Cast { expr, data_type: DataType::Regclass, .. } = part
         && let Expr::Value(value) = expr.as_mut()
         && let Value::SingleQuotedString(text) = &mut value.value
         && text.parse::<u32>().is_err()
     {
-        let found = around.named(&relation_name(text)?, |state, schema, name| {
+        let found = context.named(&relation_name(text)?, |state, schema, name| {
             state.relation_named(schema, name).or_else(|| lookup::oid_of(state, schema, name))
         })?;
         found.iter().for_each(|oid| *text = oid.to_string());
@@ -171,9 +171,9 @@ fn with_oid(part: &mut Expr, around: &DdlContext) -> Result<(), Report> {
     let oid = if text.parse::<u32>().is_ok() {
         text.clone()
     } else {
-        match around.sequence(&relation_name(text)?)? {
+        match context.sequence(&relation_name(text)?)? {
             Some(sequence) => sequence.oid.to_string(),
-            // Binding tells what is wrong with it.
+            // Binding reports the error.
             None => {
                 return Err(Report::new(
                     common::sqlstate::SqlState::UNDEFINED_TABLE,

@@ -22,13 +22,13 @@ use crate::lookup::context::DdlContext;
 /// the settings of who reads it.
 pub(crate) fn stored_query(
     session: &SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     query: &Query,
 ) -> Result<ViewQuery, Report> {
     let mut query = query.clone();
-    stored_expression::with_oids(&mut query, around)?;
+    stored_expression::with_oids(&mut query, context)?;
     let mut references = References {
-        around,
+        context,
         uses: Vec::new(),
         known: Vec::new(),
         of_parts: HashMap::new(),
@@ -39,7 +39,7 @@ pub(crate) fn stored_query(
     }
     let uses = references.uses;
     let info = query_info(&ViewQuery { text: String::new(), uses: uses.clone() });
-    let query = pinned_view(&query, &info, session.view().as_ref(), &around.settings)?;
+    let query = pinned_view(&query, &info, session.view().as_ref(), &context.settings)?;
     Ok(with_needed_columns(session, ViewQuery { text: query.to_string(), uses }))
 }
 
@@ -72,15 +72,15 @@ pub(crate) fn needs_column(
     query.uses.iter().any(|used| used.relation == relation && used.needed.contains(&attnum))
 }
 
-/// Puts oids in the place of relations' names, wherever these do not mean a query of WITH.
+/// Replaces the names of relations with oids, except where they refer to a CTE.
 struct References<'a> {
-    around: &'a DdlContext,
+    context: &'a DdlContext,
     uses: Vec<ViewUse>,
     /// For each query that is being visited, the innermost last: the names of the WITH queries that
     /// its parts see.
     known: Vec<Vec<String>>,
-    /// What the queries of a WITH see, by their places in memory: those before them, and in WITH
-    /// RECURSIVE all.
+    /// The CTEs visible to each query of a WITH, keyed by its address: the preceding ones, or all
+    /// in WITH RECURSIVE.
     of_parts: HashMap<*const Query, Vec<String>>,
     /// The name that comes next is that of a function in FROM, which a relation may have too.
     is_call: bool,
@@ -128,14 +128,14 @@ impl VisitorMut for References<'_> {
         }
         // ONLY stays before the name.
         let only = is_only(name).then(|| name.0.remove(0));
-        match found_relation(self.around, name) {
+        match found_relation(self.context, name) {
             // `current_date`, say.
             Ok(None) => ControlFlow::Continue(()),
             Ok(Some(oid)) => {
                 *name = ObjectName::from(vec![Ident::with_quote('"', oid.reference())]);
                 name.0.splice(0..0, only);
                 if !self.uses.iter().any(|u| u.relation == oid) {
-                    self.uses.push(used(&self.around.state, oid));
+                    self.uses.push(used(&self.context.state, oid));
                 }
                 ControlFlow::Continue(())
             }
@@ -144,7 +144,7 @@ impl VisitorMut for References<'_> {
     }
 }
 
-fn found_relation(around: &DdlContext, name: &ObjectName) -> Result<Option<Oid>, Report> {
+fn found_relation(context: &DdlContext, name: &ObjectName) -> Result<Option<Oid>, Report> {
     let mut bare = name.clone();
     if bare.0.len() == 3 {
         // The database, which is this one.
@@ -152,14 +152,14 @@ fn found_relation(around: &DdlContext, name: &ObjectName) -> Result<Option<Oid>,
     }
     let (schema, name) = split_name(&bare)?;
     let find = |schema: &str| {
-        around
+        context
             .state
             .relation_named(schema, &name)
-            .or_else(|| lookup::oid_of(&around.state, schema, &name))
+            .or_else(|| lookup::oid_of(&context.state, schema, &name))
     };
     Ok(match schema {
-        Some(schema) => find(around.settings.schema_meant(&schema)),
-        None => around.settings.relation_schemas().find_map(find),
+        Some(schema) => find(context.settings.schema_meant(&schema)),
+        None => context.settings.relation_schemas().find_map(find),
     })
 }
 

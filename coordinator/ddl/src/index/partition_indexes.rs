@@ -14,9 +14,9 @@ use crate::lookup::context::DdlContext;
 use crate::lookup::relations::key_constraint;
 
 /// The indexes of a table that are made as one of another table, the oldest first.
-fn alike(around: &DdlContext, table: &Table, of: &Table, index: &Index) -> Vec<Arc<Index>> {
+fn alike(context: &DdlContext, table: &Table, of: &Table, index: &Index) -> Vec<Arc<Index>> {
     let wanted = index.definition(of);
-    let mut alike: Vec<Arc<Index>> = around
+    let mut alike: Vec<Arc<Index>> = context
         .state
         .indexes_of(table)
         .filter(|own| own.definition(table) == wanted)
@@ -29,51 +29,55 @@ fn alike(around: &DdlContext, table: &Table, of: &Table, index: &Index) -> Vec<A
 /// The index of a partition that belongs to one of its table: of several that are alike each has
 /// its own.
 fn counterpart(
-    around: &DdlContext,
+    context: &DdlContext,
     partition: &Table,
     whole: &Table,
     index: &Index,
 ) -> Option<Arc<Index>> {
     let position =
-        alike(around, whole, whole, index).iter().position(|other| other.oid == index.oid)?;
-    alike(around, partition, whole, index).into_iter().nth(position)
+        alike(context, whole, whole, index).iter().position(|other| other.oid == index.oid)?;
+    alike(context, partition, whole, index).into_iter().nth(position)
 }
 
 /// Whether a partition has an index for each of its table that is alike.
 pub(super) fn has_all(
-    around: &DdlContext,
+    context: &DdlContext,
     partition: &Table,
     whole: &Table,
     index: &Index,
 ) -> bool {
-    alike(around, partition, whole, index).len() >= alike(around, whole, whole, index).len()
+    alike(context, partition, whole, index).len() >= alike(context, whole, whole, index).len()
 }
 
 /// The indexes of partitions that go with one of their table.
-pub(crate) fn parts(around: &DdlContext, table: &Table, index: &Index) -> Vec<Oid> {
+pub(crate) fn parts(context: &DdlContext, table: &Table, index: &Index) -> Vec<Oid> {
     if !table.is_declaratively_partitioned() {
         return Vec::new();
     }
-    let partitions = around.state.descendants(table.oid);
+    let partitions = context.state.descendants(table.oid);
     partitions
         .iter()
-        .filter_map(|partition| counterpart(around, partition, table, index))
+        .filter_map(|partition| counterpart(context, partition, table, index))
         .map(|index| index.oid)
         .collect()
 }
 
 /// 2BP01 for an index of a partition that belongs to one of the partitioned table.
-pub(crate) fn refuse_part(around: &DdlContext, table: &Table, index: &Index) -> Result<(), Report> {
+pub(crate) fn refuse_part(
+    context: &DdlContext,
+    table: &Table,
+    index: &Index,
+) -> Result<(), Report> {
     let whole = table
         .parents
         .first()
         .filter(|_| table.partition_bound.is_some())
-        .and_then(|whole| around.state.table(*whole));
+        .and_then(|whole| context.state.table(*whole));
     let Some(whole) = whole else { return Ok(()) };
     let is_of = |of_whole: &&Arc<Index>| {
-        counterpart(around, table, &whole, of_whole).is_some_and(|own| own.oid == index.oid)
+        counterpart(context, table, &whole, of_whole).is_some_and(|own| own.oid == index.oid)
     };
-    let found = around.state.indexes_of(&whole).find(is_of);
+    let found = context.state.indexes_of(&whole).find(is_of);
     let Some(of_whole) = found else { return Ok(()) };
     let message =
         format!("cannot drop index {} because index {} requires it", index.name, of_whole.name);
@@ -82,9 +86,9 @@ pub(crate) fn refuse_part(around: &DdlContext, table: &Table, index: &Index) -> 
 }
 
 /// The table of an index, or of a key under its name.
-fn table_of(around: &DdlContext, name: &ObjectName) -> Result<Arc<Table>, Report> {
-    let of_index = around.index(name)?.and_then(|index| around.state.table(index.table));
-    let found = of_index.or(key_constraint(around, name)?.map(|(table, _)| table));
+fn table_of(context: &DdlContext, name: &ObjectName) -> Result<Arc<Table>, Report> {
+    let of_index = context.index(name)?.and_then(|index| context.state.table(index.table));
+    let found = of_index.or(key_constraint(context, name)?.map(|(table, _)| table));
     found.ok_or_else(|| {
         Report::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
     })
@@ -93,11 +97,11 @@ fn table_of(around: &DdlContext, name: &ObjectName) -> Result<Arc<Table>, Report
 /// ALTER INDEX … ATTACH PARTITION: indexes that are alike belong together without it, so that there
 /// is only to see that these are.
 pub(crate) fn attach(
-    around: &DdlContext,
+    context: &DdlContext,
     index: &ObjectName,
     partition: &ObjectName,
 ) -> Result<(), Report> {
-    let (whole, part) = (table_of(around, index)?, table_of(around, partition)?);
+    let (whole, part) = (table_of(context, index)?, table_of(context, partition)?);
     let refused = |detail: String| {
         let (index, partition) = (split_name(index)?.1, split_name(partition)?.1);
         let message =
@@ -111,7 +115,7 @@ pub(crate) fn attach(
             whole.name
         ));
     }
-    let is_alike = match (around.index(index)?, around.index(partition)?) {
+    let is_alike = match (context.index(index)?, context.index(partition)?) {
         (Some(index), Some(partition)) => index.definition(&whole) == partition.definition(&part),
         // Keys that tables are sorted by.
         (None, None) => true,

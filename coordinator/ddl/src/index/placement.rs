@@ -14,8 +14,9 @@ use schema::storage_parameters::{
 use crate::change::ids::Ids;
 use crate::change::proposal::propose_now;
 use crate::change::table_locks::locked_as;
+use crate::definition::index_builder::IndexDraft;
 use crate::definition::storage_parameters::{index_partitions_max, index_placement};
-use crate::definition::table_builder::{IndexDraft, TableBuilder};
+use crate::definition::table_builder::TableBuilder;
 use crate::index::reindex;
 use crate::lookup::context::DdlContext;
 use crate::table::repartition::{Options, parameters};
@@ -37,29 +38,13 @@ pub(crate) async fn change(
         LockMode::ShareUpdateExclusive
     };
     let table = locked_as(session, index.table, mode).await?;
-    let around = DdlContext::of(session);
-    let old = around.state.index(index.oid).ok_or_else(|| {
+    let context = DdlContext::of(session);
+    let old = context.state.index(index.oid).ok_or_else(|| {
         Report::new(SqlState::UNDEFINED_OBJECT, "the index was dropped meanwhile")
     })?;
-    if table.is_declaratively_partitioned() {
-        return Err(Report::unsupported(
-            "changing an index of a table that has tables as its partitions",
-        )
-        .with_hint("Change their indexes."));
-    }
-    if old.calls_routines() {
-        return Err(Report::unsupported(
-            "changing the scope of an index that calls user-defined functions",
-        ));
-    }
-    if !old.has_entries() {
-        return Err(Report::unsupported(format!(
-            "changing the scope of a {} index",
-            old.method.as_deref().unwrap_or_default()
-        )));
-    }
+    refuse_unsupported(&table, &old)?;
     let given = parameters(options);
-    let wanted = merged(shown::of_index(&around.state, &table, &old), &old, &given);
+    let wanted = merged(shown::of_index(&context.state, &table, &old), &old, &given);
     let is_of_key = table.keys().any(|unique| unique.enforced_by == Enforcement::Index(old.oid));
     let placement = index_placement(
         &table,
@@ -68,7 +53,8 @@ pub(crate) async fn change(
         &wanted,
     )?;
     let mut ids =
-        Ids::take(session, 2 + index_partitions_max(&around.state, &table, None, &wanted)?).await?;
+        Ids::take(session, 2 + index_partitions_max(&context.state, &table, None, &wanted)?)
+            .await?;
     let draft = IndexDraft {
         name: old.name.clone(),
         columns: old.columns.clone(),
@@ -86,14 +72,14 @@ pub(crate) async fn change(
         is_ordered: false,
     };
     let (Index { scope, .. }, map) =
-        TableBuilder::of(&around, &table, &mut ids).index(&table, draft)?;
+        TableBuilder::of(&context, &table, &mut ids).index(&table, draft)?;
     let (scope, map) = match (&old.scope, scope) {
         (IndexScope::Global { partitioning, .. }, IndexScope::Global { maintenance, .. })
             if given.iter().all(|(name, _)| is_kind(name)) =>
         {
             (
                 IndexScope::Global { partitioning: partitioning.clone(), maintenance },
-                around.state.partition_map(old.storage).as_deref().cloned(),
+                context.state.partition_map(old.storage).as_deref().cloned(),
             )
         }
         (_, scope) => (scope, map),
@@ -103,6 +89,27 @@ pub(crate) async fn change(
         return propose_now(session, &[Change::AlterIndex(new)]).await;
     }
     reindex::rebuild(session, &table, (&new, map.as_ref()), "ALTER INDEX").await
+}
+
+fn refuse_unsupported(table: &catalog::objects::Table, old: &Index) -> Result<(), Report> {
+    if table.is_declaratively_partitioned() {
+        return Err(Report::unsupported(
+            "changing an index of a table that has tables as its partitions",
+        )
+        .with_hint("Change their indexes."));
+    }
+    if old.calls_routines() {
+        return Err(Report::unsupported(
+            "changing the scope of an index that calls user-defined functions",
+        ));
+    }
+    if !old.has_entries() {
+        return Err(Report::unsupported(format!(
+            "changing the scope of a {} index",
+            old.method.as_deref().unwrap_or_default()
+        )));
+    }
+    Ok(())
 }
 
 fn is_kind(name: &str) -> bool {

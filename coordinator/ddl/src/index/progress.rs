@@ -1,4 +1,4 @@
-//! How far a session is with an index, for `pg_stat_progress_create_index`.
+//! The progress of an index build, for `pg_stat_progress_create_index`.
 
 use std::sync::Arc;
 

@@ -5,9 +5,9 @@
 //! index keeps its oid, and readers use the old entries until then.
 //!
 //! Each table has a transaction of its own, unless a block is open, and writers wait for it. With
-//! CONCURRENTLY they go on and maintain both indexes; if the statement is cut off, the copy stays
-//! as `name_ccnew` and can be dropped. A primary key by which the rows are stored has no entries to
-//! rebuild.
+//! CONCURRENTLY they go on and maintain both indexes; if the statement is interrupted, the copy
+//! stays as `name_ccnew` and can be dropped. A primary key by which the rows are stored has no
+//! entries to rebuild.
 
 use query::inverted::{is_inverted, key_for};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use crate::change::proposal::{propose_now, with_next_epochs};
 use crate::change::table_locks::locked_in;
 use crate::change::transaction::refuse_in_block;
 use crate::definition::inverted::with_tokens;
-use crate::index::create_index::build;
+use crate::index::build::build;
 use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::{generated_name, is_name_taken};
@@ -51,17 +51,17 @@ pub(crate) async fn execute(
     if concurrently {
         refuse_in_block(session, "REINDEX CONCURRENTLY")?;
     }
-    let around = DdlContext::of(session);
+    let context = DdlContext::of(session);
     let work = match target {
-        ReindexTarget::Index(name) => of_index(session, &around, name)?,
-        ReindexTarget::Table(name) => of_table(session, &around, name)?,
-        ReindexTarget::Schema(name) => of_schema(session, &around, name)?,
+        ReindexTarget::Index(name) => of_index(session, &context, name)?,
+        ReindexTarget::Table(name) => of_table(session, &context, name)?,
+        ReindexTarget::Schema(name) => of_schema(session, &context, name)?,
         ReindexTarget::Database(name) => {
-            check_database(session, &around, name, "REINDEX DATABASE")?;
-            all_tables(session, &around.state, None)
+            check_database(session, &context, name, "REINDEX DATABASE")?;
+            all_tables(session, &context.state, None)
         }
         ReindexTarget::System(name) => {
-            check_database(session, &around, name, "REINDEX SYSTEM")?;
+            check_database(session, &context, name, "REINDEX SYSTEM")?;
             if concurrently {
                 return Err(Report::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
@@ -113,15 +113,15 @@ async fn rebuild_all(
 
 fn of_index(
     session: &SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
 ) -> Result<Vec<Work>, Report> {
-    let (state, bare) = (&around.state, split_name(name)?.1);
-    let Some(index) = around.index(name)? else {
-        if let Some((table, _)) = key_constraint(around, name)? {
+    let (state, bare) = (&context.state, split_name(name)?.1);
+    let Some(index) = context.index(name)? else {
+        if let Some((table, _)) = key_constraint(context, name)? {
             return must_own(state, session.role(), table.oid, "index", &bare).map(|()| Vec::new());
         }
-        find_relation(around, name)?;
+        find_relation(context, name)?;
         return Err(Report::new(
             SqlState::WRONG_OBJECT_TYPE,
             format!("\"{bare}\" is not an index"),
@@ -130,7 +130,7 @@ fn of_index(
     must_own(state, session.role(), index.table, "index", &bare)?;
     let parts = state
         .table(index.table)
-        .map(|table| partition_indexes::parts(around, &table, &index))
+        .map(|table| partition_indexes::parts(context, &table, &index))
         .unwrap_or_default();
     let indexes =
         std::iter::once(index).chain(parts.into_iter().filter_map(|part| state.index(part)));
@@ -139,11 +139,11 @@ fn of_index(
 
 fn of_table(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
 ) -> Result<Vec<Work>, Report> {
-    let (state, bare) = (&around.state, split_name(name)?.1);
-    let table = match find_relation(around, name)? {
+    let (state, bare) = (&context.state, split_name(name)?.1);
+    let table = match find_relation(context, name)? {
         Relation::Table(table) => table,
         Relation::Catalog(oid) => {
             return must_own(state, session.role(), oid, "table", &bare).map(|()| Vec::new());
@@ -168,12 +168,12 @@ fn of_table(
 
 fn of_schema(
     session: &SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     name: &Ident,
 ) -> Result<Vec<Work>, Report> {
     refuse_in_block(session, "REINDEX SCHEMA")?;
-    let (state, name) = (&around.state, folded(name));
-    match state.schema_named(around.settings.schema_meant(&name)) {
+    let (state, name) = (&context.state, folded(name));
+    match state.schema_named(context.settings.schema_meant(&name)) {
         Some(schema) => {
             must_own(state, session.role(), schema.oid, "schema", &name)?;
             Ok(all_tables(session, state, Some(schema.oid)))
@@ -188,19 +188,19 @@ fn of_schema(
 
 fn check_database(
     session: &SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     name: &Ident,
     command: &str,
 ) -> Result<(), Report> {
     refuse_in_block(session, command)?;
     let name = folded(name);
-    if *name != *around.settings.database {
+    if *name != *context.settings.database {
         return Err(Report::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "can only reindex the currently open database",
         ));
     }
-    must_own(&around.state, session.role(), around.state.own_database(), "database", &name)
+    must_own(&context.state, session.role(), context.state.own_database(), "database", &name)
 }
 
 /// The tables with indexes in a schema or in the database, except the temporary ones of other

@@ -66,7 +66,7 @@ impl<'a> RowBatches<'a> {
     }
 }
 
-/// Writes all rows of a table anew, so that they get their entries in a new index.
+/// Rewrites all rows of a table, so that they get their entries in a new index.
 pub(super) async fn write_again(
     session: &mut SessionState,
     state: &CatalogState,

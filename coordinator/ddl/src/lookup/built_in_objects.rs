@@ -55,12 +55,12 @@ pub(crate) fn own_type(name: &ObjectName) -> Option<Oid> {
 }
 
 /// A function of the system, with what it is called in messages.
-pub(crate) fn routine(around: &DdlContext, wanted: &RoutineName) -> Option<(Oid, String)> {
+pub(crate) fn routine(context: &DdlContext, wanted: &RoutineName) -> Option<(Oid, String)> {
     let name = own_name(&wanted.name)?;
     let given =
         wanted.arguments.iter().flatten().filter(|argument| argument.mode != ArgumentWord::Out);
     let types: Option<Vec<SqlType>> = given
-        .map(|argument| match routine_type(around, &argument.ty).ok()? {
+        .map(|argument| match routine_type(context, &argument.ty).ok()? {
             RoutineType::Value(ty) => Some(ty),
             RoutineType::Pseudo(_) => None,
         })

@@ -24,16 +24,16 @@ pub(crate) fn plain_name(name: &ObjectName) -> String {
 }
 
 /// The name of a type or a function, qualified unless its schema is searched.
-pub(crate) fn qualified_name(around: &DdlContext, schema: &Schema, name: &str) -> String {
-    match around.settings.search_path.contains(&schema.name) {
+pub(crate) fn qualified_name(context: &DdlContext, schema: &Schema, name: &str) -> String {
+    match context.settings.search_path.contains(&schema.name) {
         true => quote_ident(name),
         false => format!("{}.{}", quote_ident(&schema.name), quote_ident(name)),
     }
 }
 
 /// `table t`, `view v`: a relation as messages name it.
-pub(crate) fn describe_relation(around: &DdlContext, oid: Oid) -> String {
-    let state = &around.state;
+pub(crate) fn describe_relation(context: &DdlContext, oid: Oid) -> String {
+    let state = &context.state;
     let (kind, schema, name) = if let Some(table) = state.table(oid) {
         (
             if table.materialized.is_some() { "materialized view" } else { "table" },
@@ -48,7 +48,7 @@ pub(crate) fn describe_relation(around: &DdlContext, oid: Oid) -> String {
         return format!("relation {oid}");
     };
     let schema = state.schema(schema).map(|s| s.name.clone()).unwrap_or_default();
-    if around.bare_relation(&name) == Some(oid) {
+    if context.bare_relation(&name) == Some(oid) {
         format!("{kind} {}", quote_ident(&name))
     } else {
         format!("{kind} {}.{}", quote_ident(&schema), quote_ident(&name))
@@ -56,8 +56,8 @@ pub(crate) fn describe_relation(around: &DdlContext, oid: Oid) -> String {
 }
 
 /// `policy p on table t`
-pub(crate) fn describe_policy(around: &DdlContext, policy: &Policy) -> String {
-    format!("policy {} on {}", quote_ident(&policy.name), describe_relation(around, policy.table))
+pub(crate) fn describe_policy(context: &DdlContext, policy: &Policy) -> String {
+    format!("policy {} on {}", quote_ident(&policy.name), describe_relation(context, policy.table))
 }
 
 /// A routine as messages name it.
@@ -66,15 +66,15 @@ pub(crate) fn routine_signature(routine: &Routine) -> String {
 }
 
 /// An operator as messages name it.
-pub(crate) fn operator_signature(around: &DdlContext, operator: &Operator) -> String {
+pub(crate) fn operator_signature(context: &DdlContext, operator: &Operator) -> String {
     let is_hidden = is_built_in_operator(
         &operator.name,
         operator.left.as_ref().map(type_oid),
         type_oid(&operator.right),
     );
     let schema =
-        around.state.schema(operator.schema).map(|schema| schema.name.clone()).unwrap_or_default();
-    let is_found = !is_hidden && around.settings.search_path.contains(&schema);
+        context.state.schema(operator.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+    let is_found = !is_hidden && context.settings.search_path.contains(&schema);
     let left = operator.left.as_ref().map_or_else(|| "NONE".to_owned(), RoutineType::name);
     let schema = if is_found { String::new() } else { format!("{}.", quote_ident(&schema)) };
     format!("{schema}{}({left},{})", operator.name, operator.right.name())

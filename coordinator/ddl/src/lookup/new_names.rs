@@ -13,7 +13,7 @@ use crate::lookup::context::DdlContext;
 /// PostgreSQL's limit for a name, in bytes.
 const NAME_BYTES_MAX: usize = 63;
 
-/// `table_columns_label`, the longer of the first two cut until it fits.
+/// `table_columns_label`, the longer of the first two truncated until it fits.
 pub(crate) fn generated_name(table: &str, columns: &str, label: &str) -> String {
     let (mut table, mut columns) = (table.to_owned(), columns.to_owned());
     let lines = if columns.is_empty() { 1 } else { 2 };
@@ -38,11 +38,11 @@ pub(crate) fn is_name_taken(state: &CatalogState, schema: Oid, name: &str) -> bo
 
 /// 42P07 when a schema has a relation of the name.
 pub(crate) fn refuse_taken_name(
-    around: &DdlContext,
+    context: &DdlContext,
     schema: Oid,
     name: &str,
 ) -> Result<(), Report> {
-    match is_name_taken(&around.state, schema, name) {
+    match is_name_taken(&context.state, schema, name) {
         true => Err(Report::new(
             SqlState::DUPLICATE_TABLE,
             format!("relation \"{name}\" already exists"),

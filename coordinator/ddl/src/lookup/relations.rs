@@ -38,17 +38,17 @@ pub(crate) fn skipped_relation(name: &ObjectName) -> Report {
 
 /// The table whose own key is the index of that name.
 pub(crate) fn key_constraint(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
 ) -> Result<Option<(Arc<Table>, Oid)>, Report> {
     let (schema, name) = split_name(name)?;
     let path: Vec<String> = match schema {
-        Some(schema) => vec![around.settings.schema_meant(&schema).to_owned()],
-        None => around.settings.relation_schemas().map(str::to_owned).collect(),
+        Some(schema) => vec![context.settings.schema_meant(&schema).to_owned()],
+        None => context.settings.relation_schemas().map(str::to_owned).collect(),
     };
-    let schemas = path.iter().filter_map(|s| around.state.schema_named(s));
+    let schemas = path.iter().filter_map(|s| context.state.schema_named(s));
     let mut tables =
-        schemas.flat_map(|schema| around.state.tables_with_constraint(schema.oid, &name));
+        schemas.flat_map(|schema| context.state.tables_with_constraint(schema.oid, &name));
     Ok(tables
         .find_map(|t| t.uniques.iter().find(|u| u.name == name).map(|u| (Arc::clone(t), u.oid))))
 }
@@ -84,16 +84,16 @@ pub(crate) enum Relation {
 }
 
 /// The relation of a name; 42P01 or 3F000 when there is none.
-pub(crate) fn find_relation(around: &DdlContext, name: &ObjectName) -> Result<Relation, Report> {
+pub(crate) fn find_relation(context: &DdlContext, name: &ObjectName) -> Result<Relation, Report> {
     let find =
         |state: &CatalogState, schema: &str, name: &str| match state.relation_named(schema, name) {
             Some(oid) => Some(state.table(oid).map_or(Relation::Other, Relation::Table)),
             None => lookup::oid_of(state, schema, name).map(Relation::Catalog),
         };
-    match around.named(name, find)? {
+    match context.named(name, find)? {
         Some(relation) => Ok(relation),
-        None if key_constraint(around, name)?.is_some() => Ok(Relation::Other),
-        None => Err(around.missing(name)),
+        None if key_constraint(context, name)?.is_some() => Ok(Relation::Other),
+        None => Err(context.missing(name)),
     }
 }
 

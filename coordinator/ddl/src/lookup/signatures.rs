@@ -39,7 +39,7 @@ pub(crate) const PSEUDO_TYPES: [&str; 15] = [
     "event_trigger",
 ];
 
-pub(crate) fn routine_type(around: &DdlContext, ty: &DataType) -> Result<RoutineType, Report> {
+pub(crate) fn routine_type(context: &DdlContext, ty: &DataType) -> Result<RoutineType, Report> {
     let name = ty.to_string().to_lowercase();
     // A keyword, which stands in quotes.
     let name = if name == "\"any\"" { "any".to_owned() } else { name };
@@ -50,7 +50,7 @@ pub(crate) fn routine_type(around: &DdlContext, ty: &DataType) -> Result<Routine
         "void" => Scalar::Void.into(),
         "record" => Scalar::Record.into(),
         "refcursor" => Scalar::Text.into(),
-        _ => sql_type(ty, &around.settings).map_err(|error| error.report())?,
+        _ => sql_type(ty, &context.settings).map_err(|error| error.report())?,
     };
     Ok(RoutineType::Value(ty.without_typmod()))
 }
@@ -67,7 +67,7 @@ pub(crate) fn type_as_written(ty: &DataType) -> String {
 
 /// The routine that a statement names.
 pub(crate) fn find_routine(
-    around: &DdlContext,
+    context: &DdlContext,
     kind: RoutineWord,
     wanted: &RoutineName,
 ) -> Result<Arc<Routine>, Report> {
@@ -84,22 +84,22 @@ pub(crate) fn find_routine(
             let given = arguments.iter().filter(|argument| argument.mode != ArgumentWord::Out);
             Some(
                 given
-                    .map(|argument| routine_type(around, &argument.ty))
+                    .map(|argument| routine_type(context, &argument.ty))
                     .collect::<Result<Vec<_>, _>>()?,
             )
         }
     };
     let schemas: Vec<&str> = match &schema {
-        Some(schema) => vec![around.settings.schema_meant(schema)],
-        None => around.settings.relation_schemas().collect(),
+        Some(schema) => vec![context.settings.schema_meant(schema)],
+        None => context.settings.relation_schemas().collect(),
     };
-    for schema in schemas.into_iter().filter_map(|schema| around.state.schema_named(schema)) {
+    for schema in schemas.into_iter().filter_map(|schema| context.state.schema_named(schema)) {
         let fits = |routine: &&Arc<Routine>| {
             let takes =
                 |types: &Vec<RoutineType>| routine.inputs().map(|argument| &argument.ty).eq(types);
             types.as_ref().is_none_or(takes)
         };
-        let mut found = around.state.routines_named(schema.oid, &name).filter(fits);
+        let mut found = context.state.routines_named(schema.oid, &name).filter(fits);
         match (found.next(), found.next()) {
             (Some(_), Some(_)) => {
                 return Err(Report::new(
@@ -157,11 +157,11 @@ fn of_other_kind(found: &Routine, wanted: RoutineWord, word: &str) -> Report {
 
 /// The operator that a statement names.
 pub(crate) fn find_operator(
-    around: &DdlContext,
+    context: &DdlContext,
     wanted: &OperatorSignature,
 ) -> Result<Arc<Operator>, Report> {
     let type_of =
-        |ty: &Option<DataType>| ty.as_ref().map(|ty| routine_type(around, ty)).transpose();
+        |ty: &Option<DataType>| ty.as_ref().map(|ty| routine_type(context, ty)).transpose();
     let operands = wanted.operands.iter().map(type_of).collect::<Result<Vec<_>, _>>()?;
     let (left, right) = match operands.as_slice() {
         [left, Some(right)] => (left, right),
@@ -175,7 +175,7 @@ pub(crate) fn find_operator(
         _ => return Err(Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \",\"")),
     };
     if let Some(schema) = &wanted.name.schema
-        && around.state.schema_named(around.settings.schema_meant(schema)).is_none()
+        && context.state.schema_named(context.settings.schema_meant(schema)).is_none()
         && !lookup::schema_exists(schema)
     {
         return Err(Report::new(
@@ -184,19 +184,19 @@ pub(crate) fn find_operator(
         ));
     }
     let schemas: Vec<&str> = match &wanted.name.schema {
-        Some(schema) => vec![around.settings.schema_meant(schema)],
-        None => around.settings.relation_schemas().collect(),
+        Some(schema) => vec![context.settings.schema_meant(schema)],
+        None => context.settings.relation_schemas().collect(),
     };
     let symbol = if wanted.name.symbol == "!=" { "<>" } else { &wanted.name.symbol };
     let found = schemas
         .into_iter()
-        .filter_map(|schema| around.state.schema_named(schema))
+        .filter_map(|schema| context.state.schema_named(schema))
         .find_map(|schema| {
             let is_it = |operator: &&Arc<Operator>| {
                 (operator.schema, operator.name.as_str(), &operator.left, &operator.right)
                     == (schema.oid, symbol, left, right)
             };
-            around.state.operators().find(is_it)
+            context.state.operators().find(is_it)
         });
     let written = || match left {
         Some(left) => format!("{} {} {}", left.name(), wanted.name, right.name()),
@@ -209,12 +209,12 @@ pub(crate) fn find_operator(
 }
 
 /// The schema that a new operator goes to.
-pub(crate) fn operator_schema(around: &DdlContext, name: &OperatorName) -> Result<Oid, Report> {
-    // The symbol is no identifier, and yet has a place as any name.
+pub(crate) fn operator_schema(context: &DdlContext, name: &OperatorName) -> Result<Oid, Report> {
+    // The symbol is not an identifier, but belongs to a schema like any name.
     let parts = name
         .schema
         .iter()
         .chain([&name.symbol])
         .map(|part| ObjectNamePart::Identifier(Ident::with_quote('"', part.clone())));
-    Ok(around.new_name(&ObjectName(parts.collect()), false)?.0.oid)
+    Ok(context.new_name(&ObjectName(parts.collect()), false)?.0.oid)
 }

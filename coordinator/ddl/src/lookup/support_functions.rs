@@ -18,7 +18,7 @@ use syntax::ident::ident_name;
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::plain_name;
 
-/// A function, one of the server's own or a user's.
+/// A built-in or user-defined function.
 #[derive(Clone, Debug)]
 pub(crate) struct Callee {
     pub(crate) oid: Oid,
@@ -35,17 +35,17 @@ pub(crate) fn called_name(name: &ObjectName) -> String {
 
 /// 42501 unless the current role may make something that calls a function, which it names so.
 pub(crate) fn may_call(
-    around: &DdlContext,
+    context: &DdlContext,
     function: Oid,
     name: &ObjectName,
 ) -> Result<(), Report> {
     let refused = |_| denied("function", &plain_name(name));
-    check_routine(&around.state, around.settings.role, function).map_err(refused)
+    check_routine(&context.state, context.settings.role, function).map_err(refused)
 }
 
 /// The function that takes just these types.
 pub(crate) fn function_of_types(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
     types: &[RoutineType],
 ) -> Result<Callee, Report> {
@@ -57,20 +57,20 @@ pub(crate) fn function_of_types(
             format!("function {name}({}) does not exist", list.join(", ")),
         )
     };
-    exact_function(around, name, types)?.ok_or_else(missing)
+    exact_function(context, name, types)?.ok_or_else(missing)
 }
 
 /// The same, or nothing.
 pub(crate) fn exact_function(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
     types: &[RoutineType],
 ) -> Result<Option<Callee>, Report> {
     let (schema, bare) = split_name(name)?;
     let is_own = |schema: &str| schema == "pg_catalog";
     let schemas: Vec<&str> = match &schema {
-        Some(schema) => vec![around.settings.schema_meant(schema)],
-        None => around.settings.relation_schemas().collect(),
+        Some(schema) => vec![context.settings.schema_meant(schema)],
+        None => context.settings.relation_schemas().collect(),
     };
     for schema in schemas {
         if is_own(schema) {
@@ -86,12 +86,12 @@ pub(crate) fn exact_function(
             }
             continue;
         }
-        let Some(schema) = around.state.schema_named(schema) else { continue };
+        let Some(schema) = context.state.schema_named(schema) else { continue };
         let takes = |routine: &&Arc<Routine>| {
             routine.kind == RoutineKind::Function
                 && routine.inputs().map(|argument| &argument.ty).eq(types)
         };
-        if let Some(routine) = around.state.routines_named(schema.oid, &bare).find(takes) {
+        if let Some(routine) = context.state.routines_named(schema.oid, &bare).find(takes) {
             return Ok(Some(of_routine(routine)));
         }
     }
@@ -99,8 +99,8 @@ pub(crate) fn exact_function(
 }
 
 /// A user's function.
-pub(crate) fn function_of_oid(around: &DdlContext, oid: Oid) -> Option<Callee> {
-    around.state.routine(oid).map(|routine| of_routine(routine))
+pub(crate) fn function_of_oid(context: &DdlContext, oid: Oid) -> Option<Callee> {
+    context.state.routine(oid).map(|routine| of_routine(routine))
 }
 
 fn of_routine(routine: &Routine) -> Callee {

@@ -62,13 +62,13 @@ pub(crate) fn missing_type(name: &ObjectName) -> Report {
 }
 
 /// The type of multiranges over a type of ranges that a user made.
-pub(crate) fn multirange_of(around: &DdlContext, ty: &UserType) -> Option<Arc<UserType>> {
+pub(crate) fn multirange_of(context: &DdlContext, ty: &UserType) -> Option<Arc<UserType>> {
     let UserTypeKind::Range(of) = ty.kind else { return None };
-    around.state.user_type(of.definition().multirange.oid).cloned()
+    context.state.user_type(of.definition().multirange.oid).cloned()
 }
 
 /// The type of ranges that a type of multiranges is over.
-pub(crate) fn range_of(around: &DdlContext, ty: &UserType) -> Option<Arc<UserType>> {
+pub(crate) fn range_of(context: &DdlContext, ty: &UserType) -> Option<Arc<UserType>> {
     let UserTypeKind::Multirange(of) = ty.kind else { return None };
-    around.state.user_type(of.definition().range.oid).cloned()
+    context.state.user_type(of.definition().range.oid).cloned()
 }

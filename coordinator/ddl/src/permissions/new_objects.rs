@@ -28,9 +28,10 @@ pub(crate) fn with_owners(
             .map_or(role, |owner| state.owner(owner.table))
     };
     let is_said = |oid: Oid| {
-        changes.iter().any(
-            |change| matches!(change, Change::OfRoles(said) if matches!(&**said, RoleChange::PutPrivileges(privileges) if privileges.object == oid)),
-        )
+        changes.iter().any(|change| {
+            let Change::OfRoles(change) = change else { return false };
+            matches!(&**change, RoleChange::PutPrivileges(put) if put.object == oid)
+        })
     };
     // The constructors of a range type belong to nobody in particular.
     let makes_type = changes.iter().any(|change| matches!(change, Change::CreateType(_)));

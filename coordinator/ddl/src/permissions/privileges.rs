@@ -12,7 +12,7 @@ use schema::settings::Settings;
 
 use crate::lookup::context::DdlContext;
 
-/// 42501 unless a role has the rights of an object's owner.
+/// 42501 unless a role has the privileges of an object's owner.
 pub(crate) fn must_own(
     state: &CatalogState,
     role: Oid,
@@ -51,10 +51,10 @@ pub(crate) fn may_create_schemas(
 }
 
 /// 42501 for a table that TRUNCATE takes along and the current role may not truncate.
-pub(crate) fn may_truncate(around: &DdlContext, table: &Table) -> Result<(), Report> {
+pub(crate) fn may_truncate(context: &DdlContext, table: &Table) -> Result<(), Report> {
     if !allowed(
-        &around.state,
-        around.settings.role,
+        &context.state,
+        context.settings.role,
         ObjectClass::Table,
         table.oid,
         Privileges::TRUNCATE,

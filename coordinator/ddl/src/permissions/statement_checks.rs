@@ -38,7 +38,7 @@ use crate::permissions::privileges::{may_create_in, may_create_schemas, must_own
 
 /// The current role among what a statement looks at.
 struct Checks<'a> {
-    around: DdlContext,
+    context: DdlContext,
     role: Oid,
     settings: &'a Settings,
 }
@@ -49,18 +49,18 @@ fn checks(session: &SessionState) -> Option<Checks<'_>> {
     if role == BOOTSTRAP || session.state().is_superuser(role) {
         return None;
     }
-    Some(Checks { around: DdlContext::of(session), role, settings: &session.settings })
+    Some(Checks { context: DdlContext::of(session), role, settings: &session.settings })
 }
 
 impl Checks<'_> {
     fn state(&self) -> &CatalogState {
-        &self.around.state
+        &self.context.state
     }
 
     /// Where something new shall go.
     fn creates(&self, name: &ObjectName, is_temporary: bool) -> Result<(), Report> {
-        // What is wrong with the name is told by who makes the object.
-        let Ok((schema, _)) = self.around.new_name(name, is_temporary) else { return Ok(()) };
+        // The code that creates the object reports an invalid name.
+        let Ok((schema, _)) = self.context.new_name(name, is_temporary) else { return Ok(()) };
         may_create_in(self.state(), self.role, schema.oid)
     }
 
@@ -68,16 +68,16 @@ impl Checks<'_> {
         if name.0.is_empty() {
             Ok(None)
         } else {
-            self.around.named(name, CatalogState::relation_named)
+            self.context.named(name, CatalogState::relation_named)
         }
     }
 
     /// An object of a name that its owner alone may change.
     fn changes(&self, name: &ObjectName) -> Result<(), Report> {
         let bare = split_name(name)?.1;
-        let found = self.around.named(name, CatalogState::relation_named)?;
+        let found = self.context.named(name, CatalogState::relation_named)?;
         let Some(relation) = found else {
-            let Some((table, _)) = key_constraint(&self.around, name)? else { return Ok(()) };
+            let Some((table, _)) = key_constraint(&self.context, name)? else { return Ok(()) };
             return must_own(self.state(), self.role, table.oid, "index", &bare);
         };
         let owned = self.state().index(relation).map_or(relation, |index| index.table);
@@ -86,7 +86,7 @@ impl Checks<'_> {
 
     /// Something that goes with its schema's owner's word too.
     fn drops(&self, name: &ObjectName) -> Result<(), Report> {
-        let schema = match self.around.named(name, |state, schema, name| {
+        let schema = match self.context.named(name, |state, schema, name| {
             state.relation_named(schema, name).map(|_| schema.to_owned())
         })? {
             Some(schema) => self.state().schema_named(&schema).map(|schema| schema.oid),
@@ -113,14 +113,14 @@ impl Checks<'_> {
     }
 
     fn ty(&self, name: &ObjectName, is_dropped: bool) -> Result<(), Report> {
-        let Some(ty) = self.around.user_type(name)? else { return Ok(()) };
+        let Some(ty) = self.context.user_type(name)? else { return Ok(()) };
         if is_dropped && self.owns_schema(ty.schema) {
             return Ok(());
         }
         let schema = self.state().schema(ty.schema);
         let shown = schema.map_or_else(
             || ty.name.to_string(),
-            |schema| qualified_name(&self.around, schema, &ty.name),
+            |schema| qualified_name(&self.context, schema, &ty.name),
         );
         must_own(self.state(), self.role, ty.oid, "type", &shown)
     }
@@ -128,8 +128,8 @@ impl Checks<'_> {
     fn collation(&self, name: &ObjectName) -> Result<(), Report> {
         let (schema, bare) = split_name(name)?;
         let schemas: Vec<&str> = match &schema {
-            Some(schema) => vec![self.around.settings.schema_meant(schema)],
-            None => self.around.settings.relation_schemas().collect(),
+            Some(schema) => vec![self.context.settings.schema_meant(schema)],
+            None => self.context.settings.relation_schemas().collect(),
         };
         let mut schemas =
             schemas.into_iter().filter_map(|schema| self.state().schema_named(schema));
@@ -147,7 +147,7 @@ impl Checks<'_> {
     /// A relation that gets another name in its schema.
     fn renames(&self, name: &ObjectName) -> Result<(), Report> {
         self.changes(name)?;
-        let schema = self.around.named(name, |state, schema, name| {
+        let schema = self.context.named(name, |state, schema, name| {
             state.relation_named(schema, name)?;
             state.schema_named(schema).map(|schema| schema.oid)
         })?;
@@ -156,7 +156,7 @@ impl Checks<'_> {
 
     /// Something that moves to another schema.
     fn moves_to(&self, schema: &sqlparser::ast::Ident) -> Result<(), Report> {
-        // Whether there is one is told by who moves it.
+        // The code that moves the object reports whether it exists.
         let schema = self.state().schema_named(&schema::names::folded(schema));
         schema.map_or(Ok(()), |schema| may_create_in(self.state(), self.role, schema.oid))
     }
@@ -171,7 +171,7 @@ impl Checks<'_> {
 
     /// A table that a foreign key references, or the columns of it that the key is about.
     fn references(&self, key: &ForeignKeyConstraint) -> Result<(), Report> {
-        let Some(table) = self.around.table(&key.foreign_table)? else { return Ok(()) };
+        let Some(table) = self.context.table(&key.foreign_table)? else { return Ok(()) };
         self.uses(&table, Privileges::REFERENCES).or_else(|refused| {
             let named = key.referred_columns.iter().filter_map(|name| {
                 table.column_named(&schema::names::folded(name)).map(|column| column.attnum)
@@ -227,13 +227,13 @@ impl Checks<'_> {
             }
             Statement::CreateIndex(create) => {
                 self.changes(&create.table_name)?;
-                let table = self.around.table(&create.table_name)?;
+                let table = self.context.table(&create.table_name)?;
                 table.map_or(Ok(()), |table| may_create_in(self.state(), self.role, table.schema))
             }
             Statement::CreateView(create) => {
                 self.creates(&create.name, create.temporary)?;
-                // It takes the place of one that is there.
-                if create.or_replace && self.around.view(&create.name)?.is_some() {
+                // It replaces an existing one.
+                if create.or_replace && self.context.view(&create.name)?.is_some() {
                     self.changes(&create.name)
                 } else {
                     Ok(())
@@ -256,7 +256,7 @@ impl Checks<'_> {
             Statement::DropDomain(drop) => self.ty(&drop.name, true),
             Statement::Truncate(truncate) => {
                 for target in &truncate.table_names {
-                    if let Some(table) = self.around.table(&target.name)? {
+                    if let Some(table) = self.context.table(&target.name)? {
                         self.uses(&table, Privileges::TRUNCATE)?;
                     }
                 }
@@ -377,7 +377,7 @@ impl Checks<'_> {
             }
         };
         let bare = split_name(name)?.1;
-        let Some(relation) = self.around.named(name, CatalogState::relation_named)? else {
+        let Some(relation) = self.context.named(name, CatalogState::relation_named)? else {
             return Ok(());
         };
         if !is_new {
@@ -392,7 +392,7 @@ impl Checks<'_> {
     }
 
     fn operator(&self, wanted: &OperatorSignature, is_dropped: bool) -> Result<(), Report> {
-        let Ok(operator) = find_operator(&self.around, wanted) else { return Ok(()) };
+        let Ok(operator) = find_operator(&self.context, wanted) else { return Ok(()) };
         if is_dropped && self.owns_schema(operator.schema) {
             return Ok(());
         }
@@ -402,7 +402,7 @@ impl Checks<'_> {
     fn operators(&self, statement: &OperatorStatement) -> Result<(), Report> {
         match statement {
             OperatorStatement::Create(create) => {
-                let position = operator_schema(&self.around, &create.name);
+                let position = operator_schema(&self.context, &create.name);
                 position.map_or(Ok(()), |schema| may_create_in(self.state(), self.role, schema))
             }
             OperatorStatement::Drop { operators, .. } => {
@@ -412,7 +412,7 @@ impl Checks<'_> {
                 let OperatorChange::SetSchema(schema) = change else {
                     return self.operator(operator, false);
                 };
-                if let Ok(found) = find_operator(&self.around, operator) {
+                if let Ok(found) = find_operator(&self.context, operator) {
                     must_own(self.state(), self.role, found.oid, "operator", &found.name)?;
                 }
                 self.moves_to(schema)
@@ -424,9 +424,9 @@ impl Checks<'_> {
     /// What replaces a routine is looked at where that is found ([`crate::routine::routines`]),
     /// and casts where their types are ([`crate::routine::casts`]).
     fn routine(&self, statement: &RoutineStatement) -> Result<(), Report> {
-        // What is wrong with the name is told by who looks for it.
+        // The code that looks the name up reports an invalid one.
         let found =
-            |kind: RoutineWord, name: &RoutineName| find_routine(&self.around, kind, name).ok();
+            |kind: RoutineWord, name: &RoutineName| find_routine(&self.context, kind, name).ok();
         let must_own = |routine: &Routine, kind: &str, name: &str| {
             must_own(self.state(), self.role, routine.oid, kind, name)
         };
@@ -526,7 +526,7 @@ pub(crate) fn of_statement(
 ) -> Result<(), Report> {
     let Some(checks) = checks(session) else { return Ok(()) };
     checks.statement(tree).map_err(|error| match tree {
-        // Here alone PostgreSQL tells the place.
+        // PostgreSQL reports the position only here.
         Statement::CreateTable(create)
             if create.query.is_none()
                 && domain_name(&create.name).is_none()

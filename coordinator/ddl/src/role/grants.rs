@@ -5,32 +5,23 @@ use std::sync::Arc;
 
 use catalog::objects::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
 use catalog::objects::roles::{DefaultPrivileges, ObjectPrivileges};
-use catalog::objects::routines::RoutineKind;
 use catalog::state::changes::RoleChange;
 use common::error::{Report, Severity};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use schema::built_in::{functions, lookup};
-use schema::names::split_name;
-use schema::privileges::{self, denied, routine_kind};
-use sqlparser::ast::ObjectName;
+use schema::privileges::{self, denied};
 use syntax::statement::grant::{
     DefaultPrivilegesStatement, Grant, GrantTarget, ManyObjects, PrivilegeName,
 };
 use syntax::statement::role::RoleName;
-use syntax::statement::routine::RoutineWord;
 
 use crate::change::ids::Ids;
-use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::plain_name;
-use crate::lookup::relations::{key_constraint, missing_relation};
-use crate::lookup::signatures::{find_routine, routine_type};
-use crate::lookup::type_names::missing_type;
-use crate::role::owners::column_name;
+use crate::role::grant_targets::{Target, schema, targets, word_of};
+use crate::role::role_dependents::column_name;
 use crate::role::roles::{Work, denied as refused};
 
 /// What is granted or revoked, in the terms of one kind of object.
-struct Wanted {
+struct PrivilegeRequest {
     /// `None`: ALL.
     privileges: Option<Privileges>,
     /// Of columns: their names, and `None` for ALL.
@@ -39,14 +30,6 @@ struct Wanted {
     is_grant: bool,
     option: bool,
     cascade: bool,
-}
-
-/// An object whose list changes.
-struct Target {
-    oid: Oid,
-    class: ObjectClass,
-    kind: &'static str,
-    name: String,
 }
 
 fn invalid(message: String) -> Report {
@@ -112,7 +95,7 @@ pub(super) fn execute(work: &mut Work<'_>, grant: &Grant) -> Result<(), Report> 
             .transpose()?;
         columns.push((privilege, name.columns.clone()));
     }
-    let wanted = Wanted {
+    let wanted = PrivilegeRequest {
         privileges,
         columns,
         grantees,
@@ -158,215 +141,10 @@ fn kind_of(target: &GrantTarget) -> Result<(Privileges, &'static str), Report> {
     })
 }
 
-fn word_of(word: RoutineWord) -> &'static str {
-    match word {
-        RoutineWord::Function => "function",
-        RoutineWord::Procedure => "procedure",
-        RoutineWord::Aggregate => "aggregate",
-        RoutineWord::Routine => "routine",
-    }
-}
-
-fn targets(work: &Work<'_>, target: &GrantTarget) -> Result<Vec<Target>, Report> {
-    let around = work.around();
-    match target {
-        GrantTarget::Tables(names) => names.iter().map(|name| relation(&around, name)).collect(),
-        GrantTarget::Sequences(names) => {
-            let sequence = |name: &ObjectName| {
-                let found = relation(&around, name)?;
-                let wrong = || {
-                    Report::new(
-                        SqlState::WRONG_OBJECT_TYPE,
-                        format!("\"{}\" is not a sequence", found.name),
-                    )
-                };
-                if found.class == ObjectClass::Sequence { Ok(found) } else { Err(wrong()) }
-            };
-            names.iter().map(sequence).collect()
-        }
-        GrantTarget::Schemas(names) => names.iter().map(|name| schema(&around, name)).collect(),
-        GrantTarget::Databases(names) => names.iter().map(|name| database(&around, name)).collect(),
-        GrantTarget::Languages(names) => names.iter().map(|name| language(name)).collect(),
-        GrantTarget::Types { are_domains, names } => {
-            names.iter().map(|name| ty(&around, name, *are_domains)).collect()
-        }
-        GrantTarget::Routines(word, names) => {
-            let find = |name| match (find_routine(&around, *word, name), word) {
-                // Aggregates are functions here.
-                (Err(wrong), RoutineWord::Function) => {
-                    find_routine(&around, RoutineWord::Aggregate, name).map_err(|_| wrong)
-                }
-                (found, _) => found,
-            };
-            let routine = |name| match find(name) {
-                Ok(routine) => Ok(of_routine(&routine)),
-                Err(missing) => built_in(&around, name).ok_or(missing),
-            };
-            names.iter().map(routine).collect()
-        }
-        GrantTarget::AllIn(objects, schemas) => {
-            let mut all = Vec::new();
-            for name in schemas {
-                let schema = schema(&around, name)?.oid;
-                all.extend(in_schema(&around, *objects, schema));
-            }
-            Ok(all)
-        }
-        GrantTarget::Other(what) => Err(Report::unsupported(format!("GRANT on {what}"))),
-    }
-}
-
-fn relation(around: &DdlContext, name: &ObjectName) -> Result<Target, Report> {
-    let bare = split_name(name)?.1;
-    if around.index(name)?.is_some() || key_constraint(around, name)?.is_some() {
-        return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" is an index")));
-    }
-    let found = around.named(name, |state, schema, name| {
-        state.relation_named(schema, name).or_else(|| lookup::oid_of(state, schema, name))
-    })?;
-    let oid = found.ok_or_else(|| missing_relation(name))?;
-    let class = if around.state.sequence(oid).is_some() {
-        ObjectClass::Sequence
-    } else {
-        ObjectClass::Table
-    };
-    Ok(Target { oid, class, kind: kind_word(class), name: bare })
-}
-
-/// Views are called tables here.
-fn kind_word(class: ObjectClass) -> &'static str {
-    if class == ObjectClass::Sequence { "sequence" } else { "table" }
-}
-
-fn schema(around: &DdlContext, name: &str) -> Result<Target, Report> {
-    let missing =
-        || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
-    let oid = lookup::schema_named(&around.state, name).ok_or_else(missing)?;
-    Ok(Target { oid, class: ObjectClass::Schema, kind: "schema", name: name.to_owned() })
-}
-
-fn database(around: &DdlContext, name: &str) -> Result<Target, Report> {
-    let missing = || {
-        Report::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
-    };
-    let oid = lookup::database_named(&around.state, name).ok_or_else(missing)?;
-    Ok(Target { oid, class: ObjectClass::Database, kind: "database", name: name.to_owned() })
-}
-
-fn language(name: &str) -> Result<Target, Report> {
-    let missing =
-        || Report::new(SqlState::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist"));
-    if matches!(name, "c" | "internal") {
-        let detail = "GRANT and REVOKE are not allowed on untrusted languages, because only \
-                      superusers can use untrusted languages.";
-        return Err(Report::new(
-            SqlState::WRONG_OBJECT_TYPE,
-            format!("language \"{name}\" is not trusted"),
-        )
-        .with_detail(detail));
-    }
-    let oid = lookup::language_named(name).ok_or_else(missing)?;
-    Ok(Target { oid, class: ObjectClass::Language, kind: "language", name: name.to_owned() })
-}
-
-fn ty(around: &DdlContext, name: &ObjectName, is_domain: bool) -> Result<Target, Report> {
-    let plain = plain_name(name);
-    let target = |oid| Target { oid, class: ObjectClass::Type, kind: "type", name: plain.clone() };
-    let is_array = plain
-        .strip_prefix('_')
-        .is_some_and(|element| around.state.all_user_types().any(|ty| *ty.name == *element));
-    match around.user_type(name)? {
-        None if is_array => Err(Report::new(
-            SqlState::INVALID_GRANT_OPERATION,
-            "cannot set privileges of array types",
-        )
-        .with_hint("Set the privileges of the element type instead.")),
-        Some(ty) if is_domain && ty.domain().is_none() => {
-            Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{plain}\" is not a domain")))
-        }
-        Some(ty) => Ok(target(ty.oid)),
-        None => lookup::own_type_named(&plain).map(target).ok_or_else(|| missing_type(name)),
-    }
-}
-
-fn of_routine(routine: &catalog::objects::routines::Routine) -> Target {
-    Target {
-        oid: routine.oid,
-        class: ObjectClass::Routine,
-        kind: routine_kind(routine),
-        name: routine.name.clone(),
-    }
-}
-
-/// One of the server's own functions.
-fn built_in(
-    around: &DdlContext,
-    wanted: &syntax::statement::routine::RoutineName,
-) -> Option<Target> {
-    let name = split_name(&wanted.name).ok()?.1;
-    let oid = match &wanted.arguments {
-        None => functions::any_function_named(&name),
-        Some(arguments) => {
-            let types =
-                arguments.iter().map(|argument| match routine_type(around, &argument.ty).ok()? {
-                    catalog::objects::routines::RoutineType::Value(ty) => Some(ty.oid().0),
-                    catalog::objects::routines::RoutineType::Pseudo(_) => None,
-                });
-            functions::built_in_function(&name, &types.collect::<Option<Vec<u32>>>()?)
-                .map(|found| found.oid)
-        }
-    }?;
-    Some(Target { oid, class: ObjectClass::Routine, kind: "function", name })
-}
-
-fn in_schema(around: &DdlContext, objects: ManyObjects, schema: Oid) -> Vec<Target> {
-    let state = &around.state;
-    let target = |oid, class, name: &str| Target {
-        oid,
-        class,
-        kind: kind_word(class),
-        name: name.to_owned(),
-    };
-    let of_kind = |kinds: &'static [RoutineKind]| {
-        state
-            .routines()
-            .filter(move |routine| routine.schema == schema && kinds.contains(&routine.kind))
-            .map(|routine| of_routine(routine))
-    };
-    match objects {
-        ManyObjects::Tables => {
-            let tables = state
-                .tables()
-                .filter(|table| table.schema == schema)
-                .map(|table| target(table.oid, ObjectClass::Table, &table.name));
-            let views = state
-                .views()
-                .filter(|view| view.schema == schema)
-                .map(|view| target(view.oid, ObjectClass::Table, &view.name));
-            tables.chain(views).collect()
-        }
-        ManyObjects::Sequences => {
-            let sequences = state.sequences().filter(|sequence| sequence.schema == schema);
-            sequences
-                .map(|sequence| target(sequence.oid, ObjectClass::Sequence, &sequence.name))
-                .collect()
-        }
-        ManyObjects::Functions => {
-            of_kind(&[RoutineKind::Function, RoutineKind::Aggregate]).collect()
-        }
-        ManyObjects::Procedures => of_kind(&[RoutineKind::Procedure]).collect(),
-        ManyObjects::Routines => {
-            of_kind(&[RoutineKind::Function, RoutineKind::Aggregate, RoutineKind::Procedure])
-                .collect()
-        }
-        ManyObjects::Types | ManyObjects::Schemas => Vec::new(),
-    }
-}
-
 fn of_relation(
     work: &mut Work<'_>,
     target: &Target,
-    wanted: &Wanted,
+    wanted: &PrivilegeRequest,
     said_table: bool,
 ) -> Result<(), Report> {
     let all = target.class.all();
@@ -394,7 +172,7 @@ fn of_relation(
     let columns = columns_of(work, target, wanted, privileges)?;
     // What is said of the table alone counts for whoever grants its columns too.
     if !privileges.is_empty() && !change(work, target, wanted, privileges)? && !wanted.is_grant {
-        tell_columns(work, target, &columns);
+        warn_of_unnamed_columns(work, target, &columns);
     }
     columns.into_iter().try_for_each(|(attnum, privileges)| {
         change_column(work, target, wanted, attnum, privileges)
@@ -406,7 +184,7 @@ fn of_relation(
 fn columns_of(
     work: &Work<'_>,
     target: &Target,
-    wanted: &Wanted,
+    wanted: &PrivilegeRequest,
     of_table: Privileges,
 ) -> Result<BTreeMap<i16, Privileges>, Report> {
     let mut found: BTreeMap<i16, Privileges> = BTreeMap::new();
@@ -450,7 +228,7 @@ fn privileges_of(work: &Work<'_>, target: &Target) -> ObjectPrivileges {
 fn change(
     work: &mut Work<'_>,
     target: &Target,
-    wanted: &Wanted,
+    wanted: &PrivilegeRequest,
     privileges: Privileges,
 ) -> Result<bool, Report> {
     let grants = privileges_of(work, target);
@@ -463,7 +241,7 @@ fn change(
     if passes.is_empty() && !has_any && !privileges.is_empty() {
         return Err(denied(target.kind, &target.name));
     }
-    tell(
+    warn_if_unchanged(
         work,
         wanted,
         (privileges, passes),
@@ -475,9 +253,9 @@ fn change(
     Ok(!passes.is_empty())
 }
 
-/// What is revoked of a table is revoked of each column: of those too of which nothing was said, a
-/// warning tells that nothing happens.
-fn tell_columns(work: &mut Work<'_>, target: &Target, said: &BTreeMap<i16, Privileges>) {
+/// Revoking on a table also revokes on each column, so the warning that nothing was revoked is also
+/// sent for columns that the statement did not name.
+fn warn_of_unnamed_columns(work: &mut Work<'_>, target: &Target, said: &BTreeMap<i16, Privileges>) {
     const SYSTEM: [&str; 6] = ["tableoid", "cmax", "xmax", "cmin", "xmin", "ctid"];
     let system = SYSTEM
         .iter()
@@ -500,7 +278,7 @@ fn tell_columns(work: &mut Work<'_>, target: &Target, said: &BTreeMap<i16, Privi
 fn change_column(
     work: &mut Work<'_>,
     target: &Target,
-    wanted: &Wanted,
+    wanted: &PrivilegeRequest,
     attnum: i16,
     privileges: Privileges,
 ) -> Result<(), Report> {
@@ -520,7 +298,7 @@ fn change_column(
         )));
     }
     let is_all = privileges == ObjectClass::Column.all();
-    tell(
+    warn_if_unchanged(
         work,
         wanted,
         (privileges, passes),
@@ -537,9 +315,9 @@ fn change_column(
 }
 
 /// Warns that not all happens that was asked for.
-fn tell(
+fn warn_if_unchanged(
     work: &mut Work<'_>,
-    wanted: &Wanted,
+    wanted: &PrivilegeRequest,
     (asked, done): (Privileges, Privileges),
     is_all: bool,
     what: &str,
@@ -560,7 +338,7 @@ fn tell(
 /// A list with the privileges given to all grantees, or taken from them.
 fn changed(
     acl: &Acl,
-    wanted: &Wanted,
+    wanted: &PrivilegeRequest,
     privileges: Privileges,
     (grantor, owner): (Oid, Oid),
     members: &dyn Members,
@@ -620,7 +398,7 @@ pub(super) fn default_privileges(
             "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS".to_owned(),
         ));
     }
-    let wanted = Wanted {
+    let wanted = PrivilegeRequest {
         privileges,
         columns: Vec::new(),
         grantees: grantees(work, &statement.grantees)?,
@@ -640,12 +418,12 @@ pub(super) fn default_privileges(
             let name = work.state.role(role).map(|role| role.name.clone()).unwrap_or_default();
             return Err(refused(format!("must be member of role \"{name}\"")));
         }
-        let around = work.around();
+        let context = work.context();
         let schemas = match statement.schemas.as_slice() {
             [] => vec![Oid(0)],
             names => names
                 .iter()
-                .map(|name| schema(&around, name).map(|schema| schema.oid))
+                .map(|name| schema(&context, name).map(|schema| schema.oid))
                 .collect::<Result<Vec<_>, _>>()?,
         };
         for schema in schemas {
@@ -657,7 +435,7 @@ pub(super) fn default_privileges(
 
 fn put_defaults(
     work: &mut Work<'_>,
-    wanted: &Wanted,
+    wanted: &PrivilegeRequest,
     (role, schema, class): (Oid, Oid, ObjectClass),
     oid: Oid,
 ) -> Result<(), Report> {

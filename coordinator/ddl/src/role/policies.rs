@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP POLICY, and what ALTER TABLE says of row security.
+//! CREATE, ALTER and DROP POLICY, and the row security actions of ALTER TABLE.
 
 use std::sync::Arc;
 
@@ -81,10 +81,10 @@ fn owned(work: &Work<'_>, name: &ObjectName) -> Result<Arc<Table>, Report> {
 }
 
 fn owned_as(work: &Work<'_>, name: &ObjectName, kind: &str) -> Result<Arc<Table>, Report> {
-    let around = work.around();
+    let context = work.context();
     let bare = split_name(name)?.1;
-    let Some(table) = around.table(name)?.filter(|table| table.materialized.is_none()) else {
-        let is_other = around.named(name, CatalogState::relation_named)?.is_some();
+    let Some(table) = context.table(name)?.filter(|table| table.materialized.is_none()) else {
+        let is_other = context.named(name, CatalogState::relation_named)?.is_some();
         let wrong =
             || Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" is not a table"));
         return Err(if is_other { wrong() } else { missing_relation(name) });
@@ -184,7 +184,7 @@ fn fill(
 fn stored(work: &Work<'_>, table: &ObjectName, condition: &Expr) -> Result<ViewQuery, Report> {
     let parsed = parse_generated(&format!("SELECT 1 FROM {table} WHERE {condition}"))?.pop();
     let parsed = parsed.ok_or_else(|| Report::internal("a policy's condition is empty"))?;
-    // Binding it tells what is wrong with it.
+    // Binding reports any error in it.
     work.session.prepare(&parsed, Vec::new()).map_err(|error| {
         let message = error
             .message
@@ -198,7 +198,7 @@ fn stored(work: &Work<'_>, table: &ObjectName, condition: &Expr) -> Result<ViewQ
     let Statement::Query(query) = tree.as_ref() else {
         return Err(Report::internal("a policy's condition is no query"));
     };
-    stored_query(work.session, &work.around(), query)
+    stored_query(work.session, &work.context(), query)
 }
 
 fn drop(
@@ -207,7 +207,7 @@ fn drop(
     name: &str,
     table: &ObjectName,
 ) -> Result<(), Report> {
-    if if_exists && work.around().table(table)?.is_none() {
+    if if_exists && work.context().table(table)?.is_none() {
         work.notices.push(skipped_relation(table));
         return Ok(());
     }

@@ -1,10 +1,8 @@
-//! CREATE, ALTER and DROP ROLE, and who is in which role.
+//! CREATE, ALTER and DROP ROLE, and the settings of roles.
 
 use std::sync::Arc;
 
-use catalog::objects::roles::{
-    Attributes, BOOTSTRAP, DATABASE_OWNER, FIRST_USER_OID, LoginSettings, Member, Role,
-};
+use catalog::objects::roles::{Attributes, BOOTSTRAP, FIRST_USER_OID, LoginSettings, Role};
 use catalog::state::CatalogState;
 use catalog::state::changes::{Change, RoleChange};
 use common::datum::Datum;
@@ -19,20 +17,20 @@ use schema::built_in::lookup;
 use schema::passwords;
 use schema::settings::Settings;
 use sqlparser::ast::Statement;
-use syntax::statement::grant::GrantRole;
 use syntax::statement::role::{RoleName, RoleOption, RoleStatement, SettingChange};
 use types::value::text_input;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
-use crate::role::{grants, owners, policies};
+use crate::role::memberships::{MemberChange, change_members, grant_roles};
+use crate::role::{grants, owners, policies, role_dependents};
 
 /// A statement about roles while it is worked out: the state with what it has changed so far.
 pub(crate) struct Work<'a> {
     pub(crate) session: &'a SessionState,
     pub(crate) state: Arc<CatalogState>,
     base: CatalogVersion,
-    /// Whose rights count.
+    /// The role whose privileges are checked.
     pub(crate) user: Oid,
     pub(crate) is_superuser: bool,
     pub(crate) changes: Vec<Change>,
@@ -446,8 +444,11 @@ fn drop(work: &mut Work<'_>, if_exists: bool, roles: &[RoleName]) -> Result<(), 
             );
             return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
-        let dependents =
-            owners::dependents(&work.state, &work.session.coordinator.cache.current(), role.oid);
+        let dependents = role_dependents::dependents(
+            &work.state,
+            &work.session.coordinator.cache.current(),
+            role.oid,
+        );
         if !dependents.is_empty() {
             let message = format!(
                 "role \"{}\" cannot be dropped because some objects depend on it",
@@ -462,135 +463,6 @@ fn drop(work: &mut Work<'_>, if_exists: bool, roles: &[RoleName]) -> Result<(), 
         }
     }
     Ok(())
-}
-
-fn grant_roles(work: &mut Work<'_>, grant: &GrantRole) -> Result<(), Report> {
-    // Members that are not there are told first.
-    grant.members.iter().try_for_each(|member| work.role(member).map(|_| ()))?;
-    let grantor = grant
-        .granted_by
-        .as_ref()
-        .map(|name| work.role(name))
-        .transpose()?
-        .map_or(work.user, |role| role.oid);
-    for group in &grant.roles {
-        let Some(name) = group.name.as_ref().filter(|_| group.columns.is_empty()) else {
-            return Err(Report::new(
-                SqlState::INVALID_GRANT_OPERATION,
-                "column names cannot be included in GRANT/REVOKE ROLE",
-            ));
-        };
-        let group = work.state.role_named(name).ok_or_else(|| missing(name))?.oid;
-        change_members(
-            work,
-            group,
-            &grant.members,
-            &MemberChange { adds: grant.is_grant, option: grant.option, grantor },
-        )?;
-    }
-    Ok(())
-}
-
-/// What happens to the members of a role.
-struct MemberChange {
-    adds: bool,
-    /// ADMIN OPTION: it is given too, or it alone is taken away.
-    option: bool,
-    grantor: Oid,
-}
-
-fn change_members(
-    work: &mut Work<'_>,
-    group: Oid,
-    members: &[RoleName],
-    change: &MemberChange,
-) -> Result<(), Report> {
-    let Some(role) = work.state.role(group).map(Arc::clone) else { return Ok(()) };
-    let members: Vec<Arc<Role>> =
-        members.iter().map(|member| work.role(member)).collect::<Result<_, _>>()?;
-    if members.is_empty() {
-        return Ok(());
-    }
-    if role.attributes.superuser {
-        if !work.is_superuser {
-            return Err(denied("must be superuser to alter superusers"));
-        }
-    } else if !work.may_create_roles() && !work.state.is_admin_of(change.grantor, group) {
-        return Err(denied(format!("must have admin option on role \"{}\"", role.name)));
-    }
-    if change.adds && group == DATABASE_OWNER {
-        return Err(Report::new(
-            SqlState::INTERNAL_ERROR,
-            format!("role \"{}\" cannot have explicit members", role.name),
-        ));
-    }
-    if change.adds && change.grantor != work.user && !work.is_superuser {
-        return Err(denied("must be superuser to set grantor"));
-    }
-    for member in members {
-        if change.adds {
-            add_member(work, group, &member, change)?
-        } else {
-            remove_member(work, group, &member, change)?
-        }
-    }
-    Ok(())
-}
-
-fn add_member(
-    work: &mut Work<'_>,
-    group: Oid,
-    member: &Role,
-    change: &MemberChange,
-) -> Result<(), Report> {
-    let Some(role) = work.state.role(group).map(Arc::clone) else { return Ok(()) };
-    if member.oid == DATABASE_OWNER {
-        return Err(Report::new(
-            SqlState::INTERNAL_ERROR,
-            format!("role \"{}\" cannot be a member of any role", member.name),
-        ));
-    }
-    if work.state.memberships(group, false).contains(&member.oid) {
-        let message = format!("role \"{}\" is a member of role \"{}\"", role.name, member.name);
-        return Err(Report::new(SqlState::INVALID_GRANT_OPERATION, message));
-    }
-    let mut role = Role::clone(&role);
-    match role.members.iter_mut().find(|known| known.role == member.oid) {
-        Some(known) if known.admin || !change.option => {
-            let message =
-                format!("role \"{}\" is already a member of role \"{}\"", member.name, role.name);
-            work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
-            return Ok(());
-        }
-        Some(known) => *known = Member { role: member.oid, grantor: change.grantor, admin: true },
-        None => role.members.push(Member {
-            role: member.oid,
-            grantor: change.grantor,
-            admin: change.option,
-        }),
-    }
-    work.make(RoleChange::Put(role))
-}
-
-fn remove_member(
-    work: &mut Work<'_>,
-    group: Oid,
-    member: &Role,
-    change: &MemberChange,
-) -> Result<(), Report> {
-    let Some(role) = work.state.role(group) else { return Ok(()) };
-    let mut role = Role::clone(role);
-    let Some(at) = role.members.iter().position(|known| known.role == member.oid) else {
-        let message = format!("role \"{}\" is not a member of role \"{}\"", member.name, role.name);
-        work.notice(SqlState::WARNING, message);
-        return Ok(());
-    };
-    if change.option {
-        role.members[at].admin = false;
-    } else {
-        role.members.remove(at);
-    }
-    work.make(RoleChange::Put(role))
 }
 
 fn alter_settings(

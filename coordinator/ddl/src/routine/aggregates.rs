@@ -25,7 +25,7 @@ use crate::lookup::support_functions::{Callee, called_name, exact_function, func
 use crate::routine::parameters::undetermined;
 use crate::routine::routines::argument;
 
-/// The aggregates whose state only the server's own functions know, by their last function.
+/// The aggregates whose state only built-in functions understand, by their final function.
 const OF_LAST_FUNCTIONS: &str = include_str!("aggregates_of_last_functions.txt");
 
 fn wrong(message: impl Into<String>) -> Report {
@@ -33,15 +33,18 @@ fn wrong(message: impl Into<String>) -> Report {
 }
 
 /// The aggregate, without name and oid.
-pub(super) fn definition(around: &DdlContext, create: &CreateAggregate) -> Result<Routine, Report> {
+pub(super) fn definition(
+    context: &DdlContext,
+    create: &CreateAggregate,
+) -> Result<Routine, Report> {
     let state = create.state.as_ref().ok_or_else(|| wrong("aggregate stype must be specified"))?;
-    let state = routine_type(around, state)?;
+    let state = routine_type(context, state)?;
     let transition =
         create.transition.as_ref().ok_or_else(|| wrong("aggregate sfunc must be specified"))?;
     let arguments = create
         .arguments
         .iter()
-        .map(|given| argument(around, given))
+        .map(|given| argument(context, given))
         .collect::<Result<Vec<RoutineArgument>, _>>()?;
     let types: Vec<RoutineType> = arguments.iter().map(|argument| argument.ty.clone()).collect();
     let direct = create.direct.unwrap_or(0);
@@ -58,10 +61,10 @@ pub(super) fn definition(around: &DdlContext, create: &CreateAggregate) -> Resul
         }
         let collected = &types[direct.min(types.len())..];
         let given: Vec<RoutineType> = std::iter::once(&state).chain(collected).cloned().collect();
-        let transition = called(around, transition, &given, &arguments)?;
+        let transition = called(context, transition, &given, &arguments)?;
         check_transition(create, &transition, &state, collected)?;
         if let (Some(initial), RoutineType::Value(ty)) = (&create.initial, &state) {
-            check_initial(around, initial, *ty)?;
+            check_initial(context, initial, *ty)?;
         }
         let last = match &create.last {
             Some(last) => {
@@ -72,7 +75,7 @@ pub(super) fn definition(around: &DdlContext, create: &CreateAggregate) -> Resul
                 };
                 let given: Vec<RoutineType> =
                     std::iter::once(&state).chain(rest).cloned().collect();
-                Some(called(around, last, &given, &[])?)
+                Some(called(context, last, &given, &[])?)
             }
             None => None,
         };
@@ -106,8 +109,8 @@ pub(super) fn definition(around: &DdlContext, create: &CreateAggregate) -> Resul
     })
 }
 
-/// An aggregate over a state that only the server's own functions know: another name of the one
-/// that is made of the same functions.
+/// An aggregate over a state that only built-in functions understand: an alias of the aggregate
+/// that consists of the same functions.
 fn of_server(
     create: &CreateAggregate,
     transition: &ObjectName,
@@ -156,7 +159,7 @@ fn of_server(
 
 fn check_transition(
     create: &CreateAggregate,
-    transition: &Called,
+    transition: &SupportFunction,
     state: &RoutineType,
     collected: &[RoutineType],
 ) -> Result<(), Report> {
@@ -179,35 +182,35 @@ fn check_transition(
     Ok(())
 }
 
-fn check_initial(around: &DdlContext, initial: &str, ty: SqlType) -> Result<(), Report> {
+fn check_initial(context: &DdlContext, initial: &str, ty: SqlType) -> Result<(), Report> {
     let text = format!("CAST({} AS {})", quote_literal(initial), binder::pinning::type_name(ty));
-    let bound = binder::bind_index_part(&text, &[], IndexPart::Expression, &around.settings);
-    // Places in a text that nobody has written.
+    let bound = binder::bind_index_part(&text, &[], IndexPart::Expression, &context.settings);
+    // Positions would refer to generated text.
     bound.map(|_| ()).map_err(|error| Report { position: None, ..error.report() })
 }
 
-/// A function that an aggregate calls, and what it gives.
-struct Called {
+/// A support function of an aggregate, with its result type.
+struct SupportFunction {
     step: Step,
     result: RoutineType,
 }
 
 /// The function that these types mean now.
 fn called(
-    around: &DdlContext,
+    context: &DdlContext,
     function: &ObjectName,
     types: &[RoutineType],
     arguments: &[RoutineArgument],
-) -> Result<Called, Report> {
-    if let Some(exact) = exact_function(around, function, types)? {
-        return Ok(of_callee(around, function, exact));
+) -> Result<SupportFunction, Report> {
+    if let Some(exact) = exact_function(context, function, types)? {
+        return Ok(of_callee(context, function, exact));
     }
     let values: Option<Vec<SqlType>> = types
         .iter()
         .map(|ty| if let RoutineType::Value(ty) = ty { Some(*ty) } else { None })
         .collect();
     let (schema, name) = split_name(function)?;
-    let settings = &around.settings;
+    let settings = &context.settings;
     let known = settings.routines.named(&settings.search_path, schema.as_deref(), &name);
     let parameters = ParameterTypes::default();
     let cx = ExprContext { settings, parameters: &parameters };
@@ -215,12 +218,12 @@ fn called(
     if let Some(values) = &values
         && let Chosen::Routine { routine, .. } =
             choose(&cx, &known, schema.is_none().then_some(&*name), values, &[], is_spread)
-        && let Some(found) = function_of_oid(around, routine.oid)
+        && let Some(found) = function_of_oid(context, routine.oid)
     {
         let parameters: Vec<_> = found.types.iter().map(called_type).collect();
         let result = concrete(&parameters, &called_type(&found.result), values)
             .map_or(found.result.clone(), RoutineType::Value);
-        return Ok(of_callee(around, function, Callee { result, ..found }));
+        return Ok(of_callee(context, function, Callee { result, ..found }));
     }
     let missing = || {
         let list: Vec<String> = types.iter().map(RoutineType::name).collect();
@@ -249,16 +252,16 @@ fn called(
         name: format!("pg_catalog.{}", quote_ident(&name)),
         is_strict: functions::resolve::is_strict(&name),
     };
-    Ok(Called { step, result })
+    Ok(SupportFunction { step, result })
 }
 
-fn of_callee(around: &DdlContext, function: &ObjectName, callee: Callee) -> Called {
+fn of_callee(context: &DdlContext, function: &ObjectName, callee: Callee) -> SupportFunction {
     let schema =
-        around.state.routine(callee.oid).and_then(|routine| around.state.schema(routine.schema));
+        context.state.routine(callee.oid).and_then(|routine| context.state.schema(routine.schema));
     let schema = schema.map_or("pg_catalog".to_owned(), |schema| quote_ident(&schema.name));
     // With its schema, so that it is the same one whatever the search path of a caller.
     let name = format!("{schema}.{}", quote_ident(&called_name(function)));
-    Called {
+    SupportFunction {
         step: Step { oid: callee.oid, name, is_strict: callee.is_strict },
         result: callee.result,
     }

@@ -29,23 +29,23 @@ use crate::lookup::support_functions::{Callee, function_of_oid, function_of_type
 /// What a statement changes.
 pub(super) async fn changes(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     statement: &CastStatement,
 ) -> Result<Vec<Change>, Report> {
     match statement {
-        CastStatement::Create { types, method, context } => {
+        CastStatement::Create { types, method, context: syntax } => {
             let (from, to) = (
-                value_type(around, &types.from, "source")?,
-                value_type(around, &types.to, "target")?,
+                value_type(context, &types.from, "source")?,
+                value_type(context, &types.to, "target")?,
             );
-            must_own_one(around, types, (from, to))?;
+            must_own_one(context, types, (from, to))?;
             if *method == CastMethodSyntax::WithoutFunction
-                && !around.state.is_superuser(around.settings.role)
+                && !context.state.is_superuser(context.settings.role)
             {
                 let message = "must be superuser to create a cast WITHOUT FUNCTION";
                 return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
             }
-            if let Some(ignored) = domain_among(around, types) {
+            if let Some(ignored) = domain_among(context, types) {
                 let message =
                     format!("cast will be ignored because the {ignored} data type is a domain");
                 session.notices.push(Report::new(SqlState::WARNING, message));
@@ -54,31 +54,26 @@ pub(super) async fn changes(
                 }
                 return Ok(Vec::new());
             }
-            let method = self::method(around, method, from, to)?;
+            let method = self::method(context, method, from, to)?;
             let names = format!(
                 "cast from type {} to type {} already exists",
                 from.plain_name(),
                 to.plain_name()
             );
-            if cast_between(around, from, to).is_some() || is_built_in(from, to) {
+            if cast_between(context, from, to).is_some() || is_built_in(from, to) {
                 return Err(Report::new(SqlState::DUPLICATE_OBJECT, names));
             }
-            let context = match context {
-                CastContextSyntax::Explicit => CastContext::Explicit,
-                CastContextSyntax::Assignment => CastContext::Assignment,
-                CastContextSyntax::Implicit => CastContext::Implicit,
-            };
             let oid = Ids::take(session, 1).await?.oid()?;
             Ok(vec![Change::PutCast(Cast {
                 oid,
                 from,
                 to,
-                context,
+                context: cast_context(*syntax),
                 method,
-                database: around.state.own_database(),
+                database: context.state.own_database(),
             })])
         }
-        CastStatement::Drop { types, if_exists } => match existing(around, types) {
+        CastStatement::Drop { types, if_exists } => match existing(context, types) {
             Ok(cast) => Ok(vec![Change::DropCast(cast.oid)]),
             Err(error) if *if_exists && error.sqlstate == SqlState::UNDEFINED_OBJECT => {
                 let message = match error.message.starts_with("cast") {
@@ -100,8 +95,16 @@ pub(super) async fn changes(
             Err(error) => Err(error),
         },
         CastStatement::Comment { types, text } => {
-            Ok(vec![comment::change(existing(around, types)?.oid, 0, text.as_deref())])
+            Ok(vec![comment::change(existing(context, types)?.oid, 0, text.as_deref())])
         }
+    }
+}
+
+fn cast_context(context: CastContextSyntax) -> CastContext {
+    match context {
+        CastContextSyntax::Explicit => CastContext::Explicit,
+        CastContextSyntax::Assignment => CastContext::Assignment,
+        CastContextSyntax::Implicit => CastContext::Implicit,
     }
 }
 
@@ -109,8 +112,8 @@ fn wrong(message: &str) -> Report {
     Report::new(SqlState::INVALID_OBJECT_DEFINITION, message)
 }
 
-fn value_type(around: &DdlContext, ty: &DataType, which: &str) -> Result<SqlType, Report> {
-    match routine_type(around, ty)? {
+fn value_type(context: &DdlContext, ty: &DataType, which: &str) -> Result<SqlType, Report> {
+    match routine_type(context, ty)? {
         RoutineType::Value(ty) => Ok(ty),
         RoutineType::Pseudo(name) => Err(Report::new(
             SqlState::WRONG_OBJECT_TYPE,
@@ -119,9 +122,9 @@ fn value_type(around: &DdlContext, ty: &DataType, which: &str) -> Result<SqlType
     }
 }
 
-fn domain_among(around: &DdlContext, types: &CastTypes) -> Option<&'static str> {
+fn domain_among(context: &DdlContext, types: &CastTypes) -> Option<&'static str> {
     let is_domain = |ty: &DataType| {
-        named_type(ty, &around.settings).is_ok_and(|named| named.domain_oid().is_some())
+        named_type(ty, &context.settings).is_ok_and(|named| named.domain_oid().is_some())
     };
     if is_domain(&types.from) { Some("source") } else { is_domain(&types.to).then_some("target") }
 }
@@ -129,14 +132,14 @@ fn domain_among(around: &DdlContext, types: &CastTypes) -> Option<&'static str> 
 /// 42501 unless the current role owns one of the types: whoever uses the other would run what the
 /// cast runs.
 fn must_own_one(
-    around: &DdlContext,
+    context: &DdlContext,
     types: &CastTypes,
     (from, to): (SqlType, SqlType),
 ) -> Result<(), Report> {
-    let (state, role) = (&around.state, around.settings.role);
+    let (state, role) = (&context.state, context.settings.role);
     let owner = |written: &DataType, ty: SqlType| {
         let domain =
-            named_type(written, &around.settings).ok().and_then(|named| named.domain_oid());
+            named_type(written, &context.settings).ok().and_then(|named| named.domain_oid());
         let known = state.user_types().by_either_oid(domain.unwrap_or_else(|| ty.oid()));
         // The type of a relation's rows is the relation's owner's.
         known.map_or(BOOTSTRAP, |(ty, _)| {
@@ -153,19 +156,19 @@ fn must_own_one(
     Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
 }
 
-fn cast_between(around: &DdlContext, from: SqlType, to: SqlType) -> Option<Arc<Cast>> {
-    around.state.casts().find(|cast| (cast.from, cast.to) == (from, to)).cloned()
+fn cast_between(context: &DdlContext, from: SqlType, to: SqlType) -> Option<Arc<Cast>> {
+    context.state.casts().find(|cast| (cast.from, cast.to) == (from, to)).cloned()
 }
 
-fn existing(around: &DdlContext, types: &CastTypes) -> Result<Arc<Cast>, Report> {
+fn existing(context: &DdlContext, types: &CastTypes) -> Result<Arc<Cast>, Report> {
     let (from, to) =
-        (value_type(around, &types.from, "source")?, value_type(around, &types.to, "target")?);
+        (value_type(context, &types.from, "source")?, value_type(context, &types.to, "target")?);
     let missing = || {
         format!("cast from type {} to type {} does not exist", from.plain_name(), to.plain_name())
     };
-    let found = cast_between(around, from, to)
+    let found = cast_between(context, from, to)
         .ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, missing()))?;
-    must_own_one(around, types, (from, to))?;
+    must_own_one(context, types, (from, to))?;
     Ok(found)
 }
 
@@ -174,7 +177,7 @@ fn is_built_in(from: SqlType, to: SqlType) -> bool {
 }
 
 fn method(
-    around: &DdlContext,
+    context: &DdlContext,
     method: &CastMethodSyntax,
     from: SqlType,
     to: SqlType,
@@ -200,24 +203,24 @@ fn method(
             Ok(CastMethod::Relabel)
         }
         CastMethodSyntax::Function(name) => {
-            let function = function(around, name)?;
+            let function = function(context, name)?;
             check(&function, from, to)?;
             Ok(CastMethod::Function(function.oid))
         }
     }
 }
 
-fn function(around: &DdlContext, name: &RoutineName) -> Result<Callee, Report> {
+fn function(context: &DdlContext, name: &RoutineName) -> Result<Callee, Report> {
     let Some(arguments) = &name.arguments else {
-        let oid = find_routine(around, RoutineWord::Function, name)?.oid;
-        return function_of_oid(around, oid)
+        let oid = find_routine(context, RoutineWord::Function, name)?.oid;
+        return function_of_oid(context, oid)
             .ok_or_else(|| Report::internal("a function went away"));
     };
     let types = arguments
         .iter()
-        .map(|ArgumentSyntax { ty, .. }| routine_type(around, ty))
+        .map(|ArgumentSyntax { ty, .. }| routine_type(context, ty))
         .collect::<Result<Vec<_>, _>>()?;
-    function_of_types(around, &name.name, &types)
+    function_of_types(context, &name.name, &types)
 }
 
 fn check(function: &Callee, from: SqlType, to: SqlType) -> Result<(), Report> {

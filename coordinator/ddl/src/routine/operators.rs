@@ -19,7 +19,7 @@ use syntax::statement::operator_and_cast::{CreateOperator, OperatorChange, Opera
 
 use crate::change::ids::Ids;
 use crate::comment;
-use crate::dependency::routine_dependents::{Called, Removals, drop_operator_changes};
+use crate::dependency::routine_dependents::{CalledObject, Removals, drop_operator_changes};
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::operator_signature;
 use crate::lookup::signatures::{find_operator, operator_schema, routine_type};
@@ -31,7 +31,7 @@ const IDS: usize = 3;
 /// What a statement changes.
 pub(super) async fn changes(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     statement: &OperatorStatement,
 ) -> Result<Vec<Change>, Report> {
     match statement {
@@ -43,18 +43,18 @@ pub(super) async fn changes(
                 ));
             }
             let ids = Ids::take(session, IDS).await?;
-            created(around, create, ids)
+            created(context, create, ids)
         }
         OperatorStatement::Drop { if_exists, operators, cascade } => {
             let mut changes = Vec::new();
             for wanted in operators {
-                match find_operator(around, wanted) {
+                match find_operator(context, wanted) {
                     Ok(operator) => {
-                        let called = called(around, &operator);
+                        let called = called(context, &operator);
                         let mut gone = Removals::default();
-                        gone.add_callers(around, &called, None)?;
+                        gone.add_callers(context, &called, None)?;
                         changes.extend(gone.decided(session, &called.described, *cascade)?);
-                        changes.extend(drop_operator_changes(around, &operator));
+                        changes.extend(drop_operator_changes(context, &operator));
                     }
                     Err(error) if *if_exists && is_missing(&error) => {
                         let missing = match error.sqlstate {
@@ -74,19 +74,19 @@ pub(super) async fn changes(
             Ok(changes)
         }
         OperatorStatement::Alter { operator, change } => {
-            let found = find_operator(around, operator)?;
-            altered(around, &found, change)
+            let found = find_operator(context, operator)?;
+            altered(context, &found, change)
         }
         OperatorStatement::Comment { operator, text } => {
-            Ok(vec![comment::change(find_operator(around, operator)?.oid, 0, text.as_deref())])
+            Ok(vec![comment::change(find_operator(context, operator)?.oid, 0, text.as_deref())])
         }
     }
 }
 
 /// An operator as what calls it knows it.
-pub(super) fn called(around: &DdlContext, operator: &Operator) -> Called {
-    let described = format!("operator {}", operator_signature(around, operator));
-    Called { oid: operator.oid, described }
+pub(super) fn called(context: &DdlContext, operator: &Operator) -> CalledObject {
+    let described = format!("operator {}", operator_signature(context, operator));
+    CalledObject { oid: operator.oid, described }
 }
 
 fn is_missing(error: &Report) -> bool {
@@ -101,12 +101,12 @@ fn wrong(message: &str) -> Report {
 }
 
 fn created(
-    around: &DdlContext,
+    context: &DdlContext,
     create: &CreateOperator,
     mut ids: Ids,
 ) -> Result<Vec<Change>, Report> {
-    let mut operator = definition(around, create)?;
-    let known = around.state.operators().find(|known| known.is_same(&operator));
+    let mut operator = definition(context, create)?;
+    let known = context.state.operators().find(|known| known.is_same(&operator));
     if known.is_some_and(|known| known.function.is_some()) {
         return Err(Report::new(
             SqlState::DUPLICATE_FUNCTION,
@@ -128,14 +128,14 @@ fn created(
             right: operator.left.clone().unwrap_or(operator.right.clone()),
             ..operator.clone()
         };
-        let other = partner(around, name, &operator, swapped, &mut ids)?;
+        let other = partner(context, name, &operator, swapped, &mut ids)?;
         operator.commutator = Some(other.oid);
         if other.oid != operator.oid && other.commutator.is_none() {
             changes.push(Change::PutOperator(Operator { commutator: Some(operator.oid), ..other }));
         }
     }
     if let Some(name) = &create.negator {
-        let other = partner(around, name, &operator, operator.clone(), &mut ids)?;
+        let other = partner(context, name, &operator, operator.clone(), &mut ids)?;
         if other.oid == operator.oid {
             return Err(wrong("operator cannot be its own negator or sort operator"));
         }
@@ -150,18 +150,18 @@ fn created(
 
 /// The operator of that name with the operands of `like`; a shell of it, if there is none.
 fn partner(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &OperatorName,
     own: &Operator,
     like: Operator,
     ids: &mut Ids,
 ) -> Result<Operator, Report> {
     let wanted =
-        Operator { name: name.symbol.clone(), schema: operator_schema(around, name)?, ..like };
+        Operator { name: name.symbol.clone(), schema: operator_schema(context, name)?, ..like };
     if wanted.is_same(own) {
         return Ok(own.clone());
     }
-    if let Some(known) = around.state.operators().find(|known| known.is_same(&wanted)) {
+    if let Some(known) = context.state.operators().find(|known| known.is_same(&wanted)) {
         return Ok(Operator::clone(known));
     }
     let shell = Operator {
@@ -177,15 +177,15 @@ fn partner(
 }
 
 /// What CREATE says, without oid and partners.
-fn definition(around: &DdlContext, create: &CreateOperator) -> Result<Operator, Report> {
-    let schema = operator_schema(around, &create.name)?;
+fn definition(context: &DdlContext, create: &CreateOperator) -> Result<Operator, Report> {
+    let schema = operator_schema(context, &create.name)?;
     if create.takes_set {
         return Err(wrong("SETOF type not allowed for operator argument"));
     }
     let function =
         create.function.as_ref().ok_or_else(|| wrong("operator function must be specified"))?;
     let operand =
-        |ty: &Option<DataType>| ty.as_ref().map(|ty| routine_type(around, ty)).transpose();
+        |ty: &Option<DataType>| ty.as_ref().map(|ty| routine_type(context, ty)).transpose();
     let left = operand(&create.left)?;
     let right = match (operand(&create.right)?, &left) {
         (Some(right), _) => right,
@@ -196,8 +196,8 @@ fn definition(around: &DdlContext, create: &CreateOperator) -> Result<Operator, 
         }
     };
     let types: Vec<RoutineType> = left.iter().chain([&right]).cloned().collect();
-    let found = function_of_types(around, function, &types)?;
-    may_call(around, found.oid, function)?;
+    let found = function_of_types(context, function, &types)?;
+    may_call(context, found.oid, function)?;
     let estimated = |name: &Option<ObjectName>, types: &'static str| {
         let find =
             |name| estimator(&called_name(name)).ok_or_else(|| missing_estimator(name, types));
@@ -258,7 +258,7 @@ fn missing_estimator(name: &ObjectName, types: &str) -> Report {
 }
 
 fn altered(
-    around: &DdlContext,
+    context: &DdlContext,
     operator: &Operator,
     change: &OperatorChange,
 ) -> Result<Vec<Change>, Report> {
@@ -273,11 +273,11 @@ fn altered(
                     format!("schema \"{name}\" does not exist"),
                 )
             };
-            new.schema = around.state.schema_named(&name).ok_or_else(missing)?.oid;
-            if around.state.operators().any(|known| known.oid != new.oid && known.is_same(&new)) {
+            new.schema = context.state.schema_named(&name).ok_or_else(missing)?.oid;
+            if context.state.operators().any(|known| known.oid != new.oid && known.is_same(&new)) {
                 let message = format!(
                     "operator {} already exists in schema \"{name}\"",
-                    operator_signature(around, &new)
+                    operator_signature(context, &new)
                 );
                 return Err(Report::new(SqlState::DUPLICATE_FUNCTION, message));
             }

@@ -1,4 +1,4 @@
-//! What the parameters of a function must be like.
+//! Validation of the parameters of a routine.
 
 use catalog::objects::routines::{ArgumentMode, RoutineArgument, RoutineType};
 use common::error::Report;
@@ -15,21 +15,24 @@ const COMPATIBLE: [&str; 5] = [
     "anycompatiblemultirange",
 ];
 
-/// Why a polymorphic type is not told by arguments of these types; `None` when it is.
+/// Why arguments of these types do not determine a polymorphic type; `None` if they do.
 pub(super) fn undetermined(wanted: &RoutineType, arguments: &[RoutineType]) -> Option<String> {
     let RoutineType::Pseudo(name) = wanted else { return None };
-    let telling: &[&str] = match name.as_str() {
+    let sources: &[&str] = match name.as_str() {
         "anyrange" | "anymultirange" => &OF_ELEMENTS[4..],
         "anycompatiblerange" | "anycompatiblemultirange" => &COMPATIBLE[3..],
         name if OF_ELEMENTS.contains(&name) => &OF_ELEMENTS,
         name if COMPATIBLE.contains(&name) => &COMPATIBLE,
         _ => return None,
     };
-    let tells = |ty: &RoutineType| matches!(ty, RoutineType::Pseudo(name) if telling.contains(&name.as_str()));
-    if arguments.iter().any(tells) {
+    let determines = |ty: &RoutineType| match ty {
+        RoutineType::Pseudo(name) => sources.contains(&name.as_str()),
+        _ => false,
+    };
+    if arguments.iter().any(determines) {
         return None;
     }
-    let list = match telling {
+    let list = match sources {
         [first, second] => format!("{first} or {second}"),
         [many @ .., last] => format!("{}, or {last}", many.join(", ")),
         [] => String::new(),
@@ -37,7 +40,7 @@ pub(super) fn undetermined(wanted: &RoutineType, arguments: &[RoutineType]) -> O
     Some(format!("A result of type {name} requires at least one input of type {list}."))
 }
 
-/// 42P13 for parameters that cannot stand beside each other, or a result that they do not tell.
+/// 42P13 for parameters that conflict, or a result type that they do not determine.
 pub(super) fn check(arguments: &[RoutineArgument], result: &RoutineType) -> Result<(), Report> {
     let wrong = |message: &str| Err(Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
     let (mut has_default, mut variadic) = (false, false);

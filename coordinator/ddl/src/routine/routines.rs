@@ -29,7 +29,9 @@ use syntax::statement::routine::{
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::temporary_schema::prepare_temporary_schema;
-use crate::dependency::routine_dependents::{Called, Removals, objects_built_on, triggers_calling};
+use crate::dependency::routine_dependents::{
+    CalledObject, Removals, objects_built_on, triggers_calling,
+};
 use crate::lookup::built_in_objects;
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{qualified_name, routine_signature};
@@ -60,21 +62,12 @@ pub async fn execute(
         _ => false,
     };
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
+        let context = DdlContext::of(session);
         let changes = match statement {
             RoutineStatement::Create(create) => {
-                let routine = definition(&around, create)?;
-                vec![
-                    put(
-                        session,
-                        prepared,
-                        &around,
-                        (&create.name, is_temporary),
-                        routine,
-                        create.or_replace,
-                    )
-                    .await?,
-                ]
+                let routine = definition(&context, create)?;
+                let name = (&create.name, is_temporary);
+                vec![put(session, prepared, &context, name, routine, create.or_replace).await?]
             }
             RoutineStatement::CreateAggregate(create) => {
                 for name in &create.unknown {
@@ -83,12 +76,12 @@ pub async fn execute(
                         format!("aggregate attribute \"{name}\" not recognized"),
                     ));
                 }
-                let routine = aggregates::definition(&around, create)?;
+                let routine = aggregates::definition(&context, create)?;
                 vec![
                     put(
                         session,
                         prepared,
-                        &around,
+                        &context,
                         (&create.name, is_temporary),
                         routine,
                         create.or_replace,
@@ -97,37 +90,42 @@ pub async fn execute(
                 ]
             }
             RoutineStatement::Drop { kind, if_exists, routines, cascade } => {
-                dropped(session, &around, (*kind, routines), *if_exists, *cascade)?
+                dropped(session, &context, (*kind, routines), *if_exists, *cascade)?
             }
             RoutineStatement::Alter { kind, routine, change } => {
-                let found = find_routine(&around, *kind, routine)?;
-                altered(&around, &found, change)?
+                let found = find_routine(&context, *kind, routine)?;
+                altered(&context, &found, change)?
             }
             RoutineStatement::Comment { kind, routine, text } => {
-                let own = |error| {
-                    built_in_objects::routine(&around, routine).map(|(oid, _)| oid).ok_or(error)
-                };
-                let object =
-                    find_routine(&around, *kind, routine).map(|found| found.oid).or_else(own)?;
-                vec![match text.as_deref() {
-                    None | Some("") => Change::DropComment(object, 0),
-                    Some(text) => {
-                        Change::PutComment(Comment { object, attnum: 0, text: text.to_owned() })
-                    }
-                }]
+                vec![comment_change(&context, *kind, routine, text.as_deref())?]
             }
             RoutineStatement::Operator(operator) => {
-                operators::changes(session, &around, operator).await?
+                operators::changes(session, &context, operator).await?
             }
-            RoutineStatement::Cast(cast) => casts::changes(session, &around, cast).await?,
+            RoutineStatement::Cast(cast) => casts::changes(session, &context, cast).await?,
             RoutineStatement::Do { .. } | RoutineStatement::Call(_) => Vec::new(),
         };
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        if changes.is_empty()
+            || propose(session, context.state.version(), &changes).await?.is_some()
         {
             return Ok(StatementResult::Command(tag));
         }
     }
     Err(too_many_attempts())
+}
+
+fn comment_change(
+    context: &DdlContext,
+    kind: RoutineWord,
+    routine: &RoutineName,
+    text: Option<&str>,
+) -> Result<Change, Report> {
+    let own = |error| built_in_objects::routine(context, routine).map(|(oid, _)| oid).ok_or(error);
+    let object = find_routine(context, kind, routine).map(|found| found.oid).or_else(own)?;
+    Ok(match text {
+        None | Some("") => Change::DropComment(object, 0),
+        Some(text) => Change::PutComment(Comment { object, attnum: 0, text: text.to_owned() }),
+    })
 }
 
 /// The command tag of a statement.
@@ -158,23 +156,23 @@ fn tag(statement: &RoutineStatement) -> Result<String, Report> {
 /// What drops routines.
 fn dropped(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     (kind, routines): (RoutineWord, &[RoutineName]),
     if_exists: bool,
     cascade: bool,
 ) -> Result<Vec<Change>, Report> {
     let mut changes = Vec::new();
     for routine in routines {
-        match find_routine(around, kind, routine) {
+        match find_routine(context, kind, routine) {
             Ok(found) => {
-                changes.extend(without_callers(session, around, &found, cascade)?);
+                changes.extend(without_callers(session, context, &found, cascade)?);
                 changes.push(Change::DropRoutine(found.oid));
             }
             Err(error) if if_exists && error.sqlstate == SqlState::UNDEFINED_FUNCTION => {
                 session.notices.push(skipping(kind, routine));
             }
             Err(error) => {
-                return Err(built_in_objects::routine(around, routine)
+                return Err(built_in_objects::routine(context, routine)
                     .map_or(error, |(_, shown)| built_in_objects::required(&shown)));
             }
         }
@@ -185,28 +183,28 @@ fn dropped(
 /// What is made of a function, or calls it, goes with it.
 fn without_callers(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     routine: &Routine,
     cascade: bool,
 ) -> Result<Vec<Change>, Report> {
-    let schema = around.state.schema(routine.schema);
+    let schema = context.state.schema(routine.schema);
     let name = schema.map_or_else(
         || routine.name.clone(),
-        |schema| qualified_name(around, schema, &routine.name),
+        |schema| qualified_name(context, schema, &routine.name),
     );
     let described = format!("function {name}({})", routine.input_names().join(","));
     let mut gone = Removals::default();
-    for (oid, name, changes) in objects_built_on(around, routine.oid) {
+    for (oid, name, changes) in objects_built_on(context, routine.oid) {
         gone.add(oid, name, &described, changes);
     }
-    for operator in around
+    for operator in context
         .state
         .operators()
         .filter(|operator| operator.function.as_ref().is_some_and(|f| f.oid == routine.oid))
     {
-        gone.add_callers(around, &operators::called(around, operator), Some(operator.oid))?;
+        gone.add_callers(context, &operators::called(context, operator), Some(operator.oid))?;
     }
-    for (table, trigger, name) in triggers_calling(around, routine.oid) {
+    for (table, trigger, name) in triggers_calling(context, routine.oid) {
         gone.add_trigger(
             &table,
             trigger,
@@ -214,8 +212,8 @@ fn without_callers(
             &described,
         );
     }
-    let called = Called { oid: routine.oid, described: described.clone() };
-    gone.add_callers(around, &called, None)?;
+    let called = CalledObject { oid: routine.oid, described: described.clone() };
+    gone.add_callers(context, &called, None)?;
     gone.decided(session, &described, cascade)
 }
 
@@ -237,18 +235,18 @@ fn kind_of(create: &CreateRoutine) -> RoutineWord {
     if create.is_procedure { RoutineWord::Procedure } else { RoutineWord::Function }
 }
 
-/// A new routine under a name, or in place of one that it may replace.
+/// Stores a routine under a new name, or replaces an existing one where that is allowed.
 async fn put(
     session: &mut SessionState,
     prepared: &Prepared,
-    around: &DdlContext,
+    context: &DdlContext,
     (name, is_temporary): (&ObjectName, bool),
     mut routine: Routine,
     or_replace: bool,
 ) -> Result<Change, Report> {
-    let (schema, name) = around.new_name(name, is_temporary)?;
+    let (schema, name) = context.new_name(name, is_temporary)?;
     (routine.schema, routine.name) = (schema.oid, name);
-    let before = around
+    let before = context
         .state
         .routines_named(routine.schema, &routine.name)
         .find(|known| known.takes_the_same(&routine));
@@ -259,7 +257,7 @@ async fn put(
             return Err(Report::new(SqlState::DUPLICATE_FUNCTION, message));
         }
         Some(known) => {
-            must_own(&around.state, session.role(), known.oid, "function", &known.name)?;
+            must_own(&context.state, session.role(), known.oid, "function", &known.name)?;
             let result = |routine: &Routine| (routine.result.clone(), routine.returns_set);
             if result(known) != result(&routine) {
                 return Err(Report::new(
@@ -301,7 +299,7 @@ async fn put(
         .iter()
         .flat_map(|aggregate| std::iter::once(&aggregate.transition).chain(&aggregate.last))
     {
-        check_routine(&around.state, session.role(), step.oid)?;
+        check_routine(&context.state, session.role(), step.oid)?;
     }
     if routine.aggregate.is_none() && session.settings.show("check_function_bodies")? == "on" {
         let source = prepared.statement.source();
@@ -313,12 +311,12 @@ async fn put(
 }
 
 /// What CREATE says, without name and oid.
-fn definition(around: &DdlContext, create: &CreateRoutine) -> Result<Routine, Report> {
+fn definition(context: &DdlContext, create: &CreateRoutine) -> Result<Routine, Report> {
     let wrong = |message: &str| Err(Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
     let mut arguments = create
         .arguments
         .iter()
-        .map(|argument| self::argument(around, argument))
+        .map(|argument| self::argument(context, argument))
         .collect::<Result<Vec<_>, _>>()?;
     let (mut result, mut result_domain, mut returns_set) = (None, None, false);
     match &create.returns {
@@ -327,33 +325,18 @@ fn definition(around: &DdlContext, create: &CreateRoutine) -> Result<Routine, Re
             for column in columns {
                 arguments.push(RoutineArgument {
                     mode: ArgumentMode::Table,
-                    ..argument(around, column)?
+                    ..argument(context, column)?
                 });
             }
         }
         Some(ReturnsSyntax::Type { ty, is_set }) => {
             returns_set = *is_set;
-            result = Some(routine_type(around, ty)?);
-            result_domain = domain_of(around, ty);
+            result = Some(routine_type(context, ty)?);
+            result_domain = domain_of(context, ty);
         }
         None => {}
     }
-    let outputs: Vec<&RoutineType> =
-        arguments.iter().filter(|a| a.mode.is_output()).map(|a| &a.ty).collect();
-    let of_outputs = match outputs.as_slice() {
-        [] => None,
-        [only] if !create.is_procedure => Some(RoutineType::clone(only)),
-        _ => Some(RoutineType::Value(Scalar::Record.into())),
-    };
-    let result = match (result, of_outputs) {
-        (None, Some(outputs)) => outputs,
-        (None, None) if create.is_procedure => RoutineType::Value(Scalar::Void.into()),
-        (None, None) => return wrong("function result type must be specified"),
-        (Some(result), Some(outputs)) if result != outputs => {
-            return wrong("function result type must match type of OUT parameters");
-        }
-        (Some(result), _) => result,
-    };
+    let result = result_type(result, &arguments, create.is_procedure)?;
     parameters::check(&arguments, &result)?;
     let mut routine = Routine {
         oid: Oid(0),
@@ -388,6 +371,33 @@ fn definition(around: &DdlContext, create: &CreateRoutine) -> Result<Routine, Re
             format!("language \"{other}\" does not exist"),
         )),
     }
+}
+
+/// The result type of a routine: the declared one, which must agree with the OUT parameters, or the
+/// one that they imply.
+fn result_type(
+    result: Option<RoutineType>,
+    arguments: &[RoutineArgument],
+    is_procedure: bool,
+) -> Result<RoutineType, Report> {
+    let wrong = |message: &str| Err(Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
+    let outputs: Vec<&RoutineType> =
+        arguments.iter().filter(|a| a.mode.is_output()).map(|a| &a.ty).collect();
+    let of_outputs = match outputs.as_slice() {
+        [] => None,
+        [only] if !is_procedure => Some(RoutineType::clone(only)),
+        _ => Some(RoutineType::Value(Scalar::Record.into())),
+    };
+    let result = match (result, of_outputs) {
+        (None, Some(outputs)) => outputs,
+        (None, None) if is_procedure => RoutineType::Value(Scalar::Void.into()),
+        (None, None) => return wrong("function result type must be specified"),
+        (Some(result), Some(outputs)) if result != outputs => {
+            return wrong("function result type must match type of OUT parameters");
+        }
+        (Some(result), _) => result,
+    };
+    Ok(result)
 }
 
 fn apply(routine: &mut Routine, options: &[RoutineOption]) {
@@ -430,10 +440,10 @@ fn apply(routine: &mut Routine, options: &[RoutineOption]) {
 }
 
 pub(super) fn argument(
-    around: &DdlContext,
+    context: &DdlContext,
     argument: &ArgumentSyntax,
 ) -> Result<RoutineArgument, Report> {
-    let ty = routine_type(around, &argument.ty)?;
+    let ty = routine_type(context, &argument.ty)?;
     Ok(RoutineArgument {
         name: argument.name.clone(),
         mode: match argument.mode {
@@ -445,15 +455,15 @@ pub(super) fn argument(
         default: argument
             .default
             .as_ref()
-            .map(|default| default_text(default, &ty, around))
+            .map(|default| default_text(default, &ty, context))
             .transpose()?,
         ty,
-        domain: domain_of(around, &argument.ty),
+        domain: domain_of(context, &argument.ty),
     })
 }
 
 /// The text of an argument's default.
-fn default_text(default: &Expr, ty: &RoutineType, around: &DdlContext) -> Result<String, Report> {
+fn default_text(default: &Expr, ty: &RoutineType, context: &DdlContext) -> Result<String, Report> {
     let is_query = |part: &Expr| {
         matches!(part, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. })
     };
@@ -471,15 +481,15 @@ fn default_text(default: &Expr, ty: &RoutineType, around: &DdlContext) -> Result
     let meaning = |text: &str, settings: &SessionSettings| {
         binder::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr)
     };
-    binder::pinning::pinned_text(&default.to_string(), &around.settings, meaning)
+    binder::pinning::pinned_text(&default.to_string(), &context.settings, meaning)
 }
 
-fn domain_of(around: &DdlContext, ty: &DataType) -> Option<Oid> {
-    named_type(ty, &around.settings).ok()?.domain_oid()
+fn domain_of(context: &DdlContext, ty: &DataType) -> Option<Oid> {
+    named_type(ty, &context.settings).ok()?.domain_oid()
 }
 
 fn altered(
-    around: &DdlContext,
+    context: &DdlContext,
     routine: &Routine,
     change: &RoutineChange,
 ) -> Result<Vec<Change>, Report> {
@@ -495,14 +505,14 @@ fn altered(
                     format!("schema \"{name}\" does not exist"),
                 )
             };
-            new.schema = around.state.schema_named(&name).ok_or_else(missing)?.oid;
+            new.schema = context.state.schema_named(&name).ok_or_else(missing)?.oid;
         }
         RoutineChange::Options(options) => apply(&mut new, options),
     }
     let is_taken = |known: &Arc<Routine>| known.oid != new.oid && known.takes_the_same(&new);
-    if around.state.routines_named(new.schema, &new.name).any(is_taken) {
+    if context.state.routines_named(new.schema, &new.name).any(is_taken) {
         let schema =
-            around.state.schema(new.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+            context.state.schema(new.schema).map(|schema| schema.name.clone()).unwrap_or_default();
         let message =
             format!("function {} already exists in schema \"{schema}\"", routine_signature(&new));
         return Err(Report::new(SqlState::DUPLICATE_FUNCTION, message));

@@ -1,7 +1,7 @@
 //! ADD PRIMARY KEY and ADD UNIQUE.
 //!
 //! A table that gets its primary key later, as in a restore, ends up stored like one that was
-//! created with it: the key takes the place of the hidden row id.
+//! created with it: the key replaces the hidden row id.
 
 use catalog::objects::{
     Enforcement, IndexState, PartitionMethod, Partitioning, Table, UniqueConstraint,
@@ -21,7 +21,7 @@ use crate::definition::draft::UniqueDraft;
 use crate::definition::partition_key::refuse_new_key;
 use crate::definition::storage_parameters::{index_partitions_max, index_placement};
 use crate::definition::table_builder::{NewTable, TableBuilder, attnums, key_schema, sorted};
-use crate::index::create_index::{build, refuse_duplicates};
+use crate::index::build::{build, refuse_duplicates};
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::generated_name;
 use crate::table::alter_column;
@@ -33,8 +33,8 @@ pub(super) async fn add_unique(
     table: Oid,
     unique: UniqueDraft,
 ) -> Result<(), Report> {
-    let around = DdlContext::of(session);
-    let found = around
+    let context = DdlContext::of(session);
+    let found = context
         .state
         .table(table)
         .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
@@ -109,11 +109,11 @@ async fn add_indexed(
     unique: &UniqueDraft,
 ) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let Some(found) = around.state.table(table) else { return Err(too_many_attempts()) };
-        let partitions = index_partitions_max(&around.state, &found, None, &unique.parameters)?;
+        let context = DdlContext::of(session);
+        let Some(found) = context.state.table(table) else { return Err(too_many_attempts()) };
+        let partitions = index_partitions_max(&context.state, &found, None, &unique.parameters)?;
         let mut ids = Ids::take(session, 8 + partitions).await?;
-        let mut builder = TableBuilder::of(&around, &found, &mut ids);
+        let mut builder = TableBuilder::of(&context, &found, &mut ids);
         let mut new = NewTable {
             table: Table::clone(&found),
             indexes: Vec::new(),
@@ -126,11 +126,11 @@ async fn add_indexed(
         };
         let (oid, is_built) = (index.oid, index.state == IndexState::Ready);
         new.table.indexes.retain(|i| *i != oid);
-        let epochs = with_next_epochs(&around.state, &found)?;
+        let epochs = with_next_epochs(&context.state, &found)?;
         let mut changes = vec![Change::AlterTable(new.table), Change::CreateIndex(index)];
         changes.extend(new.maps.into_iter().map(Change::PutPartitionMap));
         changes.push(Change::PutPartitionMap(epochs));
-        if let Some(version) = propose(session, around.state.version(), &changes).await? {
+        if let Some(version) = propose(session, context.state.version(), &changes).await? {
             if !is_built {
                 build(session, version, oid, "CREATE INDEX").await?;
             }

@@ -1,11 +1,10 @@
-//! What ALTER TABLE does where tables inherit: a change of a parent's columns and CHECK constraints
-//! goes down to its children, which may have got them from other parents too, or have declared them
-//! for themselves. What a table has from a parent is changed there alone.
+//! ALTER TABLE on an inheritance tree. A change to a parent's columns and CHECK constraints
+//! propagates to its children, which may also inherit them from other parents, or declare them
+//! locally. An inherited column or constraint can be changed only in the parent.
 
-use schema::foreign_keys::same_key;
 use std::sync::Arc;
 
-use catalog::objects::{Check, Inheritance, Table};
+use catalog::objects::{Inheritance, Table};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -23,8 +22,9 @@ use crate::definition::draft::{CheckDraft, TableDraft};
 use crate::definition::partition_key::refuse_new_key;
 use crate::lookup::columns::column_index;
 use crate::table::alter_column;
-use crate::table::alter_table::{self, missing_constraint};
-use crate::table::inherits::{refuse_different, refuse_different_check};
+use crate::table::alter_table;
+use crate::table::inherited_constraints::{add_check, drop_constraint, of_constraint};
+use crate::table::inherits::refuse_different;
 
 /// Carries out one action of an ALTER TABLE, on the table and those that inherit from it.
 pub(crate) async fn action(
@@ -128,15 +128,8 @@ async fn plain(
         }
         AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
             let cascade = matches!(drop_behavior, Some(DropBehavior::Cascade));
-            if only
-                && table.is_declaratively_partitioned()
-                && session.state().children(oid).next().is_some()
-            {
-                return Err(invalid(
-                    "cannot drop column from only the partitioned table when partitions exist"
-                        .to_owned(),
-                )
-                .with_hint("Do not specify the ONLY keyword."));
+            if only {
+                refuse_drop_from_parent_only(session, table)?;
             }
             for name in column_names {
                 refuse_inherited(table, &folded(name), "drop")?;
@@ -175,6 +168,17 @@ async fn plain(
         }
         _ => alter_table::plain(session, oid, operation).await,
     }
+}
+
+fn refuse_drop_from_parent_only(session: &SessionState, table: &Table) -> Result<(), Report> {
+    if table.is_declaratively_partitioned() && session.state().children(table.oid).next().is_some()
+    {
+        return Err(invalid(
+            "cannot drop column from only the partitioned table when partitions exist".to_owned(),
+        )
+        .with_hint("Do not specify the ONLY keyword."));
+    }
+    Ok(())
 }
 
 /// What a partitioned table and its partitions must keep.
@@ -259,11 +263,15 @@ fn gone() -> Report {
     Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile")
 }
 
-fn invalid(message: String) -> Report {
+pub(super) fn invalid(message: String) -> Report {
     Report::new(SqlState::INVALID_TABLE_DEFINITION, message)
 }
 
-fn with_descendants(session: &SessionState, table: &Arc<Table>, only: bool) -> Vec<Arc<Table>> {
+pub(super) fn with_descendants(
+    session: &SessionState,
+    table: &Arc<Table>,
+    only: bool,
+) -> Vec<Arc<Table>> {
     let below = if only { Vec::new() } else { session.state().descendants(table.oid) };
     std::iter::once(Arc::clone(table)).chain(below).collect()
 }
@@ -277,7 +285,7 @@ fn refuse_inherited(table: &Table, column: &str, verb: &str) -> Result<(), Repor
 }
 
 /// 42P16 for ONLY before a table with children.
-fn refuse_alone(
+pub(super) fn refuse_alone(
     session: &SessionState,
     table: Oid,
     only: bool,
@@ -400,7 +408,7 @@ async fn add_column(
     Ok(())
 }
 
-/// Says anew where a column comes from.
+/// Updates the inheritance of a column.
 async fn change_column(
     session: &SessionState,
     table: Oid,
@@ -448,167 +456,7 @@ async fn drop_column(
 }
 
 /// What was dropped from one parent alone stays here.
-fn one_parent_less(inheritance: &mut Inheritance, only: bool) {
+pub(super) fn one_parent_less(inheritance: &mut Inheritance, only: bool) {
     inheritance.parents -= 1;
     inheritance.is_inherited_only &= !only;
-}
-
-/// Adds a CHECK constraint, under one name, to a table and those that inherit from it.
-pub(super) async fn add_check(
-    session: &mut SessionState,
-    table: Oid,
-    draft: CheckDraft,
-    only: bool,
-) -> Result<(), Report> {
-    if !draft.no_inherit {
-        refuse_alone(session, table, only, || {
-            "constraint must be added to child tables too".to_owned()
-        })?;
-    }
-    let no_inherit = draft.no_inherit;
-    let added = alter_table::add_check(session, table, draft).await?;
-    let children = |session: &SessionState, oid: Oid| -> Vec<Oid> {
-        session.state().children(oid).map(|child| child.oid).collect()
-    };
-    let mut waiting = if no_inherit { Vec::new() } else { children(session, table) };
-    while let Some(oid) = waiting.pop() {
-        let child = locked(session, oid).await?;
-        if let Some(check) = child.checks.iter().find(|check| check.name == added.name) {
-            refuse_different_check(&child.name, check, &added.expression)?;
-            let message =
-                format!("merging constraint \"{}\" with inherited definition", added.name);
-            session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
-            change_check(session, oid, &added.name, |inheritance| inheritance.parents += 1).await?;
-            continue;
-        }
-        let draft = CheckDraft {
-            name: Some(added.name.clone()),
-            expression: added.expression.clone(),
-            no_inherit: false,
-            not_valid: added.not_valid,
-            inheritance: Inheritance::FROM_PARENT,
-        };
-        alter_table::add_check(session, oid, draft).await?;
-        waiting.extend(children(session, oid));
-    }
-    Ok(())
-}
-
-/// Says anew where a constraint comes from.
-async fn change_check(
-    session: &SessionState,
-    table: Oid,
-    name: &str,
-    change: impl Fn(&mut Inheritance),
-) -> Result<(), Report> {
-    redefine(session, table, |table, _| {
-        table
-            .checks
-            .iter_mut()
-            .filter(|check| check.name == name)
-            .for_each(|check| change(&mut check.inheritance));
-        Ok(Vec::new())
-    })
-    .await
-}
-
-async fn drop_constraint(
-    session: &mut SessionState,
-    table: &Arc<Table>,
-    name: &str,
-    operation: &AlterTableOperation,
-    only: bool,
-) -> Result<(), Report> {
-    let Some(check) = table.checks.iter().find(|check| check.name == name) else {
-        return drop_key(session, table, name, operation).await;
-    };
-    if check.inheritance.is_inherited() {
-        return Err(invalid(format!(
-            "cannot drop inherited constraint \"{name}\" of relation \"{}\"",
-            table.name
-        )));
-    }
-    let mut waiting = vec![(table.oid, check.no_inherit)];
-    while let Some((oid, stays_here)) = waiting.pop() {
-        let children: Vec<Oid> = session.state().children(oid).map(|child| child.oid).collect();
-        alter_table::plain(session, oid, operation).await?;
-        for child in children.into_iter().filter(|_| !stays_here) {
-            let child = locked(session, child).await?;
-            let has_it = |check: &&Check| check.name == name && check.inheritance.is_inherited();
-            let check =
-                child.checks.iter().find(has_it).ok_or_else(|| missing_constraint(&child, name))?;
-            let goes = check.inheritance == Inheritance::FROM_PARENT && !only;
-            change_check(session, child.oid, name, |inheritance| {
-                one_parent_less(inheritance, only)
-            })
-            .await?;
-            waiting.extend(goes.then_some((child.oid, false)));
-        }
-    }
-    Ok(())
-}
-
-/// A key or a foreign key of a partitioned table goes with those of its partitions, which cannot go
-/// alone.
-async fn drop_key(
-    session: &mut SessionState,
-    table: &Table,
-    name: &str,
-    operation: &AlterTableOperation,
-) -> Result<(), Report> {
-    let state = session.state();
-    let whole = table
-        .parents
-        .first()
-        .filter(|_| table.partition_bound.is_some())
-        .and_then(|whole| state.table(*whole));
-    if whole.is_some_and(|whole| same_key(table, name, &whole).is_some()) {
-        return Err(invalid(format!(
-            "cannot drop inherited constraint \"{name}\" of relation \"{}\"",
-            table.name
-        )));
-    }
-    alter_table::plain(session, table.oid, operation).await?;
-    for partition in
-        state.descendants(table.oid).iter().filter(|_| table.is_declaratively_partitioned())
-    {
-        let Some(own) = same_key(table, name, partition) else { continue };
-        let name = sqlparser::ast::Ident::with_quote('"', own);
-        locked(session, partition.oid).await?;
-        alter_table::plain(
-            session,
-            partition.oid,
-            &AlterTableOperation::DropConstraint { if_exists: false, name, drop_behavior: None },
-        )
-        .await?;
-    }
-    Ok(())
-}
-
-/// RENAME CONSTRAINT and VALIDATE CONSTRAINT.
-async fn of_constraint(
-    session: &mut SessionState,
-    table: &Arc<Table>,
-    name: &str,
-    operation: &AlterTableOperation,
-    only: bool,
-) -> Result<(), Report> {
-    let renames = matches!(operation, AlterTableOperation::RenameConstraint { .. });
-    let check = table.checks.iter().find(|check| check.name == name);
-    let Some(check) = check.filter(|check| !check.no_inherit && (renames || check.not_valid))
-    else {
-        return alter_table::plain(session, table.oid, operation).await;
-    };
-    if renames && check.inheritance.is_inherited() {
-        return Err(invalid(format!("cannot rename inherited constraint \"{name}\"")));
-    }
-    refuse_alone(session, table.oid, only, || match renames {
-        true => format!("inherited constraint \"{name}\" must be renamed in child tables too"),
-        false => "constraint must be validated on child tables too".to_owned(),
-    })?;
-    for heir in with_descendants(session, table, only) {
-        locked(session, heir.oid).await?;
-        alter_table::plain(session, heir.oid, operation).await?;
-    }
-    Ok(())
 }

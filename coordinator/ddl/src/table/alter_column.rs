@@ -71,10 +71,10 @@ pub(super) async fn alter(
             .await
         }
         AlterColumnOperation::SetDefault { value } => {
-            redefine(session, table, |table, around| {
+            redefine(session, table, |table, context| {
                 let at = column_index(table, name)?;
                 refuse_generated(table, at).map_err(|e| Report { hint: None, ..e })?;
-                table.columns[at].default = column_default(value, &table.columns[at], around)?;
+                table.columns[at].default = column_default(value, &table.columns[at], context)?;
                 Ok(Vec::new())
             })
             .await
@@ -113,9 +113,9 @@ fn refuse_generated(table: &Table, at: usize) -> Result<(), Report> {
 
 async fn set_not_null(session: &mut SessionState, oid: Oid, name: &str) -> Result<(), Report> {
     let mut found = (String::new(), String::new(), false);
-    redefine(session, oid, |table, around| {
+    redefine(session, oid, |table, context| {
         let at = column_index(table, name)?;
-        let schema = around.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
+        let schema = context.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
         found = (schema, table.name.clone(), table.columns[at].not_null);
         table.columns[at].not_null = true;
         Ok(Vec::new())
@@ -135,7 +135,7 @@ async fn set_not_null(session: &mut SessionState, oid: Oid, name: &str) -> Resul
     Err(Report::new(SqlState::NOT_NULL_VIOLATION, message))
 }
 
-/// ALTER COLUMN TYPE: the rows are written anew.
+/// ALTER COLUMN TYPE: the table is rewritten.
 pub(super) async fn set_type(
     session: &mut SessionState,
     oid: Oid,
@@ -143,27 +143,27 @@ pub(super) async fn set_type(
     (ty, collation): (&DataType, Option<&ObjectName>),
     using: Option<&Expr>,
 ) -> Result<(), Report> {
-    let around = DdlContext::of(session);
-    let table = around
+    let context = DdlContext::of(session);
+    let table = context
         .state
         .table(oid)
         .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
     let at = column_index(&table, name)?;
-    around.refuse_used_rows(&table)?;
+    context.refuse_used_rows(&table)?;
     let column = &table.columns[at];
-    let named = named_type(ty, &around.settings).map_err(|e| e.report())?;
+    let named = named_type(ty, &context.settings).map_err(|e| e.report())?;
     let (ty, domain) = (named.ty, named.domain_oid());
     let collation = match collation {
-        Some(name) => column_collation(name, ty, &around.settings)?,
+        Some(name) => column_collation(name, ty, &context.settings)?,
         None => ty.domain_collation(),
     };
-    refuse_views(session, &around, &table, column.attnum)?;
-    let value = new_value(&around, &table, column, ty, using)?;
+    refuse_views(session, &context, &table, column.attnum)?;
+    let value = new_value(&context, &table, column, ty, using)?;
     let default = column.default.clone().filter(|_| column.generated.is_none());
     if let Some(default) = &default {
         // Casts to the new type as an assignment does.
         let typed = format!("CAST({default} AS {})", type_name(column.ty));
-        binder::bind_expression(&typed, &[], ty, &around.settings.for_definition()).map_err(
+        binder::bind_expression(&typed, &[], ty, &context.settings.for_definition()).map_err(
             |_| {
                 Report::new(
                     SqlState::DATATYPE_MISMATCH,
@@ -183,19 +183,45 @@ pub(super) async fn set_type(
         column.domain = domain;
         column.collation = collation;
         column.missing = Datum::Null;
-        if let Some(default) = default.filter(|_| ty.without_typmod() != from.without_typmod() || from.scalar == Scalar::Interval) {
-            // The default keeps its value: it is cast from the type that it had.
-            let is_literal =
-                matches!(syntax::parse::parse_expression(&default)?, Expr::Value(literal) if literal.clone().into_string().is_some());
-            let is_plain = !is_literal && binder::bind_expression(&default, &[], ty, &around.settings.for_definition()).is_ok();
-            column.default = Some(if is_plain { default } else { format!("CAST({default} AS {})", type_name(from)) });
+        if let Some(default) = default.filter(|_| {
+            ty.without_typmod() != from.without_typmod() || from.scalar == Scalar::Interval
+        }) {
+            column.default = Some(converted_default(&context, default, from, ty)?);
         }
         let KeySchema { hash_columns, hash_buckets, .. } = table.partitioning.key;
-        table.partitioning.key = key_schema(&table.columns, &table.partitioning.key_columns, hash_columns, hash_buckets)?;
-        Ok(Rewrite { table, values: vec![(changed, value)], fresh: Vec::new(), dropped: Vec::new(), more: Vec::new(), source: None })
+        table.partitioning.key = key_schema(
+            &table.columns,
+            &table.partitioning.key_columns,
+            hash_columns,
+            hash_buckets,
+        )?;
+        Ok(Rewrite {
+            table,
+            values: vec![(changed, value)],
+            fresh: Vec::new(),
+            dropped: Vec::new(),
+            more: Vec::new(),
+            source: None,
+        })
     })
     .await
     .map(|_| ())
+}
+
+/// The default of a column whose type changes. It keeps its value: it is cast from the old type.
+fn converted_default(
+    context: &DdlContext,
+    default: String,
+    from: SqlType,
+    ty: SqlType,
+) -> Result<String, Report> {
+    let is_literal = matches!(
+        syntax::parse::parse_expression(&default)?,
+        Expr::Value(literal) if literal.clone().into_string().is_some()
+    );
+    let is_plain = !is_literal
+        && binder::bind_expression(&default, &[], ty, &context.settings.for_definition()).is_ok();
+    Ok(if is_plain { default } else { format!("CAST({default} AS {})", type_name(from)) })
 }
 
 /// The foreign keys of a column and to it, when it has another type: 42804 when they cannot be, and
@@ -266,7 +292,7 @@ fn keys_of_column(state: &CatalogState, table: &Table, attnum: i16) -> Vec<(Oid,
 
 /// SQL for the value in the new type.
 fn new_value(
-    around: &DdlContext,
+    context: &DdlContext,
     table: &Table,
     column: &Column,
     ty: SqlType,
@@ -275,8 +301,8 @@ fn new_value(
     let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
     let name = &column.name;
     if let Some(using) = using {
-        let text = stored_expression::stored_text(using, around)?;
-        binder::bind_expression(&text, &columns, ty, &around.settings).map_err(|e| {
+        let text = stored_expression::stored_text(using, context)?;
+        binder::bind_expression(&text, &columns, ty, &context.settings).map_err(|e| {
             let report = e.report();
             if report.sqlstate != SqlState::DATATYPE_MISMATCH {
                 return report;
@@ -291,7 +317,7 @@ fn new_value(
         return Ok(text);
     }
     let own = quote_ident(name);
-    binder::bind_expression(&own, &columns, ty, &around.settings).map_err(|_| {
+    binder::bind_expression(&own, &columns, ty, &context.settings).map_err(|_| {
         let message = format!("column \"{name}\" cannot be cast automatically to type {ty}");
         Report::new(SqlState::DATATYPE_MISMATCH, message)
             .with_hint(format!("You might need to specify \"USING {own}::{ty}\"."))
@@ -301,19 +327,19 @@ fn new_value(
 
 fn refuse_views(
     session: &SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     table: &Table,
     attnum: i16,
 ) -> Result<(), Report> {
     let column = table.column(attnum).map_or("", |c| c.name.as_str());
-    if let Some(policy) = policies_reading(&around.state, table.oid, Some(attnum)).first() {
+    if let Some(policy) = policies_reading(&context.state, table.oid, Some(attnum)).first() {
         return Err(Report::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "cannot alter type of a column used in a policy definition",
         )
         .with_detail(format!(
             "{} depends on column \"{column}\"",
-            describe_policy(around, policy)
+            describe_policy(context, policy)
         )));
     }
     let Some(view) = dependent_views(session, table, attnum).into_iter().next() else {
@@ -325,7 +351,7 @@ fn refuse_views(
     )
     .with_detail(format!(
         "rule _RETURN on {} depends on column \"{column}\"",
-        describe_relation(around, view.oid)
+        describe_relation(context, view.oid)
     )))
 }
 
@@ -344,8 +370,8 @@ pub(super) async fn drop(
     if_exists: bool,
     cascade: bool,
 ) -> Result<(), Report> {
-    let around = DdlContext::of(session);
-    let table = around
+    let context = DdlContext::of(session);
+    let table = context
         .state
         .table(oid)
         .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
@@ -361,83 +387,70 @@ pub(super) async fn drop(
         Err(error) => return Err(error),
     };
     let number = table.columns[at].attnum;
-    let changes = column_dependents(&around, session, &table, at, cascade)?;
-    if !changes.is_empty() && propose(session, around.state.version(), &changes).await?.is_none() {
+    let changes = column_dependents(&context, session, &table, at, cascade)?;
+    if !changes.is_empty() && propose(session, context.state.version(), &changes).await?.is_none() {
         return Err(too_many_attempts());
     }
     if table.partitioning.key_columns.contains(&number) {
         return drop_key(session, oid, Some(number)).await;
     }
-    redefine(session, oid, |table, around| Ok(without_column(table, number, around))).await
+    redefine(session, oid, |table, context| Ok(without_column(table, number, context))).await
 }
 
 /// The changes that drop what depends on a column; 2BP01 when there are some and no CASCADE.
 fn column_dependents(
-    around: &DdlContext,
+    context: &DdlContext,
     session: &mut SessionState,
     table: &Table,
     at: usize,
     cascade: bool,
 ) -> Result<Vec<Change>, Report> {
     let column = &table.columns[at];
-    let what =
-        format!("column {} of {}", quote_ident(&column.name), describe_relation(around, table.oid));
-    let (mut lines, mut names, mut views) = (Vec::new(), Vec::new(), Vec::new());
-    let generated = |c: &&Column| c.generated == Some(Generated::Stored);
-    for other in table.visible_columns().filter(generated).filter(|c| c.attnum != column.attnum) {
-        if names_of(other.default.as_deref().unwrap_or("NULL"), table, other.ty, around)
-            .contains(&column.attnum)
-        {
-            if cascade {
-                return Err(Report::unsupported(
-                    "dropping a column with the generated columns that are made of it",
-                ));
-            }
-            lines.push(format!(
-                "column {} of {} depends on {what}",
-                quote_ident(&other.name),
-                describe_relation(around, table.oid)
-            ));
-        }
-    }
+    let what = format!(
+        "column {} of {}",
+        quote_ident(&column.name),
+        describe_relation(context, table.oid)
+    );
+    let mut lines = generated_dependents(context, table, column, &what, cascade)?;
+    let (mut names, mut views) = (Vec::new(), Vec::new());
     let is_other = |child: &Table, key: &ForeignKey| {
         child.oid != table.oid || !key.columns.contains(&column.attnum)
     };
     let depends = |child: &Table, key: &ForeignKey| {
         key.referenced_columns.contains(&column.attnum) && is_other(child, key)
     };
-    let keys = referencing_keys(around, table, &what, depends);
-    lines.extend(keys.iter().map(|key| key.line(around)));
-    names.extend(keys.iter().map(|key| key.described(around)));
+    let keys = referencing_keys(context, table, &what, depends);
+    lines.extend(keys.iter().map(|key| key.line(context)));
+    names.extend(keys.iter().map(|key| key.described(context)));
     for trigger in triggers_on_column(table, column) {
         let trigger = format!(
             "trigger {} on {}",
             quote_ident(&trigger.name),
-            describe_relation(around, table.oid)
+            describe_relation(context, table.oid)
         );
         lines.push(format!("{trigger} depends on {what}"));
         names.push(trigger);
     }
     for view in dependent_views(session, table, column.attnum) {
-        lines.push(format!("{} depends on {what}", describe_relation(around, view.oid)));
-        let above = views_reading(&around.state, view.oid);
+        lines.push(format!("{} depends on {what}", describe_relation(context, view.oid)));
+        let above = views_reading(&context.state, view.oid);
         for dependent in &above {
             lines.push(format!(
                 "{} depends on {}",
-                describe_relation(around, dependent.view.oid),
-                describe_relation(around, dependent.of)
+                describe_relation(context, dependent.view.oid),
+                describe_relation(context, dependent.of)
             ));
         }
         for gone in std::iter::once(view.oid).chain(above.iter().map(|d| d.view.oid)) {
             if !views.contains(&gone) {
                 views.push(gone);
-                names.push(describe_relation(around, gone));
+                names.push(describe_relation(context, gone));
             }
         }
     }
-    let reading = policies_reading(&around.state, table.oid, Some(column.attnum));
+    let reading = policies_reading(&context.state, table.oid, Some(column.attnum));
     for policy in &reading {
-        let policy = describe_policy(around, policy);
+        let policy = describe_policy(context, policy);
         lines.push(format!("{policy} depends on {what}"));
         names.push(policy);
     }
@@ -452,10 +465,39 @@ fn column_dependents(
     if !names.is_empty() {
         session.notices.push(cascades_to(&names));
     }
-    let mut changes = drop_foreign_keys(around, &keys)?;
+    let mut changes = drop_foreign_keys(context, &keys)?;
     changes.extend(reading.iter().map(|policy| RoleChange::DropPolicy(policy.oid).into()));
-    changes.extend(views.iter().map(|view| drop_view_change(&around.state, *view)));
+    changes.extend(views.iter().map(|view| drop_view_change(&context.state, *view)));
     Ok(changes)
+}
+
+/// One line for each generated column that is computed from `column`, which `what` describes.
+fn generated_dependents(
+    context: &DdlContext,
+    table: &Table,
+    column: &Column,
+    what: &str,
+    cascade: bool,
+) -> Result<Vec<String>, Report> {
+    let mut lines = Vec::new();
+    let generated = |c: &&Column| c.generated == Some(Generated::Stored);
+    for other in table.visible_columns().filter(generated).filter(|c| c.attnum != column.attnum) {
+        if names_of(other.default.as_deref().unwrap_or("NULL"), table, other.ty, context)
+            .contains(&column.attnum)
+        {
+            if cascade {
+                return Err(Report::unsupported(
+                    "dropping a column with the generated columns that are made of it",
+                ));
+            }
+            lines.push(format!(
+                "column {} of {} depends on {what}",
+                quote_ident(&other.name),
+                describe_relation(context, table.oid)
+            ));
+        }
+    }
+    Ok(lines)
 }
 
 /// Takes the primary key from a table, and one of its columns too, if given: the rows get a hidden
@@ -465,7 +507,7 @@ pub(super) async fn drop_key(
     oid: Oid,
     column: Option<i16>,
 ) -> Result<(), Report> {
-    let around = DdlContext::of(session);
+    let context = DdlContext::of(session);
     rewrite(session, oid, |state, old| {
         let mut table = old.clone();
         let key = table.primary_key().map(|k| k.columns.clone()).unwrap_or_default();
@@ -477,7 +519,7 @@ pub(super) async fn drop_key(
             {
                 return Err(Report::unsupported("dropping a column by which a table is cut"));
             }
-            more = without_column(&mut table, column, &around);
+            more = without_column(&mut table, column, &context);
         }
         let number = attnum(table.columns.len())?;
         table.columns.push(row_id(number));

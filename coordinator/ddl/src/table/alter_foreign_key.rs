@@ -41,8 +41,8 @@ pub(super) async fn add(
 ) -> Result<(), Report> {
     let mut locked = None;
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let table = around.state.table(oid).ok_or_else(gone)?;
+        let context = DdlContext::of(session);
+        let table = context.state.table(oid).ok_or_else(gone)?;
         let mut ids = Ids::take(session, 1).await?;
         let new = NewTable {
             table: Table::clone(&table),
@@ -50,20 +50,20 @@ pub(super) async fn add(
             maps: Vec::new(),
             sequences: Vec::new(),
         };
-        let mut key = TableBuilder::of(&around, &table, &mut ids).foreign_key(&new, draft)?;
+        let mut key = TableBuilder::of(&context, &table, &mut ids).foreign_key(&new, draft)?;
         key.is_validated = is_validated;
-        let parent = around.state.table(key.referenced).ok_or_else(gone)?;
+        let parent = context.state.table(key.referenced).ok_or_else(gone)?;
         // What has been locked stays locked.
         if locked != Some(parent.storage) {
             locked = Some(parent.storage);
-            lock_referenced(session, &around, &parent).await?;
+            lock_referenced(session, &context, &parent).await?;
         }
-        let mut changes = vec![Change::PutPartitionMap(with_next_epochs(&around.state, &table)?)];
-        changes.extend(referenced_changes(&around, &parent, oid)?);
+        let mut changes = vec![Change::PutPartitionMap(with_next_epochs(&context.state, &table)?)];
+        changes.extend(referenced_changes(&context, &parent, oid)?);
         let mut table = new.table;
         table.foreign_keys.push(key.clone());
         changes.push(Change::AlterTable(table));
-        if propose(session, around.state.version(), &changes).await?.is_some() {
+        if propose(session, context.state.version(), &changes).await?.is_some() {
             return if is_validated { validate_rows(session, oid, &key).await } else { Ok(()) };
         }
     }
@@ -76,21 +76,25 @@ pub(super) async fn add_copy(
     table: Oid,
     key: ForeignKey,
 ) -> Result<(), Report> {
-    let around = DdlContext::of(session);
-    let parent = around.state.table(key.referenced).ok_or_else(gone)?;
-    lock_referenced(session, &around, &parent).await?;
-    redefine(session, table, |table, around| {
+    let context = DdlContext::of(session);
+    let parent = context.state.table(key.referenced).ok_or_else(gone)?;
+    lock_referenced(session, &context, &parent).await?;
+    redefine(session, table, |table, context| {
         table.foreign_keys.push(key.clone());
-        referenced_changes(around, &around.state.table(key.referenced).ok_or_else(gone)?, table.oid)
+        referenced_changes(
+            context,
+            &context.state.table(key.referenced).ok_or_else(gone)?,
+            table.oid,
+        )
     })
     .await?;
     validate_rows(session, table, &key).await
 }
 
 /// A referenced table and its partitions.
-fn members(around: &DdlContext, parent: &Arc<Table>) -> Vec<Arc<Table>> {
+fn members(context: &DdlContext, parent: &Arc<Table>) -> Vec<Arc<Table>> {
     let partitions = if parent.is_declaratively_partitioned() {
-        around.state.descendants(parent.oid)
+        context.state.descendants(parent.oid)
     } else {
         Vec::new()
     };
@@ -99,25 +103,25 @@ fn members(around: &DdlContext, parent: &Arc<Table>) -> Vec<Arc<Table>> {
 
 async fn lock_referenced(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     parent: &Arc<Table>,
 ) -> Result<(), Report> {
-    for member in members(around, parent) {
-        lock_table(session, &around.state, &member, LockMode::ShareRowExclusive).await?;
+    for member in members(context, parent) {
+        lock_table(session, &context.state, &member, LockMode::ShareRowExclusive).await?;
     }
     Ok(())
 }
 
 /// What refuses the writers of a referenced table that have planned without the key.
 fn referenced_changes(
-    around: &DdlContext,
+    context: &DdlContext,
     parent: &Arc<Table>,
     child: Oid,
 ) -> Result<Vec<Change>, Report> {
     let mut changes = Vec::new();
-    for member in members(around, parent).iter().filter(|member| member.oid != child) {
+    for member in members(context, parent).iter().filter(|member| member.oid != child) {
         changes.extend([
-            Change::PutPartitionMap(with_next_epochs(&around.state, member)?),
+            Change::PutPartitionMap(with_next_epochs(&context.state, member)?),
             Change::AlterTable(Table::clone(member)),
         ]);
     }

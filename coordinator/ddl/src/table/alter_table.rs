@@ -1,4 +1,4 @@
-//! What the actions of ALTER TABLE do to one table: one proposal for each.
+//! ALTER TABLE on a single table. Each action is one proposal.
 
 use catalog::objects::{Check, Column, Enforcement, Generated, Index, Table};
 use catalog::state::changes::Change;
@@ -32,9 +32,10 @@ use crate::lookup::new_names::{constraint_names, refuse_taken_name};
 use crate::role::{owners, policies, roles};
 use crate::sequence::OwnedSequence;
 use crate::table::add_key::add_unique;
+use crate::table::inherited_constraints;
 use crate::table::{
-    alter_children, alter_column, alter_foreign_key, identity, inherits, partitions, rewrite,
-    typed_tables, using_index,
+    alter_column, alter_foreign_key, identity, inherits, partitions, rewrite, typed_tables,
+    using_index,
 };
 use crate::trigger;
 
@@ -148,7 +149,7 @@ pub(super) async fn plain(
                 add_unique(session, table, unique).await?;
             }
             for check in draft.checks {
-                Box::pin(alter_children::add_check(session, table, check, false)).await?;
+                Box::pin(inherited_constraints::add_check(session, table, check, false)).await?;
             }
             for key in &draft.foreign_keys {
                 alter_foreign_key::add(session, table, key, true).await?;
@@ -171,21 +172,21 @@ pub(super) async fn plain(
         }
         other => {
             let other = other.clone();
-            redefine(session, table, move |table, around| simple(table, around, &other)).await
+            redefine(session, table, move |table, context| simple(table, context, &other)).await
         }
     }
 }
 
 fn simple(
     table: &mut Table,
-    around: &DdlContext,
+    context: &DdlContext,
     operation: &AlterTableOperation,
 ) -> Result<Vec<Change>, Report> {
     match operation {
         AlterTableOperation::RenameColumn { old_column_name, new_column_name } => {
             let (old, new) = (folded(old_column_name), folded(new_column_name));
             let indexes = match table.column_named(&old) {
-                Some(column) => index_expression::with_new_name(around, table, column, &new)?,
+                Some(column) => index_expression::with_new_name(context, table, column, &new)?,
                 None => Vec::new(),
             };
             alter_column::rename(table, &old, &new)?;
@@ -193,7 +194,7 @@ fn simple(
         }
         AlterTableOperation::RenameConstraint { old_name, new_name } => {
             let (old, new) = (folded(old_name), folded(new_name));
-            rename_constraint(table, around, &old, new)
+            rename_constraint(table, context, &old, new)
         }
         other => Err(Report::unsupported(format!("ALTER TABLE … {other}"))),
     }
@@ -202,7 +203,7 @@ fn simple(
 /// A unique constraint and its index have one name.
 fn rename_constraint(
     table: &mut Table,
-    around: &DdlContext,
+    context: &DdlContext,
     old: &str,
     new: String,
 ) -> Result<Vec<Change>, Report> {
@@ -224,12 +225,12 @@ fn rename_constraint(
         let message = format!("constraint \"{old}\" for table \"{}\" does not exist", table.name);
         return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
     };
-    refuse_taken_name(around, schema, &new)?;
+    refuse_taken_name(context, schema, &new)?;
     unique.name.clone_from(&new);
     Ok(match unique.enforced_by {
         Enforcement::TableKey => Vec::new(),
         Enforcement::Index(oid) => {
-            let index = around.state.index(oid).map(|i| Index { name: new, ..Index::clone(&i) });
+            let index = context.state.index(oid).map(|i| Index { name: new, ..Index::clone(&i) });
             index.into_iter().map(Change::AlterIndex).collect()
         }
     })
@@ -294,8 +295,8 @@ async fn drop_keys_to(
     cascade: bool,
 ) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let Some(table) = around.state.table(oid) else { return Ok(()) };
+        let context = DdlContext::of(session);
+        let Some(table) = context.state.table(oid) else { return Ok(()) };
         let Some(unique) = table.uniques.iter().find(|unique| unique.name == name) else {
             return Ok(());
         };
@@ -304,10 +305,11 @@ async fn drop_keys_to(
             Enforcement::Index(index) => index,
         };
         let keys =
-            referencing_keys(&around, &table, &format!("index {name}"), |_, key| key.unique == by);
-        let what = format!("constraint {name} on {}", describe_relation(&around, oid));
-        let changes = cascade_to_foreign_keys(&around, session, &what, &keys, cascade)?;
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+            referencing_keys(&context, &table, &format!("index {name}"), |_, key| key.unique == by);
+        let what = format!("constraint {name} on {}", describe_relation(&context, oid));
+        let changes = cascade_to_foreign_keys(&context, session, &what, &keys, cascade)?;
+        if changes.is_empty()
+            || propose(session, context.state.version(), &changes).await?.is_some()
         {
             return Ok(());
         }
@@ -323,13 +325,13 @@ pub(super) async fn add_column(
     out: &mut TableDraft,
 ) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let table = around.state.table(table).ok_or_else(|| {
+        let context = DdlContext::of(session);
+        let table = context.state.table(table).ok_or_else(|| {
             Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile")
         })?;
         let mut table = Table::clone(&table);
         let mut draft = TableDraft { columns: table.columns.clone(), ..TableDraft::default() };
-        draft.add_column(tree, &table.name, &around).map_err(|e| match e.sqlstate {
+        draft.add_column(tree, &table.name, &context).map_err(|e| match e.sqlstate {
             SqlState::DUPLICATE_COLUMN if e.message.ends_with("specified more than once") => {
                 let message = format!(
                     "column \"{}\" of relation \"{}\" already exists",
@@ -344,31 +346,31 @@ pub(super) async fn add_column(
             draft.columns.pop().ok_or_else(|| Report::internal("the new column has gone"))?;
         let is_computed = !draft.sequences.is_empty()
             || column.generated.is_some()
-            || is_volatile(&column, &around)?;
+            || is_volatile(&column, &context)?;
         if is_computed {
-            around.refuse_used_rows(&table)?;
-            add_computed(session, &table, column, &draft.sequences, &around).await?;
+            context.refuse_used_rows(&table)?;
+            add_computed(session, &table, column, &draft.sequences, &context).await?;
             (out.uniques, out.checks, out.foreign_keys) =
                 (draft.uniques, draft.checks, draft.foreign_keys);
             return Ok(());
         }
-        column.missing = default_now(session, &column.default, column.ty, &around)?;
+        column.missing = default_now(session, &column.default, column.ty, &context)?;
         if !column.missing.is_null() {
-            around.refuse_used_rows(&table)?;
+            context.refuse_used_rows(&table)?;
         }
         if column.not_null && column.missing.is_null() {
-            refuse_rows(session, &around, &table, &column.name).await?;
+            refuse_rows(session, &context, &table, &column.name).await?;
         }
-        if let Some(guard) = guard(column.ty, column.domain, &around.settings)?
+        if let Some(guard) = guard(column.ty, column.domain, &context.settings)?
             && let Err(violated) = check_domain(&guard, &column.missing)
-            && has_rows(session, &around, &table).await?
+            && has_rows(session, &context, &table).await?
         {
             return Err(violated);
         }
         table.columns.push(column);
-        let epochs = with_next_epochs(&around.state, &table)?;
+        let epochs = with_next_epochs(&context.state, &table)?;
         let changes = [Change::AlterTable(table), Change::PutPartitionMap(epochs)];
-        if propose(session, around.state.version(), &changes).await?.is_some() {
+        if propose(session, context.state.version(), &changes).await?.is_some() {
             (out.uniques, out.checks, out.foreign_keys) =
                 (draft.uniques, draft.checks, draft.foreign_keys);
             return Ok(());
@@ -377,31 +379,31 @@ pub(super) async fn add_column(
     Err(too_many_attempts())
 }
 
-fn is_volatile(column: &Column, around: &DdlContext) -> Result<bool, Report> {
+fn is_volatile(column: &Column, context: &DdlContext) -> Result<bool, Report> {
     let Some(text) = &column.default else { return Ok(false) };
-    let bound = binder::bind_expression(text, &[], column.ty, &around.settings.for_definition())
+    let bound = binder::bind_expression(text, &[], column.ty, &context.settings.for_definition())
         .map_err(|e| e.report())?;
     Ok(bound.expr.is_volatile())
 }
 
-/// A column whose value differs from row to row: the rows are written anew.
+/// A column whose value differs from row to row: the table is rewritten.
 async fn add_computed(
     session: &mut SessionState,
     table: &Table,
     column: Column,
     sequences: &[OwnedSequence],
-    around: &DdlContext,
+    context: &DdlContext,
 ) -> Result<(), Report> {
     let mut ids = Ids::take(session, sequences.len().max(1)).await?;
     let attnum = column.attnum;
     let mut new = table.clone();
     new.columns.push(column);
-    let mut builder = TableBuilder::of(around, table, &mut ids);
+    let mut builder = TableBuilder::of(context, table, &mut ids);
     let made = sequences
         .iter()
         .map(|owned| builder.owned_sequence(&mut new, owned))
         .collect::<Result<Vec<_>, _>>()?;
-    check_generated(&mut new.columns, |column| column.attnum == attnum, &around.settings)?;
+    check_generated(&mut new.columns, |column| column.attnum == attnum, &context.settings)?;
     // The sequence is there before the rows ask it.
     if !made.is_empty() {
         let changes: Vec<Change> = made.iter().cloned().map(Change::PutSequence).collect();
@@ -436,18 +438,18 @@ fn default_now(
     session: &SessionState,
     default: &Option<String>,
     ty: SqlType,
-    around: &DdlContext,
+    context: &DdlContext,
 ) -> Result<Datum, Report> {
     match default {
         None => Ok(Datum::Null),
         Some(text) => {
-            let bound = binder::bind_expression(text, &[], ty, &around.settings.for_definition())
+            let bound = binder::bind_expression(text, &[], ty, &context.settings.for_definition())
                 .map_err(|e| e.report())?;
             if bound.expr.is_volatile() {
                 return Err(Report::unsupported("ADD COLUMN with a volatile default"));
             }
             let lookup = session.catalog_lookup(&session.view());
-            RowExpression::compile_here(&bound.expr, &[], &[], ty, &around.settings, lookup)?
+            RowExpression::compile_here(&bound.expr, &[], &[], ty, &context.settings, lookup)?
                 .evaluate(&[], &[])
         }
     }
@@ -455,22 +457,22 @@ fn default_now(
 
 pub(super) async fn has_rows(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     table: &Table,
 ) -> Result<bool, Report> {
     let schema =
-        around.state.schema(table.schema).map(|s| quote_ident(&s.name)).unwrap_or_default();
+        context.state.schema(table.schema).map(|s| quote_ident(&s.name)).unwrap_or_default();
     has_row(session, &format!("SELECT 1 FROM ONLY {schema}.{} LIMIT 1", quote_ident(&table.name)))
         .await
 }
 
 async fn refuse_rows(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     table: &Table,
     column: &str,
 ) -> Result<(), Report> {
-    if has_rows(session, around, table).await? {
+    if has_rows(session, context, table).await? {
         let message =
             format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
         return Err(Report::new(SqlState::NOT_NULL_VIOLATION, message));
@@ -524,13 +526,13 @@ pub(super) async fn add_check(
     table: Oid,
     draft: CheckDraft,
 ) -> Result<Check, Report> {
-    let around = DdlContext::of(session);
-    let found = around
+    let context = DdlContext::of(session);
+    let found = context
         .state
         .table(table)
         .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
     let mut ids = Ids::take(session, 1).await?;
-    let check = TableBuilder::of(&around, &found, &mut ids).check(&found, draft)?;
+    let check = TableBuilder::of(&context, &found, &mut ids).check(&found, draft)?;
     redefine(session, table, |table, _| {
         table.checks.push(check.clone());
         Ok(Vec::new())

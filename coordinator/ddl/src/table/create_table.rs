@@ -25,12 +25,13 @@ use crate::definition::like;
 use crate::definition::partition_key::partition_key;
 use crate::definition::storage_parameters::{self, partition_options, table_parameters};
 use crate::definition::switches;
-use crate::definition::table_builder::{NewTable, TableBuilder};
+use crate::definition::table_builder::{NewTable, PartitionOptions, TableBuilder};
 use crate::expression::stored_query::stored_query;
 use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::is_name_taken;
 use crate::lookup::relations::missing_relation;
+use crate::table::partition_bounds;
 use crate::table::{create_as_execute, inherits, partitions};
 
 pub(crate) async fn execute(
@@ -85,42 +86,24 @@ async fn define(
             Some(name) => Some(partitions::prepare(session, existing(session, name)?).await?),
             None => None,
         };
-        let around = DdlContext::of(session);
-        let (schema, name) = around.new_name(&create.name, temporary)?;
-        if is_name_taken(&around.state, schema.oid, &name) {
-            let report = Report::new(
-                SqlState::DUPLICATE_TABLE,
-                format!("relation \"{name}\" already exists"),
-            );
-            if create.if_not_exists {
-                session
-                    .notices
-                    .push(Report { message: format!("{}, skipping", report.message), ..report });
-                return Ok(None);
-            }
-            return Err(report);
+        let context = DdlContext::of(session);
+        let (schema, name) = context.new_name(&create.name, temporary)?;
+        if is_name_taken(&context.state, schema.oid, &name) {
+            return skip_or_refuse_existing(session, &name, create.if_not_exists).map(|()| None);
         }
-        let draft = draft(session, prepared, (create, whole.as_deref()), &name, &around)?;
+        let draft = draft(session, prepared, (create, whole.as_deref()), &name, &context)?;
         let of_type = draft.of_type;
         let (draft, ancestry) =
-            Ancestry::of(session, &around, create, (draft, &name), (whole, temporary)).await?;
-        let mut wish = partition_options(&options, clause, &around)?;
+            Ancestry::of(session, &context, create, (draft, &name), (whole, temporary)).await?;
+        let mut wish = partition_options(&options, clause, &context)?;
         if temporary && clause.is_none() && wish.colocate_with.is_none() {
             wish.partitions.get_or_insert(1);
         }
-        let count = wish
-            .partitions
-            .map_or(1, |n| usize::try_from(n).unwrap_or(usize::MAX))
-            .max(clause.map_or(1, |c| c.splits.len() + 1));
-        let count = wish
-            .colocate_with
-            .as_ref()
-            .and_then(|t| around.state.partition_map(t.storage))
-            .map_or(count, |m| m.partitions.len());
+        let count = partition_count(&context, &wish, clause);
         let mut ids = Ids::take(session, draft.ids_needed(count) + ancestry.ids_needed()).await?;
         let builder = TableBuilder {
-            state: &around.state,
-            settings: &around.settings,
+            state: &context.state,
+            settings: &context.settings,
             schema: schema.oid,
             name: &name,
             ids: &mut ids,
@@ -131,17 +114,15 @@ async fn define(
             builder.define(draft, options.clone())?;
         // The changes that make indexes name them in the table.
         table.indexes.clear();
-        let partitions = maps
-            .iter()
-            .find(|map| map.relation == table.storage)
-            .map_or(1, |map| map.partitions.len());
-        switches::settle(&around.state, &mut table, partitions)?;
+        let map = maps.iter().find(|map| map.relation == table.storage);
+        switches::settle(&context.state, &mut table, map.map_or(1, |map| map.partitions.len()))?;
         (table.on_commit, table.of_type) = (on_commit, of_type);
-        table.partition_key = partition_key(declared.as_ref(), &options, &table, &around.settings)?;
-        let of_parent = ancestry.settle(&around, &mut table, &mut ids)?;
+        table.partition_key =
+            partition_key(declared.as_ref(), &options, &table, &context.settings)?;
+        let of_parent = ancestry.settle(&context, &mut table, &mut ids)?;
         table.materialized = match &materialized {
             Some((query, _)) => Some(Materialized {
-                query: stored_query(session, &around, query)?,
+                query: stored_query(session, &context, query)?,
                 is_populated: false,
             }),
             None => None,
@@ -152,7 +133,8 @@ async fn define(
             .chain(maps.into_iter().map(Change::PutPartitionMap))
             .chain(sequences.into_iter().map(Change::PutSequence))
             .chain(of_parent);
-        if propose(session, around.state.version(), &changes.collect::<Vec<_>>()).await?.is_some() {
+        if propose(session, context.state.version(), &changes.collect::<Vec<_>>()).await?.is_some()
+        {
             session.notices.extend(ancestry.notices);
             if on_commit.is_some() {
                 temporary_tables::note_work(session, None);
@@ -161,6 +143,37 @@ async fn define(
         }
     }
     Err(too_many_attempts())
+}
+
+/// How many partitions the table starts with.
+fn partition_count(
+    context: &DdlContext,
+    wish: &PartitionOptions<'_>,
+    clause: Option<&PartitionClause>,
+) -> usize {
+    let count = wish
+        .partitions
+        .map_or(1, |n| usize::try_from(n).unwrap_or(usize::MAX))
+        .max(clause.map_or(1, |c| c.splits.len() + 1));
+    wish.colocate_with
+        .as_ref()
+        .and_then(|t| context.state.partition_map(t.storage))
+        .map_or(count, |m| m.partitions.len())
+}
+
+/// Reports that the name is taken: with a notice under IF NOT EXISTS, and otherwise with an error.
+fn skip_or_refuse_existing(
+    session: &mut SessionState,
+    name: &str,
+    if_not_exists: bool,
+) -> Result<(), Report> {
+    let report =
+        Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"));
+    if if_not_exists {
+        session.notices.push(Report { message: format!("{}, skipping", report.message), ..report });
+        return Ok(());
+    }
+    Err(report)
 }
 
 /// What a new table inherits from.
@@ -176,23 +189,23 @@ impl Ancestry {
     /// With the definition that comes of it; `whole` is the table of PARTITION OF.
     async fn of(
         session: &mut SessionState,
-        around: &DdlContext,
+        context: &DdlContext,
         create: &CreateTable,
         (draft, name): (TableDraft, &str),
         (whole, temporary): (Option<Arc<Table>>, bool),
     ) -> Result<(TableDraft, Self), Report> {
         if let Some(whole) = whole {
-            partitions::refuse_persistence(around, &whole, temporary, "create")?;
+            partitions::refuse_persistence(context, &whole, temporary, "create")?;
             let bound =
-                partitions::bound(session, &whole, name, create.for_values.as_ref()).await?;
-            let draft = partitions::complete(draft, name, &whole, around)?;
+                partition_bounds::bound(session, &whole, name, create.for_values.as_ref()).await?;
+            let draft = partitions::complete(draft, name, &whole, context)?;
             return Ok((
                 draft,
                 Self { parents: vec![whole], bound: Some(bound), notices: Vec::new() },
             ));
         }
         let parents =
-            inherits::parents(around, create.inherits.as_deref().unwrap_or_default(), temporary)?;
+            inherits::parents(context, create.inherits.as_deref().unwrap_or_default(), temporary)?;
         if parents.is_empty() {
             return Ok((draft, Self { parents, bound: None, notices: Vec::new() }));
         }
@@ -215,7 +228,7 @@ impl Ancestry {
     /// Says it in the table; gives the changes of the partitioned one.
     fn settle(
         &self,
-        around: &DdlContext,
+        context: &DdlContext,
         table: &mut Table,
         ids: &mut Ids,
     ) -> Result<Vec<Change>, Report> {
@@ -225,7 +238,7 @@ impl Ancestry {
         let keys = partitions::foreign_keys(whole, table, ids)?;
         table.foreign_keys.extend(keys);
         partition_triggers::follow(Some(whole), table, ids)?;
-        partitions::divided(around, whole)
+        partitions::mark_partitioned(context, whole)
     }
 }
 
@@ -262,7 +275,7 @@ fn draft(
     prepared: &Prepared,
     (create, whole): (&CreateTable, Option<&Table>),
     name: &str,
-    around: &DdlContext,
+    context: &DdlContext,
 ) -> Result<TableDraft, Report> {
     let mut draft = TableDraft::default();
     for (at, column) in whole.iter().flat_map(|whole| whole.visible_columns()).enumerate() {
@@ -312,14 +325,14 @@ fn draft(
     }
     for column in &create.columns {
         match like_of(&column.data_type).filter(|_| column.name.value == LIKE_COLUMN) {
-            Some(like) => like::expand(&mut draft, &like, around)?,
+            Some(like) => like::expand(&mut draft, &like, context)?,
             None if column.name.value == TYPE_COLUMN => {
-                draft.add_type(&column.data_type, around)?
+                draft.add_type(&column.data_type, context)?
             }
             None if draft.of_type.is_some() || whole.is_some() => {
-                draft.add_options(column, name, around)?
+                draft.add_options(column, name, context)?
             }
-            None => draft.add_column(column, name, around)?,
+            None => draft.add_column(column, name, context)?,
         }
     }
     for constraint in &create.constraints {

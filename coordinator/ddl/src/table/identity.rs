@@ -26,7 +26,7 @@ pub(super) async fn add(
     options: &SequenceOptions,
 ) -> Result<(), Report> {
     let mut ids = Ids::take(session, 1).await?;
-    redefine(session, table, |table, around| {
+    redefine(session, table, |table, context| {
         let at = column_index(table, name)?;
         let column = &mut table.columns[at];
         let unfit = |what: &str| {
@@ -50,8 +50,9 @@ pub(super) async fn add(
             is_identity: true,
         };
         let before = table.clone();
-        let sequence = TableBuilder::of(around, &before, &mut ids).owned_sequence(table, &owned)?;
-        refuse_taken_name(around, sequence.schema, &sequence.name)?;
+        let sequence =
+            TableBuilder::of(context, &before, &mut ids).owned_sequence(table, &owned)?;
+        refuse_taken_name(context, sequence.schema, &sequence.name)?;
         Ok(vec![Change::PutSequence(sequence)])
     })
     .await
@@ -73,7 +74,7 @@ pub(super) async fn alter(
         ));
     }
     let mut sequence = None;
-    redefine(session, table, |table, around| {
+    redefine(session, table, |table, context| {
         let at = column_index(table, name)?;
         let column = &mut table.columns[at];
         if !column.generated.is_some_and(Generated::is_identity) {
@@ -89,7 +90,7 @@ pub(super) async fn alter(
         let attnum = column.attnum;
         let is_its =
             |owner: catalog::objects::SequenceOwner| owner.is_identity && owner.attnum == attnum;
-        sequence = around
+        sequence = context
             .state
             .sequences_of(table.oid)
             .find(|sequence| sequence.owner.is_some_and(is_its))
@@ -112,7 +113,7 @@ pub(super) async fn drop_generated(
     identity: bool,
 ) -> Result<(), Report> {
     let mut notice = None;
-    redefine(session, table, |table, around| {
+    redefine(session, table, |table, context| {
         let at = column_index(table, column)?;
         let is_it = table.columns[at].generated.is_some_and(|g| g.is_identity() == identity);
         if !is_it {
@@ -131,7 +132,7 @@ pub(super) async fn drop_generated(
         table.columns[at].generated = None;
         table.columns[at].default = None;
         let attnum = table.columns[at].attnum;
-        let owned = around
+        let owned = context
             .state
             .sequences_of(table.oid)
             .filter(|s| s.owner.is_some_and(|o| o.attnum == attnum && o.is_identity));

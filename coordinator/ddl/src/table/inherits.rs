@@ -24,13 +24,13 @@ use crate::lookup::relations::missing_relation;
 
 /// The tables that a new one inherits from.
 pub(super) fn parents(
-    around: &DdlContext,
+    context: &DdlContext,
     names: &[ObjectName],
     is_temporary: bool,
 ) -> Result<Vec<Arc<Table>>, Report> {
     let mut parents: Vec<Arc<Table>> = Vec::with_capacity(names.len());
     for name in names {
-        let parent = parent(around, name, is_temporary)?;
+        let parent = parent(context, name, is_temporary)?;
         if parents.iter().any(|other| other.oid == parent.oid) {
             return Err(inherited_twice(&parent));
         }
@@ -40,15 +40,15 @@ pub(super) fn parents(
 }
 
 fn parent(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &ObjectName,
     is_temporary: bool,
 ) -> Result<Arc<Table>, Report> {
-    let found = around.table(name)?.filter(|table| table.materialized.is_none());
+    let found = context.table(name)?.filter(|table| table.materialized.is_none());
     let Some(parent) = found else {
-        let is_other = around.table(name)?.is_some()
-            || around.view(name)?.is_some()
-            || around.sequence(name)?.is_some();
+        let is_other = context.table(name)?.is_some()
+            || context.view(name)?.is_some()
+            || context.sequence(name)?.is_some();
         let message = format!(
             "inherited relation \"{}\" is not a table or foreign table",
             split_name(name)?.1
@@ -67,7 +67,7 @@ fn parent(
             format!("cannot inherit from {what} \"{}\"", parent.name),
         ));
     }
-    let owner = around.state.schema(parent.schema).and_then(|schema| schema.owner.clone());
+    let owner = context.state.schema(parent.schema).and_then(|schema| schema.owner.clone());
     if owner.is_some() && !is_temporary {
         let message = format!("cannot inherit from temporary relation \"{}\"", parent.name);
         return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message));
@@ -273,18 +273,18 @@ pub(super) async fn alter(
     if inherits && (table.is_declaratively_partitioned() || table.partition_key.is_some()) {
         return wrong("partitioned table");
     }
-    let around = DdlContext::of(session);
+    let context = DdlContext::of(session);
     let is_temporary =
-        around.state.schema(table.schema).is_some_and(|schema| schema.owner.is_some());
+        context.state.schema(table.schema).is_some_and(|schema| schema.owner.is_some());
     let parent = if inherits {
-        parent(&around, parent_name, is_temporary)?
+        parent(&context, parent_name, is_temporary)?
     } else {
-        around.table(parent_name)?.ok_or_else(|| missing_relation(parent_name))?
+        context.table(parent_name)?.ok_or_else(|| missing_relation(parent_name))?
     };
     let parent = locked(session, parent.oid).await?;
-    redefine(session, table.oid, |table, around| {
+    redefine(session, table.oid, |table, context| {
         if inherits {
-            refuse_circle(around, table, &parent)?;
+            refuse_circle(context, table, &parent)?;
             inherit(table, &parent)?;
         } else {
             leave(table, &parent)?;
@@ -294,12 +294,12 @@ pub(super) async fn alter(
     .await
 }
 
-fn refuse_circle(around: &DdlContext, table: &Table, parent: &Table) -> Result<(), Report> {
+fn refuse_circle(context: &DdlContext, table: &Table, parent: &Table) -> Result<(), Report> {
     if table.parents.contains(&parent.oid) {
         return Err(inherited_twice(parent));
     }
     if table.oid == parent.oid
-        || around.state.descendants(table.oid).iter().any(|heir| heir.oid == parent.oid)
+        || context.state.descendants(table.oid).iter().any(|heir| heir.oid == parent.oid)
     {
         return Err(Report::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed")
             .with_detail(format!(

@@ -6,7 +6,7 @@
 //! 3. Table and mirror exchange their key spaces in one change of the catalog. No lock is needed:
 //!    each open transaction has all its writes and locks in both. Writers go on writing both, so a
 //!    group that has not heard of the exchange yet has no outdated row.
-//! 4. When all the former groups know of it, the mirror is dropped with the old rows. Older
+//! 4. When all the old groups know of it, the mirror is dropped with the old rows. Older
 //!    snapshots still read those ([`Origin`]).
 //!
 //! The mirror is in a temporary schema of its own, so it is dropped whatever ends the statement or
@@ -185,10 +185,12 @@ impl Exchange {
         fail_point::reached("mirror.filled");
         await_old_snapshots(session, caller).await;
 
-        let former = self.old.as_mirror(self.mirror, ids)?;
-        let tables = vec![self.new.table.clone(), Table { colocated_with: None, ..former.table }];
-        let reassign =
-            Change::Reassign { tables, indexes: [&self.new.indexes[..], &former.indexes].concat() };
+        let retired = self.old.as_mirror(self.mirror, ids)?;
+        let tables = vec![self.new.table.clone(), Table { colocated_with: None, ..retired.table }];
+        let reassign = Change::Reassign {
+            tables,
+            indexes: [&self.new.indexes[..], &retired.indexes].concat(),
+        };
         let maps = |state: &CatalogState| {
             self.maps(state, complete_from).map(|maps| maps.map(Change::PutPartitionMap))
         };
@@ -200,14 +202,14 @@ impl Exchange {
         fail_point::reached("mirror.exchanged");
 
         let (state, coordinator) = (session.state(), &coordinator);
-        let former =
+        let retired =
             owners(&state, self.old.indexes.iter().map(|index| index.storage).chain([old.storage]));
         let version = state.version();
         let learn = |group| async move {
             coordinator.leader(group)?.maintenance(MaintenanceRequest::Learn { version }).await
         };
         for error in
-            join_all(former.into_iter().map(learn)).await.into_iter().filter_map(Result::err)
+            join_all(retired.into_iter().map(learn)).await.into_iter().filter_map(Result::err)
         {
             tracing::warn!(%error, "a group has not confirmed that it knows of a new partitioning");
         }

@@ -2,8 +2,8 @@
 //! both.
 //!
 //! Each row is locked while it is copied, so no change slips between. A batch only tries its locks,
-//! and a row that somebody else has is copied by itself later, so the copy never takes part in a
-//! deadlock.
+//! and a row that another transaction has locked is copied by itself later, so the copy never takes
+//! part in a deadlock.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Another partitioning for a table that exists: PARTITION BY, and SET of `partitions`,
+//! Repartitioning of an existing table: PARTITION BY, and SET of `partitions`,
 //! `colocate_with` or a policy.
 //!
 //! A policy is only noted. All else makes the rows again: through a [mirror](super::mirror) while
@@ -28,13 +28,12 @@ use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{propose_now, redefine};
+use crate::definition::index_builder::IndexDraft;
 use crate::definition::partition_policy::{self, can_be_set};
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
 use crate::definition::storage_parameters::{option_value, partition_options};
 use crate::definition::switches;
-use crate::definition::table_builder::{
-    IndexDraft, PartitionOptions, TableBuilder, key_schema, sorted,
-};
+use crate::definition::table_builder::{PartitionOptions, TableBuilder, key_schema, sorted};
 use crate::lookup::context::DdlContext;
 use crate::table::mirror;
 use crate::table::rewrite::{Rewrite, rewrite_into};
@@ -102,15 +101,15 @@ pub(crate) async fn set(
         return Ok(());
     }
     refuse_declarative(table)?;
-    redefine(session, table.oid, |table, around| {
+    redefine(session, table.oid, |table, context| {
         let (with_policy, policy) = with_policy(&table.options, options)?;
         (table.options, table.partitioning.policy) =
             (with_policy, policy.unwrap_or(table.partitioning.policy));
         set_switches(table, options);
         switches::settle(
-            &around.state,
+            &context.state,
             table,
-            around.state.partition_map(table.storage).map_or(1, |map| map.partitions.len()),
+            context.state.partition_map(table.storage).map_or(1, |map| map.partitions.len()),
         )?;
         Ok(Vec::new())
     })
@@ -170,7 +169,7 @@ async fn repartition(
     given.retain(|(name, _)| {
         !SWITCHES.contains(&name.as_str()) && (clause.is_some() || can_be_set(name))
     });
-    let around = DdlContext::of(session);
+    let context = DdlContext::of(session);
     let hashed = PartitionClause {
         method: Method::Hash,
         columns: vec![String::new()],
@@ -180,15 +179,15 @@ async fn repartition(
     let wish = partition_options(
         &given,
         clause.or(Some(&hashed).filter(|_| value(&given, COLOCATE_WITH).is_none())),
-        &around,
+        &context,
     )?;
-    let (partitioning, template) = layout(session, &around, old, (clause, &wish)).await?;
+    let (partitioning, template) = layout(session, &context, old, (clause, &wish)).await?;
     let mut table = Table { partitioning, partition_key: None, ..old.clone() };
     table.options.retain(|(name, _)| !OF_TABLES.contains(&name.as_str()));
     table.options.extend(given.iter().filter(|(name, _)| name != COLOCATE_WITH).cloned());
     // A link to a table that leads back here would be a cycle.
     let partner =
-        wish.colocate_with.as_ref().map(|partner| colocation::root(&around.state, partner));
+        wish.colocate_with.as_ref().map(|partner| colocation::root(&context.state, partner));
     table.colocated_with = partner
         .filter(|root| *root != old.oid)
         .or(old.colocated_with.filter(|_| partner.is_some()));
@@ -198,7 +197,7 @@ async fn repartition(
         table.options.push((COLOCATION_GROUP.to_owned(), group.to_owned()));
     }
     set_switches(&mut table, options);
-    switches::settle(&around.state, &mut table, template.partitions.len())?;
+    switches::settle(&context.state, &mut table, template.partitions.len())?;
     carry_out(session, old, table, &template, session.connected.pid).await
 }
 
@@ -254,7 +253,7 @@ fn spare_index(table: &mut Table) -> Option<Oid> {
 /// The new partitioning, and a map with its bounds and groups.
 async fn layout(
     session: &SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     old: &Table,
     (clause, wish): (Option<&PartitionClause>, &PartitionOptions<'_>),
 ) -> Result<(Partitioning, PartitionMap), Report> {
@@ -269,7 +268,7 @@ async fn layout(
         .key_columns
         .iter()
         .filter(|attnum| old.column(**attnum).is_some_and(|column| column.hidden));
-    // What tells rows apart.
+    // The columns that identify a row.
     let identity: Vec<i16> = row_id.copied().next().map_or_else(
         || by_key.map_or(&old.partitioning.key_columns, |key| &key.columns).clone(),
         |id| vec![id],
@@ -281,17 +280,7 @@ async fn layout(
         }
         (None, None) => old.partitioning.columns.clone(),
     };
-    if let Some(twice) = columns
-        .iter()
-        .enumerate()
-        .find(|(at, attnum)| columns[..*at].contains(attnum))
-        .and_then(|(_, a)| old.column(*a))
-    {
-        return Err(Report::new(
-            SqlState::DUPLICATE_COLUMN,
-            format!("column \"{}\" appears more than once in partition key", twice.name),
-        ));
-    }
+    refuse_repeated_column(old, &columns)?;
     let key_columns: Vec<i16> = columns
         .iter()
         .chain(identity.iter().filter(|attnum| !columns.contains(attnum)))
@@ -311,7 +300,7 @@ async fn layout(
         wish.policy.or(theirs.map(|theirs| theirs.policy)).unwrap_or(PartitionPolicy::Fixed);
     let partitioning = Partitioning { method, policy, columns, key_columns, key };
     if let Some(partner) = &wish.colocate_with {
-        return colocated(around, old, partner, &partitioning).map(|map| (partitioning, map));
+        return colocated(context, old, partner, &partitioning).map(|map| (partitioning, map));
     }
     let names: Vec<String> = partitioning
         .key_columns
@@ -326,25 +315,41 @@ async fn layout(
         ));
     }
     let lowers = if is_range {
-        range_lowers(&partitioning.key, &names, splits, &around.settings)?
+        range_lowers(&partitioning.key, &names, splits, &context.settings)?
     } else {
         hash_lowers(count)
     };
     let first = Ids::take(session, lowers.len()).await?.run(lowers.len())?;
-    Ok((partitioning, placement::position(&around.state, old.storage, &lowers, first)?))
+    Ok((partitioning, placement::position(&context.state, old.storage, &lowers, first)?))
+}
+
+fn refuse_repeated_column(old: &Table, columns: &[i16]) -> Result<(), Report> {
+    if let Some(twice) = columns
+        .iter()
+        .enumerate()
+        .find(|(at, attnum)| columns[..*at].contains(attnum))
+        .and_then(|(_, a)| old.column(*a))
+    {
+        return Err(Report::new(
+            SqlState::DUPLICATE_COLUMN,
+            format!("column \"{}\" appears more than once in partition key", twice.name),
+        ));
+    }
+    Ok(())
 }
 
 fn colocated(
-    around: &DdlContext,
+    context: &DdlContext,
     table: &Table,
     partner: &Table,
     own: &Partitioning,
 ) -> Result<PartitionMap, Report> {
-    let types = |cut: &Partitioning| {
-        cut.key
+    let types = |partitioning: &Partitioning| {
+        partitioning
+            .key
             .columns
             .iter()
-            .take(cut.columns.len())
+            .take(partitioning.columns.len())
             .map(|c| c.ty.without_typmod())
             .collect::<Vec<_>>()
     };
@@ -352,7 +357,7 @@ fn colocated(
         && types(own) == types(&partner.partitioning)
         && partner.oid != table.oid;
     let map =
-        around.state.partition_map(partner.storage).filter(|_| is_alike).ok_or_else(|| {
+        context.state.partition_map(partner.storage).filter(|_| is_alike).ok_or_else(|| {
             Report::new(
                 SqlState::INVALID_TABLE_DEFINITION,
                 format!("cannot colocate \"{}\" with \"{}\"", table.name, partner.name),
@@ -370,7 +375,7 @@ fn colocated(
 /// check in one partition, which are noted in `new`.
 async fn global_indexes(
     session: &SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     old: &Table,
     new: &mut Table,
     partitions: usize,
@@ -385,9 +390,9 @@ async fn global_indexes(
         };
         index.scope == IndexScope::Local && !shape.can_be_local(new)
     };
-    let rescoped: Vec<&Arc<Index>> = around.state.indexes_of(old).filter(must_be_global).collect();
+    let rescoped: Vec<&Arc<Index>> = context.state.indexes_of(old).filter(must_be_global).collect();
     let mut ids = Ids::take(session, (rescoped.len() + 1) * (partitions + 2)).await?;
-    let mut builder = TableBuilder::of(around, old, &mut ids);
+    let mut builder = TableBuilder::of(context, old, &mut ids);
     let draft = |name: &str, columns: Vec<IndexColumn>| IndexDraft {
         name: name.to_owned(),
         columns,

@@ -47,11 +47,11 @@ pub(crate) struct Rewrite {
     pub(crate) dropped: Vec<Oid>,
     /// What else changes with it.
     pub(crate) more: Vec<Change>,
-    /// The query whose rows come in place of the old ones.
+    /// The query whose rows replace the old ones.
     pub(crate) source: Option<String>,
 }
 
-/// The hidden table and its indexes, beside those whose place they take.
+/// The hidden table and its indexes, each paired with the one that it replaces.
 pub(super) struct Hidden {
     pub(super) table: Table,
     pub(super) indexes: Vec<(Arc<Index>, Index)>,
@@ -297,7 +297,7 @@ fn exchange(old: &Table, hidden: &Hidden, rewrite: Rewrite) -> Vec<Change> {
     changes
 }
 
-/// An error of filling the hidden table, as PostgreSQL tells it of a rewrite.
+/// An error of filling the hidden table, as PostgreSQL reports it for a rewrite.
 fn named_as(mut report: Report, hidden: &Hidden, name: &str) -> Report {
     let mut constraint = report.constraint.clone().unwrap_or_default();
     if let Some((index, _)) =

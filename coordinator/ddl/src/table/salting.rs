@@ -32,9 +32,10 @@ async fn change_locked(session: &mut SessionState, change: &SaltChange) -> Resul
         .ok_or_else(mirror::changed)?;
     let state = session.state();
     require_protocol(&state)?;
-    let cut = state.partition_map(old.storage).zip(state.bounds(old.storage));
-    let (map, bounds) =
-        cut.filter(|_| old.partitioning.key.columns == change.key).ok_or_else(mirror::changed)?;
+    let partitioning = state.partition_map(old.storage).zip(state.bounds(old.storage));
+    let (map, bounds) = partitioning
+        .filter(|_| old.partitioning.key.columns == change.key)
+        .ok_or_else(mirror::changed)?;
     let mut table = Table::clone(&old);
     let salts = &mut table.partitioning.key.salts;
     let earlier =
@@ -67,20 +68,20 @@ fn salt(
     change: &SaltChange,
     count: i32,
 ) -> Result<Salt, Report> {
-    let cut = &table.partitioning;
+    let partitioning = &table.partitioning;
     let refused = |why: &str| {
         Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot salt a key of \"{}\"", table.name))
             .with_detail(why)
     };
-    if cut.method != PartitionMethod::Hash || table.is_declaratively_partitioned() {
+    if partitioning.method != PartitionMethod::Hash || table.is_declaratively_partitioned() {
         return Err(refused("Only the keys of a table that is partitioned by hash can be salted.")
             .with_hint("Use ALTER TABLE ... PARTITION BY HASH."));
     }
-    if cut.columns.len() == cut.key_columns.len() {
+    if partitioning.columns.len() == partitioning.key_columns.len() {
         return Err(refused("Its partition key is unique, so each key has one row.")
             .with_hint("Read a hot row with partita.read_staleness."));
     }
-    let choices = cut.key.salt_choices(&change.value, bounds);
+    let choices = partitioning.key.salt_choices(&change.value, bounds);
     let Some(count) =
         usize::try_from(count).ok().filter(|count| (2..=choices.len()).contains(count))
     else {

@@ -24,16 +24,16 @@ pub(crate) async fn execute(
 ) -> Result<(), Report> {
     let coordinator = &session.coordinator;
     let state = coordinator.state_for_plans().await?;
-    let (around, name) = (DdlContext::of(session), split_name(&alter.name)?.1);
-    let Some(relation) = find(&around, alter)? else {
-        return if alter.if_exists { Ok(()) } else { Err(around.missing(&alter.name)) };
+    let (context, name) = (DdlContext::of(session), split_name(&alter.name)?.1);
+    let Some(relation) = find(&context, alter)? else {
+        return if alter.if_exists { Ok(()) } else { Err(context.missing(&alter.name)) };
     };
     let table =
         state.table_of_storage(relation).filter(|table| !table.is_declaratively_partitioned());
     let partitioning = state
         .partitioned(relation)
         .map(|(_, partitioning)| partitioning)
-        .filter(|cut| cut.method == PartitionMethod::Range);
+        .filter(|layout| layout.method == PartitionMethod::Range);
     let (Some(table), Some(partitioning), Some(map)) =
         (table, partitioning, state.partition_map(relation))
     else {
@@ -52,7 +52,7 @@ pub(crate) async fn execute(
     let column_name =
         |attnum: &i16| table.column(*attnum).map(|column| column.name.clone()).unwrap_or_default();
     let names: Vec<String> = partitioning.key_columns.iter().map(column_name).collect();
-    let keys = range_lowers(&partitioning.key, &names, bounds, &around.settings)?.split_off(1);
+    let keys = range_lowers(&partitioning.key, &names, bounds, &context.settings)?.split_off(1);
     let is_bound =
         |key: &_| map.partitions.binary_search_by(|partition| partition.lower.cmp(key)).is_ok();
     if let Some((values, _)) = bounds.iter().zip(&keys).find(|(_, key)| !splits && !is_bound(key)) {
@@ -71,7 +71,7 @@ pub(crate) async fn execute(
     coordinator.wait_plan(coordinator.submit_plan(&draft, PlanState::Running).await?).await
 }
 
-fn find(around: &DdlContext, alter: &AlterTable) -> Result<Option<RelationId>, Report> {
-    let table = around.table(&alter.name)?.map(|table| table.storage);
-    Ok(table.or(around.index(&alter.name)?.map(|index| index.storage)))
+fn find(context: &DdlContext, alter: &AlterTable) -> Result<Option<RelationId>, Report> {
+    let table = context.table(&alter.name)?.map(|table| table.storage);
+    Ok(table.or(context.index(&alter.name)?.map(|index| index.storage)))
 }

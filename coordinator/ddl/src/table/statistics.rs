@@ -33,9 +33,10 @@ pub(crate) async fn execute(
         _ => "ALTER STATISTICS",
     };
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let changes = changes(session, &around, statement).await?;
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        let context = DdlContext::of(session);
+        let changes = changes(session, &context, statement).await?;
+        if changes.is_empty()
+            || propose(session, context.state.version(), &changes).await?.is_some()
         {
             return Ok(StatementResult::Command(tag.to_owned()));
         }
@@ -45,19 +46,19 @@ pub(crate) async fn execute(
 
 async fn changes(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     statement: &StatisticsStatement,
 ) -> Result<Vec<Change>, Report> {
     let altered = |name: &ObjectName, change: &dyn Fn(&mut Statistics)| {
-        let mut statistics = Statistics::clone(existing(around, name)?);
+        let mut statistics = Statistics::clone(existing(context, name)?);
         change(&mut statistics);
         Ok(vec![Change::PutStatistics(statistics)])
     };
     match statement {
         StatisticsStatement::Create { if_not_exists, name, kinds, columns, table } => {
-            let table = around.table(table)?.ok_or_else(|| missing_relation(table))?;
-            let (schema, name) = around.new_name(name, false)?;
-            if around
+            let table = context.table(table)?.ok_or_else(|| missing_relation(table))?;
+            let (schema, name) = context.new_name(name, false)?;
+            if context
                 .state
                 .statistics()
                 .any(|known| known.schema == schema.oid && known.name == name)
@@ -85,20 +86,7 @@ async fn changes(
             })])
         }
         StatisticsStatement::Drop { if_exists, names } => {
-            let mut changes = Vec::new();
-            for name in names {
-                match existing(around, name) {
-                    Ok(found) => changes.push(Change::DropStatistics(found.oid)),
-                    Err(error) if *if_exists => {
-                        session.notices.push(Report::new(
-                            SqlState::SUCCESSFUL_COMPLETION,
-                            format!("{}, skipping", error.message),
-                        ));
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-            Ok(changes)
+            drop_changes(session, context, names, *if_exists)
         }
         StatisticsStatement::Rename { name, to } => {
             altered(name, &|statistics| statistics.name = folded(to))
@@ -111,7 +99,7 @@ async fn changes(
                     format!("schema \"{schema}\" does not exist"),
                 )
             };
-            let schema = around.state.schema_named(&schema).ok_or_else(missing)?.oid;
+            let schema = context.state.schema_named(&schema).ok_or_else(missing)?.oid;
             altered(name, &|statistics| statistics.schema = schema)
         }
         StatisticsStatement::SetTarget { name, target } => {
@@ -124,20 +112,42 @@ async fn changes(
             })
         }
         StatisticsStatement::Comment { name, text } => {
-            Ok(vec![comment::change(existing(around, name)?.oid, 0, text.as_deref())])
+            Ok(vec![comment::change(existing(context, name)?.oid, 0, text.as_deref())])
         }
     }
 }
 
-fn existing<'a>(around: &'a DdlContext, name: &ObjectName) -> Result<&'a Arc<Statistics>, Report> {
+fn drop_changes(
+    session: &mut SessionState,
+    context: &DdlContext,
+    names: &[ObjectName],
+    if_exists: bool,
+) -> Result<Vec<Change>, Report> {
+    let mut changes = Vec::new();
+    for name in names {
+        match existing(context, name) {
+            Ok(found) => changes.push(Change::DropStatistics(found.oid)),
+            Err(error) if if_exists => {
+                session.notices.push(Report::new(
+                    SqlState::SUCCESSFUL_COMPLETION,
+                    format!("{}, skipping", error.message),
+                ));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(changes)
+}
+
+fn existing<'a>(context: &'a DdlContext, name: &ObjectName) -> Result<&'a Arc<Statistics>, Report> {
     let (schema, bare) = split_name(name)?;
     let schemas: Vec<&str> = match &schema {
-        Some(schema) => vec![around.settings.schema_meant(schema)],
-        None => around.settings.relation_schemas().collect(),
+        Some(schema) => vec![context.settings.schema_meant(schema)],
+        None => context.settings.relation_schemas().collect(),
     };
-    let mut schemas = schemas.into_iter().filter_map(|schema| around.state.schema_named(schema));
+    let mut schemas = schemas.into_iter().filter_map(|schema| context.state.schema_named(schema));
     let found = schemas.find_map(|schema| {
-        around.state.statistics().find(|known| known.schema == schema.oid && known.name == bare)
+        context.state.statistics().find(|known| known.schema == schema.oid && known.name == bare)
     });
     found.ok_or_else(|| {
         Report::new(

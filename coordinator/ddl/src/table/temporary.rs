@@ -22,32 +22,33 @@ pub async fn after_commit(session: &mut SessionState) -> Result<(), Report> {
     }
     for _ in 0..ATTEMPTS_MAX {
         let tables = tables_of_commit(session);
-        let around = DdlContext::of(session);
+        let context = DdlContext::of(session);
         let mut ids = Ids::take(
             session,
-            tables.iter().map(|table| 2 + truncate::storages(&around.state, table)).sum(),
+            tables.iter().map(|table| 2 + truncate::storages(&context.state, table)).sum(),
         )
         .await?;
         let mut changes = Vec::new();
         for table in &tables {
             match table.on_commit {
                 Some(OnCommit::DeleteRows) => {
-                    truncate::renewed(&around.state, table, &mut ids, &mut changes)?
+                    truncate::renewed(&context.state, table, &mut ids, &mut changes)?
                 }
                 Some(OnCommit::Drop) => {
-                    let mut heirs = heirs(&around, &[table.oid]);
+                    let mut heirs = heirs(&context, &[table.oid]);
                     heirs.retain(|heir| {
                         !tables.iter().any(|other| {
                             other.oid == *heir && other.on_commit == Some(OnCommit::Drop)
                         })
                     });
-                    drop_dependents(&around, session, (&[table.oid], &heirs), true, &mut changes)?;
+                    drop_dependents(&context, session, (&[table.oid], &heirs), true, &mut changes)?;
                     changes.push(Change::DropTable(table.oid));
                 }
                 None => {}
             }
         }
-        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some()
+        if changes.is_empty()
+            || propose(session, context.state.version(), &changes).await?.is_some()
         {
             return Ok(());
         }

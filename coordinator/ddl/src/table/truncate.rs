@@ -59,18 +59,18 @@ async fn renew(session: &mut SessionState, truncate: &Truncate) -> Result<Statem
         for table in truncated_tables(&DdlContext::of(session), truncate)?.0 {
             locked(session, table.oid).await?;
         }
-        let around = DdlContext::of(session);
-        let (tables, notices) = truncated_tables(&around, truncate)?;
-        let parts: usize = tables.iter().map(|t| 2 + storages(&around.state, t)).sum();
+        let context = DdlContext::of(session);
+        let (tables, notices) = truncated_tables(&context, truncate)?;
+        let parts: usize = tables.iter().map(|t| 2 + storages(&context.state, t)).sum();
         let mut ids = Ids::take(session, parts).await?;
         let mut changes = Vec::new();
         for table in &tables {
-            renewed(&around.state, table, &mut ids, &mut changes)?;
+            renewed(&context.state, table, &mut ids, &mut changes)?;
             if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
-                changes.extend(restarted(&around.state, table));
+                changes.extend(restarted(&context.state, table));
             }
         }
-        if propose(session, around.state.version(), &changes).await?.is_some() {
+        if propose(session, context.state.version(), &changes).await?.is_some() {
             session.notices.extend(notices);
             return Ok(StatementResult::Command("TRUNCATE TABLE".into()));
         }
@@ -80,17 +80,17 @@ async fn renew(session: &mut SessionState, truncate: &Truncate) -> Result<Statem
 
 /// The tables of a TRUNCATE, with those that CASCADE adds, and the notices of it.
 fn truncated_tables(
-    around: &DdlContext,
+    context: &DdlContext,
     truncate: &Truncate,
 ) -> Result<(Vec<Arc<Table>>, Vec<Report>), Report> {
     let mut tables: Vec<Arc<Table>> = Vec::with_capacity(truncate.table_names.len());
     for target in &truncate.table_names {
         let is_materialized =
-            around.table(&target.name)?.is_some_and(|table| table.materialized.is_some());
-        if is_materialized || around.view(&target.name)?.is_some() {
+            context.table(&target.name)?.is_some_and(|table| table.materialized.is_some());
+        if is_materialized || context.view(&target.name)?.is_some() {
             return Err(no_table(&target.name)?);
         }
-        let table = around.table(&target.name)?.ok_or_else(|| missing_relation(&target.name))?;
+        let table = context.table(&target.name)?.ok_or_else(|| missing_relation(&target.name))?;
         if target.only && table.is_declaratively_partitioned() {
             return Err(Report::new(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -100,7 +100,7 @@ fn truncated_tables(
                 "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
             ));
         }
-        let heirs = if target.only { Vec::new() } else { around.state.descendants(table.oid) };
+        let heirs = if target.only { Vec::new() } else { context.state.descendants(table.oid) };
         for table in std::iter::once(table).chain(heirs) {
             if !tables.iter().any(|known| known.oid == table.oid) {
                 tables.push(table);
@@ -111,7 +111,7 @@ fn truncated_tables(
     let mut at = 0;
     while at < tables.len() {
         let table = Arc::clone(&tables[at]);
-        for (_, child) in around.state.referencing_rows_of(&table) {
+        for (_, child) in context.state.referencing_rows_of(&table) {
             if tables.iter().any(|known| known.oid == child.oid) {
                 continue;
             }
@@ -124,7 +124,7 @@ fn truncated_tables(
                         child.name
                     )));
             }
-            may_truncate(around, child)?;
+            may_truncate(context, child)?;
             let message = format!("truncate cascades to table \"{}\"", child.name);
             notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
             tables.push(Arc::clone(child));
@@ -186,12 +186,12 @@ async fn delete_all(
     session: &mut SessionState,
     truncate: &Truncate,
 ) -> Result<StatementResult, Report> {
-    let around = DdlContext::of(session);
-    let (tables, notices) = truncated_tables(&around, truncate)?;
+    let context = DdlContext::of(session);
+    let (tables, notices) = truncated_tables(&context, truncate)?;
     session.notices.extend(notices);
     for table in &tables {
         refuse_pending(session, table, "TRUNCATE")?;
-        lock_table(session, &around.state, table, LockMode::AccessExclusive).await?;
+        lock_table(session, &context.state, table, LockMode::AccessExclusive).await?;
     }
     let view = session.view();
     let mut written = Vec::new();
@@ -203,7 +203,7 @@ async fn delete_all(
     session.statement.ignores_row_events = true;
     // It removes all rows that there are now, whatever the transaction sees.
     let snapshot = session.transaction.exchange_snapshot(None);
-    let done = delete_from(session, &around, &tables).await;
+    let done = delete_from(session, &context, &tables).await;
     session.transaction.exchange_snapshot(snapshot);
     session.statement.ignores_row_events = false;
     done?;
@@ -220,11 +220,11 @@ async fn delete_all(
 
 async fn delete_from(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     tables: &[Arc<Table>],
 ) -> Result<(), Report> {
     for table in tables {
-        let schema = around.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
+        let schema = context.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
         let text =
             format!("DELETE FROM ONLY {}.{}", quote_ident(&schema), quote_ident(&table.name));
         let parsed = syntax::parse::parse_statements(&text)?

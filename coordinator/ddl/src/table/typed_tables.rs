@@ -17,7 +17,7 @@ pub(super) async fn set(
     table: Oid,
     of: Option<&DataType>,
 ) -> Result<(), Report> {
-    redefine(session, table, |table, around| {
+    redefine(session, table, |table, context| {
         table.of_type = match of {
             None if table.of_type.is_none() => {
                 return Err(Report::new(
@@ -27,7 +27,7 @@ pub(super) async fn set(
             }
             None => None,
             Some(of) => {
-                let of = composite_type(around, of)?;
+                let of = composite_type(context, of)?;
                 check_columns(table, of)?;
                 Some(of.oid)
             }

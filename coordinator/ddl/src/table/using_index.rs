@@ -1,4 +1,4 @@
-//! ADD CONSTRAINT … UNIQUE or PRIMARY KEY USING INDEX: an index that is there becomes a constraint.
+//! ADD CONSTRAINT … UNIQUE or PRIMARY KEY USING INDEX: an existing index becomes a constraint.
 
 use std::sync::Arc;
 
@@ -27,13 +27,13 @@ pub(super) async fn add(
     if given.characteristics.as_ref().is_some_and(|given| given.deferrable == Some(true)) {
         return Err(Report::unsupported("a deferrable unique constraint"));
     }
-    let around = DdlContext::of(session);
-    let found = around
+    let context = DdlContext::of(session);
+    let found = context
         .state
         .table(table)
         .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
     let old = folded(&given.index_name);
-    let index = fitting(&around, &found, &old)?;
+    let index = fitting(&context, &found, &old)?;
     let name = given.name.as_ref().map_or_else(|| old.clone(), folded);
     if name != old {
         let message = format!(
@@ -55,9 +55,9 @@ pub(super) async fn add(
         .await;
     }
     let oid = Ids::take(session, 1).await?.oid()?;
-    redefine(session, table, |table, around| {
+    redefine(session, table, |table, context| {
         if name != old {
-            refuse_taken_name(around, table.schema, &name)?;
+            refuse_taken_name(context, table.schema, &name)?;
         }
         let columns = index.columns.iter().map(|column| column.attnum).collect();
         let enforced_by = Enforcement::Index(index.oid);
@@ -75,9 +75,9 @@ pub(super) async fn add(
 }
 
 /// The index of that name, if it can be a constraint's.
-fn fitting(around: &DdlContext, table: &Table, name: &str) -> Result<Arc<Index>, Report> {
+fn fitting(context: &DdlContext, table: &Table, name: &str) -> Result<Arc<Index>, Report> {
     let schema =
-        around.state.schema(table.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+        context.state.schema(table.schema).map(|schema| schema.name.clone()).unwrap_or_default();
     let missing =
         || Report::new(SqlState::UNDEFINED_OBJECT, format!("index \"{name}\" does not exist"));
     let is_key = table.uniques.iter().any(|unique| unique.name == name);
@@ -90,7 +90,7 @@ fn fitting(around: &DdlContext, table: &Table, name: &str) -> Result<Arc<Index>,
     if is_key {
         return Err(associated());
     }
-    let index = around.state.index_named(&schema, name).ok_or_else(missing)?;
+    let index = context.state.index_named(&schema, name).ok_or_else(missing)?;
     if index.table != table.oid {
         let message = format!("index \"{name}\" does not belong to table \"{}\"", table.name);
         return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));

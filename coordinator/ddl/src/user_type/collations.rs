@@ -30,9 +30,9 @@ pub(crate) async fn create(
 ) -> Result<StatementResult, Report> {
     let done = || StatementResult::Command("CREATE COLLATION".into());
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let (schema, name) = around.new_name(&create.name, false)?;
-        if around.settings.types.collation(&schema.name, &name).is_some() {
+        let context = DdlContext::of(session);
+        let (schema, name) = context.new_name(&create.name, false)?;
+        if context.settings.types.collation(&schema.name, &name).is_some() {
             let message = format!("collation \"{name}\" already exists");
             if create.if_not_exists {
                 session
@@ -45,7 +45,7 @@ pub(crate) async fn create(
         let Rule { locale, is_deterministic, is_ascii } = match &create.definition {
             CreateCollationDefinition::From(other) => {
                 let other =
-                    named_collation(other, &around.settings).map_err(|e| e.report())?.definition();
+                    named_collation(other, &context.settings).map_err(|e| e.report())?.definition();
                 Rule {
                     locale: other.locale.clone(),
                     is_deterministic: other.is_deterministic,
@@ -63,7 +63,7 @@ pub(crate) async fn create(
             is_deterministic,
             is_ascii,
         };
-        if propose(session, around.state.version(), &[Change::CreateCollation(definition)])
+        if propose(session, context.state.version(), &[Change::CreateCollation(definition)])
             .await?
             .is_some()
         {

@@ -1,4 +1,4 @@
-//! Types of rows: CREATE TYPE … AS, and ALTER TYPE of their columns.
+//! Composite types: CREATE TYPE … AS, and ALTER TYPE of their columns.
 
 use std::sync::Arc;
 
@@ -39,13 +39,13 @@ pub(super) async fn create(
     columns: &[UserDefinedTypeCompositeAttributeDef],
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let (schema, name) = around.new_type_name(name)?;
+        let context = DdlContext::of(session);
+        let (schema, name) = context.new_type_name(name)?;
         let mut attributes: Vec<Attribute> = Vec::with_capacity(columns.len());
         for column in columns {
-            add(&around, &mut attributes, &column.name, &column.data_type, None)?;
+            add(&context, &mut attributes, &column.name, &column.data_type, None)?;
             if let (Some(name), Some(added)) = (&column.collation, attributes.last_mut()) {
-                added.collation = column_collation(name, added.ty, &around.settings)?;
+                added.collation = column_collation(name, added.ty, &context.settings)?;
             }
         }
         let mut ids = Ids::take(session, 2).await?;
@@ -60,7 +60,7 @@ pub(super) async fn create(
         let kind = UserTypeKind::Composite(RowType::intern(definition));
         let change =
             Change::CreateType(UserType { oid, array_oid, schema: schema.oid, name, kind });
-        if propose(session, around.state.version(), &[change]).await?.is_some() {
+        if propose(session, context.state.version(), &[change]).await?.is_some() {
             return Ok(StatementResult::Command("CREATE TYPE".into()));
         }
     }
@@ -74,8 +74,8 @@ pub(crate) async fn alter(
     changes: &[(AttributeChange, bool)],
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let ty = around.existing_type(name)?;
+        let context = DdlContext::of(session);
+        let ty = context.existing_type(name)?;
         if changes.is_empty() {
             return Ok(StatementResult::Command("ALTER TYPE".into()));
         }
@@ -86,14 +86,14 @@ pub(crate) async fn alter(
             ));
         }
         let old =
-            ty.rows().filter(|_| around.state.user_type(ty.oid).is_some()).ok_or_else(|| {
+            ty.rows().filter(|_| context.state.user_type(ty.oid).is_some()).ok_or_else(|| {
                 Report::new(
                     SqlState::WRONG_OBJECT_TYPE,
                     format!("\"{}\" is not a composite type", plain_name(name)),
                 )
             })?;
         let mut definition = old.definition().clone();
-        let typed: Vec<Oid> = around
+        let typed: Vec<Oid> = context
             .state
             .tables_mentioning(ty.oid)
             .filter(|table| table.of_type == Some(ty.oid))
@@ -114,13 +114,13 @@ pub(crate) async fn alter(
                 return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                     .with_hint("Use ALTER ... CASCADE to alter the typed tables too."));
             }
-            apply(session, &around, &ty, &mut definition, change)?;
+            apply(session, &context, &ty, &mut definition, change)?;
         }
         let new = UserType {
             kind: UserTypeKind::Composite(RowType::intern(definition)),
             ..UserType::clone(&ty)
         };
-        if propose(session, around.state.version(), &[Change::AlterType(new)]).await?.is_some() {
+        if propose(session, context.state.version(), &[Change::AlterType(new)]).await?.is_some() {
             for table in typed {
                 for (change, _) in changes {
                     alter_table::action(session, table, &of_table(change)).await?;
@@ -159,7 +159,7 @@ fn of_table(change: &AttributeChange) -> TableAction {
 
 fn apply(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     ty: &Arc<UserType>,
     definition: &mut RowDefinition,
     change: &AttributeChange,
@@ -173,7 +173,7 @@ fn apply(
     };
     match change {
         AttributeChange::Add { name, ty: data_type } => {
-            return add(around, &mut definition.attributes, name, data_type, Some(ty));
+            return add(context, &mut definition.attributes, name, data_type, Some(ty));
         }
         AttributeChange::Drop { name, if_exists } => match position(definition, name) {
             Some(at) => definition.attributes[at].dropped = true,
@@ -188,14 +188,14 @@ fn apply(
         },
         AttributeChange::SetType { name, ty: data_type } => {
             let at = position(definition, name).ok_or_else(|| missing(&folded(name)))?;
-            if let Some((table, column)) = around.first_column_of(ty) {
+            if let Some((table, column)) = context.first_column_of(ty) {
                 let message = format!(
                     "cannot alter type \"{type_name}\" because column \"{table}.{column}\" uses it"
                 );
                 return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             let attribute = &mut definition.attributes[at];
-            (attribute.ty, attribute.domain) = attribute_type(around, name, data_type)?;
+            (attribute.ty, attribute.domain) = attribute_type(context, name, data_type)?;
             attribute.collation = attribute.ty.domain_collation();
         }
         AttributeChange::Rename { name, to } => {
@@ -228,13 +228,13 @@ fn taken(name: &str, of: &str) -> Report {
 
 /// Adds a column; `to` is the type that is altered.
 fn add(
-    around: &DdlContext,
+    context: &DdlContext,
     attributes: &mut Vec<Attribute>,
     name: &Ident,
     data_type: &DataType,
     to: Option<&UserType>,
 ) -> Result<(), Report> {
-    let (ty, domain) = attribute_type(around, name, data_type)?;
+    let (ty, domain) = attribute_type(context, name, data_type)?;
     let name = folded(name);
     if attributes.iter().any(|other| !other.dropped && other.name == name) {
         return Err(match to {
@@ -263,11 +263,11 @@ fn add(
 
 /// The type of a column, and the domain that it is of.
 fn attribute_type(
-    around: &DdlContext,
+    context: &DdlContext,
     name: &Ident,
     data_type: &DataType,
 ) -> Result<(SqlType, Option<Oid>), Report> {
-    let named = named_type(data_type, &around.settings).map_err(|error| error.report())?;
+    let named = named_type(data_type, &context.settings).map_err(|error| error.report())?;
     draft::refuse_pseudo_type(&folded(name), named.ty)?;
 
     Ok((named.ty, named.domain_oid()))

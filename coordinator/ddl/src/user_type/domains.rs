@@ -40,16 +40,16 @@ pub(crate) async fn create(
     column: &ColumnDef,
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let (schema, name) = around.new_type_name(name)?;
+        let context = DdlContext::of(session);
+        let (schema, name) = context.new_type_name(name)?;
         let mut ids = Ids::take(session, column.options.len() + 2).await?;
         let (oid, array_oid) = (ids.oid()?, ids.oid()?);
-        let named = base_type(&column.data_type, &around)?;
+        let named = base_type(&column.data_type, &context)?;
         let over = named.domain_oid();
         let collation = match column.options.iter().find_map(|option| {
             if let ColumnOption::Collation(name) = &option.option { Some(name) } else { None }
         }) {
-            Some(name) => column_collation(name, named.ty, &around.settings)?,
+            Some(name) => column_collation(name, named.ty, &context.settings)?,
             None => named.ty.domain_collation(),
         };
         let alias = TypeAlias::intern(AliasDefinition {
@@ -70,46 +70,7 @@ pub(crate) async fn create(
             checks: Vec::new(),
             alias: Some(alias),
         };
-        let says =
-            |wanted: &ColumnOption| column.options.iter().any(|option| option.option == *wanted);
-        if says(&ColumnOption::Null) && says(&ColumnOption::NotNull) {
-            return Err(Report::new(
-                SqlState::SYNTAX_ERROR,
-                "conflicting NULL/NOT NULL constraints",
-            ));
-        }
-        for option in &column.options {
-            let called = option.name.as_ref().map(folded);
-            match &option.option {
-                ColumnOption::Null | ColumnOption::Collation(_) => {}
-                ColumnOption::NotNull => domain.not_null = true,
-                ColumnOption::Default(_) if domain.default.is_some() => {
-                    return Err(Report::new(
-                        SqlState::SYNTAX_ERROR,
-                        "multiple default expressions",
-                    ));
-                }
-                ColumnOption::Default(default) => {
-                    domain.default = Some(default_text(default, &name, domain.base, &around)?)
-                }
-                ColumnOption::Check(check) => {
-                    let called = called.or_else(|| check.name.as_ref().map(folded));
-                    add_check(
-                        &mut domain,
-                        &name,
-                        called,
-                        &check.expr,
-                        ids.oid()?,
-                        &around.settings,
-                    )?;
-                }
-
-                ColumnOption::Unique(_) => return Err(not_possible("unique")),
-                ColumnOption::PrimaryKey(_) => return Err(not_possible("primary key")),
-                ColumnOption::ForeignKey(_) => return Err(not_possible("foreign key")),
-                other => return Err(Report::unsupported(format!("{other} in CREATE DOMAIN"))),
-            }
-        }
+        apply_constraints(&context, &mut domain, &name, column, &mut ids)?;
         let ty = UserType {
             oid,
             array_oid,
@@ -117,11 +78,48 @@ pub(crate) async fn create(
             name,
             kind: UserTypeKind::Domain(domain),
         };
-        if propose(session, around.state.version(), &[Change::CreateType(ty)]).await?.is_some() {
+        if propose(session, context.state.version(), &[Change::CreateType(ty)]).await?.is_some() {
             return Ok(StatementResult::Command("CREATE DOMAIN".into()));
         }
     }
     Err(too_many_attempts())
+}
+
+/// Adds the default and the constraints of CREATE DOMAIN to `domain`.
+fn apply_constraints(
+    context: &DdlContext,
+    domain: &mut Domain,
+    name: &str,
+    column: &ColumnDef,
+    ids: &mut Ids,
+) -> Result<(), Report> {
+    let says = |wanted: &ColumnOption| column.options.iter().any(|option| option.option == *wanted);
+    if says(&ColumnOption::Null) && says(&ColumnOption::NotNull) {
+        return Err(Report::new(SqlState::SYNTAX_ERROR, "conflicting NULL/NOT NULL constraints"));
+    }
+    for option in &column.options {
+        let called = option.name.as_ref().map(folded);
+        match &option.option {
+            ColumnOption::Null | ColumnOption::Collation(_) => {}
+            ColumnOption::NotNull => domain.not_null = true,
+            ColumnOption::Default(_) if domain.default.is_some() => {
+                return Err(Report::new(SqlState::SYNTAX_ERROR, "multiple default expressions"));
+            }
+            ColumnOption::Default(default) => {
+                domain.default = Some(default_text(default, name, domain.base, context)?)
+            }
+            ColumnOption::Check(check) => {
+                let called = called.or_else(|| check.name.as_ref().map(folded));
+                add_check(domain, name, called, &check.expr, ids.oid()?, &context.settings)?;
+            }
+
+            ColumnOption::Unique(_) => return Err(not_possible("unique")),
+            ColumnOption::PrimaryKey(_) => return Err(not_possible("primary key")),
+            ColumnOption::ForeignKey(_) => return Err(not_possible("foreign key")),
+            other => return Err(Report::unsupported(format!("{other} in CREATE DOMAIN"))),
+        }
+    }
+    Ok(())
 }
 
 fn not_possible(kind: &str) -> Report {
@@ -129,11 +127,11 @@ fn not_possible(kind: &str) -> Report {
 }
 
 /// The type that a domain is made over.
-fn base_type(name: &DataType, around: &DdlContext) -> Result<NamedType, Report> {
+fn base_type(name: &DataType, context: &DdlContext) -> Result<NamedType, Report> {
     let shown = name.to_string().to_lowercase();
     let named = match PSEUDO_TYPES.contains(&shown.as_str()) {
         true => None,
-        false => Some(named_type(name, &around.settings).map_err(|e| e.report())?),
+        false => Some(named_type(name, &context.settings).map_err(|e| e.report())?),
     };
     named
         .filter(|named| !matches!(named.ty.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown))
@@ -164,7 +162,7 @@ fn add_check(
         ControlFlow::<()>::Continue(())
     });
     let expression = condition.to_string();
-    // Its places are not those of the statement.
+    // Its positions do not refer to the statement.
     binder::bind_check(&expression, &[(VALUE.to_owned(), domain.base, None)], settings)
         .map_err(|e| Report { position: None, ..e.report() })?;
     let value = [(VALUE.to_owned(), domain.base, None)];
@@ -200,14 +198,14 @@ pub(crate) async fn alter(
     actions: &[TableAction],
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let ty = around.existing_type(name)?;
+        let context = DdlContext::of(session);
+        let ty = context.existing_type(name)?;
         let mut new = UserType::clone(&ty);
         let mut ids = Ids::take(session, actions.len()).await?;
         for action in actions {
             let operation = match action {
                 TableAction::Rename(to) => {
-                    rename_type(&around, &mut new, &folded(to))?;
+                    rename_type(&context, &mut new, &folded(to))?;
                     continue;
                 }
                 TableAction::Plain(operation) => operation,
@@ -222,9 +220,9 @@ pub(crate) async fn alter(
                     format!("{} is not a domain", plain_name(name)),
                 ));
             };
-            change(session, &around, &ty, domain, &domain_name, operation, ids.oid()?).await?;
+            change(session, &context, &ty, domain, &domain_name, operation, ids.oid()?).await?;
         }
-        if propose(session, around.state.version(), &[Change::AlterType(new)]).await?.is_some() {
+        if propose(session, context.state.version(), &[Change::AlterType(new)]).await?.is_some() {
             return Ok(StatementResult::Command("ALTER DOMAIN".into()));
         }
     }
@@ -233,7 +231,7 @@ pub(crate) async fn alter(
 
 async fn change(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     ty: &Arc<UserType>,
     domain: &mut Domain,
     name: &str,
@@ -247,18 +245,9 @@ async fn change(
         )
     };
     match operation {
-        AlterTableOperation::AlterColumn { op, .. } => match op {
-            AlterColumnOperation::SetNotNull => {
-                check_rows(session, around, ty, "value IS NOT NULL", None).await?;
-                domain.not_null = true;
-            }
-            AlterColumnOperation::DropNotNull => domain.not_null = false,
-            AlterColumnOperation::SetDefault { value } => {
-                domain.default = Some(default_text(value, name, domain.base, around)?)
-            }
-            AlterColumnOperation::DropDefault => domain.default = None,
-            other => return Err(Report::unsupported(format!("ALTER DOMAIN … {other}"))),
-        },
+        AlterTableOperation::AlterColumn { op, .. } => {
+            change_value(session, context, ty, domain, name, op).await?
+        }
         AlterTableOperation::AddConstraint {
             constraint: TableConstraint::Check(check),
             not_valid,
@@ -269,10 +258,10 @@ async fn change(
                 check.name.as_ref().map(folded),
                 &check.expr,
                 oid,
-                &around.settings,
+                &context.settings,
             )?;
             if let (Some(added), false) = (domain.checks.last(), not_valid) {
-                check_rows(session, around, ty, &added.expression, Some(&added.name)).await?;
+                check_rows(session, context, ty, &added.expression, Some(&added.name)).await?;
             }
         }
         AlterTableOperation::AddConstraint { .. } => {
@@ -309,8 +298,32 @@ async fn change(
                 .iter()
                 .find(|check| check.name == wanted)
                 .ok_or_else(|| missing(&wanted))?;
-            check_rows(session, around, ty, &check.expression, Some(&check.name)).await?;
+            check_rows(session, context, ty, &check.expression, Some(&check.name)).await?;
         }
+        other => return Err(Report::unsupported(format!("ALTER DOMAIN … {other}"))),
+    }
+    Ok(())
+}
+
+/// SET and DROP of NOT NULL and DEFAULT.
+async fn change_value(
+    session: &mut SessionState,
+    context: &DdlContext,
+    ty: &UserType,
+    domain: &mut Domain,
+    name: &str,
+    op: &AlterColumnOperation,
+) -> Result<(), Report> {
+    match op {
+        AlterColumnOperation::SetNotNull => {
+            check_rows(session, context, ty, "value IS NOT NULL", None).await?;
+            domain.not_null = true;
+        }
+        AlterColumnOperation::DropNotNull => domain.not_null = false,
+        AlterColumnOperation::SetDefault { value } => {
+            domain.default = Some(default_text(value, name, domain.base, context)?)
+        }
+        AlterColumnOperation::DropDefault => domain.default = None,
         other => return Err(Report::unsupported(format!("ALTER DOMAIN … {other}"))),
     }
     Ok(())
@@ -321,13 +334,13 @@ async fn change(
 /// row under NOT VALID does.
 async fn check_rows(
     session: &mut SessionState,
-    around: &DdlContext,
+    context: &DdlContext,
     ty: &UserType,
     condition: &str,
     constraint: Option<&str>,
 ) -> Result<(), Report> {
-    for (table, attnum) in around.columns_of_domain(ty)? {
-        let schema = around.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
+    for (table, attnum) in context.columns_of_domain(ty)? {
+        let schema = context.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
         let name = table.column(attnum).map(|column| column.name.as_str()).unwrap_or_default();
         let (quoted, relation) =
             (quote(name), format!("{}.{}", quote(&schema), quote(&table.name)));

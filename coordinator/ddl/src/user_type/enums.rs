@@ -25,8 +25,8 @@ pub(super) async fn create_enum(
     labels: &[Ident],
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let (schema, name) = around.new_type_name(name)?;
+        let context = DdlContext::of(session);
+        let (schema, name) = context.new_type_name(name)?;
         let mut ids = Ids::take(session, labels.len() + 2).await?;
         let (oid, array_oid) = (ids.oid()?, ids.oid()?);
         let mut made: Vec<EnumLabel> = Vec::with_capacity(labels.len());
@@ -51,7 +51,7 @@ pub(super) async fn create_enum(
         let kind = UserTypeKind::Enum(EnumType::intern(definition));
         let change =
             Change::CreateType(UserType { oid, array_oid, schema: schema.oid, name, kind });
-        if propose(session, around.state.version(), &[change]).await?.is_some() {
+        if propose(session, context.state.version(), &[change]).await?.is_some() {
             return Ok(StatementResult::Command("CREATE TYPE".into()));
         }
     }
@@ -68,7 +68,7 @@ pub(super) fn enum_of(ty: &UserType, name: &ObjectName) -> Result<EnumDefinition
     }
 }
 
-/// Puts a label into its place; `false` when it is there already and may be.
+/// Inserts a label at its position; `false` if it already exists and that is allowed.
 pub(super) fn add_label(
     session: &mut SessionState,
     definition: &mut EnumDefinition,
@@ -101,12 +101,12 @@ pub(super) fn add_label(
         Some(AlterTypeAddValuePosition::After(neighbor)) => position(neighbor)? + 1,
     };
     let before = at.checked_sub(1).and_then(|at| definition.labels.get(at)).map(|l| l.value);
-    let behind = definition.labels.get(at).map(|l| l.value);
-    let value = match (before, behind) {
+    let following = definition.labels.get(at).map(|l| l.value);
+    let value = match (before, following) {
         (None, None) => LABEL_DISTANCE,
         (Some(before), None) => before + LABEL_DISTANCE,
-        (None, Some(behind)) => behind - LABEL_DISTANCE,
-        (Some(before), Some(behind)) => before + (behind - before) / 2,
+        (None, Some(following)) => following - LABEL_DISTANCE,
+        (Some(before), Some(following)) => before + (following - before) / 2,
     };
     if before == Some(value) {
         return Err(Report::unsupported(

@@ -33,30 +33,10 @@ pub(super) async fn create(
     options: &[UserDefinedTypeRangeOption],
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let (schema, name) = around.new_type_name(name)?;
-        let (element, collation) = subtype(&around, options)?;
-        let given = options.iter().find_map(|option| match option {
-            UserDefinedTypeRangeOption::MultirangeTypeName(name) => Some(split_name(name)),
-            _ => None,
-        });
-        let given = given.transpose()?;
-        let multirange = match &given {
-            Some((_, name)) => name.clone(),
-            None if name.contains("range") => name.replacen("range", "multirange", 1),
-            None => format!("{name}_multirange"),
-        };
-        around.refuse_taken_type(&schema, &multirange).map_err(|taken| match given {
-            Some(_) => taken,
-            None => taken
-                .with_detail(format!(
-                    "Failed while creating a multirange type for type \"{name}\"."
-                ))
-                .with_hint(
-                    "You can manually specify a multirange type name using the \
-                     \"multirange_type_name\" attribute.",
-                ),
-        })?;
+        let context = DdlContext::of(session);
+        let (schema, name) = context.new_type_name(name)?;
+        let (element, collation) = subtype(&context, options)?;
+        let multirange = multirange_name(&context, &schema, &name, options)?;
         let mut ids = Ids::take(session, 9).await?;
         let mut named = |name: String| {
             Ok::<_, Report>(RangeName {
@@ -101,23 +81,52 @@ pub(super) async fn create(
                 body,
             ))));
         }
-        if propose(session, around.state.version(), &changes).await?.is_some() {
+        if propose(session, context.state.version(), &changes).await?.is_some() {
             return Ok(StatementResult::Command("CREATE TYPE".into()));
         }
     }
     Err(too_many_attempts())
 }
 
+/// The name of the multirange type: the given one, or one derived from the name of the range type.
+fn multirange_name(
+    context: &DdlContext,
+    schema: &Schema,
+    name: &str,
+    options: &[UserDefinedTypeRangeOption],
+) -> Result<String, Report> {
+    let given = options.iter().find_map(|option| match option {
+        UserDefinedTypeRangeOption::MultirangeTypeName(name) => Some(split_name(name)),
+        _ => None,
+    });
+    let given = given.transpose()?;
+    let multirange = match &given {
+        Some((_, name)) => name.clone(),
+        None if name.contains("range") => name.replacen("range", "multirange", 1),
+        None => format!("{name}_multirange"),
+    };
+    context.refuse_taken_type(schema, &multirange).map_err(|taken| match given {
+        Some(_) => taken,
+        None => taken
+            .with_detail(format!("Failed while creating a multirange type for type \"{name}\"."))
+            .with_hint(
+                "You can manually specify a multirange type name using the \
+                     \"multirange_type_name\" attribute.",
+            ),
+    })?;
+    Ok(multirange)
+}
+
 /// The type of the bounds, and their collation.
 fn subtype(
-    around: &DdlContext,
+    context: &DdlContext,
     options: &[UserDefinedTypeRangeOption],
 ) -> Result<(SqlType, Option<Collation>), Report> {
     let (mut subtype, mut collation, mut difference) = (None, None, None);
     for option in options {
         match option {
             UserDefinedTypeRangeOption::Subtype(ty) => {
-                subtype = Some(sql_type(ty, &around.settings).map_err(|error| error.report())?)
+                subtype = Some(sql_type(ty, &context.settings).map_err(|error| error.report())?)
             }
             UserDefinedTypeRangeOption::Canonical(_) => {
                 let message =
@@ -145,6 +154,37 @@ fn subtype(
     let subtype = subtype.ok_or_else(|| {
         Report::new(SqlState::SYNTAX_ERROR, "type attribute \"subtype\" is required")
     })?;
+    check_subtype(subtype)?;
+    let collation = match collation {
+        Some(_) if !functions::collation::is_collatable(subtype) => {
+            return Err(Report::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "range collation specified but subtype does not support collation",
+            ));
+        }
+        Some(name) => column_collation(name, subtype, &context.settings)?,
+        None => subtype.domain_collation(),
+    };
+    if collation.is_some_and(|collation| !collation.definition().compares_bytes()) {
+        return Err(Report::unsupported("a range type in a nondeterministic collation"));
+    }
+    let subtype = if subtype.alias.is_some() { subtype } else { subtype.without_typmod() };
+    // It would serve GiST indexes: it is looked for, and not kept.
+    if let Some(name) = difference {
+        let null = format!("NULL::{}", binder::pinning::type_name(subtype.without_typmod()));
+        let call = binder::bind_expression(
+            &format!("{name}({null}, {null})"),
+            &[],
+            Scalar::Float8.into(),
+            &context.settings,
+        );
+        call.map_err(|error| Report { position: None, hint: None, ..error.report() })?;
+    }
+    Ok((subtype, collation))
+}
+
+/// A subtype must be a concrete type with an ordering.
+fn check_subtype(subtype: SqlType) -> Result<(), Report> {
     if matches!(subtype.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown) {
         return Err(Report::new(
             SqlState::DATATYPE_MISMATCH,
@@ -161,32 +201,7 @@ fn subtype(
                     operator class for the subtype.";
         return Err(Report::new(SqlState::UNDEFINED_OBJECT, message).with_hint(hint));
     }
-    let collation = match collation {
-        Some(_) if !functions::collation::is_collatable(subtype) => {
-            return Err(Report::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                "range collation specified but subtype does not support collation",
-            ));
-        }
-        Some(name) => column_collation(name, subtype, &around.settings)?,
-        None => subtype.domain_collation(),
-    };
-    if collation.is_some_and(|collation| !collation.definition().compares_bytes()) {
-        return Err(Report::unsupported("a range type in a nondeterministic collation"));
-    }
-    let subtype = if subtype.alias.is_some() { subtype } else { subtype.without_typmod() };
-    // It would serve GiST indexes: it is looked for, and not kept.
-    if let Some(name) = difference {
-        let null = format!("NULL::{}", binder::pinning::type_name(subtype.without_typmod()));
-        let call = binder::bind_expression(
-            &format!("{name}({null}, {null})"),
-            &[],
-            Scalar::Float8.into(),
-            &around.settings,
-        );
-        call.map_err(|error| Report { position: None, hint: None, ..error.report() })?;
-    }
-    Ok((subtype, collation))
+    Ok(())
 }
 
 fn constructor(

@@ -52,23 +52,23 @@ pub(crate) async fn execute(
 
 /// The changes that drop a type; 2BP01 when something is of it, unless that goes too.
 pub(crate) fn drop_type(
-    around: &DdlContext,
+    context: &DdlContext,
     session: &mut SessionState,
     ty: &UserType,
     cascade: bool,
 ) -> Result<Vec<Change>, Report> {
-    if around.state.user_type(ty.oid).is_none() {
+    if context.state.user_type(ty.oid).is_none() {
         let message = format!("cannot drop type {} because table {} requires it", ty.name, ty.name);
         return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
             .with_hint(format!("You can drop table {} instead.", ty.name)));
     }
-    if let Some(range) = range_of(around, ty) {
+    if let Some(range) = range_of(context, ty) {
         let message =
             format!("cannot drop type {} because type {} requires it", ty.name, range.name);
         return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
             .with_hint(format!("You can drop type {} instead.", range.name)));
     }
-    let dependents = around.dependents(ty, &[]);
+    let dependents = context.dependents(ty, &[]);
     let mut changes = Vec::new();
     if !dependents.is_empty() {
         if !cascade {
@@ -79,10 +79,10 @@ pub(crate) fn drop_type(
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
         session.notices.push(cascades_to(&dependents.names()));
-        changes = dependents.dropped(around)?;
+        changes = dependents.dropped(context)?;
     }
-    changes.extend(dropped_with(around, ty));
-    changes.extend(casts_of_type(around, ty.oid));
+    changes.extend(dropped_with(context, ty));
+    changes.extend(casts_of_type(context, ty.oid));
     changes.push(Change::DropType(ty.oid));
     Ok(changes)
 }
@@ -99,13 +99,13 @@ async fn alter_type(
     operation: &AlterTypeOperation,
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let ty = around.existing_type(name)?;
-        around.refuse_row_type(&ty)?;
+        let context = DdlContext::of(session);
+        let ty = context.existing_type(name)?;
+        context.refuse_row_type(&ty)?;
         let mut new = UserType::clone(&ty);
         let changed = match operation {
             AlterTypeOperation::Rename(rename) => {
-                rename_type(&around, &mut new, &folded(&rename.new_name))?;
+                rename_type(&context, &mut new, &folded(&rename.new_name))?;
                 true
             }
             AlterTypeOperation::AddValue(add) => {
@@ -123,7 +123,7 @@ async fn alter_type(
             }
         };
         if !changed
-            || propose(session, around.state.version(), &[Change::AlterType(new)]).await?.is_some()
+            || propose(session, context.state.version(), &[Change::AlterType(new)]).await?.is_some()
         {
             return Ok(StatementResult::Command("ALTER TYPE".into()));
         }
@@ -133,16 +133,16 @@ async fn alter_type(
 
 /// Gives a type another name in its schema.
 pub(super) fn rename_type(
-    around: &DdlContext,
+    context: &DdlContext,
     ty: &mut UserType,
     name: &str,
 ) -> Result<(), Report> {
-    let schema = around
+    let schema = context
         .state
         .schema(ty.schema)
         .ok_or_else(|| Report::internal("a type without a schema"))?;
-    if around.state.user_types().named(&schema.name, name).is_some()
-        || around.state.relation_named(&schema.name, name).is_some()
+    if context.state.user_types().named(&schema.name, name).is_some()
+        || context.state.relation_named(&schema.name, name).is_some()
     {
         return Err(Report::new(
             SqlState::DUPLICATE_OBJECT,
@@ -201,26 +201,26 @@ pub(crate) async fn set_schema(
     schema: &str,
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let mut ty = UserType::clone(&*around.existing_type(name)?);
+        let context = DdlContext::of(session);
+        let mut ty = UserType::clone(&*context.existing_type(name)?);
         let missing = || {
             Report::new(
                 SqlState::INVALID_SCHEMA_NAME,
                 format!("schema \"{schema}\" does not exist"),
             )
         };
-        let schema = Arc::clone(around.state.schema_named(schema).ok_or_else(missing)?);
+        let schema = Arc::clone(context.state.schema_named(schema).ok_or_else(missing)?);
         if schema.oid == ty.schema {
             return Ok(StatementResult::Command("ALTER TYPE".into()));
         }
-        if around.state.user_types().named(&schema.name, &ty.name).is_some() {
+        if context.state.user_types().named(&schema.name, &ty.name).is_some() {
             let message =
                 format!("type \"{}\" already exists in schema \"{}\"", ty.name, schema.name);
             return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
         }
         ty.schema = schema.oid;
         rename_definition(&schema, &mut ty);
-        if propose(session, around.state.version(), &[Change::AlterType(ty)]).await?.is_some() {
+        if propose(session, context.state.version(), &[Change::AlterType(ty)]).await?.is_some() {
             return Ok(StatementResult::Command("ALTER TYPE".into()));
         }
     }

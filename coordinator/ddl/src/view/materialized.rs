@@ -1,6 +1,6 @@
 //! Materialized views: tables that are filled by their query, and by nothing else.
 //!
-//! REFRESH fills a hidden table, which takes the place of the old rows in one step
+//! REFRESH fills a hidden table, which replaces the old rows in one step
 //! ([`crate::table::rewrite`]): readers see the old rows until then, and so CONCURRENTLY says
 //! nothing more.
 
@@ -69,9 +69,9 @@ pub(crate) async fn refresh(
     name: &ObjectName,
     with_data: bool,
 ) -> Result<StatementResult, Report> {
-    let around = DdlContext::of(session);
-    let Some(table) = around.table(name)? else {
-        return Err(match around.named(name, catalog::state::CatalogState::relation_named)? {
+    let context = DdlContext::of(session);
+    let Some(table) = context.table(name)? else {
+        return Err(match context.named(name, catalog::state::CatalogState::relation_named)? {
             Some(_) => wrong_kind(name, ObjectKind::MaterializedView),
             None => missing_relation(name),
         });
@@ -87,7 +87,7 @@ pub(crate) async fn refresh(
     Ok(StatementResult::Command("REFRESH MATERIALIZED VIEW".into()))
 }
 
-/// Computes the rows anew, as the view's owner whoever wants it; answers how many there are.
+/// Recomputes the rows as the view's owner, whoever the caller is, and returns their number.
 async fn refill(session: &mut SessionState, oid: Oid, with_data: bool) -> Result<u64, Report> {
     let _acting = definer::act_restricted(session, oid)?;
     let done = refill_here(session, oid, with_data).await;

@@ -37,20 +37,20 @@ pub(crate) async fn create(
 ) -> Result<StatementResult, Report> {
     let temporary = prepare_temporary_schema(session, &create.name, create.temporary).await?;
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
+        let context = DdlContext::of(session);
         let columns = columns(session, prepared, create)?;
-        let query = stored_query(session, &around, &create.query)?;
+        let query = stored_query(session, &context, &create.query)?;
         // A view of something temporary is temporary too.
         let reads_temporary =
             query.uses.iter().any(|u| temporary_tables::is_own(session, u.relation));
-        let (schema, name) = around.new_name(&create.name, temporary || reads_temporary)?;
+        let (schema, name) = context.new_name(&create.name, temporary || reads_temporary)?;
         if reads_temporary && !temporary {
             session.notices.push(Report::new(
                 SqlState::SUCCESSFUL_COMPLETION,
                 format!("view \"{name}\" will be a temporary view"),
             ));
         }
-        let existing = around.state.relation_named(&schema.name, &name);
+        let existing = context.state.relation_named(&schema.name, &name);
         let oid = match existing {
             None => Ids::take(session, 1).await?.oid()?,
             Some(_) if !create.or_replace => {
@@ -60,19 +60,19 @@ pub(crate) async fn create(
                 ));
             }
             Some(oid) => {
-                let Some(old) = around.state.view(oid) else {
+                let Some(old) = context.state.view(oid) else {
                     return Err(Report::new(
                         SqlState::WRONG_OBJECT_TYPE,
                         format!("\"{name}\" is not a view"),
                     ));
                 };
                 check_replacement(&old, &columns)?;
-                refuse_recursion(&around.state, &old, &query)?;
+                refuse_recursion(&context.state, &old, &query)?;
                 oid
             }
         };
         let options = table_parameters(&create.options)?;
-        let (triggers, defaults) = around
+        let (triggers, defaults) = context
             .state
             .view(oid)
             .map(|old| (old.triggers.clone(), old.defaults.clone()))
@@ -90,7 +90,7 @@ pub(crate) async fn create(
         };
         let updatable = updatable_columns(session, &view, &schema.name)?;
         let view = View { updatable, ..view };
-        if propose(session, around.state.version(), &[Change::PutView(view)]).await?.is_some() {
+        if propose(session, context.state.version(), &[Change::PutView(view)]).await?.is_some() {
             return Ok(StatementResult::Command("CREATE VIEW".into()));
         }
     }
@@ -104,25 +104,15 @@ pub(crate) async fn alter(
     action: &TableAction,
 ) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let around = DdlContext::of(session);
-        let found = around.view(name)?.ok_or_else(|| missing_relation(name))?;
+        let context = DdlContext::of(session);
+        let found = context.view(name)?.ok_or_else(|| missing_relation(name))?;
         let mut view = View::clone(&found);
-        let position = |view: &View, column: &Ident| {
-            let column = folded(column);
-            let missing = || {
-                Report::new(
-                    SqlState::UNDEFINED_COLUMN,
-                    format!("column \"{column}\" of relation \"{}\" does not exist", view.name),
-                )
-            };
-            view.columns.iter().position(|(name, _)| *name == column).ok_or_else(missing)
-        };
         let set_default = |view: &mut View, column: &Ident, default: Option<&Expr>| {
-            let at = position(view, column)?;
+            let at = column_position(view, column)?;
             view.defaults.resize(view.columns.len(), None);
             let (name, ty) = &view.columns[at];
             view.defaults[at] =
-                default.map(|default| default_text(default, name, *ty, &around)).transpose()?;
+                default.map(|default| default_text(default, name, *ty, &context)).transpose()?;
             Ok::<_, Report>(())
         };
         let operation = if let TableAction::Plain(operation) = action {
@@ -150,9 +140,9 @@ pub(crate) async fn alter(
                 set_default(&mut view, column_name, None)?;
             }
             (Some(AlterTableOperation::RenameColumn { old_column_name, new_column_name }), _) => {
-                let at = position(&view, old_column_name)?;
+                let at = column_position(&view, old_column_name)?;
                 let to = folded(new_column_name);
-                if position(&view, &Ident::with_quote('"', &to)).is_ok() {
+                if column_position(&view, &Ident::with_quote('"', &to)).is_ok() {
                     let message =
                         format!("column \"{to}\" of relation \"{}\" already exists", view.name);
                     return Err(Report::new(SqlState::DUPLICATE_COLUMN, message));
@@ -165,7 +155,7 @@ pub(crate) async fn alter(
                     view.options.retain(|(known, _)| *known != name);
                     view.options.extend(value.as_ref().map(|value| (name, option_value(value))));
                 }
-                let schema = around
+                let schema = context
                     .state
                     .schema(view.schema)
                     .map(|schema| schema.name.clone())
@@ -174,11 +164,22 @@ pub(crate) async fn alter(
             }
             _ => return Err(unsupported_action(action, &view.name, "views")),
         }
-        if propose(session, around.state.version(), &[Change::PutView(view)]).await?.is_some() {
+        if propose(session, context.state.version(), &[Change::PutView(view)]).await?.is_some() {
             return Ok(());
         }
     }
     Err(too_many_attempts())
+}
+
+fn column_position(view: &View, column: &Ident) -> Result<usize, Report> {
+    let column = folded(column);
+    let missing = || {
+        Report::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{column}\" of relation \"{}\" does not exist", view.name),
+        )
+    };
+    view.columns.iter().position(|(name, _)| *name == column).ok_or_else(missing)
 }
 
 /// Which columns can be updated; a view that new rows are checked for must be one that they can be
