@@ -143,6 +143,16 @@ impl Journal {
         _ = self.health.failure.set(reason);
     }
 
+    /// As [`Engine::assert_invariant`]: nothing more is written to the journal, and the process
+    /// stops, whichever task the panic ends.
+    #[track_caller]
+    pub(crate) fn assert_invariant(&self, holds: bool, invariant: &'static str) {
+        if !holds {
+            self.fail(Report::internal(format!("invariant violated: {invariant}")));
+        }
+        self.engine.assert_invariant(holds, invariant);
+    }
+
     /// Waits for the reason why this process must stop.
     pub async fn failed(&self) -> Report {
         self.health.failure.wait().await.clone()

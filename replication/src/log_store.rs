@@ -94,6 +94,16 @@ impl Entries {
         }
     }
 
+    /// Whether the slots have consecutive indexes, and the cache holds the last of them.
+    fn is_contiguous(&self) -> bool {
+        let Some(last) = self.slots.back().map(|slot| slot.id) else {
+            return self.cache.is_empty();
+        };
+        self.slot(last.index).is_some_and(|slot| slot.id == last)
+            && (self.cache.is_empty()
+                || self.cached(last.index).is_some_and(|entry| entry.log_id == last))
+    }
+
     fn slot(&self, index: u64) -> Option<&Slot> {
         self.slots.get(usize::try_from(index.checked_sub(self.slots.front()?.id.index)?).ok()?)
     }
@@ -364,7 +374,11 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.state.lock().vote = Some(*vote);
+        let before = self.state.lock().vote.replace(*vote);
+        self.journal.assert_invariant(
+            before.is_none_or(|before| before.leader_id.term <= vote.leader_id.term),
+            "the term of a replica's vote only rises",
+        );
         self.journal
             .write(vec![put(&format!("vote/{}", self.key), Some(pack(vote)))])
             .await
@@ -388,6 +402,7 @@ impl RaftLogStorage<Types> for LogStore {
             last = Some(entry.log_id);
             state.entries.push(entry, position);
         }
+        self.journal.assert_invariant(state.entries.is_contiguous(), "a Raft log has no gaps");
         drop(state);
         let state = Arc::clone(&self.state);
         let done = move |written: Result<(), Report>| {
@@ -408,6 +423,10 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn purge(&mut self, up_to: LogId) -> io::Result<()> {
         let mut state = self.state.lock();
+        self.journal.assert_invariant(
+            state.purged <= Some(up_to),
+            "the purged prefix of a Raft log only grows",
+        );
         state.purged = Some(up_to);
         state.entries.purge(up_to.index);
         drop(state);

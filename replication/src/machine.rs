@@ -188,6 +188,10 @@ impl Machine {
     }
 
     pub(crate) async fn apply_entry(&self, Entry { log_id, payload }: Entry) -> Result<(), Report> {
+        self.store.journal().assert_invariant(
+            self.applied().is_none_or(|applied| applied.index < log_id.index),
+            "Raft entries are applied in order, and once",
+        );
         let (mut frame, members) = match payload {
             EntryPayload::Blank => (Frame::new(), None),
             EntryPayload::Normal(body) => {

@@ -324,6 +324,14 @@ impl Engine {
         Ok(ends.last().copied().unwrap_or_else(|| writer.end()))
     }
 
+    /// Panics unless an invariant holds, in release builds too. A panic ends only one thread or
+    /// task, and may be caught, so the engine is poisoned first: appends and checkpoints fail with
+    /// [`StorageError::Poisoned`] until it is opened again. Readers go on.
+    #[track_caller]
+    pub fn assert_invariant(&self, holds: bool, invariant: &'static str) {
+        self.shared.files.assert_invariant(holds, invariant);
+    }
+
     /// A shard's state for readers. A shard that does not exist is empty.
     pub fn view(&self, shard: ShardId) -> View {
         let layers = match self.shared.shards.get(shard.0 as usize) {

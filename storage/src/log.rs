@@ -11,8 +11,8 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use telemetry::metrics::{METRICS, Timer};
 
 use bytes::Bytes;
@@ -50,6 +50,8 @@ pub(crate) struct LogFiles {
     durable: AtomicU64,
     /// The end of the frames that are durable in a Raft log, whether or not they are here.
     committed: AtomicU64,
+    /// The first invariant that was violated. Nothing is written or removed after that.
+    violated: OnceLock<&'static str>,
 }
 
 /// Where the frames of the log end.
@@ -115,6 +117,23 @@ impl LogFiles {
             segments: RwLock::new(segments),
             durable: AtomicU64::new(0),
             committed: AtomicU64::new(0),
+            violated: OnceLock::new(),
+        })
+    }
+
+    /// See [`crate::Engine::assert_invariant`].
+    #[track_caller]
+    pub(crate) fn assert_invariant(&self, holds: bool, invariant: &'static str) {
+        if !holds {
+            self.violated.get_or_init(|| invariant);
+        }
+        assert!(holds, "invariant violated: {invariant}");
+    }
+
+    /// Fails if an invariant has been violated.
+    pub(crate) fn check_invariants(&self) -> Result<(), StorageError> {
+        self.violated.get().map_or(Ok(()), |invariant| {
+            Err(StorageError::Poisoned { cause: format!("invariant violated: {invariant}") })
         })
     }
 

@@ -307,7 +307,7 @@ impl Transaction {
         writes: &mut WriteSet,
         wait: LockWait,
     ) -> WriteInFlight {
-        debug_assert!(self.buffer.is_empty(), "writes must not overtake buffered ones");
+        assert!(self.buffer.is_empty(), "writes must not overtake buffered ones");
         WriteInFlight(common::tasks::spawn(
             "write",
             self.requests(version, writes.take(), wait, false).send(),

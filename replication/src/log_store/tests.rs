@@ -136,3 +136,24 @@ fn a_log_goes_on_from_an_engine_that_is_ahead_of_it() {
         assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new(2, 1)));
     });
 }
+
+#[test]
+#[should_panic(expected = "the term of a replica's vote only rises")]
+fn a_vote_for_an_earlier_term_panics() {
+    let directory = tempfile::tempdir().unwrap();
+    life(directory.path(), async |_, [_, mut log]| {
+        log.save_vote(&Vote::new(3, 1)).await.unwrap();
+        log.save_vote(&Vote::new(2, 1)).await.unwrap();
+    });
+}
+
+#[test]
+#[should_panic(expected = "the purged prefix of a Raft log only grows")]
+fn purging_less_than_before_panics() {
+    let directory = tempfile::tempdir().unwrap();
+    life(directory.path(), async |_, [_, mut log]| {
+        append(&mut log, 1, 0..5).await;
+        log.purge(id(1, 3)).await.unwrap();
+        log.purge(id(1, 2)).await.unwrap();
+    });
+}

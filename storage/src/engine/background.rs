@@ -165,6 +165,8 @@ impl Shared {
 
     fn wait_for_checkpoint(&self, demand: Demand, bytes: usize) -> Result<(), StorageError> {
         while self.must_wait(demand, bytes) {
+            // A failed assertion may have ended the checkpoint thread.
+            self.files.check_invariants()?;
             if !self.has_thread {
                 self.wake(|control| control.wanted = true);
             }

@@ -93,6 +93,14 @@ impl Shared {
             let mut writer = self.append.lock();
             writer.sync()?;
             writer.roll_for_checkpoint(self.shut.load(Ordering::Acquire))?;
+            self.files.assert_invariant(
+                self.files.end() == writer.end(),
+                "a checkpoint flushes only what is durable in the log",
+            );
+            self.files.assert_invariant(
+                self.checkpoint_position.load(Ordering::Acquire) <= writer.end().0,
+                "the checkpoint position only advances",
+            );
             self.freeze(checkpointer, writer.end())
         };
         let (seen, _timer) = (look(&state), Timer::start(&METRICS.checkpoints));
@@ -291,6 +299,11 @@ impl Shared {
         else {
             return Ok(());
         };
+        self.files.check_invariants()?;
+        self.files.assert_invariant(
+            start.0 <= self.checkpoint_position.load(Ordering::Acquire),
+            "the log is never removed beyond the checkpoint",
+        );
         self.sync_marker.advance(|mark| {
             mark.first_segment = mark.first_segment.max(start.0);
             mark.last_segment = self.files.last_segment();

@@ -120,7 +120,7 @@ impl LogWriter {
     fn check(&self) -> Result<(), StorageError> {
         match &self.poisoned {
             Some(cause) => Err(StorageError::Poisoned { cause: cause.clone() }),
-            None => Ok(()),
+            None => self.files.check_invariants(),
         }
     }
 
@@ -135,6 +135,10 @@ impl LogWriter {
             return Ok(Vec::new());
         }
         let bound = size_bound(frames)?;
+        self.files.assert_invariant(
+            self.files.end().0 <= self.end,
+            "the log's durable end never passes its written end",
+        );
         if self.end - self.files.end().0 > MAX_UNSYNCED {
             self.sync()?;
         }
@@ -190,6 +194,7 @@ impl LogWriter {
         synced: Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         synced.and_then(|()| self.check()).map_err(|error| self.in_doubt(error))?;
+        self.files.assert_invariant(sync.end <= self.end, "a sync covers only what was written");
         self.files.durable.fetch_max(sync.end, Ordering::AcqRel);
         Ok(())
     }
@@ -253,6 +258,10 @@ impl LogWriter {
     /// Writes encoded frames at the end.
     fn put(&mut self, bytes: &[u8]) -> Result<(), StorageError> {
         let (segment, len) = (&self.segment, bytes.len() as u64);
+        self.files.assert_invariant(
+            segment.first <= self.end && self.end + len <= self.allocated,
+            "frames are written only into the allocated part of the last segment",
+        );
         let offset = self.end - segment.first;
         if let Err(error) = segment.file.write_at(bytes, offset) {
             let error = StorageError::io("write", &segment.path)(error);
@@ -303,6 +312,11 @@ impl LogWriter {
     /// Moves on to the next segment, if there is one.
     fn enter_next(&mut self) -> Result<(), StorageError> {
         let Some(next) = self.next.clone() else { return Ok(()) };
+        self.files.assert_invariant(next.first == self.end, "log segments are contiguous");
+        self.files.assert_invariant(
+            self.files.end().0 == self.end,
+            "a segment is durable before the next one begins",
+        );
         directory::sync(&*self.files.disk, &self.files.directory)?;
         if let Err(error) = self.segment.file.set_len(self.end - self.segment.first) {
             tracing::debug!(%error, "a segment keeps zeros that it does not need");
@@ -326,4 +340,50 @@ fn size_bound(frames: &[Frame]) -> Result<u64, StorageError> {
         }
     }
     Ok(total as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+
+    use super::*;
+    use crate::{Engine, EngineOptions};
+
+    fn with_engine(test: impl FnOnce(&Engine)) {
+        let directory = tempfile::tempdir().unwrap();
+        test(&Engine::open(EngineOptions::new(directory.path())).unwrap());
+    }
+
+    #[test]
+    #[should_panic(expected = "a sync covers only what was written")]
+    fn a_sync_beyond_the_written_end_panics() {
+        with_engine(|engine| {
+            let mut writer = engine.shared.append.lock();
+            let sync = Sync { end: writer.end + 1, ..writer.begin_sync() };
+            writer.end_sync(&sync, Ok(())).unwrap();
+        });
+    }
+
+    #[test]
+    #[should_panic(expected = "durable end never passes its written end")]
+    fn a_write_below_the_durable_end_panics() {
+        with_engine(|engine| {
+            engine.append(&[Frame::new()]).unwrap();
+            let mut writer = engine.shared.append.lock();
+            writer.end -= 1;
+            writer.write(&[Frame::new()], Demand::Control).unwrap();
+        });
+    }
+
+    #[test]
+    fn a_violated_invariant_stops_appends_and_checkpoints() {
+        with_engine(|engine| {
+            let end = engine.append(&[Frame::new()]).unwrap();
+            let violate = || engine.assert_invariant(false, "an example");
+            assert!(catch_unwind(AssertUnwindSafe(violate)).is_err());
+            assert!(matches!(engine.append(&[Frame::new()]), Err(StorageError::Poisoned { .. })));
+            assert!(matches!(engine.checkpoint(), Err(StorageError::Poisoned { .. })));
+            assert_eq!(engine.log_end(), end);
+        });
+    }
 }

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use super::doubts::Doubts;
 use super::flights::{Flight, Flights};
 use super::replicated::ReplicatedLog;
-use super::{Batch, Job};
+use super::{Batch, Job, STAMP};
 use crate::error::WorkerError;
 
 /// Frames of one append.
@@ -69,8 +69,31 @@ impl Appender {
         }
     }
 
+    /// Asserts what readers rely on, before any frame of the batches is written.
+    fn assert_stamped(&self, batches: &[Batch]) {
+        for batch in batches {
+            let mut previous: Option<Timestamp> = None;
+            for (job, at) in batch.jobs.iter().filter(|(job, _)| job.stamped) {
+                self.engine.assert_invariant(
+                    batch.flight.is_some(),
+                    "readers wait for a stamped batch until it is applied",
+                );
+                self.engine.assert_invariant(
+                    previous.is_none_or(|previous| previous.0.wrapping_add(1) == at.0),
+                    "the timestamps of a batch are consecutive",
+                );
+                self.engine.assert_invariant(
+                    *at == STAMP || newest_in(&job.frame) != STAMP,
+                    "a stamped frame has no timestamp left to fill in",
+                );
+                previous = Some(*at);
+            }
+        }
+    }
+
     /// Appends batches with one sync, and ends their jobs.
     pub(super) fn write(&self, batches: Vec<Batch>) {
+        self.assert_stamped(&batches);
         let (frames, mut jobs, flights) = take_apart(batches);
         let results = match self.write_deferred() {
             Err(error) if !flights.is_empty() => vec![Err(certain(&error)); frames.len()],
@@ -90,6 +113,7 @@ impl Appender {
 
     /// Proposes batches after the deferred decisions, and ends their jobs.
     async fn propose(&self, log: &dyn ReplicatedLog, batches: Vec<Batch>) {
+        self.assert_stamped(&batches);
         let (frames, jobs, flights) = take_apart(batches);
         let has_room = self.engine.has_room(&frames);
         let mut proposed = {

@@ -104,6 +104,10 @@ impl Core {
         bytes_max: usize,
     ) -> Result<(Copier, Round)> {
         let end = self.engine.log_end();
+        self.engine.assert_invariant(
+            copier.position <= end,
+            "a handover's copy never passes the end of the log",
+        );
         if copier.is_empty() {
             copier.position = end;
         } else {
@@ -167,6 +171,10 @@ impl Core {
             return Ok((copier, HandoverReply::Done));
         }
         let handover = Arc::clone(&copier.handover);
+        self.engine.assert_invariant(
+            handover.from == self.id,
+            "only the source of a handover seals its partitions",
+        );
         let partitions = handover
             .parts
             .iter()

@@ -42,6 +42,10 @@ impl Core {
         let stored = Stored::load(&self.engine)?;
         let state = self.state(version.max(stored.floor)).await?;
         let Some(mut frame) = work(&state) else { return Ok(false) };
+        self.engine.assert_invariant(
+            state.version() >= stored.floor,
+            "the floor of the handover fence only rises",
+        );
         frame.push(stored.raised(&state, seal)?);
         self.pipeline.submit(Job::plain(frame).then(Box::new(move |_| drop(writing)))).await?;
         Ok(true)
@@ -133,11 +137,11 @@ impl Core {
         if state.partition_map(*relation).is_none() {
             return Frame::new();
         }
-        let owned = self
-            .owned(state, *relation)
-            .into_iter()
+        let all_owned = self.owned(state, *relation);
+        let owned = all_owned
+            .iter()
             .filter(|owned| owned.shard == placed.partition.shard)
-            .map(|owned| owned.range);
+            .map(|owned| &owned.range);
         let read = state
             .retired_partitions_of(*relation)
             .filter(|other| !other.is_expired)
@@ -149,8 +153,16 @@ impl Core {
         let others = read
             .chain(parts.flat_map(|part| &part.targets))
             .filter(|other| other.is_beside(&placed.partition));
-        let rows =
-            without(placed.range(), owned.chain(others.map(|other| other.range())).collect());
+        let rows = without(
+            placed.range(),
+            owned.clone().cloned().chain(others.map(|other| other.range())).collect(),
+        );
+        for kept in owned {
+            self.engine.assert_invariant(
+                rows.iter().all(|removed| removed.intersect(kept).is_empty()),
+                "the cleanup after a handover removes no row that the group owns",
+            );
+        }
         let entries = state
             .local_indexes(*relation)
             .into_iter()

@@ -125,7 +125,7 @@ impl Held {
 
     /// Takes over the locks of another set of the same owner.
     pub(crate) fn absorb(&mut self, mut other: Self) {
-        debug_assert_eq!(self.owner, other.owner);
+        assert_eq!(self.owner, other.owner, "locks never change their owner");
         if self.ids.len() >= MANY {
             for id in &other.ids {
                 self.table.shard(*id).lock().lock_group(*id, self.owner);

@@ -238,3 +238,11 @@ async fn a_wait_is_ended_from_outside() {
     drop(first);
     assert_eq!(table.len(), 0);
 }
+
+#[test]
+#[should_panic(expected = "locks never change their owner")]
+fn absorbing_the_locks_of_another_owner_panics() {
+    let table = LockTable::new();
+    let held = |id| Held::new(&table, Owner::Transaction(TransactionId(id)));
+    held(1).absorb(held(2));
+}

@@ -57,6 +57,7 @@ impl Core {
         if plan.is_empty() {
             return Ok(WriteResponse::Written(Timestamp::MIN));
         }
+        self.assert_open(&participant);
         participant.set_written();
         if request.is_serializable {
             participant.remember(&plan);
@@ -102,6 +103,7 @@ impl Core {
                 Planned::Ready(plan) => plan,
             };
         self.validate_for(&participant, request.validation, &plan).await?;
+        self.assert_open(&participant);
         participant.add_sizes(Timestamp::MAX, std::mem::take(&mut plan.sizes));
         let frame = if participant.has_written() {
             let mut frame = provisional(&participant, plan);
@@ -182,6 +184,7 @@ impl Core {
                 Planned::Ready(plan) => plan,
             };
         self.validate_for(&participant, request.validation, &plan).await?;
+        self.assert_open(&participant);
         participant.add_sizes(Timestamp::MAX, std::mem::take(&mut plan.sizes));
         let mut frame = provisional(&participant, plan);
         let (transaction, participants) = (request.transaction, request.participants);
@@ -278,6 +281,15 @@ impl Core {
         }
     }
 
+    /// The phase cannot change while a call that has the participant's turn plans its writes.
+    #[track_caller]
+    fn assert_open(&self, participant: &Participant) {
+        self.engine.assert_invariant(
+            participant.phase() == Phase::Open,
+            "only an open transaction writes, prepares or commits in one phase",
+        );
+    }
+
     /// Plans the writes of a transaction's call; the locks stay with the transaction, however it
     /// goes.
     async fn plan_for(
@@ -334,6 +346,14 @@ impl Core {
         durable: bool,
     ) -> Result<()> {
         let before = participant.phase();
+        self.engine.assert_invariant(
+            matches!(before, Phase::Open | Phase::Prepared(_)),
+            "a transaction is decided once, and not while a frame of it may be in flight",
+        );
+        self.engine.assert_invariant(
+            outcome == Outcome::Aborted || matches!(before, Phase::Prepared(_)),
+            "a decision commits only a prepared transaction",
+        );
         if !participant.has_written() && !durable {
             self.end(participant, outcome);
             return Ok(());

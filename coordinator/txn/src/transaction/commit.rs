@@ -81,12 +81,20 @@ impl Transaction {
             return Ok(Committed::At(Timestamp(self.id.0)));
         }
         let is_admitted = self.has_buffered();
+        assert!(
+            !is_admitted || writes.is_empty(),
+            "a commit carries buffered or new writes, not both"
+        );
         let (planned, writes) = if is_admitted {
             self.buffer.take()
         } else {
             (version, writes.take().into_iter().collect())
         };
         let last = CommitPlan { version: version.max(planned), writes, is_admitted, wait, reads };
+        assert!(
+            last.writes.keys().all(|group| self.participants.contains_key(group)),
+            "every group that a commit writes to is a participant"
+        );
         commit_phase::begin();
         if self.participants.len() == 1 {
             self.end_with(last).await
