@@ -1,0 +1,41 @@
+"""A TCP relay that makes a node look slow to the other nodes."""
+
+import asyncio
+import threading
+from collections.abc import Callable
+
+from harness.servers import HOST, free_port
+
+
+class Relay:
+    """Forwards `port` to `target`, and holds the answers back for `delay_seconds`."""
+
+    def __init__(self) -> None:
+        self.port, self.target, self.delay_seconds = free_port(), free_port(), 0.0
+        threading.Thread(target=lambda: asyncio.run(self._serve()), daemon=True).start()
+
+    async def _serve(self) -> None:
+        server = await asyncio.start_server(self._connect, HOST, self.port)
+        await server.serve_forever()
+
+    async def _connect(self, calls: asyncio.StreamReader, caller: asyncio.StreamWriter) -> None:
+        try:
+            answers, node = await asyncio.open_connection(HOST, self.target)
+            await asyncio.gather(
+                _copy(calls, node, lambda: 0), _copy(answers, caller, lambda: self.delay_seconds)
+            )
+        except OSError:
+            caller.close()
+
+
+async def _copy(
+    source: asyncio.StreamReader, sink: asyncio.StreamWriter, delay_seconds: Callable[[], float]
+) -> None:
+    def write(piece: bytes) -> None:
+        if not sink.is_closing():
+            sink.write(piece)
+
+    loop = asyncio.get_running_loop()
+    while piece := await source.read(1 << 16):
+        loop.call_later(delay_seconds(), write, piece)
+    loop.call_later(delay_seconds(), sink.close)

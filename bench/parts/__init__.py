@@ -1,0 +1,1 @@
+"""One module for each subject. `index` lists their parts."""

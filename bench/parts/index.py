@@ -1,0 +1,43 @@
+"""All parts, in the order of `bench/run all`. The first is the default."""
+
+from parts import (
+    application,
+    backup,
+    bulk,
+    hot_spots,
+    interrupt,
+    monitoring,
+    rebalancing,
+    replication,
+    restart,
+    schema,
+    secondary_index,
+    sysbench,
+    tpch,
+    transactions,
+)
+
+PARTS = [
+    transactions.CORE,
+    transactions.CLIENTS,
+    sysbench.SYSBENCH,
+    application.APPLICATION,
+    application.GROWTH,
+    secondary_index.INDEXES,
+    schema.CATALOG,
+    bulk.BULK,
+    tpch.TPCH,
+    tpch.OVERHEAD,
+    schema.SCHEMA,
+    restart.RESTART,
+    transactions.CLUSTER,
+    replication.FAILOVER,
+    replication.IDLE,
+    rebalancing.REBALANCE,
+    rebalancing.MANY_PARTITIONS,
+    hot_spots.HOT_SPOTS,
+    backup.BACKUP,
+    monitoring.MONITORING,
+    monitoring.CONSOLE,
+    interrupt.INTERRUPT,
+]

@@ -1,0 +1,1 @@
+"""Unit tests: python3 -B -m unittest discover -s bench -t bench"""

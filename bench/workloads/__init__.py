@@ -1,0 +1,1 @@
+"""Schemas, data and client scripts."""
