@@ -1,8 +1,10 @@
 //! The manual is true: its SQL examples run and print what it shows, its links resolve, and its
-//! reference names every option.
+//! pages name every option and, in `reference`, all of Partita's own SQL.
 //!
 //! docs/testing.md describes how examples are written. `UPDATE=1` rewrites the outputs that differ.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod reference;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -72,7 +74,7 @@ fn relative_links_resolve() {
     let link = Regex::new(r"\]\(([^)\s]+)\)").unwrap();
     let code = Regex::new(r"`[^`\n]*`").unwrap();
     let mut broken = Vec::new();
-    for path in markdown_files() {
+    for path in files("*.md") {
         let prose = prose(&fs::read_to_string(&path).unwrap());
         for found in link
             .captures_iter(&code.replace_all(&prose, ""))
@@ -101,7 +103,7 @@ fn the_readme_lists_every_page() {
 }
 
 #[test]
-fn the_reference_has_every_command_flag_variable_and_key() {
+fn the_configuration_has_every_command_flag_variable_and_key() {
     let mut wanted = captures(r"(?m)^# ([a-z_]+) = ", &read("partita.example.toml"));
     let overview = help(&[]);
     let commands = overview.split_once("Commands:\n").unwrap().1.split("\n\n").next().unwrap();
@@ -128,27 +130,23 @@ fn the_reference_has_every_command_flag_variable_and_key() {
 }
 
 #[test]
-fn the_reference_has_every_setting_and_view() {
+fn the_configuration_has_every_setting() {
     let directory = tempfile::tempdir().unwrap();
     let server = Partita::start(directory.path(), 1).unwrap();
-    let sql = "SELECT name, name FROM pg_settings WHERE name LIKE 'partita.%' UNION ALL SELECT \
-               'partita.' || table_name, column_name FROM information_schema.columns WHERE \
-               table_schema = 'partita'";
+    let sql = "SELECT name FROM pg_settings WHERE name LIKE 'partita.%'";
     let rows = Client::connect(server.address()).unwrap().execute(sql).unwrap().rows;
     assert!(!rows.is_empty());
 
     let page = read("docs/configuration.md");
-    let is_described = |object: &str, name: &str| {
-        // A setting and a view may have the same name.
+    // Each setting has a section, with its name in the heading and in the text.
+    let is_described = |name: &str| {
         let mut sections = page
             .split("\n#")
-            .filter(|section| section.lines().next().unwrap_or_default().contains(object));
+            .filter(|section| section.lines().next().unwrap_or_default().contains(name));
         sections.any(|section| section.contains(&format!("`{name}`")))
     };
-    let missing: Vec<_> = rows
-        .iter()
-        .filter(|row| !is_described(row[0].as_deref().unwrap(), row[1].as_deref().unwrap()))
-        .collect();
+    let missing: Vec<_> =
+        rows.iter().flatten().flatten().filter(|name| !is_described(name)).collect();
     assert!(missing.is_empty(), "docs/configuration.md lacks {missing:?}");
 }
 
@@ -311,16 +309,16 @@ fn read(name: &str) -> String {
 /// README.md and the pages under docs/.
 fn manual_pages() -> Vec<PathBuf> {
     let root = workspace_directory();
-    markdown_files()
+    files("*.md")
         .into_iter()
         .filter(|path| *path == root.join("README.md") || path.starts_with(root.join("docs")))
         .collect()
 }
 
-/// The Markdown files that git tracks or would track.
-fn markdown_files() -> Vec<PathBuf> {
+/// The files that git tracks or would track, and whose paths match. `*` also matches `/`.
+fn files(pattern: &str) -> Vec<PathBuf> {
     let root = workspace_directory();
-    let arguments = ["ls-files", "--cached", "--others", "--exclude-standard", "*.md"];
+    let arguments = ["ls-files", "--cached", "--others", "--exclude-standard", pattern];
     let output = Command::new("git").args(arguments).current_dir(&root).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout)
