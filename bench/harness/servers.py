@@ -100,12 +100,18 @@ def await_quiet(
 ) -> None:
     """Waits until background work has ended, so that it does not slow the next run."""
     cores = QUIET_CORES + QUIET_CORES_PER_PROCESS * sum(len(server.pids()) for server in servers)
-    deadline = time.monotonic() + limit_seconds
-    used = sum(server.cpu_seconds() for server in servers)
-    while time.monotonic() < deadline:
+
+    def read_clocks() -> tuple[float, float]:
+        return sum(server.cpu_seconds() for server in servers), time.monotonic()
+
+    used, now = read_clocks()
+    deadline = now + limit_seconds
+    while now < deadline:
         time.sleep(window_seconds)
-        before, used = used, sum(server.cpu_seconds() for server in servers)
-        if used - before < cores * window_seconds:
+        # Reading the clocks of many processes makes the window longer than the sleep.
+        used_before, before = used, now
+        used, now = read_clocks()
+        if used - used_before < cores * (now - before):
             return
     report.note(f"warning: a server is still busy after {limit_seconds} s without clients")
 
