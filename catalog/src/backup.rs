@@ -60,7 +60,7 @@ pub enum Request {
 /// What is asked of the catalog. Each can be repeated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Call {
-    /// Places a hold for so many seconds. The answer has the history since the hold `after`, if
+    /// Takes a hold for so many seconds. The answer has the history since the hold `after`, if
     /// that is still there.
     Begin { name: String, location: String, seconds: u64, after: Option<String> },
     /// Lets a hold last so many seconds from now; 0 ends it.
@@ -204,7 +204,10 @@ pub fn restored(
             .collect();
         if !unfinished.is_empty() {
             let mut table = Table::clone(table);
-            table.uniques.retain(|key| !matches!(key.enforced_by, Enforcement::Index(index) if unfinished.contains(&index)));
+            table.uniques.retain(|key| {
+                !matches!(key.enforced_by, Enforcement::Index(index)
+                if unfinished.contains(&index))
+            });
             table.forget_key_checks();
             changes.extend(
                 [Change::AlterTable(table)]

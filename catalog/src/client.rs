@@ -138,7 +138,7 @@ impl CatalogCache {
         *self.position.lock()
     }
 
-    /// Tells each new version.
+    /// Reports each new version.
     pub fn subscribe(&self) -> watch::Receiver<CatalogVersion> {
         self.version.subscribe()
     }

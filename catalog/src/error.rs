@@ -57,7 +57,10 @@ pub enum CatalogError {
     MissingWorker(WorkerId),
     #[error("the replicas of group {0} have changed meanwhile")]
     ChangedGroup(GroupId),
-    #[error("worker {worker} cannot be removed: {} would be left without a majority of its replicas", Named(*group))]
+    #[error(
+        "worker {worker} cannot be removed: {} would be left without a majority of its replicas",
+        Named(*group)
+    )]
     NeededWorker { worker: WorkerId, group: GroupId },
     /// The store has handed over to a replicated catalog.
     #[error("the catalog has moved")]

@@ -2,8 +2,8 @@
 //! counter in the lower ones.
 //!
 //! Its high-water mark is durable before any timestamp below it is used; after a restart it begins
-//! at the mark. Workers tell the highest timestamp in their logs when they register, and the oracle
-//! goes on above it.
+//! at the mark. Workers report the highest timestamp in their logs when they register, and the
+//! oracle goes on above it.
 
 use std::sync::Arc;
 

@@ -35,8 +35,8 @@ pub fn place_at_home(
 }
 
 /// The maps of a `backup` for the groups of this cluster, with their bounds. Relations that were
-/// cut alike and lay together stay together. `first_id` is the first of as many reserved ids as
-/// they have partitions.
+/// partitioned alike and co-located stay together. `first_id` is the first of as many reserved ids
+/// as they have partitions.
 pub(crate) fn place_restored(
     state: &CatalogState,
     backup: &CatalogState,

@@ -21,17 +21,17 @@
 //! 4. **Switch.** One change of the catalog puts the targets into the maps. It is the only
 //!    decision: until then every failure is answered by a new attempt or a new handover, and after
 //!    it nothing is left that must be done.
-//! 5. **Expire.** The sources stay as *former* partitions, which serve the snapshots from before
+//! 5. **Expire.** The sources stay as *retired* partitions, which serve the snapshots from before
 //!    the switch. Then their rows are removed.
 //!
 //! A schema change of a relation restarts its handover. Invariant: a shard stores only keys that
-//! belong to its partitions, its former partitions, or the targets of a handover.
+//! belong to its partitions, its retired partitions, or the targets of a handover.
 //!
 //! | module | contents |
 //! | --- | --- |
 //! | [`planning`] | the plans that users ask for |
 //! | `resolve` | from a step to its next handover |
-//! | `executor`, `throttle` | run plans and remove former partitions, within `partita.rebalance_rate` |
+//! | `executor`, `throttle` | run plans and remove retired partitions, within `partita.rebalance_rate` |
 //! | [`policies`] | the splits and merges of `dynamic` and `per_node` relations, and the cluster's own proposals |
 //! | `survey` | sizes and load, asked of the groups |
 

@@ -1,6 +1,6 @@
-//! Where sequences stand, and the arithmetic of their next values.
+//! The state of sequences, and the arithmetic of their next values.
 //!
-//! What a sequence is ([`Sequence`]) is a part of the catalog state. Where it stands is not: it
+//! What a sequence is ([`Sequence`]) is a part of the catalog state. Its state is not: it
 //! changes with every run of values, and no plan depends on it. The catalog node keeps it beside
 //! the state, durable before a run of values leaves the node, so that no value is given twice. A
 //! coordinator takes a run and hands out its values one by one; what it has left when it dies is a
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::objects::{Sequence, SequencePosition};
 
-/// Where a sequence stands.
+/// The state of a sequence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SequenceState {
     /// The generation of the sequence that this was brought up to.
@@ -30,7 +30,7 @@ impl SequenceState {
         Self { generation: sequence.generation, position: sequence.restart.position }
     }
 
-    /// The stand in the sequence's own generation: begun again, where the sequence was restarted
+    /// The state in the sequence's own generation: begun again, where the sequence was restarted
     /// since.
     #[must_use]
     pub fn brought_up_to(self, sequence: &Sequence) -> Self {
@@ -57,7 +57,7 @@ impl Run {
     }
 }
 
-/// The next values, at most `count`, and where the sequence stands behind them.
+/// The next values, at most `count`, and the sequence's state after them.
 pub fn take(
     sequence: &Sequence,
     sequence_state: SequenceState,

@@ -142,7 +142,7 @@ impl CatalogState {
         self.source.as_deref()
     }
 
-    /// What tells this state from all others in the process.
+    /// What distinguishes this state from all others in the process.
     pub fn stamp(&self) -> u64 {
         self.derived.stamp
     }
@@ -381,7 +381,7 @@ impl CatalogState {
         self.contents.maps.values()
     }
 
-    /// How a relation is cut.
+    /// How a relation is partitioned.
     pub fn bounds(&self, relation: RelationId) -> Option<Arc<Bounds>> {
         self.derived.bounds.get(&relation).cloned()
     }
@@ -395,7 +395,7 @@ impl CatalogState {
             .get(*self.derived.positions.get(&relation)?.get(&id)?)
     }
 
-    /// The keys of a partition, also of a former one.
+    /// The keys of a partition, also of a retired one.
     pub fn range_of(&self, relation: RelationId, id: PartitionId) -> Option<KeyRange> {
         let current = self
             .derived
@@ -485,7 +485,7 @@ pub(crate) fn comment_key(object: Oid, attnum: i16) -> String {
     format!("{object}.{attnum}")
 }
 
-/// Whether an index's key space is cut by its own map.
+/// Whether an index's key space is partitioned by its own map.
 pub fn has_own_map(index: &Index) -> bool {
     matches!(index.scope, IndexScope::Global { .. })
 }

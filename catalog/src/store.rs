@@ -4,7 +4,7 @@
 //! | key of an entry | value (MessagePack with named fields) |
 //! | --- | --- |
 //! | kind and id, as `table/16384` | the object ([`crate::state::delta`]) |
-//! | `sequence_state/OID` | where a sequence stands |
+//! | `sequence_state/OID` | the state of a sequence |
 //! | `node/WORKER` | [`NodeRecord`] |
 //! | `proposal/SLOT` | the id and the version of a recent proposal |
 //! | `revision/VERSION` | a [`crate::backup::Revision`], while a backup holds it |
@@ -301,7 +301,10 @@ impl Store {
         let mut marks = self.marks.lock();
         marks.commits = writer.header.commits;
         if let Err(error) = self.marks_file.write(0, &marks.encode()) {
-            tracing::warn!(%error, "a commit of the catalog is durable, but damage to it would go unnoticed");
+            tracing::warn!(
+                %error,
+                "a commit of the catalog is durable, but damage to it would go unnoticed"
+            );
         }
         Ok(())
     }

@@ -2,8 +2,8 @@
 //! of these changes ([`crate::state::pending`]).
 //!
 //! Adding changes costs in proportion to what is added. All of a transaction's changes are applied
-//! again only when somebody else has changed something that may concern them, or when some of them
-//! are undone.
+//! again only when another transaction has changed something that may concern them, or when some of
+//! them are undone.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::state::apply::apply_all;
 use crate::state::changes::Change;
 use crate::state::collection::Difference;
 use crate::state::contents::Contents;
-use crate::state::pending::{self, PendingChanges, PendingTable, hidden_name, stand_in};
+use crate::state::pending::{self, PendingChanges, PendingTable, hidden_name, transient_oid};
 use crate::state::terms::Term;
 
 /// One version of the catalog, without and with a transaction's changes.
@@ -58,7 +58,10 @@ impl TransactionState {
         let mut after = self.after.clone();
         macro_rules! take_over {
             ($($field:ident),*) => {$(
-                if new.$field.changed_keys(&old.$field).any(|key| after.$field.stamp(key) != old.$field.stamp(key)) {
+                if new.$field
+                    .changed_keys(&old.$field)
+                    .any(|key| after.$field.stamp(key) != old.$field.stamp(key))
+                {
                     return None;
                 }
                 after.$field.copy_from(&new.$field, new.$field.changed_keys(&old.$field), |_| true);
@@ -85,7 +88,9 @@ impl TransactionState {
         };
         macro_rules! are_free {
             ($($field:ident),*) => {
-                $(new.$field.differences(&old.$field).filter_map(|changed| changed.new).all(|new| is_free(new.schema, &new.name)))&&*
+                $(new.$field.differences(&old.$field)
+                    .filter_map(|changed| changed.new)
+                    .all(|new| is_free(new.schema, &new.name)))&&*
             };
         }
         // The transaction may have altered a type that they use, or may use a row type that they
@@ -134,8 +139,10 @@ impl TransactionState {
     /// version; `None` for nothing.
     pub fn shadow_since(&self, earlier: &Self, node: &str) -> Option<PendingChanges> {
         let (tables, maps) = touched(&earlier.after, &self.after);
-        let (old, new) =
-            (earlier.shadow_of(&tables, &maps, node), self.shadow_of(&tables, &maps, node));
+        let (old, new) = (
+            earlier.pending_changes_of(&tables, &maps, node),
+            self.pending_changes_of(&tables, &maps, node),
+        );
         (old != new).then(|| {
             self.in_place_of(new, old.storages(), old.altered.iter().map(|altered| altered.table))
         })
@@ -148,7 +155,7 @@ impl TransactionState {
             pending::storages_of(whole.contents(), self.transaction).into_iter().collect();
         let altered = pending::altered_by(whole.contents(), self.transaction);
         self.in_place_of(
-            self.shadow_of(&tables, &maps, node),
+            self.pending_changes_of(&tables, &maps, node),
             storages,
             altered.iter().map(|altered| altered.table),
         )
@@ -169,7 +176,7 @@ impl TransactionState {
     }
 
     /// What workers must know of some tables with their indexes, and of some more maps.
-    fn shadow_of(
+    fn pending_changes_of(
         &self,
         tables: &BTreeSet<Oid>,
         maps: &BTreeSet<RelationId>,
@@ -177,7 +184,7 @@ impl TransactionState {
     ) -> PendingChanges {
         let (before, after) = (self.before.contents(), &self.after);
         let is_new = |storage: RelationId| before.table_of_storage(storage).is_none();
-        let mut shadow = PendingChanges { node: node.to_owned(), ..PendingChanges::default() };
+        let mut uncommitted = PendingChanges { node: node.to_owned(), ..PendingChanges::default() };
         let mut storages = maps.clone();
         for table in tables.iter().filter_map(|oid| after.tables.get(oid)) {
             storages
@@ -192,13 +199,13 @@ impl TransactionState {
             match before.tables.get(&table.oid) {
                 Some(known) if known.storage == table.storage => {
                     made.iter_mut().for_each(|index| index.state = IndexState::Building);
-                    shadow.altered.extend(self.altered(known, table, !made.is_empty()));
+                    uncommitted.altered.extend(self.altered(known, table, !made.is_empty()));
                 }
                 _ if !is_new(table.storage) => continue,
                 known => {
-                    let oid = if known.is_some() { stand_in(table) } else { table.oid };
+                    let oid = if known.is_some() { transient_oid(table) } else { table.oid };
                     made.iter_mut().for_each(|index| index.table = oid);
-                    shadow.tables.push(Table {
+                    uncommitted.tables.push(Table {
                         oid,
                         name: hidden_name(oid.0, &table.name),
                         indexes: Vec::new(),
@@ -206,14 +213,14 @@ impl TransactionState {
                     });
                 }
             }
-            shadow.indexes.extend(made);
+            uncommitted.indexes.extend(made);
         }
         let new_maps = storages
             .iter()
             .filter(|storage| !before.maps.contains_key(storage))
             .filter_map(|storage| after.maps.get(storage));
-        shadow.maps = new_maps.map(|map| PartitionMap::clone(map)).collect();
-        shadow
+        uncommitted.maps = new_maps.map(|map| PartitionMap::clone(map)).collect();
+        uncommitted
     }
 
     /// What the transaction's writes must take into account of a table whose rows stay where they

@@ -229,8 +229,8 @@ impl Cluster {
     }
 
     fn advance(&mut self, next: TransactionState) {
-        if let Some(shadow) = next.shadow_since(&self.transaction, "node") {
-            self.propose(Step::Shadow(shadow));
+        if let Some(uncommitted) = next.shadow_since(&self.transaction, "node") {
+            self.propose(Step::Shadow(uncommitted));
         }
         self.transaction = next.at_version_of(Arc::clone(&self.public));
     }
@@ -309,7 +309,7 @@ impl Cluster {
             describe(&apply(&self.committed, &self.made.concat()).of_database(POSTGRES))
         );
         // Workers know every key space that the transaction sees, and the steps so far add up to
-        // the whole shadow.
+        // all pending changes.
         assert!(seen.partition_maps().all(|map| self.whole.partition_map(map.relation).is_some()));
         assert!(seen.indexes().all(|index| self.whole.table_of_storage(index.storage).is_some()));
         let whole = Step::Shadow(self.transaction.whole_shadow(&self.replica, "node"));
@@ -323,7 +323,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn incremental_states_equal_rebuilt_ones(choices in prop::collection::vec((0..20_u8, 0..1_000_usize), 1..60)) {
+    fn incremental_states_equal_rebuilt_ones(
+        choices in prop::collection::vec((0..20_u8, 0..1_000_usize), 1..60)
+    ) {
         let mut cluster = Cluster::new();
         for (choice, id) in choices.into_iter().zip((20_000..).step_by(4)) {
             cluster.run(choice, id);
@@ -331,9 +333,17 @@ proptest! {
         }
         cluster.end(false);
         // No key space is forgotten: each is in use or dropped.
-        let dropped: BTreeSet<RelationId> = cluster.whole.dropped_since(CatalogVersion(0)).map(|(storage, _)| storage).collect();
-        prop_assert!(cluster.whole.partition_maps().all(|map| cluster.whole.table_of_storage(map.relation).is_some()));
-        prop_assert!(dropped.iter().all(|storage| cluster.whole.table_of_storage(*storage).is_none()));
+        let dropped: BTreeSet<RelationId> =
+            cluster.whole.dropped_since(CatalogVersion(0)).map(|(storage, _)| storage).collect();
+        prop_assert!(
+            cluster
+                .whole
+                .partition_maps()
+                .all(|map| cluster.whole.table_of_storage(map.relation).is_some())
+        );
+        prop_assert!(
+            dropped.iter().all(|storage| cluster.whole.table_of_storage(*storage).is_none())
+        );
     }
 }
 
@@ -377,7 +387,7 @@ fn a_transaction_takes_over_only_independent_changes() {
 }
 
 #[test]
-fn a_shadow_that_lists_its_objects_is_hidden_and_discarded() {
+fn pending_changes_that_list_their_objects_are_hidden_and_discarded() {
     let pending = table(20_000, PUBLIC_SCHEMA, "\u{1}20000 t");
     let entry =
         |key: &str, value: Vec<u8>| Entry { key: key.to_owned(), value: Some(value.into()) };

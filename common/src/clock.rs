@@ -44,7 +44,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that moves only when told to.
+/// A clock that moves only when it is advanced explicitly.
 #[derive(Debug, Default)]
 pub struct ManualClock(parking_lot::Mutex<Duration>);
 

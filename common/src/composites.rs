@@ -1,8 +1,8 @@
 //! Types of rows: those of CREATE TYPE … AS, the row type of each table and view, and the shapes of
 //! anonymous rows.
 //!
-//! A row as a value travels as bytes that tell the types of its columns ([`encode_record`]), so
-//! that a row can be shown and compared wherever it comes to. The definition tells their names, and
+//! A row as a value travels as bytes that include the types of its columns ([`encode_record`]), so
+//! that a row can be shown and compared wherever it comes to. The definition gives their names, and
 //! which of them were dropped.
 //!
 //! | bytes | meaning |
@@ -43,7 +43,7 @@ pub struct Attribute {
     pub ty: SqlType,
     /// The domain that the column is of.
     pub domain: Option<Oid>,
-    /// Values keep a place for it, which is NULL.
+    /// Values keep a slot for it, which is NULL.
     pub dropped: bool,
     /// The collation of its texts, if it is not the database's.
     #[serde(default)]
@@ -84,12 +84,12 @@ impl RowDefinition {
         self.oid == RECORD
     }
 
-    /// The columns that are not dropped, each with its place.
+    /// The columns that are not dropped, each with its position.
     pub fn visible(&self) -> impl Iterator<Item = (usize, &Attribute)> {
         self.attributes.iter().enumerate().filter(|(_, attribute)| !attribute.dropped)
     }
 
-    /// A column by name, with its place.
+    /// A column by name, with its position.
     pub fn named(&self, name: &str) -> Option<(usize, &Attribute)> {
         self.visible().find(|(_, attribute)| attribute.name == name)
     }
@@ -146,7 +146,7 @@ impl Definition for RowDefinition {
     }
 }
 
-/// What tells versions of a type apart, which are equal as types.
+/// What distinguishes versions of a type, which are equal as types.
 pub fn version_of(ty: SqlType) -> (u64, u64) {
     let scalar = match ty.scalar {
         Scalar::Enum(of) => of.fingerprint(),

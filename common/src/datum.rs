@@ -10,9 +10,9 @@ use crate::array::Array;
 use crate::interval::Interval;
 use crate::numeric::Numeric;
 
-/// A value of some SQL type. The variant tells the representation, not the type: `Text` carries
-/// text, varchar, bpchar (blank-padded), name, json and jsonb (canonical); `Timestamp` carries
-/// timestamp and timestamptz.
+/// A value of some SQL type. The variant identifies the representation, not the type: `Text`
+/// carries text, varchar, bpchar (blank-padded), name, json and jsonb (canonical); `Timestamp`
+/// carries timestamp and timestamptz.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Datum {
     Null,

@@ -1,7 +1,7 @@
 //! Types that CREATE TYPE … AS ENUM makes.
 //!
 //! A value of an enum is a number whose order is the labels' order, so that it compares, sorts and
-//! is a key as any bigint is. The definition tells the label of a number.
+//! is a key as any bigint is. The definition gives the label of a number.
 
 use std::hash::Hash;
 use std::sync::LazyLock;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::Oid;
 use crate::interned::{Definition, Fnv, Interned, Pool};
 
-/// How far apart labels are that nothing stands between: so often can one be put before another.
+/// How far apart labels are that nothing comes between: so often can one be put before another.
 pub const LABEL_DISTANCE: i64 = 1 << 32;
 
 /// One label.

@@ -10,7 +10,8 @@ pub const REFERENCE: char = '\u{1}';
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+        #[derive(Serialize, Deserialize)]
         pub struct $name(pub $inner);
 
         impl fmt::Display for $name {
@@ -28,8 +29,8 @@ id! {
 }
 impl Oid {
     /// How the texts of definitions name an object: an identifier that no user can write. Relations
-    /// are named by it alone; before a function, a type or an operator it stands in the place of a
-    /// schema, and the name behind it is the one that was written.
+    /// are named by it alone; before a function, a type or an operator it replaces a
+    /// schema, and the name after it is the one that was written.
     pub fn reference(self) -> String {
         format!("{REFERENCE}{self}")
     }

@@ -1,4 +1,4 @@
-//! Definitions of types that users make, interned for the life of the process: types stay plain
+//! Definitions of user-defined types, interned for the life of the process: types stay plain
 //! copies, and each carries its definition with it to wherever it goes. A changed type is a new
 //! definition; the old ones stay, which costs a few hundred bytes for each ALTER TYPE.
 
@@ -22,9 +22,9 @@ pub trait Definition: Serialize + DeserializeOwned + Send + Sync + 'static {
     }
     /// The name as SQL writes it.
     fn display_name(&self) -> &str;
-    /// Feeds everything that tells the definition from others.
+    /// Feeds everything that distinguishes the definition from others.
     fn hash_all(&self, hasher: &mut Fnv);
-    /// Whether nothing tells them apart.
+    /// Whether nothing distinguishes them.
     fn is_same(&self, other: &Self) -> bool;
     /// Where those of this kind are.
     fn pool() -> &'static Pool<Self>;

@@ -4,7 +4,7 @@
 //! [`Pace::step`]. A check does two things:
 //!
 //! - If the signal is raised, it unwinds to the innermost [`run`], which returns [`Interrupted`].
-//!   It unwinds instead of returning an error because checks also stand in callbacks of libraries,
+//!   It unwinds instead of returning an error because checks also occur in callbacks of libraries,
 //!   and because no error handler (constant folding, `EXCEPTION WHEN OTHERS`, a cache of failures)
 //!   may swallow an interrupt. No panic hook runs.
 //! - If the work has held its thread for [`SLICE`], the runtime's other tasks, its timers and its
@@ -13,7 +13,7 @@
 //! A long step that can have no check inside is [`detached`]: it runs on another thread, and an
 //! interrupted statement does not wait for it.
 //!
-//! Invariant: a check stands only where dropping the caller's locals leaves shared state intact.
+//! Invariant: a check occurs only where dropping the caller's locals leaves shared state intact.
 //! The initialiser of a `LazyLock`, which unwinding would poison, uses [`uninterrupted`] if it can
 //! reach a check. Outside [`run`] a check does nothing.
 

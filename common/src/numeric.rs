@@ -277,7 +277,7 @@ pub struct ParseNumericError;
 impl FromStr for Numeric {
     type Err = ParseNumericError;
 
-    /// Reads PostgreSQL's text form: optional blanks around, sign, digits, point, exponent, or a
+    /// Reads PostgreSQL's text form: optional spaces around, sign, digits, point, exponent, or a
     /// special name in any case.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.trim_matches(|c: char| c.is_ascii_whitespace());

@@ -10,7 +10,7 @@
 //!
 //! So the order of the bytes is that of the ranges as far as it is that of the values: see
 //! [`RangeKind::is_own_key`]. The values of a type that a user made are written as in
-//! [`crate::row`]. For keys, [`recode`] puts other bytes in the values' places.
+//! [`crate::row`]. For keys, [`recode`] replaces the values with other bytes.
 
 use std::hash::Hash;
 use std::sync::LazyLock;
@@ -109,7 +109,7 @@ impl RangeKind {
 }
 
 /// Appends the range or multirange that bytes begin with, and answers how long it was; `None` when
-/// it is malformed. Wherever a value begins, `value` appends what takes its place and answers how
+/// it is malformed. Wherever a value begins, `value` appends what replaces it and answers how
 /// long it was.
 pub fn recode(
     bytes: &[u8],

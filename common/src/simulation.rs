@@ -1,4 +1,4 @@
-//! What a deterministic simulation puts in the place of threads.
+//! Hooks by which a deterministic simulation replaces threads.
 //!
 //! A simulation runs a whole cluster on one thread, from one seed. Once it has [`install`]ed itself
 //! on its thread, everything that runs on threads otherwise (work that blocks, the log's writer,
@@ -29,7 +29,7 @@ pub trait Simulation {
     fn preempted(&self);
     /// Whether this bug is injected.
     fn has_bug(&self, bug: InjectedBug) -> bool;
-    /// Whether a node stands still. If so, the task is woken when the node goes on.
+    /// Whether a node is paused. If so, the task is woken when the node goes on.
     fn is_paused(&self, node: SimulatedNode, task: &Waker) -> bool;
     /// How many seconds a node's clock counts in a true one.
     fn clock_rate(&self, node: SimulatedNode) -> f64;
@@ -109,7 +109,7 @@ pub async fn blocking_time() {
     }
 }
 
-/// Marks a place in the middle of a change that other threads can observe. A simulation has no
+/// Marks a point in the middle of a change that other threads can observe. A simulation has no
 /// other threads, and runs its readers here.
 pub fn preemption_point() {
     SIMULATION.with(|slot| slot.get().map(|simulation| simulation.preempted()));

@@ -1,4 +1,4 @@
-//! The one place that starts a task, so that none runs unnamed and unseen.
+//! Task spawning. All tasks start here, so that none runs unnamed and unseen.
 
 use std::future::Future;
 use std::time::Duration;

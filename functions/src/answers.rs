@@ -1,7 +1,7 @@
 //! Results of user-defined functions for expressions that no plan computes: checks, generated
 //! columns, index entries.
 //!
-//! Such an expression cannot wait for a function. It fails instead and leaves the call behind; the
+//! Such an expression cannot wait for a function. It fails instead and records the call; the
 //! executor runs the function, adds the result, and evaluates the expression again.
 
 use std::cell::RefCell;

@@ -1,8 +1,8 @@
 //! Which collation an expression has, and what it changes.
 //!
 //! A collation is derived from an expression's parts, as PostgreSQL does: one that COLLATE names
-//! wins over a column's, and two that contradict each other are an error as soon as somebody needs
-//! to know. Where texts are sorted by a locale's rules, keys take their place
+//! wins over a column's, and two that contradict each other are an error as soon as an operation
+//! needs to know. Where texts are sorted by a locale's rules, keys replace them
 //! ([`types::text::collation`]); by code points, nothing changes.
 
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub enum Derivation {
 }
 
 impl Derivation {
-    /// The collation of a type's values that nothing else tells.
+    /// The collation of a type's values when nothing else determines it.
     pub(crate) fn of_type(ty: SqlType) -> Self {
         let of_domain = ty.domain_collation();
         of_domain
@@ -243,7 +243,7 @@ pub(crate) fn compared(text: &TypedExpr, rules: &CollationDefinition) -> TypedEx
     by_rules(key, text, rules, Scalar::Bytea)
 }
 
-/// What has a text's place in the order, and the text in it; see [`text_of`].
+/// A key that sorts as a text does, and contains the text; see [`text_of`].
 pub(crate) fn extreme_key(text: &TypedExpr, rules: &CollationDefinition) -> TypedExpr {
     by_rules("collation_key(text,text) bytea", text, rules, Scalar::Bytea)
 }

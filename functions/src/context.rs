@@ -5,7 +5,7 @@
 //! `ScalarFunctionArgs::config_options` ([`settings_of`]).
 //!
 //! Functions that read the catalog (`'t'::regclass`, `pg_table_is_visible`) find a
-//! [`CatalogLookup`] in the same place ([`CatalogExtension`], prefix `partita_catalog`); only a
+//! [`CatalogLookup`] in the same way ([`CatalogExtension`], prefix `partita_catalog`); only a
 //! coordinator has one.
 
 use std::any::Any;
@@ -362,7 +362,7 @@ pub enum CastContext {
 #[derive(Debug, Default)]
 pub struct ParameterTypes {
     types: RefCell<Vec<Option<SqlType>>>,
-    /// Parameters (from 1) that stand where any type is taken and had none yet.
+    /// Parameters (from 1) that occur where any type is taken and had none yet.
     left_open: RefCell<Vec<usize>>,
 }
 
@@ -392,7 +392,7 @@ impl ParameterTypes {
         *slot
     }
 
-    /// Notes that `$index` (from 1) stands where any type is taken, and has none.
+    /// Notes that `$index` (from 1) occurs where any type is taken, and has none.
     pub(crate) fn leave_open(&self, index: usize) {
         self.note(index, None);
         self.left_open.borrow_mut().push(index);

@@ -1,7 +1,7 @@
 //! One definition of a function serves rows and columns.
 //!
 //! A [`Definition`] has a signature in SQL's words, as `substr(text,int4,int4) text`, and a
-//! [`Body`]: a scalar Rust function over [`Datum`]s that is lifted to columns, a column kernel, or
+//! [`Body`]: a scalar Rust function over [`Datum`]s that is vectorised, a column kernel, or
 //! a rule that builds an expression out of others (so that `a = b` stays DataFusion's own
 //! comparison). Operators are definitions whose name is the operator's symbol.
 //!
@@ -40,7 +40,7 @@ pub(crate) enum ArgType {
     AnyElement,
     AnyArray,
     AnyNonArray,
-    /// As the former, but the arguments are brought to their common type.
+    /// As the previous variant, but the arguments are brought to their common type.
     AnyCompatible,
     AnyCompatibleArray,
     AnyCompatibleNonArray,
@@ -103,7 +103,7 @@ pub(crate) type RowFn = fn(&Args<'_>) -> Result<Datum, ValueError>;
 /// A column kernel.
 pub(crate) type ColumnFn = fn(&Call<'_>, &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue>;
 /// The Arrow type of a kernel's result from the arguments' Arrow types, where the SQL type does not
-/// tell (decimals).
+/// determine it (decimals).
 pub(crate) type ArrowTypeFn = fn(&[DataType]) -> DataType;
 /// Builds an expression from arguments that are cast to the signature's types already.
 pub(crate) type BuildFn = fn(&Build<'_>, Vec<TypedExpr>) -> Result<TypedExpr>;
@@ -210,7 +210,7 @@ pub(crate) fn of_extension(
         .collect()
 }
 
-/// One definition under each of some names, which `names` separates by blanks: an operator and its
+/// One definition under each of some names, which `names` separates by spaces: an operator and its
 /// function.
 pub(crate) fn aliased(names: &str, types: &str, body: RowFn) -> impl Iterator<Item = Definition> {
     names.split(' ').map(move |name| row(&format!("{name}{types}"), body))
@@ -245,7 +245,7 @@ pub(crate) fn wait(signature: &str, body: WaitFn) -> Definition {
     Definition::new(signature, Body::Wait(body)).volatile()
 }
 
-/// A definition of a function that the catalog answers anew each time, after it has asked others.
+/// A definition of a function that the catalog answers again each time, after it has asked others.
 pub(crate) fn ask(signature: &str) -> Definition {
     Definition::new(signature, Body::Ask).volatile()
 }

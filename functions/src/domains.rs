@@ -1,4 +1,4 @@
-//! What the domains in a type want of its values: of a value itself, of an array's elements, of a
+//! The domain constraints on the values of a type: of a value itself, of an array's elements, of a
 //! row's columns.
 //!
 //! A domain is only a name: a type's scalar decides how values are stored and computed, and its
@@ -130,7 +130,7 @@ pub enum Conditions {
     Elements(Box<Conditions>),
     /// Of the bounds in a type of ranges or multiranges.
     Bounds(Scalar, Box<Conditions>),
-    /// Of columns of a row, by their places in it.
+    /// Of columns of a row, by their positions in it.
     Columns(Vec<(usize, Conditions)>),
 }
 
@@ -175,7 +175,7 @@ impl Conditions {
         }
     }
 
-    /// The same, where the first value that has a fault tells which.
+    /// The same, where the first value that has a fault determines which.
     fn check_in_order(
         &self,
         values: &[Datum],
@@ -208,10 +208,12 @@ impl Conditions {
     }
 
     /// What is wanted of a column of a row.
-    fn of_column(&self, place: usize) -> Option<&Self> {
+    fn of_column(&self, position: usize) -> Option<&Self> {
         match self {
-            Self::Domain(domain) => domain.within.as_ref()?.of_column(place),
-            Self::Columns(columns) => columns.iter().find(|(at, _)| *at == place).map(|(_, of)| of),
+            Self::Domain(domain) => domain.within.as_ref()?.of_column(position),
+            Self::Columns(columns) => {
+                columns.iter().find(|(at, _)| *at == position).map(|(_, of)| of)
+            }
             Self::Elements(_) | Self::Bounds(..) => None,
         }
     }
@@ -297,10 +299,10 @@ impl Guard {
         self.conditions.check(std::slice::from_ref(value), &self.config)
     }
 
-    /// The same for one column of a row, by its place.
-    pub fn check_column(&self, place: usize, value: &Datum) -> DataFusionResult<()> {
+    /// The same for one column of a row, by its position.
+    pub fn check_column(&self, position: usize, value: &Datum) -> DataFusionResult<()> {
         self.conditions
-            .of_column(place)
+            .of_column(position)
             .map_or(Ok(()), |of| of.check(std::slice::from_ref(value), &self.config))
     }
 }
@@ -340,7 +342,8 @@ pub fn in_domain(value: TypedExpr, conditions: Arc<Conditions>) -> TypedExpr {
     }
 }
 
-/// The function behind [`in_domain`]. No worker knows it: it runs where the statement does.
+/// The function that implements [`in_domain`]. No worker knows it: it runs where the statement
+/// does.
 #[derive(Debug, PartialEq)]
 struct InDomain {
     ty: SqlType,

@@ -1,4 +1,4 @@
-//! What computing an expression or a plan may do besides giving values: fail, answer something else
+//! Side effects of evaluating an expression or a plan: fail, answer something else
 //! each time, run subqueries.
 
 use common::interrupt;

@@ -38,7 +38,7 @@ pub enum FunctionError {
     AmbiguousFunction(String),
     #[error("cannot cast type {} to {}", from.plain_name(), to.plain_name())]
     CannotCast { from: SqlType, to: SqlType },
-    /// 42804 in the words of the place where it happened.
+    /// 42804 worded for the context where it happened.
     #[error("{message}")]
     TypeMismatch { message: String, hint: Option<String> },
     #[error("could not determine data type of parameter ${0}")]
@@ -65,8 +65,8 @@ pub enum FunctionError {
     /// A constant that is no value of its type.
     #[error(transparent)]
     Value(#[from] ValueError),
-    /// What computing with constants gave. PostgreSQL computes later, and no longer knows a place
-    /// in the statement.
+    /// What computing with constants gave. PostgreSQL computes later, and no longer knows a
+    /// position in the statement.
     #[error(transparent)]
     Computed(ValueError),
 }

@@ -90,6 +90,9 @@ pub(crate) fn has_large_value(value: &ColumnarValue) -> bool {
         }
         ColumnarValue::Scalar(_) | ColumnarValue::Array(_) => return false,
     };
-    let is_large = |offsets: &[i32]| matches!(offsets, [first, .., last] if last.abs_diff(*first) as usize >= LARGE_BYTES);
+    let is_large = |offsets: &[i32]| {
+        matches!(offsets, [first, .., last]
+        if last.abs_diff(*first) as usize >= LARGE_BYTES)
+    };
     is_large(offsets) && offsets.windows(2).any(is_large)
 }

@@ -149,5 +149,6 @@ pub(crate) fn decimal_constant(value: &Numeric) -> Option<(Expr, DecimalForm)> {
 
 /// The Arrow type of a literal that is no literal of a SQL type yet.
 pub(crate) fn is_null_literal(expr: &Expr) -> bool {
-    matches!(expr, Expr::Literal(value, _) if value.is_null() || value.data_type() == DataType::Null)
+    matches!(expr, Expr::Literal(value, _)
+        if value.is_null() || value.data_type() == DataType::Null)
 }

@@ -8,7 +8,7 @@
 //! | `coercion`, `common_types` | casts of expressions; the common type of several |
 //! | [`routines`] | calls of user-defined functions and operators |
 //! | `aggregates`, `windows`, `set_returning` | calls of these kinds of functions |
-//! | `arrays`, `conditional` | syntax that is no plain call: subscripts, `ANY`, `IN`, COALESCE, NULLIF |
+//! | `arrays`, `quantified`, `conditional` | syntax that is no plain call: subscripts, `ANY`, `IN`, COALESCE, NULLIF |
 //! | `sort_keys`, `row_counts`, `samples` | the arguments of ORDER BY and GROUP BY, LIMIT and OFFSET, TABLESAMPLE |
 
 mod aggregates;
@@ -19,6 +19,7 @@ mod conditional;
 mod named_arguments;
 mod overloads;
 mod polymorphic_types;
+mod quantified;
 pub mod registry;
 pub mod routines;
 mod row_counts;
@@ -42,15 +43,12 @@ use crate::error::{FunctionError, Result};
 use crate::typed_expr::{TypedExpr, type_list, type_word};
 
 pub use self::aggregates::{aggregate, is_aggregate, takes as aggregate_takes};
-pub use self::arrays::{
-    Subscript, any_all, array_constructor, assign_subscript, in_list, subscript,
-};
-pub use crate::aggregates::{AggregateCall, SortKey};
-
+pub use self::arrays::{Subscript, array_constructor, assign_subscript, subscript};
 pub use self::coercion::{assignment_cast, cast};
 pub use self::coercion::{leave_open, settle_unknown};
 pub use self::common_types::{CASE_WITH_ELSE, common_type, to_boolean, unify};
 pub use self::named_arguments::arrange as arrange_named_arguments;
+pub use self::quantified::{any_all, in_list};
 pub use self::row_counts::row_count;
 pub use self::samples::{sample_percentage, sample_seed};
 pub use self::set_returning::{defined_record_set, is_defined_record_set};
@@ -256,7 +254,7 @@ pub fn operator_signature(
     )
 }
 
-/// The same for one of the server's own functions or aggregates. `variadic` is the keyword before
+/// The same for one of the built-in functions or aggregates. `variadic` is the keyword before
 /// the last argument.
 pub fn call_signature(
     cx: &ExprContext<'_>,
@@ -279,7 +277,7 @@ pub fn call_signature(
     )
 }
 
-/// Whether the server's own functions of that name answer NULL for NULL without being called.
+/// Whether the built-in functions of that name answer NULL for NULL without being called.
 pub fn is_strict(name: &str) -> bool {
     registry::named(name, Extensions::ALL).iter().all(|definition| definition.strict)
 }
@@ -291,7 +289,7 @@ pub fn function_exists(name: &str, extensions: Extensions) -> bool {
         || matches!(name, "coalesce" | "nullif" | "greatest" | "least")
 }
 
-/// Whether one of the server's own functions takes values of these types, and just these; `None`:
+/// Whether one of the built-in functions takes values of these types, and just these; `None`:
 /// none does.
 pub fn function_takes(cx: &ExprContext<'_>, name: &str, types: &[SqlType]) -> Option<bool> {
     overloads::takes(cx.casts(), &registry::named(name, cx.extensions()), types)

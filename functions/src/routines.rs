@@ -55,7 +55,7 @@ pub struct Routine {
     pub is_procedure: bool,
     /// It is called with an array of the rows' values.
     pub is_aggregate: bool,
-    /// The server's own aggregate that an aggregate is another name of.
+    /// The built-in aggregate that an aggregate is another name of.
     pub same_as: Option<String>,
     pub parameters: Vec<Parameter>,
     /// The last parameter takes the rest of the arguments as an array.
@@ -72,7 +72,7 @@ pub struct Routine {
     pub is_strict: bool,
     /// It is declared IMMUTABLE.
     pub is_immutable: bool,
-    /// The body of a function in SQL, if it means the same in the place of a call.
+    /// The body of a function in SQL, if it means the same when inlined.
     pub sql: Option<String>,
     /// It came with the type of ranges or multiranges that it returns, and has no body.
     pub is_constructor: bool,
@@ -82,7 +82,7 @@ pub struct Routine {
 #[derive(Clone, Debug)]
 pub enum Callee {
     Routine(Arc<Routine>),
-    /// One of the server's own, by its name.
+    /// A built-in function, by its name.
     BuiltIn(String),
 }
 
@@ -106,7 +106,7 @@ pub struct Routines {
     casts: UserCasts,
 }
 
-/// Two states of a catalog are told apart by their versions.
+/// Two states of a catalog are distinguished by their versions.
 impl PartialEq for Routines {
     fn eq(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
@@ -166,7 +166,7 @@ impl Routines {
     }
 
     /// Those that a name may mean: in its schema, or in those of the search path, of which the
-    /// first ones hide others with the same arguments. A reference in the place of the schema means
+    /// first ones hide others with the same arguments. A reference instead of the schema means
     /// its object.
     pub fn named(
         &self,
@@ -236,7 +236,7 @@ fn meant<T>(
     found
 }
 
-/// A call that stands in an expression.
+/// A call that occurs in an expression.
 #[derive(Clone, Debug)]
 pub struct RoutineCall<'e> {
     pub invocation: Invocation,

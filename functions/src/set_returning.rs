@@ -33,7 +33,7 @@ pub struct SetReturning {
     /// The set's columns. A column without a name takes the function's.
     pub columns: Vec<(String, SqlType)>,
     /// The list's elements are Arrow structs, with a field for each column under the name of its
-    /// place: `0`, `1`, …
+    /// position: `0`, `1`, …
     pub of_records: bool,
     /// The records are wanted whole: as rows of this type.
     pub as_row: Option<RowType>,
@@ -150,7 +150,7 @@ fn timestamps(args: &Args<'_>) -> Result<Datum, ValueError> {
     })
 }
 
-/// The set of one value, for a function that stands beside sets.
+/// The set of one value, for a function that is called beside sets.
 pub fn set_of_one(value: TypedExpr) -> SetReturning {
     let list = TypedExpr::new(
         FAMILY.call(SET_OF_ONE, vec![value.ty], value.ty, vec![value.expr]),

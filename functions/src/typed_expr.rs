@@ -11,7 +11,7 @@ pub const DECIMAL128_DIGITS: u8 = 38;
 /// The most digits that a Decimal256 holds.
 pub const DECIMAL256_DIGITS: u8 = 76;
 
-/// In the name of a plan's column: what stands before it is the name in SQL, what stands behind
+/// In the name of a plan's column: what comes before it is the name in SQL, what comes after
 /// makes it unique.
 pub const PLAN_NAME_SEPARATOR: char = '\u{1}';
 
@@ -64,7 +64,7 @@ impl DecimalForm {
 
 /// A DataFusion expression whose Arrow type is that of `ty` ([`SqlType::arrow`]), with one
 /// exception: a numeric without a known precision and scale may be an Arrow decimal, whose digits
-/// `decimal` tells; its `ty` is then a numeric without modifier.
+/// `decimal` specifies; its `ty` is then a numeric without modifier.
 ///
 /// A literal whose type is not decided has type unknown and is a Utf8 literal; a parameter whose
 /// type is not decided is a placeholder of type unknown. Casting either of them decides.

@@ -31,10 +31,10 @@ pub(crate) fn unique_name(
     arg_types: &[SqlType],
     result: SqlType,
 ) -> String {
-    let told = |signature: ArgType, actual: SqlType| signature == ArgType::Exact(actual);
+    let is_exact = |signature: ArgType, actual: SqlType| signature == ArgType::Exact(actual);
     let plain = definition.args.len() == arg_types.len()
-        && definition.args.iter().zip(arg_types).all(|(s, a)| told(*s, *a))
-        && told(definition.result, result);
+        && definition.args.iter().zip(arg_types).all(|(s, a)| is_exact(*s, *a))
+        && is_exact(definition.result, result);
     if plain {
         return definition.key.clone();
     }

@@ -1,7 +1,7 @@
 //! A [`Definition`] as DataFusion sees it: one UDF for each definition and choice of argument
 //! types.
 //!
-//! Scalar functions are lifted to columns here: constants are read once, each row's values are
+//! Scalar functions are vectorised here: constants are read once, each row's values are
 //! collected, and NULL arguments of a strict function answer NULL without a call.
 
 use std::hash::{Hash, Hasher};
@@ -45,7 +45,7 @@ const ROWLESS_TICKS: usize = 64;
 /// A definition with the SQL types of its arguments and result.
 #[derive(Clone, Debug)]
 pub(crate) struct VectorisedFunction {
-    /// Unique: the definition's key and, where that does not tell them, the types. See
+    /// Unique: the definition's key and, where that does not determine them, the types. See
     /// [`crate::udf_names`].
     name: String,
     definition: &'static Definition,
@@ -98,7 +98,7 @@ impl std::fmt::Debug for Definition {
     }
 }
 
-/// The names do not tell what users call the types, which some functions do.
+/// The names do not say what users call the types, which some functions do.
 impl PartialEq for VectorisedFunction {
     fn eq(&self, other: &Self) -> bool {
         self.name == other.name
@@ -154,7 +154,7 @@ impl VectorisedFunction {
         self
     }
 
-    /// The arguments with the last one's elements in its place; `None` for no array.
+    /// The arguments with the last one replaced by its elements; `None` for no array.
     fn spread(&self, values: &[Datum]) -> Option<(Vec<Datum>, Vec<SqlType>)> {
         let (last, first) = values.split_last()?;
         let Datum::Array(elements) = last else { return None };
@@ -291,7 +291,7 @@ impl VectorisedFunction {
         self.definition.hidden && self.definition.name.ends_with("_key") && !self.is("text_of_key")
     }
 
-    fn lift(
+    fn vectorise(
         &self,
         body: crate::definition::RowFn,
         call: &Call<'_>,
@@ -361,7 +361,7 @@ impl VectorisedFunction {
                 .map(|catalog| catalog as _)
         };
         match self.definition.body {
-            Body::Row(body) => object_names::with(names(), || self.lift(body, &call, args)),
+            Body::Row(body) => object_names::with(names(), || self.vectorise(body, &call, args)),
             Body::Columns(body, _) => object_names::with(names(), || body(&call, args)),
             Body::Routine { oid, returns_set } => self.run_routine(oid, returns_set, args),
             Body::Build(_) => Err(internal(format!("{} is a rule, not a function", self.name))),
@@ -407,14 +407,19 @@ impl ScalarUDFImpl for VectorisedFunction {
     }
 
     /// A strict function of a NULL is NULL, and its other arguments are not computed; but a call of
-    /// constants that is still among them has an error to tell.
+    /// constants that is still among them has an error to report.
     fn simplify(
         &self,
         args: Vec<Expr>,
         info: &SimplifyContext,
     ) -> DataFusionResult<ExprSimplifyResult> {
         let is_null = |arg: &Expr| matches!(arg, Expr::Literal(value, _) if value.is_null());
-        let has_failed = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if !part.is_volatile_node() && call.args.iter().all(|arg| arg.as_literal().is_some()));
+        let has_failed = |part: &Expr| match part {
+            Expr::ScalarFunction(call) => {
+                !part.is_volatile_node() && call.args.iter().all(|arg| arg.as_literal().is_some())
+            }
+            _ => false,
+        };
         if !self.definition.strict
             || !args.iter().any(is_null)
             || args.iter().any(|arg| crate::effects::has_part(arg, has_failed))
@@ -496,11 +501,11 @@ impl VectorisedFunction {
         args: &ScalarFunctionArgs,
     ) -> DataFusionResult<ColumnarValue> {
         let mut results = vec![Datum::Null; args.number_rows];
-        let (mut places, mut rows) = (Vec::new(), Vec::new());
+        let (mut positions, mut rows) = (Vec::new(), Vec::new());
         for row in 0..args.number_rows {
             let values = self.row_values(args, row)?;
             if !self.definition.strict || !values.iter().any(Datum::is_null) {
-                places.push(row);
+                positions.push(row);
                 rows.push(values);
             }
         }
@@ -519,8 +524,8 @@ impl VectorisedFunction {
             };
             let answers = known.unwrap_or_else(asked).map_err(raise)?;
             let mut size = ResultSize::default();
-            for (place, answer) in places.into_iter().zip(answers) {
-                results[place] = size.add(answer).map_err(crate::error::raise)?;
+            for (position, answer) in positions.into_iter().zip(answers) {
+                results[position] = size.add(answer).map_err(crate::error::raise)?;
             }
         }
         Ok(ColumnarValue::Array(match returns_set {

@@ -168,13 +168,13 @@ impl PartitionEvaluator for Numbering {
         if self.0 == Ranking::RowNumber {
             return Ok(Arc::new(Int64Array::from_iter_values(1..=rows)));
         }
-        // The buckets begin at the first row that tells how many there are.
-        let told = |buckets: &ArrayRef| {
+        // The buckets begin at the first row that says how many there are.
+        let first_count = |buckets: &ArrayRef| {
             (0..)
                 .zip(buckets.as_primitive::<Int32Type>())
                 .find_map(|(row, count)| Some((row, count?.into())))
         };
-        let Some((first, count)): Option<(i64, i64)> = values.first().and_then(told) else {
+        let Some((first, count)): Option<(i64, i64)> = values.first().and_then(first_count) else {
             return Ok(Arc::new(Int32Array::new_null(num_rows)));
         };
         if count <= 0 {

@@ -24,8 +24,8 @@ const SIZE_DEVIATION_MAX: f64 = 0.2;
 const SMALL_BYTES: u64 = 32 << 10;
 
 /// Places `count` new partitions on workers that hold `loads` partitions each: for every partition
-/// the index of its worker. Runs of neighbouring partitions are dealt round, starting at the least
-/// loaded worker, so that a scan's ranges spread.
+/// the index of its worker. Runs of neighbouring partitions are assigned round-robin, starting at
+/// the least loaded worker, so that a scan's ranges spread.
 pub fn position(count: usize, loads: &[usize]) -> Vec<usize> {
     let mut loads = loads.to_vec();
     (0..count)

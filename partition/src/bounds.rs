@@ -1,4 +1,4 @@
-//! A relation cut into partitions, as nothing but its lower bounds.
+//! The partitions of a relation, represented by their lower bounds.
 
 use std::ops::Range;
 

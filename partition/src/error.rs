@@ -16,7 +16,7 @@ pub enum KeyError {
     /// More values than the key has columns.
     #[error("a key of {columns} columns got {values} values")]
     TooManyValues { columns: usize, values: usize },
-    /// Keys travel in every message and stand in every index entry.
+    /// Keys travel in every message and are stored in every index entry.
     #[error("index row size {size} exceeds maximum {KEY_BYTES_MAX}")]
     TooLong { size: usize },
 }

@@ -1,11 +1,11 @@
 //! The hash prefix of keys: the two leading bytes of XXH3-64 over the encoded partition columns,
-//! cut down to the first value of their bucket.
+//! rounded down to the first value of their bucket.
 //!
 //! A relation's hash values fall into a number of buckets that is fixed when it is made: ranges of
 //! hash values of about the same size. All keys of a bucket have the same prefix, so that they are
 //! sorted by their columns: a range of column values is one range of keys in each bucket. The
 //! buckets are a multiple of the partitions that the relation begins with, so that each partition
-//! has the same number of them; partitions can be cut at any key, also inside of a bucket.
+//! has the same number of them; partitions can be split at any key, also inside of a bucket.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
@@ -14,9 +14,9 @@ use crate::range::KeyRange;
 
 /// Length of the prefix, in bytes.
 pub const HASH_PREFIX_LEN: usize = 2;
-/// The number of hash values, and so the most partitions that a hash table can be cut into.
+/// The number of hash values, and so the most partitions that a hash table can be split into.
 pub const HASH_VALUES: u32 = 1 << 16;
-/// A relation has no fewer buckets, so that there is something to cut by when it grows.
+/// A relation has no fewer buckets, so that there is something to split by when it grows.
 const BUCKETS_MIN: u32 = 16;
 const GROWING_BUCKETS_MIN: u32 = 256;
 
@@ -83,7 +83,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_prefix_is_the_first_value_of_its_bucket(buckets in 1u32..=HASH_VALUES, encoded: Vec<u8>) {
+        fn a_prefix_is_the_first_value_of_its_bucket(
+            buckets in 1u32..=HASH_VALUES,
+            encoded: Vec<u8>
+        ) {
             let hash = (xxh3_64(&encoded) >> 48) as u32;
             let first = |bucket: u32| u32::from(u16::from_be_bytes(bucket_prefix(bucket, buckets)));
             let prefix = u32::from(u16::from_be_bytes(hash_prefix(&encoded, buckets)));

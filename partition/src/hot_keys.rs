@@ -18,7 +18,7 @@ const DISORDER: usize = 8;
 /// One sampled request.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample<'a> {
-    /// The place of its partition in the map.
+    /// The position of its partition in the map.
     pub partition: usize,
     /// A key, or the beginning that all its keys share.
     pub key: &'a [u8],

@@ -1,6 +1,6 @@
 //! The texts of jsonb as bytes whose order is theirs, and back.
 //!
-//! What is stored is canonical: keys in order, one blank behind `:` and `,`, escapes only where
+//! What is stored is canonical: keys in order, one space after `:` and `,`, escapes only where
 //! they must be. So the reader here is short; the one that reads what people write is
 //! `types::json::parse`.
 //!
@@ -13,7 +13,7 @@
 //! | array | 4, how many elements there are (4 bytes), then each |
 //! | object | 5, how many members there are (4 bytes), then key (as a string without its 1) and value of each |
 //!
-//! At the top a scalar counts as an array of one, which comes before a real one: there stands 1,
+//! At the top a scalar counts as an array of one, which comes before a real one: there is a 1,
 //! the count and 0 before a scalar, 1, the count and 1 before the elements of an array, and 2
 //! before an object.
 

@@ -16,7 +16,7 @@
 //! | oid, reg* | big endian |
 //! | floats | IEEE bits made monotonic; -0 as 0, every NaN as one above infinity |
 //! | numeric | the sortable form without its display scale |
-//! | text family, bit strings | the bytes and a 0 (text holds no 0); char(n) without trailing blanks |
+//! | text family, bit strings | the bytes and a 0 (text holds no 0); char(n) without trailing spaces |
 //! | bytea, and what travels as bytes | 0 escaped as 0 255, ended by 0 0 |
 //! | jsonb | see [`crate::json_key`] |
 //! | ranges that are not their own keys | as in [`common::ranges`], with the values as here |
@@ -184,17 +184,7 @@ impl KeySchema {
 
 fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Result<(), KeyError> {
     if let (true, Datum::Array(array)) = (ty.is_array, value) {
-        let element = KeyColumn::ascending(ty.element());
-        for value in array.iter() {
-            element.encode(value, out)?;
-        }
-        out.push(0);
-        out.push(array.dimensions().len() as u8);
-        for dimension in array.dimensions() {
-            out.extend_from_slice(&(dimension.length.cast_unsigned() ^ (1 << 31)).to_be_bytes());
-            out.extend_from_slice(&(dimension.lower.cast_unsigned() ^ (1 << 31)).to_be_bytes());
-        }
-        return Ok(());
+        return encode_array(ty, array, out);
     }
     match value {
         Datum::Bool(v) => out.push(u8::from(*v)),
@@ -238,20 +228,7 @@ fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Result<(), Key
             };
             ranges::recode(v, ty.scalar, out, bound).ok_or(KeyError::WrongValue(ty))?;
         }
-        Datum::Bytea(v) if ty.scalar.is_row() => {
-            let mut columns = composites::decode_record(v).map_err(|_| KeyError::WrongValue(ty))?;
-            if let Some(definition) = ty.row_definition() {
-                // Columns that were added later are NULL, and dropped ones have no part in the
-                // order.
-                columns.resize(definition.attributes.len(), (Scalar::Bool.into(), Datum::Null));
-                let mut attributes = definition.attributes.iter();
-                columns.retain(|_| attributes.next().is_some_and(|attribute| !attribute.dropped));
-            }
-            for (ty, value) in columns {
-                KeyColumn::ascending(ty).encode(&value, out)?;
-            }
-            out.push(0);
-        }
+        Datum::Bytea(v) if ty.scalar.is_row() => encode_record(ty, v, out)?,
         Datum::Bytea(v) => {
             for &byte in v {
                 out.push(byte);
@@ -271,10 +248,44 @@ fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Result<(), Key
     Ok(())
 }
 
+fn encode_array(ty: SqlType, array: &Array, out: &mut Vec<u8>) -> Result<(), KeyError> {
+    let element = KeyColumn::ascending(ty.element());
+    for value in array.iter() {
+        element.encode(value, out)?;
+    }
+    out.push(0);
+    out.push(array.dimensions().len() as u8);
+    for dimension in array.dimensions() {
+        out.extend_from_slice(&(dimension.length.cast_unsigned() ^ (1 << 31)).to_be_bytes());
+        out.extend_from_slice(&(dimension.lower.cast_unsigned() ^ (1 << 31)).to_be_bytes());
+    }
+    Ok(())
+}
+
+fn encode_record(ty: SqlType, record: &[u8], out: &mut Vec<u8>) -> Result<(), KeyError> {
+    let mut columns = composites::decode_record(record).map_err(|_| KeyError::WrongValue(ty))?;
+    if let Some(definition) = ty.row_definition() {
+        // Columns that were added later are NULL, and dropped ones have no part in the
+        // order.
+        columns.resize(definition.attributes.len(), (Scalar::Bool.into(), Datum::Null));
+        let mut attributes = definition.attributes.iter();
+        columns.retain(|_| attributes.next().is_some_and(|attribute| !attribute.dropped));
+    }
+    for (ty, value) in columns {
+        KeyColumn::ascending(ty).encode(&value, out)?;
+    }
+    out.push(0);
+    Ok(())
+}
+
 fn float4_bits(value: f32) -> u32 {
     let value = if value.is_nan() { f32::NAN } else { value + 0.0 };
     let bits = value.to_bits();
     if value.is_sign_negative() && !value.is_nan() { !bits } else { bits | (1 << 31) }
+}
+
+fn float4_from_bits(bits: u32) -> f32 {
+    f32::from_bits(if bits >> 31 == 1 { bits ^ (1 << 31) } else { !bits })
 }
 
 fn fixed<const N: usize>(bytes: &[u8]) -> Option<[u8; N]> {
@@ -297,17 +308,7 @@ fn decode_value(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
         Scalar::Int8 | Scalar::Enum(_) | Scalar::Money => (Datum::Int8(int8(bytes)?), 8),
         Scalar::Time => (Datum::Time(int8(bytes)?), 8),
         Scalar::Timestamp | Scalar::Timestamptz => (Datum::Timestamp(int8(bytes)?), 8),
-        Scalar::Float4 => {
-            let bits = u32::from_be_bytes(fixed(bytes)?);
-            (
-                Datum::Float4(f32::from_bits(if bits >> 31 == 1 {
-                    bits ^ (1 << 31)
-                } else {
-                    !bits
-                })),
-                4,
-            )
-        }
+        Scalar::Float4 => (Datum::Float4(float4_from_bits(u32::from_be_bytes(fixed(bytes)?))), 4),
         Scalar::Float8 => {
             let bits = u64::from_be_bytes(fixed(bytes)?);
             (Datum::Float8(floats::from_ordered_bits(bits)), 8)
@@ -412,7 +413,7 @@ fn decode_bytea(bytes: &[u8]) -> Option<(Datum, usize)> {
     }
 }
 
-/// The sortable form without its scale: the scale that shows all digits is put behind it.
+/// The sortable form without its scale: the scale that shows all digits is put after it.
 pub(crate) fn decode_numeric(bytes: &[u8]) -> Option<(Numeric, usize)> {
     let class = *bytes.first()?;
     let (len, scale) = match class {
@@ -486,12 +487,21 @@ mod tests {
 
     proptest! {
         #[test]
-        fn byte_order_is_sql_order((ty, a, b) in arbitrary(), descending: bool, nulls_first: bool, rest: i32) {
+        fn byte_order_is_sql_order(
+            (ty, a, b) in arbitrary(),
+            descending: bool,
+            nulls_first: bool,
+            rest: i32
+        ) {
             let schema = KeySchema {
-                columns: vec![column(ty, descending, nulls_first), KeyColumn::ascending(Scalar::Int4.into())],
+                columns: vec![
+                    column(ty, descending, nulls_first),
+                    KeyColumn::ascending(Scalar::Int4.into()),
+                ],
                 hash_columns: 0,
                 hash_buckets: 0, salts: Vec::new() };
-            let key = |value: &Datum, rest: i32| schema.key(&[value.clone(), Datum::Int4(rest)]).unwrap();
+            let key =
+                |value: &Datum, rest: i32| schema.key(&[value.clone(), Datum::Int4(rest)]).unwrap();
             let expected = match (a.is_null(), b.is_null()) {
                 (true, true) => Ordering::Equal,
                 (true, false) => if nulls_first { Ordering::Less } else { Ordering::Greater },
@@ -503,8 +513,17 @@ mod tests {
         }
 
         #[test]
-        fn decoding_gives_the_values_back((ty, a, b) in arbitrary(), descending: bool, hashed: bool) {
-            let schema = KeySchema { columns: vec![column(ty, descending, false); 2], hash_columns: usize::from(hashed), hash_buckets: 16, salts: Vec::new() };
+        fn decoding_gives_the_values_back(
+            (ty, a, b) in arbitrary(),
+            descending: bool,
+            hashed: bool
+        ) {
+            let schema = KeySchema {
+                columns: vec![column(ty, descending, false); 2],
+                hash_columns: usize::from(hashed),
+                hash_buckets: 16,
+                salts: Vec::new(),
+            };
             let key = schema.key(&[a.clone(), b.clone()]).unwrap();
             let (values, used) = schema.decode(&key);
             prop_assert_eq!(used, key.len());
@@ -514,12 +533,18 @@ mod tests {
 
         #[test]
         fn decoding_never_panics(bytes: Vec<u8>, (ty, _, _) in arbitrary(), descending: bool) {
-            KeySchema { columns: vec![column(ty, descending, true); 3], hash_columns: 1, hash_buckets: 1, salts: Vec::new() }.decode(&bytes);
+            KeySchema {
+                columns: vec![column(ty, descending, true); 3],
+                hash_columns: 1,
+                hash_buckets: 1,
+                salts: Vec::new(),
+            }
+            .decode(&bytes);
         }
     }
 
     #[test]
-    fn trailing_blanks_of_char_are_no_difference() {
+    fn trailing_spaces_of_char_are_ignored() {
         let schema = KeySchema {
             columns: vec![KeyColumn::ascending(Scalar::Bpchar.into())],
             hash_columns: 1,

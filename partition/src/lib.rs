@@ -2,14 +2,14 @@
 //!
 //! - [`key`]: values to keys whose byte order is SQL order ([`key::KeySchema`]).
 //! - [`json_key`]: the keys of jsonb.
-//! - [`range`]: half-open ranges of keys. [`bounds`]: a relation cut into partitions: route a key,
+//! - [`range`]: half-open ranges of keys. [`bounds`]: the partitions of a relation: route a key,
 //!   find what a range overlaps.
-//! - [`hash`]: the hash prefix, and split points that cut the hash space evenly.
+//! - [`hash`]: the hash prefix, and split points that divide the hash space evenly.
 //! - [`hot_keys`]: finds hot spots in a sample of requests. [`salt`]: spreads the rows of one.
 //! - [`prune`]: from what a condition says of the key columns to the ranges that it can meet.
 //! - [`routing_map`]: what a partition-aware client routes by.
-//! - [`balance`]: where new partitions go, and which moves even out the load. [`cut`]: where a
-//!   partition may be split.
+//! - [`balance`]: where new partitions go, and which moves even out the load. [`split_point`]:
+//!   where a partition may be split.
 //!
 //! Invariant: all ranges are half-open; a boundary key belongs to the right-hand partition.
 

@@ -17,7 +17,7 @@ use crate::hash::bucket_prefix;
 use crate::key::{KeySchema, NULL_LAST, VALUE};
 use crate::range::{KeyRange, normalise, successor};
 
-/// More combinations of listed values than this are not told apart.
+/// More combinations of listed values than this are not distinguished.
 pub const POINTS_MAX: usize = 4_096;
 /// More ranges than this are not made of constraints that leave all buckets.
 const BUCKET_RANGES_MAX: usize = 1_024;
@@ -31,7 +31,7 @@ pub enum Constraint {
     Between { lo: Option<(Datum, bool)>, hi: Option<(Datum, bool)> },
 }
 
-/// The ranges that the constraints leave, in key order, and how many key columns they stand on.
+/// The ranges that the constraints leave, in key order, and how many key columns they use.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Pruned {
     pub ranges: Vec<KeyRange>,
@@ -197,8 +197,17 @@ mod tests {
             hash_columns in 0usize..3,
             hash_buckets in prop_oneof![Just(1u32), Just(16), Just(21), Just(65_536)],
         ) {
-            let columns = flags.iter().map(|&(descending, nulls_first)| KeyColumn { ty: Scalar::Int4.into(), descending, nulls_first });
-            let schema = KeySchema { columns: columns.collect(), hash_columns, hash_buckets, salts: Vec::new() };
+            let columns = flags.iter().map(|&(descending, nulls_first)| KeyColumn {
+                ty: Scalar::Int4.into(),
+                descending,
+                nulls_first,
+            });
+            let schema = KeySchema {
+                columns: columns.collect(),
+                hash_columns,
+                hash_buckets,
+                salts: Vec::new(),
+            };
             let pruned = key_ranges(&schema, &constraints).unwrap();
             let key = schema.key(&row).unwrap();
             let matches = constraints.iter().zip(&row).all(|(c, v)| holds(c.as_ref(), v));
@@ -207,11 +216,22 @@ mod tests {
             if matches {
                 prop_assert_eq!(inside, 1);
                 let bounds = Bounds::new(hash_split_points(7));
-                let met = pruned.ranges.iter().any(|range| bounds.overlapping(range).contains(&bounds.route(&key)));
+                let met = pruned
+                    .ranges
+                    .iter()
+                    .any(|range| bounds.overlapping(range).contains(&bounds.route(&key)));
                 prop_assert!(met, "the row's partition is read");
             }
-            let used = constraints.iter().zip(&row).take(pruned.columns_used).all(|(c, v)| holds(c.as_ref(), v));
-            prop_assert_eq!(inside == 1, used, "the ranges say exactly what the used constraints say");
+            let used = constraints
+                .iter()
+                .zip(&row)
+                .take(pruned.columns_used)
+                .all(|(c, v)| holds(c.as_ref(), v));
+            prop_assert_eq!(
+                inside == 1,
+                used,
+                "the ranges say exactly what the used constraints say"
+            );
         }
 
         #[test]

@@ -137,7 +137,10 @@ mod tests {
             prop_assert_eq!(a.overlaps(&b), common);
             prop_assert_eq!(b.overlaps(&a), common);
             let bounds: Vec<_> = a.iter().collect();
-            prop_assert!(bounds.windows(2).all(|w| w[0].1.is_some_and(|hi| hi < w[1].0)), "apart and in order");
+            prop_assert!(
+                bounds.windows(2).all(|w| w[0].1.is_some_and(|hi| hi < w[1].0)),
+                "apart and in order"
+            );
         }
     }
 

@@ -55,13 +55,13 @@ fn in_zone(chosen: &[Node<'_>], zone: &str) -> usize {
     chosen.iter().filter(|node| node.zone == zone).count()
 }
 
-/// The place of the spare node that adds most.
+/// The position of the spare node that adds most.
 fn best(spare: &[Node<'_>], chosen: &[Node<'_>]) -> Option<usize> {
     (0..spare.len())
         .min_by_key(|at| (in_zone(chosen, spare[*at].zone), spare[*at].load, spare[*at].id))
 }
 
-/// The place of the chosen node that adds least.
+/// The position of the chosen node that adds least.
 fn worst(chosen: &[Node<'_>]) -> usize {
     (0..chosen.len())
         .max_by_key(|at| (!chosen[*at].is_up, in_zone(chosen, chosen[*at].zone), *at))

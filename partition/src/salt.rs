@@ -1,7 +1,7 @@
 //! Salting: the keys of one hot value of the hashed columns are spread over several buckets.
 //!
-//! The rest of the key chooses among the salt's prefixes. So a whole key still has one place, and
-//! is unique there; a beginning of a key stands for one range in each of the buckets.
+//! The rest of the key chooses among the salt's prefixes. So a whole key still has one position,
+//! and is unique there; a beginning of a key stands for one range in each of the buckets.
 
 use std::collections::BTreeMap;
 
@@ -108,12 +108,28 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pruning_keeps_a_row_in_exactly_one_range(row in [0..3, 0..50, 0..50], count in 2u32..16, known in 0usize..=3) {
+        fn pruning_keeps_a_row_in_exactly_one_range(
+            row in [0..3, 0..50, 0..50],
+            count in 2u32..16,
+            known in 0usize..=3
+        ) {
             let (schema, row) = (salted(1, count), row.map(Datum::Int4));
-            let constraints: Vec<_> = row.iter().take(known).map(|value| Some(Constraint::OneOf(vec![value.clone()]))).collect();
-            let (ranges, key) = (key_ranges(&schema, &constraints).unwrap().ranges, schema.key(&row).unwrap());
+            let constraints: Vec<_> = row
+                .iter()
+                .take(known)
+                .map(|value| Some(Constraint::OneOf(vec![value.clone()])))
+                .collect();
+            let (ranges, key) =
+                (key_ranges(&schema, &constraints).unwrap().ranges, schema.key(&row).unwrap());
             prop_assert_eq!(ranges.iter().filter(|range| range.contains(&key)).count(), 1);
-            prop_assert_eq!(ranges.len(), if row[0] == Datum::Int4(1) && (1..3).contains(&known) { count as usize } else { 1 });
+            prop_assert_eq!(
+                ranges.len(),
+                if row[0] == Datum::Int4(1) && (1..3).contains(&known) {
+                    count as usize
+                } else {
+                    1
+                }
+            );
         }
     }
 }

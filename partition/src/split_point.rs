@@ -1,8 +1,8 @@
 //! Where a partition may be split.
 //!
 //! All rows with the same values of the partition columns stay in one partition: a unique local
-//! index is checked there, and co-located tables are joined there. So a cut is the beginning of a
-//! key up to its last partition column, or the beginning of a hash bucket.
+//! index is checked there, and co-located tables are joined there. So a split point is the
+//! beginning of a key up to its last partition column, or the beginning of a hash bucket.
 
 use bytes::Bytes;
 
@@ -10,16 +10,16 @@ use crate::hash::{HASH_PREFIX_LEN, bucket_prefix};
 use crate::key::KeySchema;
 use crate::range::KeyRange;
 
-/// The cut of `range` that is nearest to `median`, a key inside it; `None` if the range cannot be
-/// cut there. `columns` counts the partition columns. A range of several hash buckets is cut
-/// between two of them, and needs no key.
+/// The split point of `range` that is nearest to `median`, a key inside it; `None` if the range
+/// cannot be split there. `columns` counts the partition columns. A range of several hash buckets
+/// is split between two of them, and needs no key.
 pub fn near(
     schema: &KeySchema,
     columns: usize,
     range: &KeyRange,
     median: Option<&[u8]>,
 ) -> Option<Bytes> {
-    let is_inside = |cut: &Bytes| *cut > range.lo && range.contains(cut);
+    let is_inside = |point: &Bytes| *point > range.lo && range.contains(point);
     let buckets = if schema.hash_columns > 0 { 1..schema.hash_buckets } else { 0..0 };
     let between: Vec<Bytes> = buckets
         .map(|bucket| Bytes::copy_from_slice(&bucket_prefix(bucket, schema.hash_buckets)))
@@ -30,7 +30,7 @@ pub fn near(
         let middle = (between.len() - 1) / 2;
         let found = median
             .and_then(|key| key.get(..HASH_PREFIX_LEN))
-            .map_or(middle, |prefix| between.partition_point(|cut| **cut < *prefix));
+            .map_or(middle, |prefix| between.partition_point(|point| **point < *prefix));
         let at = if found.abs_diff(middle) <= 1 + between.len() / 8 {
             middle
         } else {
@@ -42,7 +42,7 @@ pub fn near(
     let leading = KeySchema { columns: schema.columns.get(..columns)?.to_vec(), ..schema.clone() };
     let (values, length) = leading.decode(median);
     Some(Bytes::copy_from_slice(&median[..length]))
-        .filter(|cut| values.len() == columns && is_inside(cut))
+        .filter(|point| values.len() == columns && is_inside(point))
 }
 
 #[cfg(test)]
@@ -56,18 +56,30 @@ mod tests {
 
     proptest! {
         #[test]
-        fn rows_of_one_value_stay_together(buckets in 0u32..40, tenant: i32, rows in proptest::collection::vec(any::<i32>(), 2..9)) {
+        fn rows_of_one_value_stay_together(
+            buckets in 0u32..40,
+            tenant: i32,
+            rows in proptest::collection::vec(any::<i32>(), 2..9)
+        ) {
             let columns = vec![KeyColumn::ascending(Scalar::Int4.into()); 2];
-            let schema = KeySchema { columns, hash_columns: usize::from(buckets > 0), hash_buckets: buckets.max(1), salts: Vec::new() };
-            let keys: Vec<_> = rows.iter().map(|row| schema.key(&[Datum::Int4(tenant), Datum::Int4(*row)]).unwrap()).collect();
-            let (mut range, mut cuts) = (KeyRange::all(), 0);
-            while let Some(cut) = near(&schema, 1, &range, Some(&keys[0])) {
-                prop_assert!(cut > range.lo && range.contains(&cut));
-                if *cut <= *keys[0] { range.lo = cut } else { range.hi = Some(cut) }
+            let schema = KeySchema {
+                columns,
+                hash_columns: usize::from(buckets > 0),
+                hash_buckets: buckets.max(1),
+                salts: Vec::new(),
+            };
+            let keys: Vec<_> = rows
+                .iter()
+                .map(|row| schema.key(&[Datum::Int4(tenant), Datum::Int4(*row)]).unwrap())
+                .collect();
+            let (mut range, mut splits) = (KeyRange::all(), 0);
+            while let Some(point) = near(&schema, 1, &range, Some(&keys[0])) {
+                prop_assert!(point > range.lo && range.contains(&point));
+                if *point <= *keys[0] { range.lo = point } else { range.hi = Some(point) }
                 prop_assert!(keys.iter().all(|key| range.contains(key)));
-                cuts += 1;
+                splits += 1;
             }
-            prop_assert!(cuts > 0);
+            prop_assert!(splits > 0);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Geometry: points and what is made of them.
 //!
 //! A value travels and is stored as the wire protocol has it: its numbers as doubles, big-endian,
-//! before them what tells their count. Two numbers are the same when they are nearer than a
+//! before them their count. Two numbers are the same when they are nearer than a
 //! millionth ([`real`]), and so are points; the types have no order but that of their areas or
 //! lengths.
 //!
@@ -24,7 +24,7 @@ use crate::error::ValueError;
 use crate::format_settings::FormatSettings;
 use real::Real;
 
-/// A place.
+/// A point.
 #[derive(Clone, Copy, Debug)]
 pub struct Point {
     pub x: Real,
@@ -164,7 +164,7 @@ impl Figure for Circle {
     }
 }
 
-/// Points behind their number.
+/// Points, preceded by their count.
 fn counted(bytes: &[u8]) -> Option<Vec<Point>> {
     let (count, rest) = bytes.split_first_chunk::<4>()?;
     points(rest).filter(|points| {

@@ -29,7 +29,7 @@ pub(crate) fn bad_argument(message: impl Into<String>) -> ValueError {
     ValueError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// The text of the value that a reader stands before.
+/// The text of the value that a reader is about to read.
 fn value_text<'a>(text: &'a str, reader: &mut Reader<'_>) -> Result<&'a str, ValueError> {
     reader.skip_space();
     let from = reader.at();

@@ -202,7 +202,7 @@ fn quoted(text: &str) -> String {
 }
 
 impl Chain {
-    /// The priority of what stands at the head, when nothing follows it: of two operators the one
+    /// The priority of what occurs at the head, when nothing follows it: of two operators the one
     /// with the lower needs parentheses inside the other.
     fn priority(&self) -> u8 {
         match &self.head {

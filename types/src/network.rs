@@ -1,7 +1,7 @@
 //! Addresses: `inet`, `cidr`, `macaddr`.
 //!
 //! An address of a network travels as bytes whose order is the values': the family (4 or 6), the
-//! network's bits with zeros behind them, the length of the mask, the whole address. A `macaddr` is
+//! network's bits with zeros after them, the length of the mask, the whole address. A `macaddr` is
 //! its six bytes.
 
 pub mod macaddr8;
@@ -151,7 +151,7 @@ impl Inet {
             .ok_or_else(out_of_range)
     }
 
-    /// How far the address is behind the other; 22003, or 22023 for different families.
+    /// How far the address is past the other; 22003, or 22023 for different families.
     pub fn minus(self, other: Self) -> Result<i64, ValueError> {
         if self.width() != other.width() {
             return Err(ValueError::new(
@@ -209,8 +209,8 @@ impl Inet {
                 let filled: [u16; 8] =
                     std::array::from_fn(|at| groups.get(at).copied().unwrap_or(1));
                 let text = Ipv6Addr::from(filled).to_string();
-                let is_cut = left_out > 0 && groups.last() != Some(&0);
-                return if is_cut {
+                let is_shortened = left_out > 0 && groups.last() != Some(&0);
+                return if is_shortened {
                     format!("{}/{}", &text[..text.len() - left_out * ":1".len()], self.mask)
                 } else {
                     self.text(true)
@@ -284,7 +284,7 @@ fn put_address(address: IpAddr, out: &mut Vec<u8>) {
 /// An address as PostgreSQL prints it.
 pub fn address_text(address: IpAddr) -> String {
     let IpAddr::V6(v6) = address else { return address.to_string() };
-    // Six words of zeros, or five and one of ones, stand before an address of the older family.
+    // Six words of zeros, or five and one of ones, precede an address of the older family.
     match v6.segments() {
         [0, 0, 0, 0, 0, 0, high, _] if high != 0 => {
             let [.., a, b, c, d] = v6.octets();
@@ -333,8 +333,8 @@ pub fn parse(text: &str, is_cidr: bool) -> Result<Inet, ValueError> {
     Ok(value)
 }
 
-/// Octets, of which the last may be missing where a mask tells the rest; with the length of the
-/// mask that is meant without one.
+/// Octets, of which the last may be missing where a mask determines the rest; with the length of
+/// the mask that is meant without one.
 fn parse_v4(text: &str, may_be_short: bool) -> Option<(Ipv4Addr, u8)> {
     let mut octets = [0_u8; 4];
     let mut count = 0;

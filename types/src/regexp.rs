@@ -2,7 +2,7 @@
 //!
 //! An expression is parsed ([`crate::regexp::parser`]) and searched for by the `regex` crates.
 //! These take the first match in the order of branches, and know neither lookaround nor back
-//! references. Where that could show, they only tell where a match may begin, and
+//! references. Where that could show, they only determine where a match may begin, and
 //! [`crate::regexp::groups`] does the rest.
 
 mod automaton;
@@ -125,7 +125,8 @@ impl Regexp {
     /// A compiled expression from this thread's cache, or compiled now.
     pub fn cached(pattern: &str, flags: Flags) -> Result<Arc<Self>, ValueError> {
         thread_local! {
-            static CACHE: RefCell<VecDeque<(String, Options, Arc<Regexp>)>> = const { RefCell::new(VecDeque::new()) };
+            static CACHE: RefCell<VecDeque<(String, Options, Arc<Regexp>)>> =
+                const { RefCell::new(VecDeque::new()) };
         }
         CACHE.with_borrow_mut(|cache| {
             let at = cache
@@ -187,7 +188,7 @@ impl Regexp {
         Ok(is_found && (self.is_exact || self.find_at(text, 0)?.is_some()))
     }
 
-    /// The first match that begins at or behind a byte; 2201B when the search takes too long.
+    /// The first match that begins at or after a byte; 2201B when the search takes too long.
     pub fn find_at(&self, text: &str, mut start: usize) -> Result<Option<Match>, ValueError> {
         let Some(resolver) = &self.resolver else {
             return Ok(self.find_plain(&Input::new(text).range(start..)));
@@ -233,7 +234,7 @@ impl Regexp {
         work > SHORT_SEARCH_MAX
     }
 
-    /// The result of a long search; `None` when a lazy DFA cannot tell.
+    /// The result of a long search; `None` when a lazy DFA cannot decide.
     fn search_by_dfa(&self, input: &Input<'_>) -> Option<Option<Range<usize>>> {
         self.long_searcher
             .get_or_init(|| compiled(&self.parsed.node, self.resolver.is_none(), LongSearcher::new))

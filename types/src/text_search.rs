@@ -2,7 +2,7 @@
 //!
 //! - Types: [`document`] (`tsvector`), [`query`] (`tsquery`), and [`query_text`], which reads the
 //!   query languages. `lexeme_text` has the quoting that both use.
-//! - From text to lexemes: [`tokens`] cuts a text, [`dictionaries`] normalize the pieces, and
+//! - From text to lexemes: [`tokens`] splits a text, [`dictionaries`] normalize the pieces, and
 //!   [`configurations`] says which dictionary gets which.
 //! - A query against a document: [`matching`], [`rank`], [`headline`].
 

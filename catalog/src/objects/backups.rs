@@ -23,6 +23,6 @@ pub struct Hold {
 pub struct Restore {
     /// Of the backup and the moment.
     pub name: String,
-    /// Rows come in the order of key spaces and keys; all before this place have come.
+    /// Rows come in the order of key spaces and keys; all before this position have come.
     pub reached: (RelationId, Bytes),
 }

@@ -6,11 +6,11 @@ use common::ids::Oid;
 use common::types::SqlType;
 use serde::{Deserialize, Serialize};
 
-/// A column of a table. A column's place in [`super::Table::columns`] is its place in the stored
-/// row, for ever.
+/// A column of a table. A column's position in [`super::Table::columns`] is its position in the
+/// stored row, for ever.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Column {
-    /// pg_attribute.attnum: its place in [`super::Table::columns`] plus one.
+    /// pg_attribute.attnum: its position in [`super::Table::columns`] plus one.
     pub attnum: i16,
     pub name: String,
     pub ty: SqlType,
@@ -67,7 +67,7 @@ impl Inheritance {
 pub enum Generated {
     /// From the row's other columns, by the expression in [`Column::default`].
     Stored,
-    /// By a sequence of its own, which [`Column::default`] asks; a value may be given in its place
+    /// By a sequence of its own, which [`Column::default`] asks; a value may be given instead
     /// only by OVERRIDING SYSTEM VALUE.
     IdentityAlways,
     /// By a sequence of its own, unless a value is given.

@@ -1,7 +1,7 @@
 //! Declarative partitions, as PostgreSQL has them: tables of their own that hold the rows of
 //! another one, each those whose key is within its bound.
 //!
-//! How any table's rows are cut and dealt out to workers is another matter:
+//! How any table's rows are partitioned and assigned to workers is another matter:
 //! [`crate::objects::Partitioning`].
 
 use std::cmp::Ordering;
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::objects::Table;
 
-/// How rows are dealt out.
+/// How rows are assigned to partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum PartitionStrategy {
     List,
@@ -40,14 +40,14 @@ pub struct RowKey {
     hash: u64,
 }
 
-/// By what a table's rows are dealt out to partitions.
+/// The key by which a table's rows are assigned to partitions.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct PartitionKey {
     pub strategy: PartitionStrategy,
     /// The columns, by attnum; 0 for the next of `expressions`.
     pub columns: Vec<i16>,
     /// The rows are in partitions. Until there is the first of them a table holds its rows itself,
-    /// unless it is divided by lists.
+    /// unless it is partitioned by list.
     #[serde(rename = "is_divided")]
     pub is_declaratively_partitioned: bool,
     #[serde(default)]
@@ -198,7 +198,7 @@ fn is_same(a: &Datum, b: &Datum) -> bool {
     }
 }
 
-/// How an end of a range stands to a key.
+/// How an end of a range compares with a key.
 fn compare_key(end: &[RangeEnd], key: &[Datum]) -> Ordering {
     end.iter()
         .zip(key)

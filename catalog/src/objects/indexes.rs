@@ -21,9 +21,9 @@ pub enum Maintenance {
 /// Where an index lives.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum IndexScope {
-    /// Cut as its table is: each partition indexes its own rows. An entry's key is `partition id
-    /// (u64 BE) ++ indexed columns ++ table key`; a unique one has no table key (it is in the
-    /// value).
+    /// Partitioned as its table is: each partition indexes its own rows. An entry's key is
+    /// `partition id (u64 BE) ++ indexed columns ++ table key`; a unique one has no table key (it
+    /// is in the value).
     Local,
     /// Partitioned by the indexed columns. An entry's key is `indexed columns ++ table key`; a
     /// unique one's is the indexed columns alone unless one of them is NULL.
@@ -159,7 +159,7 @@ impl Index {
         self.computations().any(|computation| computation.calls_routines)
     }
 
-    /// What tells it from other indexes, apart from its table.
+    /// What distinguishes it from other indexes, apart from its table.
     pub fn definition(&self, table: &super::Table) -> impl PartialEq + use<> {
         let name = |attnum: &i16| table.column(*attnum).map(|column| column.name.clone());
         let column = |column: &IndexColumn| {

@@ -1,4 +1,4 @@
-//! Operators and casts that users made: functions under another name.
+//! User-defined operators and casts: functions under another name.
 
 use common::ids::Oid;
 use common::types::SqlType;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// The epoch of a new relation's partitions.
 pub const FIRST_EPOCH: Epoch = Epoch(1);
 
-/// How a relation is cut.
+/// How a relation is partitioned.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum PartitionMethod {
     /// By the hash of the first columns of the key.
@@ -30,7 +30,7 @@ pub enum PartitionPolicy {
     PerNode(u32),
 }
 
-/// How a table or a global index is keyed and cut.
+/// How a table or a global index is keyed and partitioned.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Partitioning {
     pub method: PartitionMethod,
@@ -176,7 +176,7 @@ impl PartitionMap {
             .any(|arrival| arrival.version > version)
     }
 
-    /// The place of the partition that users know by this number.
+    /// The position of the partition that users know by this number.
     pub fn position(&self, number: PartitionId) -> Option<usize> {
         self.partitions.iter().position(|partition| partition.number() == number)
     }

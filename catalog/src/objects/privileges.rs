@@ -1,4 +1,4 @@
-//! Who may do what with an object: access control lists, with PostgreSQL's rules of who may pass on
+//! Privileges on objects: access control lists, with PostgreSQL's rules of who may pass on
 //! and take back what.
 //!
 //! Everything here is arithmetic over lists; who is a member of whom is said by [`Members`].
@@ -203,7 +203,7 @@ impl ObjectClass {
     }
 }
 
-/// What somebody was given by somebody.
+/// The privileges that one role has granted to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AclItem {
     /// [`PUBLIC`] for everybody.
@@ -218,7 +218,7 @@ pub struct AclItem {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Acl(pub Vec<AclItem>);
 
-/// Who has the rights of whom.
+/// Which roles have the privileges of which others.
 pub trait Members {
     /// Whether a role may do what another one may.
     fn has_privileges_of(&self, member: Oid, role: Oid) -> bool;
@@ -306,7 +306,7 @@ impl Acl {
         Self(items)
     }
 
-    /// Takes back what somebody has passed on and may not pass on any more.
+    /// Revokes what a role has granted and may no longer grant.
     fn without_dependents(
         self,
         grantee: Oid,
@@ -369,7 +369,7 @@ impl Acl {
         if left.has(item.grantable) { Ok(()) } else { Err(AclRefusal::Circular) }
     }
 
-    /// Which of `wanted` a role has, be it by others whose rights it has.
+    /// Which of `wanted` a role has, directly or through roles whose privileges it has.
     pub fn allowed(&self, role: Oid, wanted: Privileges, members: &dyn Members) -> Privileges {
         let counts = |item: &&AclItem| {
             item.grantee == PUBLIC || members.has_privileges_of(role, item.grantee)
@@ -412,7 +412,7 @@ impl Acl {
     }
 
     /// In whose name a role passes on privileges, and which of `wanted` that one may: `privileges`
-    /// are the roles whose rights it has, itself first.
+    /// are the roles whose privileges it has, itself first.
     pub fn best_grantor(
         &self,
         privileges: &[Oid],
@@ -473,7 +473,7 @@ impl Acl {
         self.0.iter().any(|item| item.grantee == role || item.grantor == role)
     }
 
-    /// The items as PostgreSQL writes them: `grantee=letters/grantor`, a `*` behind what may be
+    /// The items as PostgreSQL writes them: `grantee=letters/grantor`, a `*` after what may be
     /// passed on.
     pub fn texts(&self, name: impl Fn(Oid) -> String) -> Vec<String> {
         let text = |item: &AclItem| {

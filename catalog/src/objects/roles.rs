@@ -62,7 +62,7 @@ pub struct Role {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Attributes {
     pub superuser: bool,
-    /// It has the rights of the roles that it is in without SET ROLE.
+    /// It has the privileges of the roles that it is in without SET ROLE.
     pub inherit: bool,
     pub create_role: bool,
     pub create_database: bool,

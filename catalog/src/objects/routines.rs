@@ -1,4 +1,4 @@
-//! Functions and procedures that users made.
+//! User-defined functions and procedures.
 
 use common::ids::Oid;
 use common::types::SqlType;
@@ -123,7 +123,7 @@ pub struct Aggregate {
     /// The text of the first state.
     pub initial: Option<String>,
     pub kind: AggregateKind,
-    /// The server's own aggregate that it is another name of.
+    /// The built-in aggregate that it is another name of.
     pub same_as: Option<String>,
 }
 
@@ -131,7 +131,7 @@ pub struct Aggregate {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum AggregateKind {
     Normal,
-    /// With WITHIN GROUP, behind so many direct arguments.
+    /// With WITHIN GROUP, after this many direct arguments.
     OrderedSet(usize),
     /// The same; the direct arguments are a row that might be among the others.
     Hypothetical(usize),

@@ -5,7 +5,7 @@ use common::ids::Oid;
 use common::types::SqlType;
 use serde::{Deserialize, Serialize};
 
-/// Where a sequence stands.
+/// The state of a sequence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SequencePosition {
     pub last: i64,
@@ -29,7 +29,7 @@ pub struct SequenceOwner {
     pub is_identity: bool,
 }
 
-/// A sequence. Where it stands is not here: see [`crate::sequences`].
+/// A sequence. Its state is not here: see [`crate::sequences`].
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Sequence {
     pub oid: Oid,
@@ -44,7 +44,7 @@ pub struct Sequence {
     pub cache: i64,
     pub cycle: bool,
     pub owner: Option<SequenceOwner>,
-    /// Rises with each change that values in hand must not outlive.
+    /// Rises with each change that reserved values must not outlive.
     pub generation: u64,
     pub restart: SequenceRestart,
 }

@@ -123,7 +123,7 @@ impl Trigger {
         }
     }
 
-    /// Whether it runs behind the changes.
+    /// Whether it runs after the changes.
     pub fn is_after(&self) -> bool {
         !self.is_before && !self.is_instead
     }

@@ -50,7 +50,7 @@ pub struct View {
 }
 
 impl View {
-    /// The default of a column, by its place.
+    /// The default of a column, by its position.
     pub fn default_of(&self, at: usize) -> Option<&String> {
         self.defaults.get(at).and_then(Option::as_ref)
     }

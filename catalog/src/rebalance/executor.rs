@@ -1,4 +1,4 @@
-//! Runs the stored plans, and removes the former partitions that nobody reads any more.
+//! Runs the stored plans, and removes the retired partitions that are no longer read.
 //!
 //! It keeps nothing that the catalog does not have: each change is worked out from the newest
 //! state, and a new leader first ends the attempts of the last one.
@@ -48,7 +48,7 @@ const BUILD_PATIENCE: Duration = Duration::from_secs(30);
 /// How long a group may take to answer. A sealed range waits as long if the answer is lost.
 const SEAL_WAIT: Duration = Duration::from_secs(2);
 const CALL_WAIT: Duration = Duration::from_secs(30);
-/// Between looks at the former partitions.
+/// Between looks at the retired partitions.
 const EXPIRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) struct Executor {
@@ -316,7 +316,13 @@ impl Executor {
         })?;
         fail_point::reached("handover.switched");
         if self.service.state().handover(handover.id).is_none() {
-            tracing::info!(%plan, from = %handover.from, to = %handover.to, ms = began.elapsed().as_millis(), "a handover has ended");
+            tracing::info!(
+                %plan,
+                from = %handover.from,
+                to = %handover.to,
+                ms = began.elapsed().as_millis(),
+                "a handover has ended"
+            );
         }
         Ok(())
     }
@@ -361,7 +367,7 @@ impl Executor {
         }
     }
 
-    /// Marks the former partitions that no snapshot reads, and that no handover may be copying
+    /// Marks the retired partitions that no snapshot reads, and that no handover may be copying
     /// onto.
     fn expire(&self) -> Result<(), Report> {
         let unread_below = self.service.unread_below();

@@ -100,7 +100,7 @@ pub(super) fn require_spare_nodes(state: &CatalogState, id: WorkerId) -> Result<
     Ok(())
 }
 
-/// The map and the place of the partition that users know by this number.
+/// The map and the position of the partition that users know by this number.
 fn find(state: &CatalogState, number: PartitionId) -> Result<(&Arc<PartitionMap>, usize), Report> {
     let mut public = state.partition_maps().filter(|map| state.creator_of(map.relation).is_none());
     let found = public.find_map(|map| Some((map, map.position(number)?)));
@@ -200,8 +200,8 @@ pub async fn merge_partitions(
     one: PartitionId,
     other: PartitionId,
 ) -> Result<Draft, Report> {
-    let ((map, position), (others, other_place)) = (find(state, one)?, find(state, other)?);
-    if map.relation != others.relation || position.abs_diff(other_place) != 1 {
+    let ((map, position), (others, other_position)) = (find(state, one)?, find(state, other)?);
+    if map.relation != others.relation || position.abs_diff(other_position) != 1 {
         let report = Report::new(
             SqlState::INVALID_PARAMETER_VALUE,
             format!("partitions {one} and {other} are not neighbours"),
@@ -210,7 +210,7 @@ pub async fn merge_partitions(
             report.with_detail("One must begin where the other ends, in the same table or index.")
         );
     }
-    let right = position.max(other_place);
+    let right = position.max(other_position);
     let action = Action::Merge { relation: map.relation, at: map.partitions[right].lower.clone() };
     let step = Step { action, bytes: bytes_at(state, directory, map, right).await? };
     Ok(Draft::new(
@@ -285,7 +285,8 @@ impl Spread {
             .table_of_storage(self.families[at].lead().relation)
             .is_some_and(|table| table.partitioning.is_unasked());
         is_unasked
-            && matches!(self.units[at][..], [only] if only.bytes < AT_HOME_BYTES_MAX && only.load == 0)
+            && matches!(self.units[at][..], [only]
+                if only.bytes < AT_HOME_BYTES_MAX && only.load == 0)
     }
 
     fn draft(&self, kind: PlanKind, reason: String, moves: &[Move]) -> Draft {

@@ -1,4 +1,4 @@
-//! The plans that nobody asks for: splits and merges by a relation's policy, and the cluster's
+//! Automatic rebalancing plans: splits and merges by a relation's policy, and the cluster's
 //! proposals when it is uneven.
 //!
 //! Co-located tables follow the policy of the oldest. Only relations that are written much, that
@@ -78,7 +78,7 @@ fn policy(state: &CatalogState, relation: RelationId) -> PartitionPolicy {
 
 /// What the balance was last looked at for.
 #[derive(PartialEq)]
-struct Circumstances(Vec<(WorkerId, GroupId)>, CatalogVersion, RebalanceMode);
+struct BalanceInputs(Vec<(WorkerId, GroupId)>, CatalogVersion, RebalanceMode);
 
 struct Watcher<'a> {
     service: &'a CatalogService,
@@ -86,10 +86,10 @@ struct Watcher<'a> {
     looks: u64,
     /// The relations that are always looked at, as of a version of the schema.
     watched: (CatalogVersion, Vec<RelationId>),
-    /// Partitions without a cut, and their size then.
+    /// Partitions without a split point, and their size then.
     uncut: HashMap<(RelationId, PartitionId), u64>,
-    seen: Option<Circumstances>,
-    balanced: (Option<Circumstances>, Instant),
+    seen: Option<BalanceInputs>,
+    balanced: (Option<BalanceInputs>, Instant),
 }
 
 /// Looks at the cluster for ever.
@@ -201,8 +201,8 @@ impl Watcher<'_> {
         }
     }
 
-    /// The split of a place in the middle of its largest member, unless that has not grown much
-    /// since it had no cut.
+    /// The split of the partitions at one position, in the middle of the largest member, unless
+    /// that has not grown much since it had no split point.
     async fn split(
         &mut self,
         state: &CatalogState,
@@ -264,7 +264,7 @@ impl Watcher<'_> {
                     .filter_map(|map| activity.0.get(&map.partitions[position].id))
                     .max_by_key(|active| active.load);
                 let at = busiest.and_then(|active| {
-                    survey::cut_near(state, map, position, Some(active.median.as_ref()?))
+                    survey::split_point_near(state, map, position, Some(active.median.as_ref()?))
                 });
                 steps.extend(at.map(|at| Step {
                     action: Action::Split { relation: map.relation, at },
@@ -338,7 +338,7 @@ impl Watcher<'_> {
         })?;
         let state = self.service.state();
         let mode = state.cluster_settings().rebalance;
-        let now = || Circumstances(state.homes(), state.last_switch().0, mode);
+        let now = || BalanceInputs(state.homes(), state.last_switch().0, mode);
         // Nodes often join one soon after the other.
         let is_settled = self.seen.replace(now()) == Some(now());
         let is_in_the_way = |plan: &PlanState| {
@@ -382,7 +382,7 @@ fn is_steady(state: &CatalogState) -> bool {
     })
 }
 
-/// Merges a place into the one before it.
+/// Merges the partitions at one position into those before them.
 fn merge(family: &Family, sizes: &Sizes, position: usize) -> Step {
     let map = family.lead();
     Step {

@@ -22,7 +22,7 @@ pub(super) enum Next {
     Remove(WorkerId),
 }
 
-/// How the partitions at a place in each map of a family change.
+/// How the partitions at a position in each map of a family change.
 enum Shape {
     Move(GroupId, ShardId),
     Split(Bytes),

@@ -1,4 +1,4 @@
-//! What the groups say of their partitions: sizes, load, and where to cut.
+//! Partition statistics that the groups report: sizes, load, and split points.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use rpc::handover_api::{HandoverReply, HandoverRequest, PartitionActivity};
 use crate::objects::PartitionMap;
 use crate::state::CatalogState;
 
-/// How long a group may take to tell sizes or load.
+/// How long a group may take to report sizes or load.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// How long it may take to read a partition.
 const SAMPLE_WAIT: Duration = Duration::from_secs(300);
 
-/// Relations that are cut alike and stay together.
+/// Relations that are partitioned alike and stay together.
 #[derive(Debug)]
 pub(super) struct Family {
     /// The oldest table's is the first. There is at least one.
@@ -69,7 +69,7 @@ impl Family {
         &self.maps[0]
     }
 
-    /// The sum of a measure over the members' partitions at one place.
+    /// The sum of a measure over the members' partitions at one position.
     pub(super) fn sum(&self, position: usize, measure: impl Fn(PartitionId) -> u64) -> u64 {
         self.maps.iter().map(|map| measure(map.partitions[position].id)).sum()
     }
@@ -111,7 +111,7 @@ impl Sizes {
         self.0.get(&partition).copied().unwrap_or(0)
     }
 
-    /// Of a family's partitions at one place.
+    /// Of a family's partitions at one position.
     pub(super) fn at(&self, family: &Family, position: usize) -> u64 {
         family.sum(position, |partition| self.of(partition))
     }
@@ -143,14 +143,14 @@ impl Activity {
         Self(all)
     }
 
-    /// Requests a second to a family's partitions at one place.
+    /// Requests a second to a family's partitions at one position.
     pub(super) fn load(&self, family: &Family, position: usize) -> u64 {
         family.sum(position, |partition| self.0.get(&partition).map_or(0, |activity| activity.load))
     }
 }
 
-/// The cut of a partition that is nearest to the middle of its bytes; `None` if all its rows have
-/// the same values of the partition columns.
+/// The split point of a partition that is nearest to the middle of its bytes; `None` if all its
+/// rows have the same values of the partition columns.
 pub(super) async fn middle(
     state: &CatalogState,
     directory: &dyn WorkerDirectory,
@@ -173,13 +173,13 @@ pub(super) async fn middle(
     let has_rows_below = |cut: &Bytes| keys.first().is_some_and(|first| first < cut);
     let between_rows = nearest
         .into_iter()
-        .filter_map(|at| cut_near(state, map, position, Some(&keys[at])))
+        .filter_map(|at| split_point_near(state, map, position, Some(&keys[at])))
         .find(has_rows_below);
-    Ok(between_rows.or_else(|| cut_near(state, map, position, None)))
+    Ok(between_rows.or_else(|| split_point_near(state, map, position, None)))
 }
 
 /// See [`partition::split_point::near`].
-pub(super) fn cut_near(
+pub(super) fn split_point_near(
     state: &CatalogState,
     map: &PartitionMap,
     position: usize,

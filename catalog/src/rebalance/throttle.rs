@@ -10,7 +10,7 @@ use tokio::time::Instant;
 const CHUNK_BYTES: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 20;
 /// At a limited rate, a chunk is the share of so many in a second.
 const CHUNKS_A_SECOND: u64 = 32;
-/// Beside clients a chunk is no larger, since commits wait behind it, and it is followed by a pause
+/// Beside clients a chunk is no larger, since commits wait for it, and it is followed by a pause
 /// of so many times its duration.
 const BUSY_CHUNK_BYTES: u64 = 64 << 10;
 const BUSY_PAUSE: u32 = 3;

@@ -196,7 +196,7 @@ impl CatalogService {
             }
             Ok(vec![Change::DropHold(name.clone()), Change::PutHold(hold)])
         })?;
-        // The stands belong to the sequences of the image only while no other change has come
+        // The states belong to the sequences of the image only while no other change has come
         // between.
         let (_no_change, state) = (self.proposals.lock(), self.state());
         let is_alone = |(before, _): &(Arc<CatalogState>, i64)| {

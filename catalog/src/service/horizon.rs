@@ -70,7 +70,7 @@ impl Horizon {
 mod tests {
     use super::*;
 
-    /// A report at a second, at which the oracle stands at that number.
+    /// A report at a second, at which the oracle is at that number.
     fn report(horizon: &mut Horizon, second: u64, node: &str, oldest: Timestamp) -> u64 {
         horizon.report(Duration::from_secs(second), Timestamp(second), node.to_owned(), oldest).0
     }

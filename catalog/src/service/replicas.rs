@@ -68,7 +68,10 @@ impl CatalogService {
         {
             self.change(|state| Ok(removal(state, dead.id, false).unwrap_or_default()))?;
             if self.state().worker(dead.id).is_some_and(|worker| worker.is_removed) {
-                tracing::warn!(worker = %dead.id, "a worker was silent for longer than partita.dead_after, and is removed");
+                tracing::warn!(
+                    worker = %dead.id,
+                    "a worker was silent for longer than partita.dead_after, and is removed"
+                );
             }
         }
         Ok(())

@@ -148,7 +148,7 @@ fn registration(
         sql_address: request.sql_address,
         runs_catalog: request.catalog_role != CatalogRole::None,
         is_removed: known.is_some_and(|known| known.is_removed),
-        // Its first heartbeat tells. Until then a new worker does not stop the plans.
+        // Its first heartbeat settles this. Until then a new worker does not stop the plans.
         protocol: known.map_or(rpc::grpc::PROTOCOL, |known| known.protocol),
         ..Worker::new(id, request.address, request.shards)
     };

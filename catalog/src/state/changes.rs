@@ -39,8 +39,8 @@ pub enum Change {
     CreateIndex(Index),
     AlterIndex(Index),
     DropIndex(Oid),
-    /// How a relation is cut and who owns the parts: of a new relation, or in place of the former
-    /// map.
+    /// How a relation is partitioned and who owns the parts: of a new relation, or in place of the
+    /// previous map.
     PutPartitionMap(PartitionMap),
     /// All epochs of a relation rise: what was planned before is refused.
     RaiseEpochs(RelationId),
@@ -185,7 +185,7 @@ pub fn deserialize(bytes: &[u8]) -> Result<Vec<Change>, CatalogError> {
     Ok(rmp_serde::from_slice(bytes)?)
 }
 
-/// A change of roles and rights.
+/// A change of roles and privileges.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum RoleChange {
     /// A new role, or a new definition of one that exists.

@@ -167,7 +167,7 @@ impl<K: Key, T> Collection<K, T> {
 }
 
 impl<K: Key, T: Indexed> Collection<K, T> {
-    /// Inserts or replaces an object, and returns the former one.
+    /// Inserts or replaces an object, and returns the previous one.
     pub(crate) fn insert(&mut self, key: K, object: T) -> Option<Arc<T>> {
         let mut terms = object.terms();
         terms.sort_unstable();

@@ -72,7 +72,7 @@ impl CatalogState {
     }
 
     /// What makes a new database with all that a template has, under numbers from `first` on. Rows
-    /// are not copied, nor where sequences stand.
+    /// are not copied, nor is the state of sequences.
     pub fn copy_of(
         &self,
         template: Oid,
@@ -87,72 +87,16 @@ impl CatalogState {
         let own = Numbers::new(first + 1);
         own.set(template, database.oid);
         self.roles().for_each(|role| own.set(role.oid, role.oid));
-        let is_temporary =
-            |schema: Oid| part.schema(schema).is_none_or(|schema| schema.owner.is_some());
         let mut changes = vec![Change::PutDatabase(database.clone())];
-        for schema in part.schemas().filter(|schema| schema.owner.is_none()) {
-            own.give(schema.oid);
-            changes.push(Change::CreateSchema(own.renumbered(&**schema)?));
-        }
-        let Contents {
-            types,
-            collations,
-            routines,
-            operators,
-            casts,
-            sequences,
-            views,
-            policies,
-            statistics,
-            privileges,
-            ..
-        } = part.contents();
-        for collation in collations.values() {
-            changes.push(Change::CreateCollation(own.renumbered(&**collation)?));
-        }
-        changes.extend(
-            part.extensions()
-                .map(|each| own.renumbered(&**each).map(Change::PutExtension))
-                .collect::<Result<Vec<_>, _>>()?,
-        );
-        for object in part.search_objects() {
-            changes.push(Change::PutSearchObject(own.renumbered(&**object)?));
-        }
-        for ty in types.values().filter(|ty| !is_temporary(ty.schema)) {
-            changes.push(Change::CreateType(own.renumbered(&**ty)?));
-        }
-        for routine in routines.values().filter(|routine| !is_temporary(routine.schema)) {
-            changes.push(Change::PutRoutine(Box::new(own.renumbered(&**routine)?)));
-        }
-        for operator in operators.values() {
-            changes.push(Change::PutOperator(own.renumbered(&**operator)?));
-        }
-        for cast in casts.values() {
-            changes.push(Change::PutCast(own.renumbered(&**cast)?));
-        }
-        let mut tables = Vec::new();
-        for table in part.tables().filter(|table| !is_temporary(table.schema)) {
-            let copy: Table = own.renumbered(&**table)?;
-            tables.push((table.oid, copy.oid));
-            changes.push(Change::CreateTable(Table { indexes: Vec::new(), ..copy }));
-            changes.extend(
-                part.partition_map(table.storage)
-                    .map(|map| own.renumbered(&*map).map(Change::PutPartitionMap))
-                    .transpose()?,
-            );
-            for index in part.indexes_of(table) {
-                changes.push(Change::CreateIndex(own.renumbered(&**index)?));
-                let map = part.partition_map(index.storage);
-                changes.extend(
-                    map.map(|map| own.renumbered(&*map).map(Change::PutPartitionMap))
-                        .transpose()?,
-                );
-            }
-        }
-        for sequence in sequences.values().filter(|sequence| !is_temporary(sequence.schema)) {
+        part.copy_definitions(&own, &mut changes)?;
+        let tables = part.copy_tables(&own, &mut changes)?;
+        let Contents { sequences, views, policies, statistics, privileges, .. } = part.contents();
+        for sequence in
+            sequences.values().filter(|sequence| !part.is_temporary_or_missing(sequence.schema))
+        {
             changes.push(Change::PutSequence(own.renumbered(&**sequence)?));
         }
-        for view in views.values().filter(|view| !is_temporary(view.schema)) {
+        for view in views.values().filter(|view| !part.is_temporary_or_missing(view.schema)) {
             changes.push(Change::PutView(own.renumbered(&**view)?));
         }
         for comment in part.comments().filter(|comment| own.knows(comment.object)) {
@@ -178,6 +122,77 @@ impl CatalogState {
             .map(|oid| Ok((*oid, own.renumbered(oid)?)));
         let sequences = sequences.collect::<Result<_, CatalogError>>()?;
         Ok(DatabaseCopy { oid: database.oid, changes, tables, sequences, next: own.next() })
+    }
+
+    /// Adds the changes that copy the schemas, and the objects that tables may depend on.
+    fn copy_definitions(
+        &self,
+        own: &Numbers,
+        changes: &mut Vec<Change>,
+    ) -> Result<(), CatalogError> {
+        for schema in self.schemas().filter(|schema| schema.owner.is_none()) {
+            own.give(schema.oid);
+            changes.push(Change::CreateSchema(own.renumbered(&**schema)?));
+        }
+        let Contents { types, collations, routines, operators, casts, .. } = self.contents();
+        for collation in collations.values() {
+            changes.push(Change::CreateCollation(own.renumbered(&**collation)?));
+        }
+        changes.extend(
+            self.extensions()
+                .map(|each| own.renumbered(&**each).map(Change::PutExtension))
+                .collect::<Result<Vec<_>, _>>()?,
+        );
+        for object in self.search_objects() {
+            changes.push(Change::PutSearchObject(own.renumbered(&**object)?));
+        }
+        for ty in types.values().filter(|ty| !self.is_temporary_or_missing(ty.schema)) {
+            changes.push(Change::CreateType(own.renumbered(&**ty)?));
+        }
+        for routine in
+            routines.values().filter(|routine| !self.is_temporary_or_missing(routine.schema))
+        {
+            changes.push(Change::PutRoutine(Box::new(own.renumbered(&**routine)?)));
+        }
+        for operator in operators.values() {
+            changes.push(Change::PutOperator(own.renumbered(&**operator)?));
+        }
+        for cast in casts.values() {
+            changes.push(Change::PutCast(own.renumbered(&**cast)?));
+        }
+        Ok(())
+    }
+
+    /// Adds the changes that copy the tables and their indexes. Returns each table with its copy.
+    fn copy_tables(
+        &self,
+        own: &Numbers,
+        changes: &mut Vec<Change>,
+    ) -> Result<Vec<(Oid, Oid)>, CatalogError> {
+        let mut tables = Vec::new();
+        for table in self.tables().filter(|table| !self.is_temporary_or_missing(table.schema)) {
+            let copy: Table = own.renumbered(&**table)?;
+            tables.push((table.oid, copy.oid));
+            changes.push(Change::CreateTable(Table { indexes: Vec::new(), ..copy }));
+            changes.extend(
+                self.partition_map(table.storage)
+                    .map(|map| own.renumbered(&*map).map(Change::PutPartitionMap))
+                    .transpose()?,
+            );
+            for index in self.indexes_of(table) {
+                changes.push(Change::CreateIndex(own.renumbered(&**index)?));
+                let map = self.partition_map(index.storage);
+                changes.extend(
+                    map.map(|map| own.renumbered(&*map).map(Change::PutPartitionMap))
+                        .transpose()?,
+                );
+            }
+        }
+        Ok(tables)
+    }
+
+    fn is_temporary_or_missing(&self, schema: Oid) -> bool {
+        self.schema(schema).is_none_or(|schema| schema.owner.is_some())
     }
 }
 
@@ -222,7 +237,9 @@ pub(crate) fn drop(next: &mut Contents, database: Oid) -> Result<(), CatalogErro
             gone.push(oid);
         }
         macro_rules! remove {
-            ($($field:ident),*) => { $(gone.extend(next.$field.remove_all(term).iter().map(|object| object.oid));)* };
+            ($($field:ident),*) => {
+                $(gone.extend(next.$field.remove_all(term).iter().map(|object| object.oid));)*
+            };
         }
         remove!(
             sequences,

@@ -93,11 +93,15 @@ macro_rules! kinds {
 }
 
 kinds! {
-    "schema" schemas, "table" tables, "index" indexes, "map" maps, "worker" workers, "group" groups, "settings" settings, "shadow" shadows, "pending" pending,
+    "schema" schemas, "table" tables, "index" indexes, "map" maps, "worker" workers, "group" groups,
+    "settings" settings, "shadow" shadows, "pending" pending,
     "pending_table" pending_tables, "sequence" sequences, "view" views,
-    "comment" comments, "type" types, "collation" collations, "routine" routines, "operator" operators, "cast" casts, "database" databases,
-    "role" roles, "rights" privileges, "login_settings" login_settings, "default_privileges" default_privileges, "policy" policies,
-    "statistics" statistics, "coordinator" coordinators, "plan" plans, "steps" steps, "handover" handovers, "former" retired_partitions,
+    "comment" comments, "type" types, "collation" collations, "routine" routines,
+    "operator" operators, "cast" casts, "database" databases,
+    "role" roles, "rights" privileges, "login_settings" login_settings,
+    "default_privileges" default_privileges, "policy" policies,
+    "statistics" statistics, "coordinator" coordinators, "plan" plans, "steps" steps,
+    "handover" handovers, "former" retired_partitions,
     "hold" holds, "restore" restores, "extension" extensions, "text_search" text_search
 }
 

@@ -21,7 +21,7 @@ use crate::state::terms::Term;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Derived {
     pub(crate) bounds: OrdMap<RelationId, Arc<Bounds>>,
-    /// Where each partition stands in its map.
+    /// The position of each partition in its map.
     pub(crate) positions: OrdMap<RelationId, Arc<HashMap<PartitionId, usize>>>,
     /// How many partitions each group has.
     pub(crate) loads: OrdMap<GroupId, usize>,
@@ -149,10 +149,18 @@ fn changes_shared_definitions(old: &Contents, new: &Contents) -> bool {
         || new.roles.differs_from(&old.roles)
         || new.databases.differs_from(&old.databases)
         || new.workers.differs_from(&old.workers)
-        || new.schemas.differences(&old.schemas).flat_map(Difference::both).any(|schema| schema.owner.is_none())
-        || new.privileges.changed_keys(&old.privileges).any(|object| *object < FIRST_USER_OID || is_shared(old, object) || is_shared(new, object))
+        || new.schemas.differences(&old.schemas)
+            .flat_map(Difference::both)
+            .any(|schema| schema.owner.is_none())
+        || new.privileges.changed_keys(&old.privileges).any(|object| {
+            *object < FIRST_USER_OID || is_shared(old, object) || is_shared(new, object)
+        })
         || new.privileges.changed_keys(&old.privileges).any(is_sequence)
         // A typed table comes with a cast.
-        || new.tables.differences(&old.tables).flat_map(Difference::both).any(|table| table.of_type.is_some())
-        || new.tables.changed_keys(&old.tables).chain(new.views.changed_keys(&old.views)).any(is_row_type)
+        || new.tables.differences(&old.tables)
+            .flat_map(Difference::both)
+            .any(|table| table.of_type.is_some())
+        || new.tables.changed_keys(&old.tables)
+            .chain(new.views.changed_keys(&old.views))
+            .any(is_row_type)
 }

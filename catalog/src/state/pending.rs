@@ -35,8 +35,8 @@ use crate::state::terms::Term;
 /// What a transaction has in the catalog before its commit, or adds to that in one step.
 ///
 /// A state keeps the tables, indexes and maps among all others, and marks their key spaces as
-/// [`PendingStorage`]. The lists of the shadow that it keeps are empty, so a step costs the same
-/// however many came before it.
+/// [`PendingStorage`]. The lists of the pending changes that it keeps are empty, so a step costs
+/// the same however many came before it.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename = "Shadow")]
 pub struct PendingChanges {
@@ -111,18 +111,18 @@ pub enum Step {
         node: String,
         prepared: Prepared,
     },
-    /// The changes, in place of the shadow.
+    /// The changes, which replace the pending ones.
     Publish(Vec<Change>),
     /// The changes that are prepared; nothing, if they are made already.
     Finish,
-    /// The shadow goes, prepared or not.
+    /// Discards the pending changes, prepared or not.
     Discard,
 }
 
 impl CatalogState {
     /// The shadows of open transactions.
     pub fn shadows(&self) -> impl Iterator<Item = (TransactionId, &PendingChanges)> {
-        self.contents().shadows.iter().map(|(id, shadow)| (*id, shadow.as_ref()))
+        self.contents().shadows.iter().map(|(id, uncommitted)| (*id, uncommitted.as_ref()))
     }
 
     /// What open transactions have changed of a table that everybody uses.
@@ -137,18 +137,18 @@ impl CatalogState {
 
     /// Whether a schema change is about to be finished, so that no other may come between.
     pub(crate) fn is_preparing(&self) -> bool {
-        self.shadows().any(|(_, shadow)| shadow.prepared.is_some())
+        self.shadows().any(|(_, uncommitted)| uncommitted.prepared.is_some())
     }
 
     /// Whether nobody may write to a key space until a schema change that concerns it is made or
     /// discarded.
     pub fn is_held(&self, relation: RelationId) -> bool {
         !self.contents().shadows.is_empty()
-            && self.shadows().any(|(_, shadow)| shadow.held.contains(&relation))
+            && self.shadows().any(|(_, uncommitted)| uncommitted.held.contains(&relation))
     }
 }
 
-/// The name of an object in a shadow.
+/// The name of a pending object.
 pub(crate) fn hidden_name(id: u32, name: &str) -> String {
     format!("\u{1}{id} {name}")
 }
@@ -161,8 +161,9 @@ pub fn own_name(name: &str) -> &str {
         .map_or(name, |(_, own)| own)
 }
 
-/// The number of a table's stand-in. Objects and key spaces have their numbers from one row.
-pub(crate) fn stand_in(table: &Table) -> Oid {
+/// The number of the transient table for a table. Objects and key spaces have their numbers from
+/// one sequence.
+pub(crate) fn transient_oid(table: &Table) -> Oid {
     Oid(table.storage.0)
 }
 
@@ -184,7 +185,7 @@ pub(crate) fn storages_of(contents: &Contents, transaction: TransactionId) -> Ve
         .collect()
 }
 
-/// What the catalog has been told of a transaction's changes to existing tables.
+/// What has been reported to the catalog of a transaction's changes to existing tables.
 pub(crate) fn altered_by(
     contents: &Contents,
     transaction: TransactionId,
@@ -219,11 +220,11 @@ fn withdraw(contents: &mut Contents, storage: RelationId) {
 
 /// Marks the key spaces of shadows that list their objects themselves, as those of format 1 do.
 pub(crate) fn mark_listed(contents: &mut Contents) {
-    for (transaction, shadow) in contents.shadows.clone().iter() {
-        for storage in shadow.storages().union(&shadow.left) {
+    for (transaction, uncommitted) in contents.shadows.clone().iter() {
+        for storage in uncommitted.storages().union(&uncommitted.left) {
             contents.pending.insert(*storage, PendingStorage { transaction: *transaction });
         }
-        let PendingChanges { node, prepared, held, .. } = PendingChanges::clone(shadow);
+        let PendingChanges { node, prepared, held, .. } = PendingChanges::clone(uncommitted);
         contents.shadows.insert(
             *transaction,
             PendingChanges { node, prepared, held, ..PendingChanges::default() },
@@ -237,7 +238,7 @@ pub(crate) fn take_step(
     step: &Step,
 ) -> Result<(), CatalogError> {
     match step {
-        Step::Shadow(shadow) => put(contents, transaction, shadow),
+        Step::Shadow(uncommitted) => put(contents, transaction, uncommitted),
         Step::Prepare { node, prepared } => prepare(contents, transaction, node, prepared),
         Step::Publish(changes) => publish(contents, transaction, changes),
         Step::Finish => finish(contents, transaction),
@@ -248,15 +249,15 @@ pub(crate) fn take_step(
     }
 }
 
-/// Adds to the transaction's shadow.
+/// Adds to the transaction's pending changes.
 fn put(
     contents: &mut Contents,
     transaction: TransactionId,
-    shadow: &PendingChanges,
+    uncommitted: &PendingChanges,
 ) -> Result<(), CatalogError> {
-    let storages = shadow.storages();
+    let storages = uncommitted.storages();
     require_storages(contents, &storages)?;
-    for storage in storages.union(&shadow.left) {
+    for storage in storages.union(&uncommitted.left) {
         if is_own(contents, transaction, *storage) {
             withdraw(contents, *storage);
         }
@@ -264,16 +265,16 @@ fn put(
     for storage in storages {
         contents.pending.insert(storage, PendingStorage { transaction });
     }
-    for map in &shadow.maps {
+    for map in &uncommitted.maps {
         contents.maps.insert(map.relation, map.clone());
     }
-    for table in &shadow.tables {
+    for table in &uncommitted.tables {
         contents.tables.insert(table.oid, table.clone());
     }
-    for index in &shadow.indexes {
+    for index in &uncommitted.indexes {
         let table =
             contents.tables.get(&index.table).ok_or(CatalogError::MissingObject(index.table))?;
-        // A rewritten or rebuilt index stands beside the one that everybody else uses.
+        // A rewritten or rebuilt index exists beside the one that everybody else uses.
         let position = if contents.indexes.contains_key(&index.oid) {
             Oid(index.storage.0)
         } else {
@@ -284,7 +285,7 @@ fn put(
         }
         contents.indexes.insert(position, index.clone());
     }
-    for table in &shadow.altered {
+    for table in &uncommitted.altered {
         if table.is_unchanged() {
             contents.pending_tables.remove(&table.key());
         } else {
@@ -293,7 +294,7 @@ fn put(
     }
     contents.shadows.insert(
         transaction,
-        PendingChanges { node: shadow.node.clone(), ..PendingChanges::default() },
+        PendingChanges { node: uncommitted.node.clone(), ..PendingChanges::default() },
     );
     Ok(())
 }
@@ -327,7 +328,7 @@ fn prepare(
     Ok(())
 }
 
-/// The changes in place of the shadow.
+/// Replaces the pending changes with the committed ones.
 fn publish(
     contents: &mut Contents,
     transaction: TransactionId,
@@ -350,7 +351,7 @@ fn publish(
     Ok(())
 }
 
-/// Takes a shadow out of a state, and returns its key spaces.
+/// Takes pending changes out of a state, and returns their key spaces.
 fn remove(contents: &mut Contents, transaction: TransactionId) -> Vec<RelationId> {
     contents.shadows.remove(&transaction);
     for table in altered_by(contents, transaction) {
@@ -367,14 +368,19 @@ fn remove(contents: &mut Contents, transaction: TransactionId) -> Vec<RelationId
 /// Takes away what the open transactions of a coordinator have here that is gone. Prepared ones
 /// have participants to ask.
 pub(crate) fn forget_node(contents: &mut Contents, node: &str) {
-    let is_left = |shadow: &PendingChanges| shadow.node == node && shadow.prepared.is_none();
-    let left: Vec<TransactionId> =
-        contents.shadows.iter().filter(|(_, shadow)| is_left(shadow)).map(|(id, _)| *id).collect();
+    let is_left =
+        |uncommitted: &PendingChanges| uncommitted.node == node && uncommitted.prepared.is_none();
+    let left: Vec<TransactionId> = contents
+        .shadows
+        .iter()
+        .filter(|(_, uncommitted)| is_left(uncommitted))
+        .map(|(id, _)| *id)
+        .collect();
     left.into_iter().for_each(|transaction| discard(contents, transaction));
 }
 
-/// A transaction whose coordinator was taken for dead has lost its shadow, and the key spaces with
-/// it.
+/// A transaction whose coordinator was taken for dead has lost its pending changes, and the key
+/// spaces with it.
 fn require_storages(
     contents: &Contents,
     storages: &BTreeSet<RelationId>,
@@ -385,11 +391,12 @@ fn require_storages(
 
 /// Makes prepared changes; a transaction that is not (or no more) prepared is let be.
 fn finish(contents: &mut Contents, transaction: TransactionId) -> Result<(), CatalogError> {
-    let prepared = contents.shadows.get(&transaction).and_then(|shadow| shadow.prepared.clone());
+    let prepared =
+        contents.shadows.get(&transaction).and_then(|uncommitted| uncommitted.prepared.clone());
     prepared.map_or(Ok(()), |prepared| publish(contents, transaction, &prepared.changes))
 }
 
-/// Takes a shadow away with all that was stored for it.
+/// Discards pending changes with all that was stored for them.
 fn discard(contents: &mut Contents, transaction: TransactionId) {
     remove(contents, transaction).into_iter().for_each(|storage| contents.drop_storage(storage));
 }

@@ -100,12 +100,19 @@ fn of_database(part: &Contents, old: &Contents, new: &Contents, database: Oid) -
     macro_rules! keep {
         ($($field:ident),* if $object:ident: $condition:expr) => {$(
             next.$field = part.$field.clone();
-            next.$field.copy_from(&new.$field, &changed_or_within(&old.$field, &new.$field, &schemas), |$object| $condition);
+            next.$field.copy_from(
+                &new.$field,
+                &changed_or_within(&old.$field, &new.$field, &schemas),
+                |$object| $condition,
+            );
         )*};
     }
     keep!(schemas, casts, default_privileges if object: object.database == database);
     keep!(extensions if object: object.database == database);
-    keep!(tables, indexes, sequences, views, types, collations, text_search, routines, operators, statistics if object: is_here(object.schema));
+    keep!(
+        tables, indexes, sequences, views, types, collations, text_search, routines, operators,
+        statistics if object: is_here(object.schema)
+    );
     let mut maps = part.maps.clone();
     let storages = next.changed_storages(part);
     maps.copy_from(&new.maps, new.maps.changed_keys(&old.maps).chain(&storages), |map| {

@@ -1,4 +1,4 @@
-//! Plans, handovers and former partitions in a state: their changes, and the lookups that workers
+//! Plans, handovers and retired partitions in a state: their changes, and the lookups that workers
 //! and coordinators need.
 
 use std::collections::BTreeSet;
@@ -42,10 +42,10 @@ pub enum PlanChange {
     /// Ends the attempt, and begins the next.
     Retry(PlanId),
     Abort(PlanId),
-    /// The targets take the place of the sources.
+    /// The targets replace the sources.
     Switch(PlanId),
     Expire(Vec<PartitionId>),
-    /// Former partitions whose rows are removed.
+    /// Retired partitions whose rows are removed.
     Forget(Vec<PartitionId>),
 }
 
@@ -114,17 +114,17 @@ impl CatalogState {
         !self.contents().handovers.is_empty() || self.last_switch().0 > version
     }
 
-    /// A former partition by id.
+    /// A retired partition by id.
     pub fn retired(&self, id: PartitionId) -> Option<&Arc<RetiredPartition>> {
         self.contents().retired_partitions.get(&id)
     }
 
-    /// All former partitions.
+    /// All retired partitions.
     pub fn retired_partitions(&self) -> impl Iterator<Item = &Arc<RetiredPartition>> {
         self.contents().retired_partitions.values()
     }
 
-    /// The former partitions of a relation.
+    /// The retired partitions of a relation.
     pub fn retired_partitions_of(
         &self,
         relation: RelationId,
@@ -156,7 +156,7 @@ impl CatalogState {
     }
 
     /// The horizon of garbage collection must not pass it: a handover copies deletions too, and may
-    /// copy them onto a former partition.
+    /// copy them onto a retired partition.
     pub(crate) fn kept_for_handovers(&self) -> Timestamp {
         let read = self
             .retired_partitions()
@@ -215,8 +215,8 @@ impl CatalogState {
             .collect()
     }
 
-    /// A relation with those that are co-located with it: linked to it, and still cut and placed as
-    /// it is. In the order of their key spaces.
+    /// A relation with those that are co-located with it: linked to it, and still partitioned and
+    /// placed as it is. In the order of their key spaces.
     pub fn family(&self, relation: RelationId) -> Vec<RelationId> {
         let Some(table) = self.table_of_storage(relation).filter(|table| table.storage == relation)
         else {

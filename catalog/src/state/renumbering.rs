@@ -1,8 +1,8 @@
-//! The same objects under other numbers: what a database that is made of another one has.
+//! Renumbering of objects: what a database that is made of another one has.
 //!
 //! An object is written as it is sent, and read again; on the way every number of an object, a key
-//! space or a partition becomes another one, the same in all places. So no definition needs to know
-//! of it. In texts, numbers stand behind the mark of [`Oid::reference`], and as
+//! space or a partition becomes another one, the same everywhere. So no definition needs to know
+//! of it. In texts, numbers follow the mark of [`Oid::reference`], and as
 //! `'16390'::regclass`.
 
 use std::cell::RefCell;
@@ -23,10 +23,10 @@ const NUMBERS: [&str; 3] = ["Oid", "RelationId", "PartitionId"];
 
 /// The new numbers that were given so far.
 #[derive(Debug)]
-pub(crate) struct Numbers(RefCell<Given>);
+pub(crate) struct Numbers(RefCell<Assigned>);
 
 #[derive(Debug)]
-struct Given {
+struct Assigned {
     new: HashMap<u64, u64>,
     next: u64,
 }
@@ -34,7 +34,7 @@ struct Given {
 impl Numbers {
     /// Gives numbers from `first` on.
     pub(crate) fn new(first: u64) -> Self {
-        Self(RefCell::new(Given { new: HashMap::new(), next: first }))
+        Self(RefCell::new(Assigned { new: HashMap::new(), next: first }))
     }
 
     /// The next number that would be given.
@@ -116,12 +116,12 @@ fn mapped_text(text: &str, numbers: Mapping<'_>) -> String {
         let (before, from) = rest.split_at(at + 1);
         out.push_str(before);
         let digits = from.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, behind) = from.split_at(digits);
-        let is_number = before.ends_with('\u{1}') || behind.starts_with("'::regclass");
+        let (number, after) = from.split_at(digits);
+        let is_number = before.ends_with('\u{1}') || after.starts_with("'::regclass");
         rest = match number.parse() {
             Ok(number) if is_number => {
                 out.push_str(&numbers(number).to_string());
-                behind
+                after
             }
             _ => from,
         };
@@ -182,8 +182,10 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
     type SerializeTupleVariant = Parts<'a, S::SerializeTupleVariant>;
 
     as_they_are! {
-        serialize_bool: bool, serialize_i8: i8, serialize_i16: i16, serialize_i32: i32, serialize_i64: i64, serialize_i128: i128,
-        serialize_u8: u8, serialize_u16: u16, serialize_u128: u128, serialize_f32: f32, serialize_f64: f64, serialize_char: char,
+        serialize_bool: bool, serialize_i8: i8, serialize_i16: i16, serialize_i32: i32,
+        serialize_i64: i64, serialize_i128: i128,
+        serialize_u8: u8, serialize_u16: u16, serialize_u128: u128, serialize_f32: f32,
+        serialize_f64: f64, serialize_char: char,
         serialize_bytes: &[u8], serialize_unit_struct: &'static str
     }
 
@@ -191,10 +193,14 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
         serialize_seq(length: Option<usize>) -> SerializeSeq;
         serialize_tuple(length: usize) -> SerializeTuple;
         serialize_tuple_struct(name: &'static str, length: usize) -> SerializeTupleStruct;
-        serialize_tuple_variant(name: &'static str, at: u32, variant: &'static str, length: usize) -> SerializeTupleVariant;
+        serialize_tuple_variant(
+            name: &'static str, at: u32, variant: &'static str, length: usize
+        ) -> SerializeTupleVariant;
         serialize_map(length: Option<usize>) -> SerializeMap;
         serialize_struct(name: &'static str, length: usize) -> SerializeStruct;
-        serialize_struct_variant(name: &'static str, at: u32, variant: &'static str, length: usize) -> SerializeStructVariant;
+        serialize_struct_variant(
+            name: &'static str, at: u32, variant: &'static str, length: usize
+        ) -> SerializeStructVariant;
     }
 
     fn serialize_u32(self, value: u32) -> Result<S::Ok, S::Error> {
@@ -270,7 +276,11 @@ macro_rules! parts_one_by_one {
             type Error = S::Error;
             type Ok = S::Ok;
 
-            fn $name<T: Serialize + ?Sized>(&mut self, $($key: $ty,)* value: &T) -> Result<(), S::Error> {
+            fn $name<T: Serialize + ?Sized>(
+                &mut self,
+                $($key: $ty,)*
+                value: &T,
+            ) -> Result<(), S::Error> {
                 self.inner.$name($($key,)* &Part { value, numbers: self.numbers })
             }
 

@@ -132,8 +132,8 @@ fn drop_role(next: &mut Contents, oid: Oid) -> Result<(), CatalogError> {
     Ok(())
 }
 
-/// Forgets the rights, comments, policies and default privileges of objects that have gone since
-/// `start`.
+/// Forgets the privileges, comments, policies and default privileges of objects that have gone
+/// since `start`.
 pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
     let mut changed: Vec<Oid> = Vec::new();
     macro_rules! keys {
@@ -215,7 +215,7 @@ impl CatalogState {
     }
 
     /// The role itself and all that it is in, directly or not; `inheriting`: as far as it has their
-    /// rights.
+    /// privileges.
     pub fn memberships(&self, member: Oid, inheriting: bool) -> Vec<Oid> {
         let mut found = vec![member];
         let mut at = 0;
@@ -318,7 +318,7 @@ impl CatalogState {
         self.contents().default_privileges.values()
     }
 
-    /// The access list that a new object of a role is born with, as its rights keep it.
+    /// The access list that a new object of a role starts with, as its privileges store it.
     pub fn acl_of_new(&self, class: ObjectClass, owner: Oid, schema: Oid) -> Option<Acl> {
         let said = |schema| {
             self.default_privileges()
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn rights_go_through_roles_that_inherit() {
+    fn privileges_pass_through_roles_that_inherit() {
         let changes = [role(1, true, &[2]), role(2, false, &[3]), role(3, true, &[])];
         let state = CatalogState::new().apply(&changes, Timestamp::MIN).unwrap();
         assert!(state.is_member_of(Oid(3), Oid(1)));
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn rights_go_with_their_object() {
+    fn privileges_are_dropped_with_their_object() {
         let schema = crate::objects::Schema {
             oid: Oid(16_400),
             name: "s".to_owned(),

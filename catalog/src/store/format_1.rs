@@ -5,7 +5,7 @@
 //! | --- | --- | --- |
 //! | `objects` | kind and id, as `table/16384` | the object |
 //! | `counters` | `version`, `schema_version`, `oracle`, `ids` | u64 |
-//! | `sequence_states` | oid of a sequence | where it stands |
+//! | `sequence_states` | oid of a sequence | its state |
 
 use std::collections::HashMap;
 

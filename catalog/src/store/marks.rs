@@ -1,4 +1,4 @@
-//! The file `MARKS`: counters that must advance on a full disk too, and the witness of the last
+//! The file `MARKS`: counters that must advance on a full disk too, and the sync marker of the last
 //! commit.
 //!
 //! It is one record inside one sector, overwritten in place; the disk is assumed to write a sector

@@ -6,9 +6,10 @@
 //! | `replicated/head` | the versions of the state |
 //! | `replicated/Oracle`, `replicated/Ids`, `replicated/Sessions` | the counters' marks |
 //!
-//! Each leader runs a service of its own, as a new run. The service writes behind: it changes its
-//! memory at once and hands the entries to a [`Sink`]. So nothing that it has computed may leave
-//! the node before the sink's entries are committed, and it is thrown away when one of them is not.
+//! Each leader runs a service of its own, as a new run. The service uses write-behind: it changes
+//! its memory at once and hands the entries to a [`Sink`]. So nothing that it has computed may
+//! leave the node before the sink's entries are committed, and it is thrown away when one of them
+//! is not.
 
 use std::collections::HashMap;
 use std::path::Path;

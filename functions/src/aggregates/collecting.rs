@@ -162,7 +162,7 @@ impl Accumulator for Collecting {
     }
 }
 
-/// Computes anew for each frame of a window: for aggregates from which no row can be taken back.
+/// Recomputes for each frame of a window: for aggregates from which no row can be retracted.
 #[derive(Debug)]
 pub(crate) struct Sliding {
     plan: Plan,

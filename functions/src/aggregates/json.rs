@@ -41,7 +41,7 @@ fn make(shape: &Shape<'_>) -> Box<dyn RowState> {
 struct Documents {
     object: bool,
     binary: bool,
-    /// The members so far, with what stands between them.
+    /// The members so far, with what comes between them.
     text: Option<String>,
 }
 

@@ -126,9 +126,9 @@ impl Sorted {
             let row = (fraction * count as f64).ceil() as usize;
             return Ok(self.values[row.saturating_sub(1).min(count - 1)].clone());
         }
-        let place = fraction * (count - 1) as f64;
-        let (low, high) = (place.floor() as usize, (place.ceil() as usize).min(count - 1));
-        let share = place - place.floor();
+        let position = fraction * (count - 1) as f64;
+        let (low, high) = (position.floor() as usize, (position.ceil() as usize).min(count - 1));
+        let share = position - position.floor();
         match (&self.values[low], &self.values[high]) {
             (low, _) if share == 0.0 => Ok(low.clone()),
             (Datum::Float8(low), Datum::Float8(high)) => {

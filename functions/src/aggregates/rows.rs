@@ -184,7 +184,7 @@ impl RowState for Folded {
     }
 }
 
-/// `string_agg`: each value after its own delimiter; the first delimiter is cut off in the end.
+/// `string_agg`: each value after its own delimiter; the first delimiter is removed in the end.
 #[derive(Debug, Default)]
 struct Joined {
     bytes: Vec<u8>,

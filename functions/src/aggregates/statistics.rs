@@ -213,7 +213,7 @@ impl RowState for Moments {
             let pairs = self.n * (self.n - 1.0);
             let scale = 1.0 / pairs;
             // PostgreSQL divides for a variance, and multiplies where there are two variables: the
-            // last digits tell.
+            // last digits show it.
             self.sxx += if args.len() == 1 { dx * dx / pairs } else { dx * dx * scale };
             self.syy += dy * dy * scale;
             self.sxy += dx * dy * scale;

@@ -1,4 +1,4 @@
-//! The steps of PostgreSQL's own aggregates whose states are arrays, of which users make
+//! The transition functions of built-in aggregates whose states are arrays, of which users make
 //! aggregates: `float8_accum`, `int8_avg`, ….
 
 use common::datum::Datum;
@@ -54,8 +54,15 @@ pub(crate) fn definitions() -> Vec<Definition> {
 /// A step over states of so many doubles.
 fn of_floats(args: &Args<'_>, width: usize) -> Value {
     let name = args.call.name;
-    if args.values.iter().any(|value| matches!(value, Datum::Array(state) if state.len() != width || state.iter().any(Datum::is_null))) {
-        return fail(SqlState::INTERNAL_ERROR, format!("{name}: expected {width}-element float8 array"));
+    let is_malformed = |value: &Datum| match value {
+        Datum::Array(state) => state.len() != width || state.iter().any(Datum::is_null),
+        _ => false,
+    };
+    if args.values.iter().any(is_malformed) {
+        return fail(
+            SqlState::INTERNAL_ERROR,
+            format!("{name}: expected {width}-element float8 array"),
+        );
     }
     moments_step(name.trim_start_matches("float8_"), args.array(0)?, &args.values[1..])
 }

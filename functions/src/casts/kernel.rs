@@ -71,7 +71,7 @@ fn run(
     })
 }
 
-/// The kernels for whole arrays; `None` leaves it to the values one by one, also to tell which
+/// The kernels for whole arrays; `None` leaves it to the values one by one, also to report which
 /// value is wrong.
 fn fast(call: &Call<'_>, array: &ArrayRef, from: SqlType, to: SqlType) -> Option<ArrayRef> {
     let exact = CastOptions { safe: false, ..CastOptions::default() };

@@ -21,7 +21,7 @@ use crate::error::Result;
 pub(crate) struct CastEnvironment<'a> {
     pub(crate) format: &'a FormatSettings,
 
-    /// Written by the user: texts that are too long are cut.
+    /// Written by the user: texts that are too long are truncated.
     pub(crate) explicit: bool,
 }
 
@@ -68,6 +68,16 @@ fn convert(
     if let Some(time) = datetime::cast(value, from, to.scalar, env.format) {
         return time;
     }
+    convert_other(value, from, to, env)
+}
+
+/// The casts between particular pairs of types, which no general rule of [`convert`] covers.
+fn convert_other(
+    value: &Datum,
+    from: SqlType,
+    to: SqlType,
+    env: &CastEnvironment<'_>,
+) -> Result<Datum, ValueError> {
     match (value, from.scalar, to.scalar) {
         (Datum::Array(texts), _, Scalar::Hstore) => {
             crate::library::extensions::hstore::of_array(texts)

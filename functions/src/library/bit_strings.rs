@@ -29,7 +29,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
             Ok(Datum::Int4(strings::position(a.text(0)?, a.text(1)?)))
         }),
         row("get_bit(bit,int4) int4", |a| {
-            Ok(Datum::Int4(i32::from(a.text(0)?.as_bytes()[place(a)?] == b'1')))
+            Ok(Datum::Int4(i32::from(a.text(0)?.as_bytes()[bit_position(a)?] == b'1')))
         }),
         row("set_bit(bit,int4,int4) bit", set_bit),
         row("substring(bit,int4) bit", |a| text(strings::substring(a.text(0)?, a.int4(1)?, None)?)),
@@ -55,8 +55,8 @@ fn count(args: &Args<'_>) -> Value {
     Ok(Datum::Int4(args.text(0)?.len() as i32))
 }
 
-/// The place of a bit that an argument numbers from the left.
-fn place(args: &Args<'_>) -> Result<usize, ValueError> {
+/// The position of a bit that an argument numbers from the left.
+fn bit_position(args: &Args<'_>) -> Result<usize, ValueError> {
     let (length, index) = (args.text(0)?.len(), args.int4(1)?);
     match usize::try_from(index).ok().filter(|at| *at < length) {
         Some(at) => Ok(at),
@@ -71,7 +71,7 @@ fn place(args: &Args<'_>) -> Result<usize, ValueError> {
 }
 
 fn set_bit(args: &Args<'_>) -> Value {
-    let at = place(args)?;
+    let at = bit_position(args)?;
     let bit = match args.int4(2)? {
         0 => "0",
         1 => "1",

@@ -112,7 +112,7 @@ fn refuse_beyond(length: i32, limit: i32) -> Result<(), ValueError> {
     }
 }
 
-/// The first argument fitted to the modifier that the second is, if it applies. A third tells
+/// The first argument fitted to the modifier that the second is, if it applies. A third says
 /// whether the cast is explicit.
 fn fitted(args: &Args<'_>, scalar: Scalar, applies: bool) -> Result<Datum, ValueError> {
     let value = args.value(0).clone();

@@ -107,7 +107,9 @@ macro_rules! definitions {
                 $(let $b = <$B as Argument>::read(args, 1)?;)?
                 checked(|| -> $R { $body }).map(Answer::datum)
             };
-            out.extend([$($name),+].map(|name| row(&format!("{name}({types}) {}", <$R as Answer>::TYPE), body)));
+            out.extend([$($name),+].map(|name| {
+                row(&format!("{name}({types}) {}", <$R as Answer>::TYPE), body)
+            }));
         })*
         out
     }};
@@ -201,8 +203,10 @@ fn nearest() -> Vec<Definition> {
         "##" (a: Point, b: Line) -> Option<Point> = near(b.nearest(a));
         "##" (a: Point, b: Segment) -> Option<Point> = near(b.nearest(a));
         "##" (a: Point, b: Rectangle) -> Option<Point> = near(b.nearest(a));
-        "##" (a: Line, b: Segment) -> Option<Point> = if b.slope().0 == a.slope().0 { None } else { near(b.nearest_to_line(a)) };
-        "##" (a: Segment, b: Segment) -> Option<Point> = if a.slope().0 == b.slope().0 { None } else { near(b.nearest_to_segment(a)) };
+        "##" (a: Line, b: Segment) -> Option<Point> =
+            if b.slope().0 == a.slope().0 { None } else { near(b.nearest_to_line(a)) };
+        "##" (a: Segment, b: Segment) -> Option<Point> =
+            if a.slope().0 == b.slope().0 { None } else { near(b.nearest_to_segment(a)) };
         "##" (a: Segment, b: Rectangle) -> Option<Point> = near(b.nearest_to_segment(a));
     }
 }
@@ -248,8 +252,10 @@ fn boxes() -> Vec<Definition> {
         "#" (a: Rectangle, b: Rectangle) -> Option<Rectangle> = a.intersection(b);
         "+" (a: Rectangle, b: Point) -> Rectangle = a.map(|corner| corner.plus(b));
         "-" (a: Rectangle, b: Point) -> Rectangle = a.map(|corner| corner.minus(b));
-        "*" (a: Rectangle, b: Point) -> Rectangle = Rectangle::between(a.high.times(b), a.low.times(b));
-        "/" (a: Rectangle, b: Point) -> Rectangle = Rectangle::between(a.high.over(b), a.low.over(b));
+        "*" (a: Rectangle, b: Point) -> Rectangle =
+            Rectangle::between(a.high.times(b), a.low.times(b));
+        "/" (a: Rectangle, b: Point) -> Rectangle =
+            Rectangle::between(a.high.over(b), a.low.over(b));
         "@@" "center" "point" (a: Rectangle) -> Point = a.center();
         "area" (a: Rectangle) -> Real = a.area();
         "height" (a: Rectangle) -> Real = a.height();

@@ -29,7 +29,7 @@ pub(crate) fn part_type(ty: SqlType) -> Option<SqlType> {
 }
 
 /// Where a part of so many bytes is in a figure.
-fn place(figure: &[u8], index: i32, size: usize) -> Option<std::ops::Range<usize>> {
+fn part_range(figure: &[u8], index: i32, size: usize) -> Option<std::ops::Range<usize>> {
     let start = usize::try_from(index).ok()?.checked_mul(size)?;
     (start + size <= figure.len()).then(|| start..start + size)
 }
@@ -38,7 +38,8 @@ fn read(args: &Args<'_>) -> Result<Datum, ValueError> {
     let figure = args.bytes(0)?;
     let is_number = args.call.result.scalar == Scalar::Float8;
     let size = if is_number { NUMBER } else { 2 * NUMBER };
-    let Some(part) = place(figure, args.int4(1)?, size).and_then(|place| figure.get(place)) else {
+    let Some(part) = part_range(figure, args.int4(1)?, size).and_then(|range| figure.get(range))
+    else {
         return Ok(Datum::Null);
     };
     Ok(match part.first_chunk::<NUMBER>() {
@@ -63,9 +64,9 @@ fn write(args: &Args<'_>) -> Result<Datum, ValueError> {
         Datum::Float8(number) => number.to_be_bytes().to_vec(),
         _ => args.bytes(1)?.to_vec(),
     };
-    let Some(place) = place(&figure, args.int4(2)?, part.len()) else {
+    let Some(range) = part_range(&figure, args.int4(2)?, part.len()) else {
         return fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "array subscript out of range");
     };
-    figure[place].copy_from_slice(&part);
+    figure[range].copy_from_slice(&part);
     Ok(Datum::Bytea(figure.into()))
 }

@@ -9,7 +9,7 @@ use types::value::hashing;
 
 use crate::definition::{Args, Definition, row};
 
-/// The hash functions with their types; behind each name `extended` or `_extended` names the one
+/// The hash functions with their types; after each name `extended` or `_extended` names the one
 /// with a seed.
 const HASHES: &[(&str, &str)] = &[
     ("hash_array", "anyarray"),
@@ -85,7 +85,7 @@ const COMPARISONS: &[(&str, &str)] = &[
     ("xid8cmp", "xid8,xid8"),
 ];
 
-/// What stands before `larger` and `smaller`, with the type.
+/// What comes before `larger` and `smaller`, with the type.
 const EXTREMES: &[(&str, &str)] = &[
     ("bpchar_", "bpchar"),
     ("cash", "money"),

@@ -116,7 +116,7 @@ fn hardware() -> Vec<Definition> {
     out
 }
 
-/// An inet or a cidr as a value of the other type: a cidr has no bits behind its mask.
+/// An inet or a cidr as a value of the other type: a cidr has no bits after its mask.
 pub(crate) fn cast(bytes: &[u8], to: Scalar) -> Option<Datum> {
     let value = Inet::from_bytes(bytes)?;
     let value = if to == Scalar::Cidr { value.network() } else { value };

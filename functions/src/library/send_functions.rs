@@ -6,7 +6,8 @@ use types::value::binary;
 use crate::definition::{Definition, row};
 
 /// Their names with the types that they take.
-const SENDERS: &str = "bit_send bit;boolsend bool;box_send box;bpcharsend bpchar;byteasend bytea;cash_send \
+const SENDERS: &str = "bit_send bit;boolsend bool;box_send box;bpcharsend bpchar;\
+     byteasend bytea;cash_send \
      money;charsend char;cidr_send cidr;cidsend cid;circle_send circle;date_send date;float4send \
      float4;float8send float8;inet_send inet;int2send int2;int4send int4;int8send \
      int8;interval_send interval;json_send json;jsonb_send jsonb;jsonpath_send jsonpath;line_send \

@@ -56,36 +56,67 @@ pub(crate) fn on_columns(
 
 macro_rules! integers {
     ($out:ident: $($ty:literal $name:literal $variant:ident $reader:ident;)*) => {$(
-        $out.push(columns(concat!("+(", $ty, ",", $ty, ") ", $ty), |_, a| on_columns(a, numeric::add, $name)));
-        $out.push(columns(concat!("-(", $ty, ",", $ty, ") ", $ty), |_, a| on_columns(a, numeric::sub, $name)));
-        $out.push(columns(concat!("*(", $ty, ",", $ty, ") ", $ty), |_, a| on_columns(a, numeric::mul, $name)));
-        $out.push(columns(concat!("/(", $ty, ",", $ty, ") ", $ty), |_, a| on_columns(a, numeric::div, $name)));
-        $out.push(columns(concat!("%(", $ty, ",", $ty, ") ", $ty), |_, a| on_columns(a, numeric::rem, $name)));
-        $out.push(columns(concat!("mod(", $ty, ",", $ty, ") ", $ty), |_, a| on_columns(a, numeric::rem, $name)));
+        $out.push(columns(concat!("+(", $ty, ",", $ty, ") ", $ty), |_, a| {
+            on_columns(a, numeric::add, $name)
+        }));
+        $out.push(columns(concat!("-(", $ty, ",", $ty, ") ", $ty), |_, a| {
+            on_columns(a, numeric::sub, $name)
+        }));
+        $out.push(columns(concat!("*(", $ty, ",", $ty, ") ", $ty), |_, a| {
+            on_columns(a, numeric::mul, $name)
+        }));
+        $out.push(columns(concat!("/(", $ty, ",", $ty, ") ", $ty), |_, a| {
+            on_columns(a, numeric::div, $name)
+        }));
+        $out.push(columns(concat!("%(", $ty, ",", $ty, ") ", $ty), |_, a| {
+            on_columns(a, numeric::rem, $name)
+        }));
+        $out.push(columns(concat!("mod(", $ty, ",", $ty, ") ", $ty), |_, a| {
+            on_columns(a, numeric::rem, $name)
+        }));
         $out.push(columns(concat!("-(", $ty, ") ", $ty), |_, a| negate(a, $name)));
         $out.push(build(concat!("+(", $ty, ") ", $ty), same));
         for name in ["@", "abs"] {
             $out.push(row(&format!("{name}({0}) {0}", $ty), |a| {
-                a.$reader(0)?.checked_abs().map(Datum::$variant).ok_or_else(|| ValueError::out_of_range($name))
+                a.$reader(0)?
+                    .checked_abs()
+                    .map(Datum::$variant)
+                    .ok_or_else(|| ValueError::out_of_range($name))
             }));
         }
-        $out.push(row(concat!("&(", $ty, ",", $ty, ") ", $ty), |a| Ok(Datum::$variant(a.$reader(0)? & a.$reader(1)?))));
-        $out.push(row(concat!("|(", $ty, ",", $ty, ") ", $ty), |a| Ok(Datum::$variant(a.$reader(0)? | a.$reader(1)?))));
-        $out.push(row(concat!("#(", $ty, ",", $ty, ") ", $ty), |a| Ok(Datum::$variant(a.$reader(0)? ^ a.$reader(1)?))));
+        $out.push(row(concat!("&(", $ty, ",", $ty, ") ", $ty), |a| {
+            Ok(Datum::$variant(a.$reader(0)? & a.$reader(1)?))
+        }));
+        $out.push(row(concat!("|(", $ty, ",", $ty, ") ", $ty), |a| {
+            Ok(Datum::$variant(a.$reader(0)? | a.$reader(1)?))
+        }));
+        $out.push(row(concat!("#(", $ty, ",", $ty, ") ", $ty), |a| {
+            Ok(Datum::$variant(a.$reader(0)? ^ a.$reader(1)?))
+        }));
         $out.push(row(concat!("~(", $ty, ") ", $ty), |a| Ok(Datum::$variant(!a.$reader(0)?))));
     )*};
 }
 
 macro_rules! floats {
     ($out:ident: $($ty:literal $arrow:ident $variant:ident $reader:ident;)*) => {$(
-        $out.push(columns(concat!("+(", $ty, ",", $ty, ") ", $ty), |_, a| float_op::<$arrow>(a, |x, y| checked(x + y, x, y))));
-        $out.push(columns(concat!("-(", $ty, ",", $ty, ") ", $ty), |_, a| float_op::<$arrow>(a, |x, y| checked(x - y, x, y))));
-        $out.push(columns(concat!("*(", $ty, ",", $ty, ") ", $ty), |_, a| float_op::<$arrow>(a, |x, y| product(x, y))));
-        $out.push(columns(concat!("/(", $ty, ",", $ty, ") ", $ty), |_, a| float_op::<$arrow>(a, |x, y| quotient(x, y))));
+        $out.push(columns(concat!("+(", $ty, ",", $ty, ") ", $ty), |_, a| {
+            float_op::<$arrow>(a, |x, y| checked(x + y, x, y))
+        }));
+        $out.push(columns(concat!("-(", $ty, ",", $ty, ") ", $ty), |_, a| {
+            float_op::<$arrow>(a, |x, y| checked(x - y, x, y))
+        }));
+        $out.push(columns(concat!("*(", $ty, ",", $ty, ") ", $ty), |_, a| {
+            float_op::<$arrow>(a, |x, y| product(x, y))
+        }));
+        $out.push(columns(concat!("/(", $ty, ",", $ty, ") ", $ty), |_, a| {
+            float_op::<$arrow>(a, |x, y| quotient(x, y))
+        }));
         $out.push(columns(concat!("-(", $ty, ") ", $ty), |_, a| negate(a, $ty)));
         $out.push(build(concat!("+(", $ty, ") ", $ty), same));
         for name in ["@", "abs"] {
-            $out.push(row(&format!("{name}({0}) {0}", $ty), |a| Ok(Datum::$variant(a.$reader(0)?.abs()))));
+            $out.push(row(&format!("{name}({0}) {0}", $ty), |a| {
+                Ok(Datum::$variant(a.$reader(0)?.abs()))
+            }));
         }
     )*};
 }

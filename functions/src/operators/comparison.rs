@@ -207,7 +207,7 @@ fn date_key(beside: SqlType) -> &'static str {
     }
 }
 
-/// Dates as timestamps for a comparison: one beyond these stands between the last of them and
+/// Dates as timestamps for a comparison: one beyond these comes between the last of them and
 /// infinity.
 fn midnights(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
     kernels::unary::<Date32Type, TimestampMicrosecondType>(
@@ -264,8 +264,8 @@ fn padded(left: &TypedExpr, right: &TypedExpr) -> Option<(TypedExpr, TypedExpr)>
     let fit = |e: &TypedExpr, length: usize, ty: SqlType| match constant(&e.expr, e.ty)? {
         Datum::Text(text) => {
             let trimmed = text.trim_end_matches(' ');
-            let blanks = length.checked_sub(trimmed.chars().count())?;
-            Some(literal(&Datum::Text(format!("{trimmed}{}", " ".repeat(blanks))), ty))
+            let padding = length.checked_sub(trimmed.chars().count())?;
+            Some(literal(&Datum::Text(format!("{trimmed}{}", " ".repeat(padding))), ty))
         }
         _ => None,
     };

@@ -1,8 +1,8 @@
-//! What stands for a value when it is compared bytewise: in comparisons, sorting and grouping.
+//! Keys that represent values in bytewise comparisons: in comparisons, sorting and grouping.
 //!
 //! Most types compare as Arrow does. The others get a key: floats (zeros are equal, NaNs are
 //! equal), numerics in byte form (without the display scale), intervals (their length),
-//! character(n) (without trailing blanks), citext (in lower case), jsonb and arrays (bytes whose
+//! character(n) (without trailing spaces), citext (in lower case), jsonb and arrays (bytes whose
 //! order is theirs).
 
 use std::sync::Arc;

@@ -15,7 +15,7 @@ use crate::aggregates::{AggregateCall, SortKey, float_extremes};
 use crate::context::{CastContext, ExprContext};
 use crate::error::{FunctionError, Result};
 use crate::resolve::coercion::{coerce, settle_unknown};
-use crate::resolve::overloads::{Selection, select};
+use crate::resolve::overloads::{Candidate, Selection, select};
 use crate::resolve::sort_keys::{group_key_expr, sort_key_expr};
 use crate::typed_expr::{TypedExpr, type_list};
 
@@ -24,7 +24,7 @@ pub fn is_aggregate(name: &str) -> bool {
     !table::named(name).is_empty()
 }
 
-/// Whether one of the server's own aggregates takes values of these types, and just these; `None`:
+/// Whether one of the built-in aggregates takes values of these types, and just these; `None`:
 /// none does.
 pub fn takes(cx: &ExprContext<'_>, name: &str, types: &[SqlType]) -> Option<bool> {
     crate::resolve::overloads::takes(cx.casts(), table::named(name), types)
@@ -66,6 +66,10 @@ fn undefined(name: &str, args: &[TypedExpr]) -> FunctionError {
     FunctionError::UndefinedFunction(format!("{name}({})", type_list(args)))
 }
 
+fn ambiguous(name: &str, args: &[TypedExpr]) -> FunctionError {
+    FunctionError::AmbiguousFunction(format!("{name}({})", type_list(args)))
+}
+
 fn wrong(sqlstate: SqlState, message: String) -> FunctionError {
     FunctionError::WrongUse { sqlstate, message }
 }
@@ -86,28 +90,7 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
         }
         call.args.extend(call.order_by.iter().map(SortKey::value));
     }
-    let types: Vec<SqlType> = call.args.iter().map(|a| a.ty).collect();
-    let candidate = match select(cx.casts(), table::named(&call.name), &types) {
-        Selection::Found(candidate) => candidate,
-        Selection::Nothing => return Err(undefined(&call.name, &call.args)),
-        Selection::Ambiguous => {
-            return Err(FunctionError::AmbiguousFunction(format!(
-                "{}({})",
-                call.name,
-                type_list(&call.args)
-            )));
-        }
-    };
-    if table::is_ordered_set(&call.name) != call.within_group {
-        let message = match call.within_group {
-            true => format!(
-                "{} is not an ordered-set aggregate, so it cannot have WITHIN GROUP",
-                call.name
-            ),
-            false => format!("WITHIN GROUP is required for ordered-set aggregate {}", call.name),
-        };
-        return Err(wrong(SqlState::WRONG_OBJECT_TYPE, message));
-    }
+    let candidate = select_overload(cx, &call)?;
     let (args, result) =
         crate::resolve::overloads::cast_arguments(cx, &candidate, call.args.clone())?;
     let definition = candidate.definition;
@@ -133,15 +116,7 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
             };
             let result =
                 TypedExpr { expr: arg.expr.clone(), ty: result, decimal: arg.decimal, collation };
-            let (key, shown): (_, fn(Expr) -> Expr) = match (collation.rules(), arg.ty.scalar) {
-                (Some(rules), _) => {
-                    (crate::collation::extreme_key(&arg, rules).expr, crate::collation::text_of)
-                }
-                (_, Scalar::Float8) => (float_extremes::rank(arg.expr), float_extremes::float8_of),
-                (_, Scalar::Float4) => (float_extremes::rank(arg.expr), float_extremes::float4_of),
-                _ => (arg.expr, identity),
-            };
-            Ok(Resolved { function: function(), args: vec![key], distinct: false, result, shown })
+            Ok(native_extreme(*function, arg, result))
         }
         Implementation::Rows(_)
             if matches!(&*call.name, "min" | "max") && collation.rules().is_some() =>
@@ -153,17 +128,13 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
         }
         Implementation::Rows(kind) => {
             // Sums of floats round at each step.
-            let mut order =
-                if kind.ordered || matches!(result.scalar, Scalar::Float4 | Scalar::Float8) {
-                    call.order_by
-                } else {
-                    Vec::new()
-                };
+            let is_float = matches!(result.scalar, Scalar::Float4 | Scalar::Float8);
+            let mut order = if kind.ordered || is_float { call.order_by } else { Vec::new() };
             let distinct = call.distinct && kind.counts_duplicates;
             if distinct
                 && (!order.is_empty() || kind.document.is_some() || collation.rules().is_some())
             {
-                // The values are ordered and told apart, not what is made of them.
+                // The values are ordered and deduplicated, not what is made of them.
                 order.extend(given.into_iter().map(|expr| SortKey {
                     expr,
                     descending: false,
@@ -174,6 +145,44 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
             Ok(Resolved { result: resolved.result.collated(collation), ..resolved })
         }
     }
+}
+
+/// Chooses the definition that a call means, and checks its use of WITHIN GROUP.
+fn select_overload(cx: &ExprContext<'_>, call: &AggregateCall) -> Result<Candidate> {
+    let types: Vec<SqlType> = call.args.iter().map(|a| a.ty).collect();
+    let candidate = match select(cx.casts(), table::named(&call.name), &types) {
+        Selection::Found(candidate) => candidate,
+        Selection::Nothing => return Err(undefined(&call.name, &call.args)),
+        Selection::Ambiguous => return Err(ambiguous(&call.name, &call.args)),
+    };
+    if table::is_ordered_set(&call.name) != call.within_group {
+        let message = match call.within_group {
+            true => format!(
+                "{} is not an ordered-set aggregate, so it cannot have WITHIN GROUP",
+                call.name
+            ),
+            false => format!("WITHIN GROUP is required for ordered-set aggregate {}", call.name),
+        };
+        return Err(wrong(SqlState::WRONG_OBJECT_TYPE, message));
+    }
+    Ok(candidate)
+}
+
+/// DataFusion's `min` or `max`, over a key that sorts as PostgreSQL sorts the argument.
+fn native_extreme(
+    function: fn() -> Arc<AggregateUDF>,
+    arg: TypedExpr,
+    result: TypedExpr,
+) -> Resolved {
+    let (key, shown): (_, fn(Expr) -> Expr) = match (result.collation.rules(), arg.ty.scalar) {
+        (Some(rules), _) => {
+            (crate::collation::extreme_key(&arg, rules).expr, crate::collation::text_of)
+        }
+        (_, Scalar::Float8) => (float_extremes::rank(arg.expr), float_extremes::float8_of),
+        (_, Scalar::Float4) => (float_extremes::rank(arg.expr), float_extremes::float4_of),
+        _ => (arg.expr, identity),
+    };
+    Resolved { function: function(), args: vec![key], distinct: false, result, shown }
 }
 
 fn count(args: Vec<Expr>, distinct: bool) -> Resolved {

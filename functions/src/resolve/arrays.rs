@@ -1,39 +1,30 @@
-//! Arrays as the syntax knows them: `ARRAY[…]`, subscripts, `= ANY`, `<> ALL`, and the keyword
-//! VARIADIC.
+//! Array syntax: `ARRAY[…]`, subscripts, and the keyword VARIADIC.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
-use std::sync::Arc;
 
 use common::array::{Array, DIMENSIONS_MAX};
-use common::columns::cell;
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::arrow::array::{Array as _, AsArray, BooleanArray};
-use datafusion::error::Result as DataFusionResult;
-use datafusion::logical_expr::expr::InList;
-use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
+use datafusion::logical_expr::Expr;
 use types::error::ValueError;
 use types::value::array;
 
 use crate::casts::canonical;
-use crate::collation::{common_collation, of_call};
+use crate::collation::common_collation;
 use crate::context::{CastContext, ExprContext};
-use crate::definition::{ArgType, Args, Call, Definition, columns, fail, row};
-use crate::error::{FunctionError, Result, internal, raise, raise_row};
+use crate::definition::{Args, Definition, fail, row};
+use crate::error::{FunctionError, Result};
 use crate::library::geometry_subscripts::{self, PART, WITH_PART};
-use crate::literals::{constant, fold, literal, null};
-use crate::operators::keys::write_key_by;
+use crate::literals::{fold, literal, null};
 use crate::resolve::binary_operator;
 use crate::resolve::coercion::coerce;
-use crate::resolve::common_types::{common_type, of_two};
-use crate::resolve::overloads::{Selection, select_operator};
-use crate::resolve::registry::{call_collated, call_hidden};
+use crate::resolve::common_types::common_type;
+use crate::resolve::registry::call_hidden;
 use crate::typed_expr::{TypedExpr, type_word};
 
 pub(crate) fn definitions() -> Vec<Definition> {
-    let mut out = vec![
+    vec![
         row("array_of(variadic any) any", |a| Ok(Datum::Array(a.values.to_vec().into())))
             .nullable()
             .hidden(),
@@ -42,28 +33,17 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row(SLICE, slice).hidden(),
         row(ASSIGN_ELEMENT, assign_element).nullable().hidden(),
         row(ASSIGN_SLICE, assign_slice).nullable().hidden(),
-    ];
-    for op in ELEMENT_OPERATORS {
-        for quantifier in ["any", "all"] {
-            let signature = format!("{quantifier} {op}(any,anyarray) bool");
-            out.push(columns(&signature, quantified).nullable().hidden());
-        }
-    }
-    out
+    ]
 }
 
-/// The operators that ANY and ALL apply to elements one at a time.
-const ELEMENT_OPERATORS: &[&str] =
-    &["=", "<>", "<", "<=", ">", ">=", "~~", "!~~", "~~*", "!~~*", "~", "!~", "~*", "!~*"];
-
 const ELEMENT: &str = "array_element(anyarray,variadic int4) anyelement";
-/// The text tells which bounds are open: a letter for each, `o` for open. The numbers are the
+/// The text says which bounds are open: a letter for each, `o` for open. The numbers are the
 /// bounds in pairs.
 const SLICE: &str = "array_slice(anyarray,text,variadic int4) anyarray";
 const ASSIGN_ELEMENT: &str = "array_assign_element(anyarray,anyelement,variadic int4) anyarray";
 const ASSIGN_SLICE: &str = "array_assign_slice(anyarray,anyarray,text,variadic int4) anyarray";
 
-/// What stands in one pair of brackets.
+/// The contents of one pair of square brackets.
 #[derive(Clone, Debug)]
 pub enum Subscript {
     /// `[index]`
@@ -175,8 +155,8 @@ fn hstore_key(cx: &ExprContext<'_>, subscripts: &[Subscript]) -> Result<TypedExp
 fn character(cx: &ExprContext<'_>, name: TypedExpr, index: TypedExpr) -> Result<TypedExpr> {
     let number = |value| literal(&Datum::Int4(value), Scalar::Int4.into());
     let text = coerce(cx, name, Scalar::Text.into(), CastContext::Explicit)?;
-    let place = binary_operator(cx, "+", index, number(1))?;
-    let one = crate::resolve::call(cx, "substr", vec![text, place, number(1)], false)?;
+    let position = binary_operator(cx, "+", index, number(1))?;
+    let one = crate::resolve::call(cx, "substr", vec![text, position, number(1)], false)?;
     coerce(cx, one, Scalar::Char.into(), CastContext::Explicit)
 }
 
@@ -251,7 +231,8 @@ fn assign_in_json(
 ) -> Result<TypedExpr> {
     let (mut steps, mut kinds) = (Vec::with_capacity(subscripts.len()), String::new());
     for subscript in subscripts {
-        let is_number = matches!(&subscript, Subscript::Index(step) if matches!(step.ty.scalar, Scalar::Int2 | Scalar::Int4));
+        let is_number = matches!(&subscript, Subscript::Index(step)
+            if matches!(step.ty.scalar, Scalar::Int2 | Scalar::Int4));
         kinds.push(if is_number { 'i' } else { 'k' });
         steps.push(json_step(cx, subscript)?);
     }
@@ -365,10 +346,10 @@ fn numbers(args: &Args<'_>, from: usize) -> Result<Vec<i32>, ValueError> {
 
 fn element(args: &Args<'_>) -> Result<Datum, ValueError> {
     let array = args.array(0)?;
-    Ok(array.position(&numbers(args, 1)?).map_or(Datum::Null, |place| array[place].clone()))
+    Ok(array.position(&numbers(args, 1)?).map_or(Datum::Null, |position| array[position].clone()))
 }
 
-/// The bounds behind the text that tells which are open.
+/// The bounds after the text that says which are open.
 fn bounds_of(args: &Args<'_>, text: usize) -> Result<Vec<array::Bounds>, ValueError> {
     let mut bounds = args
         .text(text)?
@@ -412,220 +393,6 @@ fn assign_slice(args: &Args<'_>) -> Result<Datum, ValueError> {
         return Ok(args.value(0).clone());
     }
     array::assign_slice(&array, &bounds_of(args, 2)?, args.array(1)?).map(Datum::Array)
-}
-
-/// `left op ANY (array)`, or `ALL`.
-pub fn any_all(
-    cx: &ExprContext<'_>,
-    left: TypedExpr,
-    op: &str,
-    array: TypedExpr,
-    all: bool,
-) -> Result<TypedExpr> {
-    let op = if op == "!=" { "<>" } else { op };
-    // Patterns are applied here to texts as they are.
-    let is_text = |ty: SqlType| {
-        matches!(ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Name | Scalar::Unknown)
-    };
-    if !ELEMENT_OPERATORS.contains(&op)
-        || op.contains('~') && !(is_text(left.ty) && is_text(array.ty))
-    {
-        return Err(FunctionError::Unsupported(format!(
-            "{op} {}",
-            if all { "ALL" } else { "ANY" }
-        )));
-    }
-    let array = if array.is_unknown() {
-        let element =
-            if left.is_unknown() { Scalar::Text.into() } else { left.ty.without_typmod() };
-        coerce(cx, array, SqlType::array_of(element), CastContext::Implicit)?
-    } else {
-        array
-    };
-    if !array.ty.is_array {
-        let message = "op ANY/ALL (array) requires array on right side".to_owned();
-        return Err(FunctionError::WrongUse { sqlstate: SqlState::WRONG_OBJECT_TYPE, message });
-    }
-    let collation = of_call(op, &[left.clone(), array.clone()])?;
-    if let Some(list) = as_list(cx, &left, op, &array, all)? {
-        return Ok(list);
-    }
-    let element = array.ty.element();
-    let common = match left.is_unknown() {
-        true => Some(element.without_typmod()),
-        false => operand_type(cx, op, [left.ty, element]).or_else(|| of_two(left.ty, element)),
-    };
-    let undefined = || {
-        FunctionError::UndefinedOperator(format!(
-            "{} {op} {}",
-            type_word(left.ty),
-            type_word(element)
-        ))
-    };
-    let common = common.ok_or_else(undefined)?;
-    // The operator must exist for the elements.
-    binary_operator(cx, op, null(common), null(common))?;
-    let left = canonical(coerce(cx, left, common, CastContext::Implicit)?);
-    let array_type = SqlType::array_of(common);
-    let array = if array.ty.without_typmod() == array_type {
-        array
-    } else {
-        coerce(cx, array, array_type, CastContext::Implicit)?
-    };
-    let quantifier = if all { "all" } else { "any" };
-    let key = format!("{quantifier} {op}(any,anyarray) bool");
-    let expr = call_collated(
-        &key,
-        collation,
-        vec![common, array_type],
-        Scalar::Bool.into(),
-        vec![left.expr, array.expr],
-    );
-    Ok(TypedExpr::new(expr, Scalar::Bool))
-}
-
-/// The one type in which an operator takes both operands: `"char"` and varchar compare as texts.
-fn operand_type(cx: &ExprContext<'_>, op: &str, types: [SqlType; 2]) -> Option<SqlType> {
-    let Selection::Found(candidate) =
-        select_operator(cx.casts(), &crate::resolve::registry::named(op, cx.extensions()), &types)
-    else {
-        return None;
-    };
-    match candidate.definition.args.as_slice() {
-        [ArgType::Exact(left), ArgType::Exact(right)] if !left.scalar.is_row() => {
-            of_two(*left, *right)
-        }
-        _ => None,
-    }
-}
-
-/// `= ANY` and `<> ALL` of constants as an IN list, whose comparisons may be looked up.
-fn as_list(
-    cx: &ExprContext<'_>,
-    left: &TypedExpr,
-    op: &str,
-    array: &TypedExpr,
-    all: bool,
-) -> Result<Option<TypedExpr>> {
-    const LIST_MAX: usize = 1000;
-    if !matches!((op, all), ("=", false) | ("<>", true)) {
-        return Ok(None);
-    }
-    let Some(Datum::Array(values)) = constant(&array.expr, array.ty) else { return Ok(None) };
-    if values.is_empty() || values.len() > LIST_MAX {
-        return Ok(None);
-    }
-    let elements = values
-        .iter()
-        .map(|value| literal(value, array.ty.element()).collated(array.collation))
-        .collect();
-    in_list(cx, left, elements, all)
-}
-
-/// `left IN (elements)` as DataFusion's list, when all elements compare with one form of the left
-/// side; `None` otherwise.
-pub fn in_list(
-    cx: &ExprContext<'_>,
-    left: &TypedExpr,
-    elements: Vec<TypedExpr>,
-    negated: bool,
-) -> Result<Option<TypedExpr>> {
-    let mut side: Option<Expr> = None;
-    let mut list = Vec::with_capacity(elements.len());
-    for element in elements {
-        let compared = binary_operator(cx, "=", left.clone(), element)?;
-        let Expr::BinaryExpr(comparison) = compared.expr else { return Ok(None) };
-        if side.as_ref().is_some_and(|before| *before != *comparison.left) {
-            return Ok(None);
-        }
-        side = Some(*comparison.left);
-        list.push(*comparison.right);
-    }
-    let Some(side) = side else { return Ok(None) };
-    Ok(Some(TypedExpr::new(
-        Expr::InList(InList { expr: Box::new(side), list, negated }),
-        Scalar::Bool,
-    )))
-}
-
-/// ANY or ALL. Rows that follow each other with one array read it once; for `= ANY` and `<> ALL`
-/// all but the first look their values up in it.
-fn quantified(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
-    let ([values, arrays], &[ty, array_type]) = (args.args.as_slice(), call.arg_types) else {
-        return Err(internal("ANY has two operands"));
-    };
-    let rows = if matches!(arrays, ColumnarValue::Scalar(_)) { 1 } else { args.number_rows };
-    let (values, arrays) = (values.to_array(args.number_rows)?, arrays.to_array(rows)?);
-    let forms =
-        arrays.as_binary_opt::<i32>().ok_or_else(|| internal("an array travels as bytes"))?;
-    let key = |value: &Datum| {
-        let mut key = Vec::new();
-        write_key_by(value, ty, call.collation, &mut key)
-            .map(|()| (!value.is_null()).then_some(key))
-            .map_err(raise)
-    };
-    let (mut array, mut keys) = (Datum::Null, HashSet::new());
-    let answer = |row: usize| {
-        let is_new = row == 0
-            || row < rows
-                && (forms.is_null(row), forms.value(row))
-                    != (forms.is_null(row - 1), forms.value(row - 1));
-        if is_new {
-            (array, keys) = (cell(&arrays, row, array_type).map_err(raise_row)?, HashSet::new());
-        }
-        let (value, Datum::Array(elements)) = (cell(&values, row, ty).map_err(raise_row)?, &array)
-        else {
-            return Ok(None);
-        };
-        if is_new || value.is_null() || !matches!(call.name, "any =" | "all <>") {
-            return one_by_one(call, &value, elements).map_err(raise);
-        }
-        if keys.is_empty() {
-            keys = elements.iter().map(key).collect::<DataFusionResult<_>>()?;
-        }
-        let is_there = keys.contains(&key(&value)?);
-        Ok((is_there || !keys.contains(&None)).then_some(is_there == (call.name == "any =")))
-    };
-    Ok(ColumnarValue::Array(Arc::new(
-        (0..args.number_rows).map(answer).collect::<DataFusionResult<BooleanArray>>()?,
-    )))
-}
-
-/// Applies the operator to each element: true or false as soon as one decides, NULL if a NULL could
-/// have.
-fn one_by_one(
-    call: &Call<'_>,
-    value: &Datum,
-    elements: &[Datum],
-) -> Result<Option<bool>, ValueError> {
-    let (quantifier, op) = call.name.split_once(' ').unwrap_or(("any", call.name));
-    let (deciding, mut unknown) = (quantifier == "any", false);
-    if value.is_null() {
-        return Ok(elements.is_empty().then_some(!deciding));
-    }
-    for element in elements {
-        unknown |= element.is_null();
-        if !element.is_null() && holds(call, value, op, element)? == deciding {
-            return Ok(Some(deciding));
-        }
-    }
-    Ok((!unknown).then_some(!deciding))
-}
-
-fn holds(call: &Call<'_>, left: &Datum, op: &str, right: &Datum) -> Result<bool, ValueError> {
-    if let (Datum::Text(text), Datum::Text(pattern), true) = (left, right, op.contains('~')) {
-        return crate::library::text::patterns::matches(op, text, pattern, call.letters());
-    }
-    let order = types::value::order::compare(left, right, call.arg_types[0], call.collation)?;
-    Ok(match op {
-        "=" => order.is_eq(),
-        "<>" => order.is_ne(),
-        "<" => order.is_lt(),
-        "<=" => order.is_le(),
-        ">" => order.is_gt(),
-        ">=" => order.is_ge(),
-        _ => return fail(SqlState::INTERNAL_ERROR, format!("{op} is not applied to elements")),
-    })
 }
 
 /// The only subscript; `None` where there are more, which find nothing.

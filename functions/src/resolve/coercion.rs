@@ -77,7 +77,7 @@ fn converted(
     built_in(cx, expr, to, context)
 }
 
-/// A cast of the server's own.
+/// A built-in cast.
 fn built_in(
     cx: &ExprContext<'_>,
     expr: TypedExpr,
@@ -106,7 +106,7 @@ fn built_in(
             format: &cx.settings.format,
             explicit: context == CastContext::Explicit,
         };
-        // One that fails may stand in a branch that is never taken.
+        // One that fails may be in a branch that is never taken.
         if let Ok(cast) = cast_value(&value, from, to, &env) {
             return Ok(constant_of(&cast, to));
         }
@@ -138,7 +138,8 @@ fn keeps_values(from: SqlType, to: SqlType) -> bool {
         return true;
     }
     if from.scalar == Scalar::Varchar && to.scalar == Scalar::Varchar {
-        return matches!((from.char_length(), to.char_length()), (Some(from), Some(to)) if from <= to);
+        return matches!((from.char_length(), to.char_length()), (Some(from), Some(to))
+            if from <= to);
     }
     from.scalar == to.scalar && from.typmod == to.typmod
 }
@@ -200,7 +201,7 @@ fn decide(
                 read => read?,
             };
             refuse_new_label(cx, &text, to)?;
-            // Elements of a domain are read as it reads them, which cuts nothing off.
+            // Elements of a domain are read as it reads them, which truncates nothing.
             let is_of_domains = to.is_array && to.alias.is_some() && !to.is_domain_over_arrays();
             let explicit = context == CastContext::Explicit && !is_of_domains;
             Ok(constant_of(

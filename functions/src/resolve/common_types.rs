@@ -9,7 +9,7 @@ use crate::resolve::coercion::coerce;
 use crate::resolve::overloads::casts_implicitly;
 use crate::typed_expr::{DecimalForm, TypedExpr, type_word};
 
-/// What [`common_type`] is told for CASE with ELSE, whose result comes first.
+/// What [`common_type`] is passed for CASE with ELSE, whose result comes first.
 pub const CASE_WITH_ELSE: &str = "CASE/ELSE";
 
 /// PostgreSQL's rule: unknown ones do not count; all must be of one category; the first wins unless
@@ -47,9 +47,9 @@ pub fn common_type(cx: &ExprContext<'_>, exprs: &[TypedExpr], what: &str) -> Res
     }
     // The chosen type must be reachable from all.
     if let Some(other) = exprs.iter().find(|e| !casts_implicitly(e.ty, common)) {
-        let place = position_of(exprs, other, what);
+        let position = position_of(exprs, other, what);
         let message = format!(
-            "{place} could not convert type {} to {}",
+            "{position} could not convert type {} to {}",
             type_word(other.ty),
             type_word(common)
         );
@@ -61,7 +61,8 @@ pub fn common_type(cx: &ExprContext<'_>, exprs: &[TypedExpr], what: &str) -> Res
     Ok(common)
 }
 
-/// Where an expression stands: CASE tells its results apart, of which that of ELSE comes first.
+/// The position of an expression: CASE distinguishes its results, of which that of ELSE comes
+/// first.
 fn position_of<'w>(exprs: &[TypedExpr], expr: &TypedExpr, what: &'w str) -> &'w str {
     match what {
         CASE_WITH_ELSE if exprs.first().is_some_and(|first| std::ptr::eq(first, expr)) => {
@@ -122,7 +123,7 @@ pub(crate) fn one_form(exprs: Vec<TypedExpr>) -> Vec<TypedExpr> {
     if !exprs.iter().any(|e| e.ty.scalar == Scalar::Numeric && !e.ty.is_array) {
         return exprs;
     }
-    // Each keeps its own digits behind the point.
+    // Each keeps its own digits after the point.
     let scales = || {
         exprs
             .iter()

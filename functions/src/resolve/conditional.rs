@@ -30,7 +30,7 @@ use crate::resolve::{
 use crate::typed_expr::TypedExpr;
 
 /// `WHEN hold(x) THEN held()` is `WHEN x IS NOT NULL THEN x` with `x` computed once. A CASE
-/// computes a THEN right behind its WHEN, for just the rows for which that holds; being volatile,
+/// computes a THEN right after its WHEN, for just the rows for which that holds; being volatile,
 /// neither is moved from there.
 const HOLD: &str = "hold(any) bool";
 const HELD: &str = "held(any) any";

@@ -1,7 +1,7 @@
 //! Calls with named arguments: `make_interval(days => 3)`.
 //!
 //! Only some functions' parameters have names, and a few of those have defaults. Named arguments
-//! are brought into their places; the places before the last that is given are filled with
+//! are brought into their positions; the positions before the last that is given are filled with
 //! defaults, those after it are left to the definitions with fewer arguments.
 
 use common::sqlstate::SqlState;
@@ -27,7 +27,7 @@ const TIMESTAMP: &[Parameter] = &[
     ("sec", None),
 ];
 
-/// The functions whose parameters have names, as pg_proc tells them.
+/// The functions whose parameters have names, as pg_proc lists them.
 const FUNCTIONS: &[(&str, &[Parameter])] = &[
     ("json_extract_path", &[("from_json", None), ("path_elems", None)]),
     ("json_extract_path_text", &[("from_json", None), ("path_elems", None)]),
@@ -119,20 +119,21 @@ pub fn arrange(
     };
     let (_, parameters) =
         FUNCTIONS.iter().find(|(function, _)| *function == name).ok_or_else(shown)?;
-    let place = |name: &str| {
+    let position = |name: &str| {
         parameters.iter().position(|(p, _)| *p == name).filter(|at| *at >= positional.len())
     };
-    let mut places: Vec<Option<&TypedExpr>> = vec![None; parameters.len()];
+    let mut positions: Vec<Option<&TypedExpr>> = vec![None; parameters.len()];
     for (name, value) in &named {
-        places[place(name).ok_or_else(shown)?] = Some(value);
+        positions[position(name).ok_or_else(shown)?] = Some(value);
     }
-    let count = places.iter().rposition(Option::is_some).map_or(positional.len(), |last| last + 1);
+    let count =
+        positions.iter().rposition(Option::is_some).map_or(positional.len(), |last| last + 1);
     if parameters[count..].iter().any(|(_, default)| default.is_none()) {
         return Err(shown());
     }
     let mut out = positional.clone();
     for at in positional.len()..count {
-        let filled = places[at]
+        let filled = positions[at]
             .cloned()
             .or_else(|| parameters[at].1.map(|default| unknown_literal(default.to_owned())));
         out.push(filled.ok_or_else(shown)?);

@@ -346,7 +346,7 @@ pub(crate) fn cast_arguments(
             continue;
         };
         // The modifier stays on: rules may use it.
-        // Nor does a row become any record: its type tells the names of its columns.
+        // Nor does a row become any record: its type gives the names of its columns.
         let is_record =
             target == Scalar::Record.into() && arg.ty.scalar.is_row() && !arg.ty.is_array;
         cast.push(if is_record {

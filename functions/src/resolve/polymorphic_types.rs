@@ -12,7 +12,7 @@ use crate::error::{FunctionError, Result};
 use crate::resolve::common_types;
 use crate::resolve::overloads::is_open;
 
-/// What the arguments tell of both families.
+/// What the arguments determine of both families.
 #[derive(Default)]
 pub(crate) struct Polymorphs {
     exact: Family,
@@ -68,7 +68,8 @@ impl Polymorphs {
             .then_some(found)
     }
 
-    /// The type that one of the signature is; 42804 when nothing tells, 42704 for arrays of arrays.
+    /// The type that one of the signature is; 42804 when nothing determines it, 42704 for arrays of
+    /// arrays.
     pub(crate) fn concrete(&self, arg: ArgType) -> Result<SqlType> {
         let family = if arg.is_compatible() { &self.compatible } else { &self.exact };
         // Nothing but open arguments: `anycompatible` is text then, as the common type of open

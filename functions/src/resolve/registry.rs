@@ -40,6 +40,7 @@ fn all() -> Vec<Definition> {
         crate::operators::keys::definitions(),
         crate::collation::definitions(),
         crate::resolve::arrays::definitions(),
+        crate::resolve::quantified::definitions(),
         crate::resolve::conditional::definitions(),
         crate::resolve::row_counts::definitions(),
         crate::resolve::samples::definitions(),

@@ -104,17 +104,17 @@ impl Routine {
         let mut positions: Vec<usize> = (0..positional).collect();
         if positional > self.parameters.len() {
             let last = last.filter(|_| self.is_variadic)?;
-            positions.iter_mut().for_each(|place| *place = (*place).min(last));
+            positions.iter_mut().for_each(|position| *position = (*position).min(last));
         }
         for name in named {
-            let place = self
+            let position = self
                 .parameters
                 .iter()
                 .position(|parameter| parameter.name.as_deref() == Some(*name))?;
-            if positions.contains(&place) {
+            if positions.contains(&position) {
                 return None;
             }
-            positions.push(place);
+            positions.push(position);
         }
         let is_complete = (0..self.parameters.len())
             .all(|at| positions.contains(&at) || self.parameters[at].default.is_some());
@@ -131,14 +131,14 @@ pub enum Chosen {
         positions: Vec<usize>,
         spreads: bool,
     },
-    /// One of the server's own.
+    /// A built-in function.
     BuiltIn,
     Nothing,
     Ambiguous,
 }
 
-/// Chooses among functions of one name, and the server's own of that name (`own`), if there are
-/// any. `variadic`: the keyword stands before the last argument.
+/// Chooses among functions of one name, and the built-in ones of that name (`own`), if there are
+/// any. `variadic`: the keyword comes before the last argument.
 pub fn choose(
     cx: &ExprContext<'_>,
     routines: &[Arc<Routine>],
@@ -168,10 +168,12 @@ pub fn choose(
         let last = routine.parameters.len().saturating_sub(1);
         let spreads = routine.is_variadic && !variadic && positions.contains(&last);
         let definition = routine.definition();
-        let args = positions.iter().map(|place| match definition.args[*place] {
-            ArgType::Exact(array) if spreads && *place == last => ArgType::Exact(array.element()),
-            ArgType::AnyArray if spreads && *place == last => ArgType::AnyElement,
-            ArgType::AnyCompatibleArray if spreads && *place == last => ArgType::AnyCompatible,
+        let args = positions.iter().map(|position| match definition.args[*position] {
+            ArgType::Exact(array) if spreads && *position == last => {
+                ArgType::Exact(array.element())
+            }
+            ArgType::AnyArray if spreads && *position == last => ArgType::AnyElement,
+            ArgType::AnyCompatibleArray if spreads && *position == last => ArgType::AnyCompatible,
             other => other,
         });
         ways.push((Candidate::of(definition, args.collect()), routine, positions, spreads));
@@ -196,8 +198,8 @@ pub fn choose(
     }
 }
 
-/// The operator that operands of these types mean; `Ok(None)`: one of the server's own, which count
-/// if `with_own`, or none.
+/// The operator that operands of these types mean; `Ok(None)`: one of the built-in ones, which
+/// count if `with_own`, or none.
 pub fn choose_operator(
     cx: &ExprContext<'_>,
     operators: &[Arc<Operator>],
@@ -290,7 +292,7 @@ pub fn call_locking(number: common::ids::Oid, args: Vec<TypedExpr>, row: SqlType
 }
 
 /// The type that one of a signature with these parameters is when values of these types are given;
-/// `None` when nothing tells.
+/// `None` when nothing determines it.
 pub fn concrete(
     parameters: &[RoutineType],
     wanted: &RoutineType,

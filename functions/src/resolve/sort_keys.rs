@@ -21,15 +21,15 @@ pub fn sort_key_expr(cx: &ExprContext<'_>, expr: TypedExpr) -> Result<TypedExpr>
     order_key(expr).filter(|_| has_order).ok_or(FunctionError::Unordered(ty))
 }
 
-/// What tells equal values in GROUP BY, DISTINCT and the like; 42883 for types without an equality.
-/// It need not be of the value's type: who shows a value of the group takes the first.
+/// The key that identifies equal values in GROUP BY, DISTINCT and the like; 42883 for types without
+/// an equality. It need not be of the value's type: who shows a value of the group takes the first.
 pub fn group_key_expr(cx: &ExprContext<'_>, expr: TypedExpr) -> Result<TypedExpr> {
     let expr = settle_unknown(cx, expr)?;
     let ty = expr.ty;
     if let Some(rules) = expr.collation.rules().filter(|rules| !rules.is_deterministic) {
         return Ok(collated_key(expr, rules));
     }
-    // All values of character(n) end with as many blanks as they need.
+    // All values of character(n) end with as many spaces as they need.
     let is_own_key = if ty.is_array {
         has_one_form(ty.scalar)
     } else {

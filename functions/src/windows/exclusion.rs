@@ -1,6 +1,6 @@
 //! Window frames that DataFusion does not know, those with EXCLUDE and those that [`super::frames`]
 //! finds: a window function that computes an aggregate, or takes a value, over the rows of each
-//! row's frame that are left. Its name tells which, for plans that travel.
+//! row's frame that are left. Its name says which, for plans that travel.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub enum Exclusion {
 }
 
 impl Exclusion {
-    /// By the words behind EXCLUDE.
+    /// By the words after EXCLUDE.
     pub fn of(words: &str) -> Option<Self> {
         [Self::NoOthers, Self::CurrentRow, Self::Group, Self::Ties]
             .into_iter()
@@ -157,7 +157,7 @@ enum Inner {
         filtered: bool,
     },
     Last,
-    /// The value of the row whose number the second argument tells.
+    /// The value of the row whose number the second argument gives.
     Nth,
 }
 
@@ -248,7 +248,7 @@ struct Evaluator {
     fields: Vec<FieldRef>,
     /// The row whose turn it is.
     row: usize,
-    /// The rows that the window's order does not tell apart, in order; found with the first row.
+    /// The rows that the window's order does not distinguish, in order; found with the first row.
     peers: Vec<Range<usize>>,
     /// The frame of the row before.
     last: Range<usize>,
@@ -261,7 +261,7 @@ impl PartitionEvaluator for Evaluator {
         true
     }
 
-    /// `values` are the arguments, and behind them what the window is ordered by.
+    /// `values` are the arguments, and after them what the window is ordered by.
     fn evaluate(
         &mut self,
         values: &[ArrayRef],

@@ -1,10 +1,11 @@
 //! Frames that DataFusion does not find: those of distances between values, which PostgreSQL
 //! measures type by type, and those whose offsets are known only when the statement runs.
 //!
-//! A distance is not looked for among the values themselves. Each row has a *place* and, for each
-//! end of its frame that is a distance, a *limit*: bytes in the order of the values, computed by
-//! functions that stand among the window function's arguments ([`definitions`]). The rows of a
-//! partition are in the order of their places, so that the ends of their frames move one way only.
+//! A distance is not looked for among the values themselves. Each row has a *position* and, for
+//! each end of its frame that is a distance, a *limit*: bytes in the order of the values, computed
+//! by functions that are among the window function's arguments ([`definitions`]). The rows of a
+//! partition are in the order of their positions, so that the ends of their frames move one way
+//! only.
 
 use std::ops::Range;
 
@@ -46,7 +47,7 @@ pub enum FrameEnd {
     Following(TypedExpr),
 }
 
-/// A frame to look for: its shape, and the expressions that tell where it begins and ends.
+/// A frame to look for: its shape, and the expressions that determine where it begins and ends.
 #[derive(Clone, Debug)]
 pub struct SoughtFrame {
     pub(crate) shape: Shape,
@@ -195,14 +196,14 @@ impl Shape {
         Some(Self { units, start, end, is_descending: letters.next()? == 'd' })
     }
 
-    /// How many columns tell the frame.
+    /// How many columns describe the frame.
     pub(crate) fn columns(self) -> usize {
         usize::from(self.units == FrameUnits::Range)
             + usize::from(self.start.has_offset())
             + usize::from(self.end.has_offset())
     }
 
-    /// The frame of a row. `peers` are the groups of rows that the order does not tell apart,
+    /// The frame of a row. `peers` are the groups of rows that the order does not distinguish,
     /// `group` is the row's; `last` is the frame of the row before.
     pub(crate) fn frame(
         self,
@@ -229,10 +230,10 @@ impl Shape {
                     }
                 }
                 (Side::Preceding | Side::Following, FrameUnits::Range) => {
-                    let (places, limits) =
+                    let (position_keys, limits) =
                         (columns.first().ok_or_else(missing)?, offsets.next().ok_or_else(missing)?);
                     let from = if is_end { last.end } else { last.start };
-                    self.limit(places, limits, row, (peers, &own), from, is_end)
+                    self.limit(position_keys, limits, row, (peers, &own), from, is_end)
                 }
                 (Side::Preceding | Side::Following, _) => {
                     let offset =
@@ -263,35 +264,36 @@ impl Shape {
     /// Where a frame begins or ends that is a distance away. NULLs are near each other only.
     fn limit(
         self,
-        places: &ArrayRef,
+        position_keys: &ArrayRef,
         limits: &ArrayRef,
         row: usize,
         (peers, own): (&[Range<usize>], &Range<usize>),
         from: usize,
         is_end: bool,
     ) -> usize {
-        if places.is_null(row) {
+        if position_keys.is_null(row) {
             return if is_end { own.end } else { own.start };
         }
         let values = |group: Option<&Range<usize>>| {
-            group.filter(|group| places.is_null(group.start)).cloned()
+            group.filter(|group| position_keys.is_null(group.start)).cloned()
         };
         let first = values(peers.first()).map_or(0, |nulls| nulls.end);
-        let past = values(peers.last()).map_or(places.len(), |nulls| nulls.start);
-        let (places, limit) = (places.as_binary::<i32>(), limits.as_binary::<i32>().value(row));
+        let past = values(peers.last()).map_or(position_keys.len(), |nulls| nulls.start);
+        let (position_keys, limit) =
+            (position_keys.as_binary::<i32>(), limits.as_binary::<i32>().value(row));
         let is_before = |row: usize| {
-            let place = if self.is_descending {
-                limit.cmp(places.value(row))
+            let position_key = if self.is_descending {
+                limit.cmp(position_keys.value(row))
             } else {
-                places.value(row).cmp(limit)
+                position_keys.value(row).cmp(limit)
             };
-            if is_end { place.is_le() } else { place.is_lt() }
+            if is_end { position_key.is_le() } else { position_key.is_lt() }
         };
         (from.max(first)..past).find(|row| !is_before(*row)).unwrap_or(past)
     }
 }
 
-/// A place below all others, and the first byte of those of values.
+/// A position below all others, and the first byte of those of values.
 const BELOW: u8 = 0;
 const AMONG: u8 = 1;
 
@@ -299,7 +301,8 @@ static FAMILY: Family = Family::new(definitions);
 
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![
-        row("frame_place(any) bytea", |a| Ok(Datum::Bytea(place(a.value(0))?.into()))).hidden(),
+        row("frame_place(any) bytea", |a| Ok(Datum::Bytea(position_key(a.value(0))?.into())))
+            .hidden(),
         row("frame_limit(any,any,bool,bool,bool) bytea", limit).nullable().stable().hidden(),
         row("frame_offset(int8,bool) int8", |a| match a.value(0) {
             Datum::Null => null_offset(a.bool(1)?),
@@ -324,8 +327,8 @@ fn null_offset(is_end: bool) -> Result<Datum, ValueError> {
     fail(SqlState::NULL_VALUE_NOT_ALLOWED, message)
 }
 
-/// Where a value stands among others.
-fn place(value: &Datum) -> Result<Vec<u8>, ValueError> {
+/// The position of a value among others.
+fn position_key(value: &Datum) -> Result<Vec<u8>, ValueError> {
     let mut key = vec![AMONG];
     let whole = match value {
         Datum::Float4(v) => {
@@ -362,8 +365,8 @@ fn whole(value: &Datum) -> Option<i128> {
     }
 }
 
-/// `frame_limit(value, distance, is_less, is_upper, is_end)`: the place that far below or above a
-/// value; `is_upper`: of what is searched, the places up to there count.
+/// `frame_limit(value, distance, is_less, is_upper, is_end)`: the position that far below or above
+/// a value; `is_upper`: of what is searched, the positions up to there count.
 fn limit(args: &Args<'_>) -> Result<Datum, ValueError> {
     let (value, distance, is_less, is_upper) =
         (args.value(0), args.value(1), args.bool(2)?, args.bool(3)?);
@@ -375,7 +378,7 @@ fn limit(args: &Args<'_>) -> Result<Datum, ValueError> {
     }
     // The difference of infinities is none: everything is as near, but for what is no number.
     let everything = |infinity: Datum| {
-        Ok(Datum::Bytea(if is_upper { place(&infinity)? } else { vec![BELOW] }.into()))
+        Ok(Datum::Bytea(if is_upper { position_key(&infinity)? } else { vec![BELOW] }.into()))
     };
     let moved = match (value, distance) {
         (Datum::Float4(_) | Datum::Float8(_), Datum::Float8(distance)) => {
@@ -410,7 +413,7 @@ fn limit(args: &Args<'_>) -> Result<Datum, ValueError> {
             return Ok(Datum::Bytea(key.into()));
         }
     };
-    Ok(Datum::Bytea(place(&moved)?.into()))
+    Ok(Datum::Bytea(position_key(&moved)?.into()))
 }
 
 /// A point in time, or an interval, moved by a distance. Of times of the day, only the distance's

@@ -1,5 +1,5 @@
-//! `lag` and `lead`: the value so many rows before or behind. How many, and what stands in for a
-//! row that is not there, is told for each row.
+//! `lag` and `lead`: the value a given number of rows before or after. How many, and the default
+//! for a row that is not there, is given for each row.
 
 use std::sync::Arc;
 
@@ -82,14 +82,14 @@ impl WindowUDFImpl for Shift {
 struct Shifting(Direction);
 
 impl PartitionEvaluator for Shifting {
-    /// `values` are the value, the distance and what stands in for a row that is not there; the
+    /// `values` are the value, the distance and the default for a row that is not there; the
     /// last two may be left out.
     fn evaluate_all(&mut self, values: &[ArrayRef], num_rows: usize) -> DataFusionResult<ArrayRef> {
         let value = values.first().ok_or_else(|| internal("a value function has an argument"))?;
         let distances = values.get(1).map(|distances| distances.as_primitive::<Int32Type>());
         let nothing = new_null_array(value.data_type(), 1);
         let default = values.get(2);
-        let place = |row: usize| {
+        let position = |row: usize| {
             let distance = match distances {
                 Some(distances) if distances.is_null(row) => return (1, 0),
                 Some(distances) => i64::from(distances.value(row)),
@@ -106,9 +106,9 @@ impl PartitionEvaluator for Shifting {
                 None => (1, 0),
             }
         };
-        let places: Vec<(usize, usize)> = (0..num_rows).map(place).collect();
+        let positions: Vec<(usize, usize)> = (0..num_rows).map(position).collect();
         let sources: Vec<&dyn Array> =
             [value, &nothing].into_iter().chain(default).map(AsRef::as_ref).collect();
-        Ok(interleave(&sources, &places)?)
+        Ok(interleave(&sources, &positions)?)
     }
 }

@@ -22,8 +22,8 @@ fn gap(sums: &[u64]) -> u64 {
     sums.iter().max().unwrap() - sums.iter().min().unwrap()
 }
 
-/// Partitions of very different sizes, dealt to the emptiest worker.
-fn dealt(sizes: impl Iterator<Item = u64>, workers: usize) -> Vec<Unit> {
+/// Partitions of very different sizes, assigned to the emptiest worker.
+fn assigned(sizes: impl Iterator<Item = u64>, workers: usize) -> Vec<Unit> {
     let mut sums = vec![0; workers];
     let deal = |bytes| {
         let owner = (0..workers).min_by_key(|worker| sums[*worker]).unwrap();
@@ -47,25 +47,44 @@ fn check_growth(units: Vec<Unit>, old: usize, new: usize) {
 
 proptest! {
     #[test]
-    fn equal_partitions_are_evened_by_the_fewest_moves(owners in proptest::collection::vec(0usize..5, 0..60), bytes in 0..100 * MB) {
-        let tables = [owners.iter().map(|&owner| Unit { owner, bytes, load: 0 }).collect::<Vec<_>>()];
+    fn equal_partitions_are_evened_by_the_fewest_moves(
+        owners in proptest::collection::vec(0usize..5, 0..60),
+        bytes in 0..100 * MB
+    ) {
+        let tables =
+            [owners.iter().map(|&owner| Unit { owner, bytes, load: 0 }).collect::<Vec<_>>()];
         let moves = rebalance(&tables, 5);
         prop_assert!(gap(&by_worker(&after(&tables, &moves)[0], 5, |_| 1)) < 2);
         let mut before = by_worker(&tables[0], 5, |_| 1);
         before.sort_unstable_by(|a, b| b.cmp(a));
         let (share, spare) = (owners.len() as u64 / 5, owners.len() % 5);
-        let needed: u64 = before.iter().enumerate().map(|(at, count)| count.saturating_sub(share + u64::from(at < spare))).sum();
+        let needed: u64 = before
+            .iter()
+            .enumerate()
+            .map(|(at, count)| count.saturating_sub(share + u64::from(at < spare)))
+            .sum();
         prop_assert_eq!(moves.len() as u64, needed);
     }
 
     #[test]
-    fn unequal_partitions_are_evened_by_bytes(sizes in proptest::collection::vec(MB..200 * MB, 300..600), old in 1usize..8, new in 1usize..4) {
-        check_growth(dealt(sizes.into_iter(), old), old, new);
+    fn unequal_partitions_are_evened_by_bytes(
+        sizes in proptest::collection::vec(MB..200 * MB, 300..600),
+        old in 1usize..8,
+        new in 1usize..4
+    ) {
+        check_growth(assigned(sizes.into_iter(), old), old, new);
     }
 
     #[test]
-    fn every_table_ends_even(tables in proptest::collection::vec((proptest::collection::vec(0usize..6, 1..30), 0..50 * MB), 1..12)) {
-        let units = |(owners, bytes): &(Vec<usize>, u64)| owners.iter().map(|&owner| Unit { owner, bytes: *bytes, load: 0 }).collect();
+    fn every_table_ends_even(
+        tables in proptest::collection::vec(
+            (proptest::collection::vec(0usize..6, 1..30), 0..50 * MB),
+            1..12,
+        )
+    ) {
+        let units = |(owners, bytes): &(Vec<usize>, u64)| {
+            owners.iter().map(|&owner| Unit { owner, bytes: *bytes, load: 0 }).collect()
+        };
         let tables: Vec<Vec<Unit>> = tables.iter().map(units).collect();
         // The sixth worker leaves.
         let even = after(&tables, &rebalance(&tables, 5));
@@ -82,7 +101,7 @@ proptest! {
 #[test]
 fn a_large_cluster_grows() {
     let sizes = (0..100_000_u64).map(|at| MB + at.wrapping_mul(0x9e37_79b9_7f4a_7c15) % (255 * MB));
-    check_growth(dealt(sizes, 180), 180, 20);
+    check_growth(assigned(sizes, 180), 180, 20);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Reading the rows of COPY from chunks of any size.
 //!
-//! Two steps: find where a row ends (which may need the next chunk), then cut it into fields. A
+//! Two steps: find where a row ends (which may need the next chunk), then split it into fields. A
 //! field that has nothing to unescape is a slice of the chunk's copy; the others are unescaped into
 //! one buffer for the row. Scanning goes on where it stopped when a chunk arrives, so no byte is
 //! looked at twice. Data in another encoding becomes UTF-8 as it arrives, because a byte of a
@@ -67,7 +67,7 @@ pub struct CopyReader {
     taking: Range<usize>,
     /// Input that is not converted yet: the start of a character whose end is in the next chunk.
     unconverted: Vec<u8>,
-    /// Why conversion stopped where the buffer ends; reported after the rows before that place.
+    /// Why conversion stopped where the buffer ends; reported after the rows before that position.
     conversion_error: Option<ValueError>,
 }
 
@@ -179,14 +179,14 @@ impl CopyReader {
         }
     }
 
-    /// Tells that there is no more data, and reads the last row if it had no line end. To be called
-    /// until it answers `None`.
+    /// Signals that there is no more data, and reads the last row if it had no line end. To be
+    /// called until it answers `None`.
     pub fn finish(&mut self) -> Result<Option<CopyRow<'_>>, ValueError> {
         if self.conversion_error.is_none() && !self.unconverted.is_empty() {
             self.conversion_error =
                 self.options.encoding.decode(&self.unconverted, &mut self.buffer).err();
         }
-        // A row that a bad character cuts short is no last row.
+        // A row that a bad character truncates is no last row.
         self.finished = self.conversion_error.is_none();
         self.next_row()
     }
@@ -238,7 +238,7 @@ impl CopyReader {
         }
     }
 
-    /// At `\.`: the end of the data, after what stands before it on the line.
+    /// At `\.`: the end of the data, after what comes before it on the line.
     fn end_mark(&mut self) -> Result<Found, ValueError> {
         let after = self.buffer.get(self.at + 2).copied();
         match after {
@@ -259,7 +259,7 @@ impl CopyReader {
         if self.at == self.row {
             return Ok(Found::End);
         }
-        // The data on the line before the mark is a row; then the mark stands alone.
+        // The data on the line before the mark is a row; then the mark is alone.
         let found = Found::Row { from: self.row, to: self.at, next: self.at };
         Ok(found)
     }
@@ -371,14 +371,14 @@ impl CopyReader {
             self.at = self.row;
         }
         let data = &self.buffer[self.row..];
-        let cut_off = || bad("unexpected EOF in COPY data");
+        let unexpected_end = || bad("unexpected EOF in COPY data");
         let Some((count, _)) = data.split_first_chunk::<2>() else {
             return if !self.finished {
                 Ok(Found::NeedMore)
             } else if data.is_empty() {
                 Ok(Found::End)
             } else {
-                Err(cut_off())
+                Err(unexpected_end())
             };
         };
         let count = i16::from_be_bytes(*count);
@@ -397,12 +397,12 @@ impl CopyReader {
         for _ in 0..count {
             let length = data.get(at..at + 4).and_then(|bytes| bytes.first_chunk::<4>());
             let Some(length) = length.map(|bytes| i32::from_be_bytes(*bytes)) else {
-                return if self.finished { Err(cut_off()) } else { Ok(Found::NeedMore) };
+                return if self.finished { Err(unexpected_end()) } else { Ok(Found::NeedMore) };
             };
             at += 4;
             match usize::try_from(length) {
                 Ok(length) if data.len() < at + length => {
-                    return if self.finished { Err(cut_off()) } else { Ok(Found::NeedMore) };
+                    return if self.finished { Err(unexpected_end()) } else { Ok(Found::NeedMore) };
                 }
                 Ok(length) => {
                     self.spans.push(Span::Plain(at, at + length));

@@ -40,13 +40,13 @@ pub fn typmod(first: Option<&str>, last: Option<&str>, precision: Option<i32>) -
         ("minute", RANGE_MINUTE),
         ("second", RANGE_SECOND),
     ];
-    let place = |word: &str| FIELDS.iter().position(|(name, _)| *name == word);
+    let position = |word: &str| FIELDS.iter().position(|(name, _)| *name == word);
     let range = match (first, last) {
         (None, None) if precision.is_none() => return Some(-1),
         (None, _) => RANGE_FULL,
-        (Some(first), None) => FIELDS[place(first)?].1,
+        (Some(first), None) => FIELDS[position(first)?].1,
         (Some(first), Some(last)) => {
-            let (from, to) = (place(first)?, place(last)?);
+            let (from, to) = (position(first)?, position(last)?);
             // Months do not mix with days.
             if from >= to || from < 2 && to >= 2 {
                 return None;
@@ -62,8 +62,8 @@ pub(crate) fn out_of_range() -> ValueError {
     ValueError::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range")
 }
 
-/// Reads an interval. `typmod` is the type's modifier (-1 for none); it also tells what a number
-/// without a unit means.
+/// Reads an interval. `typmod` is the type's modifier (-1 for none); it also determines what a
+/// number without a unit means.
 pub fn parse(text: &str, typmod: i32, style: IntervalStyle) -> Result<Interval, ValueError> {
     let range = if typmod < 0 { RANGE_FULL } else { (typmod >> 16) & RANGE_FULL };
     let context = terms::Context {
@@ -84,7 +84,7 @@ pub fn parse(text: &str, typmod: i32, style: IntervalStyle) -> Result<Interval, 
     apply_typmod(interval, typmod)
 }
 
-/// Cuts fields that the modifier leaves out, and rounds the seconds.
+/// Drops fields that the modifier leaves out, and rounds the seconds.
 pub fn apply_typmod(value: Interval, typmod: i32) -> Result<Interval, ValueError> {
     if typmod < 0 {
         return Ok(value);
@@ -161,7 +161,7 @@ fn default_unit(range: i32) -> Unit {
     }
 }
 
-/// An interval cut into the fields that are printed; all have the sign of their part.
+/// An interval split into the fields that are printed; all have the sign of their part.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Parts {
     pub(crate) years: i64,

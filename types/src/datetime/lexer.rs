@@ -128,7 +128,7 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token<'_>>, FieldError> {
         let (shape, length) =
             first_match.filter(|_| found.len() < TOKENS_MAX).ok_or(FieldError::BadFormat)?;
         let mut text = Cow::Borrowed(&rest[..length]);
-        // A sign may stand apart from what it belongs to.
+        // A sign may be separated from what it belongs to.
         if text.bytes().nth(1).is_some_and(is_space) {
             text.to_mut().retain(|c| !is_space(c as u8));
         }

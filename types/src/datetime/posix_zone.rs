@@ -65,14 +65,14 @@ impl PosixZone {
         let mut bytes = [0; TEXT_MAX];
         bytes.get_mut(..text.len())?.copy_from_slice(text.as_bytes());
         let mut rest = text.as_str();
-        let place = |rest: &str| u8::try_from(text.len() - rest.len()).unwrap_or(u8::MAX);
-        let name = take_name(&mut rest, place)?;
+        let position = |rest: &str| u8::try_from(text.len() - rest.len()).unwrap_or(u8::MAX);
+        let name = take_name(&mut rest, position)?;
         let standard = Clock { offset: -i32::try_from(take_clock(&mut rest)?).ok()?, name };
         let daylight = if rest.is_empty() {
             None
         } else {
             let is_named = !rest.starts_with(['+', '-', ',']);
-            let name = take_name(&mut rest, place).filter(|_| is_named)?;
+            let name = take_name(&mut rest, position).filter(|_| is_named)?;
             let has_offset = !rest.is_empty() && !rest.starts_with(',');
             let offset = if has_offset {
                 -i32::try_from(take_clock(&mut rest)?).ok()?
@@ -175,19 +175,19 @@ impl Change {
     }
 }
 
-/// The place of a name, in letters or in `<…>`. Names may be empty.
-fn take_name(rest: &mut &str, place: impl Fn(&str) -> u8) -> Option<(u8, u8)> {
+/// The position of a name, in letters or in `<…>`. Names may be empty.
+fn take_name(rest: &mut &str, position: impl Fn(&str) -> u8) -> Option<(u8, u8)> {
     if let Some(quoted) = rest.strip_prefix('<') {
-        let from = place(quoted);
+        let from = position(quoted);
         let end = quoted.find('>')?;
-        let to = place(&quoted[end..]);
+        let to = position(&quoted[end..]);
         *rest = &quoted[end + 1..];
         return Some((from, to));
     }
-    let from = place(rest);
+    let from = position(rest);
     *rest =
         rest.trim_start_matches(|c: char| !(c.is_ascii_digit() || matches!(c, ',' | '-' | '+')));
-    Some((from, place(rest)))
+    Some((from, position(rest)))
 }
 
 /// `[+-]hh[:mm[:ss]]` in seconds.

@@ -1,5 +1,5 @@
-//! Cutting dates and times to a unit, and their distance in years, months and days: `date_trunc`,
-//! `date_bin`, `age`.
+//! Truncating dates and times to a unit, and their distance in years, months and days:
+//! `date_trunc`, `date_bin`, `age`.
 
 use common::interval::Interval;
 use common::sqlstate::SqlState;
@@ -16,7 +16,7 @@ use crate::datetime::{is_finite_timestamp, overflow, timestamp_out_of_range, zon
 use crate::error::ValueError;
 use crate::format_settings::TimeZone;
 
-/// Cuts a local time to a unit.
+/// Truncates a local time to a unit.
 fn truncated(local: i64, to: Unit) -> Option<i64> {
     let (days, time) = split(local);
     let civil = civil_from_days(days);
@@ -53,7 +53,7 @@ fn trunc_unit(name: &str, ty: Scalar) -> Result<(String, Unit), ValueError> {
     }
 }
 
-/// A unit to cut timestamps to, found once for many values.
+/// A unit to truncate timestamps to, found once for many values.
 #[derive(Clone, Copy, Debug)]
 pub struct Truncation(Unit);
 
@@ -78,15 +78,19 @@ impl Truncation {
             return Ok(timestamp);
         }
         let offset = i64::from(zone::offset_at(time_zone, timestamp)) * SECOND;
-        let cut = truncated(timestamp.saturating_add(offset), self.0)
+        let rounded_down = truncated(timestamp.saturating_add(offset), self.0)
             .ok_or_else(timestamp_out_of_range)?;
-        // Within a day the offset stays; an hour that the clock shows twice is cut where it is.
+        // Within a day the offset stays; an hour that the clock shows twice is truncated where it
+        // is.
         let within_day = matches!(
             self.0,
             Unit::Hour | Unit::Minute | Unit::Second | Unit::Millisecond | Unit::Microsecond
         );
-        let instant =
-            if within_day { cut.checked_sub(offset) } else { zone::to_utc(time_zone, cut) };
+        let instant = if within_day {
+            rounded_down.checked_sub(offset)
+        } else {
+            zone::to_utc(time_zone, rounded_down)
+        };
         instant.filter(|t| is_timestamp(*t)).ok_or_else(timestamp_out_of_range)
     }
 }

@@ -76,9 +76,9 @@ fn covered(utc_micros: i64) -> NaiveDateTime {
     date.and_time(NaiveTime::from_num_seconds_from_midnight_opt(seconds, 0).unwrap_or_default())
 }
 
-/// What the clocks of a zone that is no place show while there is no daylight saving in the whole
-/// country. The newest database takes these zones for cities, which had a time of their own before
-/// there were zones, and summers of their own between the country's laws.
+/// What the clocks of a zone that is no location show while there is no daylight saving in the
+/// whole country. The newest database takes these zones for cities, which had a time of their own
+/// before there were zones, and summers of their own between the country's laws.
 fn standard_time(tz: Tz, utc_micros: i64) -> Option<(i32, &'static str)> {
     let (hours, abbreviation, has_summers) = match tz {
         Tz::EST5EDT => (-5, "EST", true),

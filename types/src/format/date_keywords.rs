@@ -60,7 +60,7 @@ pub(crate) enum Key {
     Year(u8),
 }
 
-/// Dates are told by month and day, or by ISO weeks.
+/// Dates are given by month and day, or by ISO weeks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DateMode {
     Gregorian,
@@ -68,7 +68,7 @@ pub(crate) enum DateMode {
 }
 
 impl Key {
-    /// Whether a number stands there, so that a number before it has to have a fixed width.
+    /// Whether a number occurs there, so that a number before it has to have a fixed width.
     pub(crate) fn is_digits(self) -> bool {
         !matches!(
             self,
@@ -120,16 +120,20 @@ use Key::{
     Weekday, Year, YearWithComma, Zone, ZoneHour, ZoneMinute,
 };
 
-/// All of them: a key word stands before the shorter ones that it begins with.
+/// All of them: a key word comes before the shorter ones that it begins with.
 #[rustfmt::skip]
 static KEYWORDS: &[Keyword<Key>] = keywords! {
-    "A.D." Era(Upper, true); "A.M." HalfOfDay(Upper, true); "AD" Era(Upper, false); "AM" HalfOfDay(Upper, false);
+    "A.D." Era(Upper, true); "A.M." HalfOfDay(Upper, true); "AD" Era(Upper, false);
+    "AM" HalfOfDay(Upper, false);
     "B.C." Era(Upper, true); "BC" Era(Upper, false);
     "CC" Century;
-    "DAY" DayName(Upper); "DDD" DayOfYear; "DD" Day; "DY" DayShort(Upper); "Day" DayName(Title); "Dy" DayShort(Title); "D" Weekday;
-    "FF1" Fraction(1); "FF2" Fraction(2); "FF3" Fraction(3); "FF4" Fraction(4); "FF5" Fraction(5); "FF6" Fraction(6); "FX" Exact;
+    "DAY" DayName(Upper); "DDD" DayOfYear; "DD" Day; "DY" DayShort(Upper); "Day" DayName(Title);
+    "Dy" DayShort(Title); "D" Weekday;
+    "FF1" Fraction(1); "FF2" Fraction(2); "FF3" Fraction(3); "FF4" Fraction(4); "FF5" Fraction(5);
+    "FF6" Fraction(6); "FX" Exact;
     "HH24" Hour24; "HH12" Hour12; "HH" Hour12;
-    "IDDD" IsoDayOfYear; "ID" IsoWeekday; "IW" IsoWeek; "IYYY" IsoYear(4); "IYY" IsoYear(3); "IY" IsoYear(2); "I" IsoYear(1);
+    "IDDD" IsoDayOfYear; "ID" IsoWeekday; "IW" IsoWeek; "IYYY" IsoYear(4); "IYY" IsoYear(3);
+    "IY" IsoYear(2); "I" IsoYear(1);
     "J" Julian;
     "MI" Minute; "MM" Month; "MONTH" MonthName(Upper); "MON" MonthShort(Upper); "MS" Millisecond;
     "Month" MonthName(Title); "Mon" MonthShort(Title);
@@ -142,13 +146,16 @@ static KEYWORDS: &[Keyword<Key>] = keywords! {
     "US" Microsecond;
     "WW" Week; "W" WeekOfMonth;
     "Y,YYY" YearWithComma; "YYYY" Year(4); "YYY" Year(3); "YY" Year(2); "Y" Year(1);
-    "a.d." Era(Lower, true); "a.m." HalfOfDay(Lower, true); "ad" Era(Lower, false); "am" HalfOfDay(Lower, false);
+    "a.d." Era(Lower, true); "a.m." HalfOfDay(Lower, true); "ad" Era(Lower, false);
+    "am" HalfOfDay(Lower, false);
     "b.c." Era(Lower, true); "bc" Era(Lower, false);
     "cc" Century;
     "day" DayName(Lower); "ddd" DayOfYear; "dd" Day; "dy" DayShort(Lower); "d" Weekday;
-    "ff1" Fraction(1); "ff2" Fraction(2); "ff3" Fraction(3); "ff4" Fraction(4); "ff5" Fraction(5); "ff6" Fraction(6); "fx" Exact;
+    "ff1" Fraction(1); "ff2" Fraction(2); "ff3" Fraction(3); "ff4" Fraction(4); "ff5" Fraction(5);
+    "ff6" Fraction(6); "fx" Exact;
     "hh24" Hour24; "hh12" Hour12; "hh" Hour12;
-    "iddd" IsoDayOfYear; "id" IsoWeekday; "iw" IsoWeek; "iyyy" IsoYear(4); "iyy" IsoYear(3); "iy" IsoYear(2); "i" IsoYear(1);
+    "iddd" IsoDayOfYear; "id" IsoWeekday; "iw" IsoWeek; "iyyy" IsoYear(4); "iyy" IsoYear(3);
+    "iy" IsoYear(2); "i" IsoYear(1);
     "j" Julian;
     "mi" Minute; "mm" Month; "month" MonthName(Lower); "mon" MonthShort(Lower); "ms" Millisecond;
     "of" Offset;
@@ -168,7 +175,8 @@ pub(crate) type DateTemplate = Vec<Node<Key>>;
 /// The template, parsed.
 pub(crate) fn date_template(template: &str) -> Rc<DateTemplate> {
     thread_local! {
-        static CACHE: RefCell<TemplateCache<DateTemplate>> = const { RefCell::new(TemplateCache::new()) };
+        static CACHE: RefCell<TemplateCache<DateTemplate>> =
+            const { RefCell::new(TemplateCache::new()) };
     }
     let parsed: Result<_, std::convert::Infallible> = CACHE.with_borrow_mut(|cache| {
         cache.find(template, |text| Ok(parse(text, KEYWORDS, Kind::Dates)))

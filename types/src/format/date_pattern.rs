@@ -33,7 +33,7 @@ pub(super) enum Step {
     Whitespace,
     /// One space or punctuation character, if there is one.
     Separator,
-    /// Any character, unless surplus whitespace has taken its place.
+    /// Any character, unless surplus whitespace has replaced it.
     Filler,
     AnyCharacter,
     /// This character, and what the error calls it.
@@ -114,7 +114,8 @@ pub(super) fn refused(message: String, detail: Option<String>, hint: Option<&str
 /// The steps of a template.
 pub(super) fn steps(template: &str, rules: Rules) -> Rc<Vec<Step>> {
     thread_local! {
-        static CACHES: RefCell<[TemplateCache<Vec<Step>>; 2]> = const { RefCell::new([TemplateCache::new(), TemplateCache::new()]) };
+        static CACHES: RefCell<[TemplateCache<Vec<Step>>; 2]> =
+            const { RefCell::new([TemplateCache::new(), TemplateCache::new()]) };
     }
     let compiled = |text: &str| Ok::<_, Infallible>(compile(&date_template(text), rules));
     let Ok(steps) =

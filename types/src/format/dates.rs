@@ -242,12 +242,12 @@ fn write_roman_month(fields: &Fields, case: Case, modifiers: Modifiers, out: &mu
     let _ = write!(out, "{:<width$}", cased(roman, case));
 }
 
-/// A number padded with zeros; a sign takes a place of its own.
+/// A number padded with zeros; a sign takes a column of its own.
 fn padded(value: i64, digits: usize, modifiers: Modifiers) -> String {
     padded_as(value, digits, value, modifiers)
 }
 
-/// As [`padded`]; the sign of another number decides on the place for it.
+/// As [`padded`]; the sign of another number decides on the column for it.
 fn padded_as(value: i64, digits: usize, signed: i64, modifiers: Modifiers) -> String {
     let width = if modifiers.fill { 0 } else { digits + usize::from(signed < 0) };
     format!("{value:0width$}")

@@ -49,7 +49,8 @@ static KEYWORDS: &[Keyword<Key>] = keywords! {
     "9" Nine; "0" Zero;
     "." Point; "D" Point; "d" Point;
     "," Comma; "G" Comma; "g" Comma;
-    "MI" Minus; "mi" Minus; "PL" Plus; "pl" Plus; "SG" PlusMinus; "sg" PlusMinus; "PR" Bracket; "pr" Bracket;
+    "MI" Minus; "mi" Minus; "PL" Plus; "pl" Plus; "SG" PlusMinus; "sg" PlusMinus; "PR" Bracket;
+    "pr" Bracket;
     "SP" Ignored; "sp" Ignored; "C" Ignored; "c" Ignored; "B" Blank; "b" Blank;
     "S" AnchoredSign; "s" AnchoredSign;
     "FM" Fill; "fm" Fill; "L" Currency; "l" Currency; "V" Shift; "v" Shift;
@@ -215,7 +216,8 @@ fn check(keys: &[Key]) -> Result<Vec<Key>, ValueError> {
 /// The template, parsed and checked.
 pub(crate) fn number_template(template: &str) -> Result<Rc<NumberTemplate>, ValueError> {
     thread_local! {
-        static CACHE: RefCell<TemplateCache<NumberTemplate>> = const { RefCell::new(TemplateCache::new()) };
+        static CACHE: RefCell<TemplateCache<NumberTemplate>> =
+            const { RefCell::new(TemplateCache::new()) };
     }
     CACHE.with_borrow_mut(|cache| cache.find(template, NumberTemplate::new))
 }

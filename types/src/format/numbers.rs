@@ -229,7 +229,8 @@ fn ending(layout: &Layout, form: Ordinal) -> Result<&'static str, ValueError> {
 fn roman_numeral(value: i32) -> String {
     #[rustfmt::skip]
     const SYMBOLS: [(usize, &str); 13] = [
-        (1000, "M"), (900, "CM"), (500, "D"), (400, "CD"), (100, "C"), (90, "XC"), (50, "L"), (40, "XL"), (10, "X"), (9, "IX"), (5, "V"), (4, "IV"), (1, "I"),
+        (1000, "M"), (900, "CM"), (500, "D"), (400, "CD"), (100, "C"), (90, "XC"), (50, "L"),
+        (40, "XL"), (10, "X"), (9, "IX"), (5, "V"), (4, "IV"), (1, "I"),
     ];
     let Ok(mut rest @ 1..4000) = usize::try_from(value) else { return "#".repeat(ROMAN_WIDTH) };
     let mut numeral = String::new();

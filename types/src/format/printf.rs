@@ -45,7 +45,7 @@ enum Width {
     Argument(Option<usize>),
 }
 
-/// What stands between `%` and the letter.
+/// What comes between `%` and the letter.
 struct Specifier {
     argument: Option<usize>,
     left: bool,
@@ -72,7 +72,7 @@ impl Cursor<'_> {
         Ok(found)
     }
 
-    /// A number, if one stands here.
+    /// A number, if one occurs here.
     fn number(&mut self) -> Result<Option<i32>, ValueError> {
         let end = self.0.find(|c: char| !c.is_ascii_digit()).unwrap_or(self.0.len());
         let digits = &self.0[..end];
@@ -198,8 +198,8 @@ fn converted(value: Option<String>, letter: char) -> Result<String, ValueError> 
 }
 
 fn pad(out: &mut String, value: &str, width: usize, left: bool) -> Result<(), ValueError> {
-    let blanks = width.saturating_sub(value.chars().count());
-    if blanks > WIDTH_MAX {
+    let padding = width.saturating_sub(value.chars().count());
+    if padding > WIDTH_MAX {
         return Err(ValueError::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
             "requested length too large",
@@ -208,7 +208,7 @@ fn pad(out: &mut String, value: &str, width: usize, left: bool) -> Result<(), Va
     if left {
         out.push_str(value);
     }
-    append_repeated(out, " ", blanks);
+    append_repeated(out, " ", padding);
     if !left {
         out.push_str(value);
     }

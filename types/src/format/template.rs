@@ -13,7 +13,7 @@ pub(crate) struct Keyword<K: 'static> {
     pub(crate) key: K,
 }
 
-/// What stands before or after a key word.
+/// What comes before or after a key word.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Modifiers {
     /// FM: no padding.

@@ -156,7 +156,7 @@ impl Rectangle {
         nearest_of(self.sides().map(|side| side.nearest_to_segment(segment)))
     }
 
-    /// With both corners computed anew.
+    /// With both corners recomputed.
     pub fn map(self, change: impl Fn(Point) -> Point) -> Self {
         Self { high: change(self.high), low: change(self.low) }
     }

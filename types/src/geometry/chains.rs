@@ -53,7 +53,7 @@ impl Path {
         }
     }
 
-    /// One path behind the other; only of open ones.
+    /// One path after the other; only of open ones.
     pub fn then(mut self, other: Self) -> Option<Self> {
         if self.closed || other.closed {
             return None;
@@ -62,7 +62,7 @@ impl Path {
         Some(self)
     }
 
-    /// With all points computed anew.
+    /// With all points recomputed.
     pub fn map(self, change: impl Fn(Point) -> Point) -> Self {
         Self { points: self.points.into_iter().map(change).collect(), ..self }
     }
@@ -126,7 +126,7 @@ impl Polygon {
             && other.sides_from(0).all(|(_, side)| self.contains_segment(side))
     }
 
-    /// Whether a segment runs inside. It is cut where it meets sides; its parts are then compared
+    /// Whether a segment runs inside. It is split where it meets sides; its parts are then compared
     /// with the sides that follow.
     fn contains_segment(&self, segment: Segment) -> bool {
         let mut parts = vec![(segment, 0)];
@@ -135,10 +135,10 @@ impl Polygon {
                 match (side.contains(part.0), side.contains(part.1)) {
                     (true, true) => continue 'parts,
                     (true, false) => {
-                        parts.extend(behind_touch(part, side).map(|rest| (rest, at + 1)))
+                        parts.extend(after_touch(part, side).map(|rest| (rest, at + 1)))
                     }
                     (false, true) => parts.extend(
-                        behind_touch(Segment(part.1, part.0), side).map(|rest| (rest, at + 1)),
+                        after_touch(Segment(part.1, part.0), side).map(|rest| (rest, at + 1)),
                     ),
                     (false, false) => {
                         if let Some(point) = part.crossing(side) {
@@ -176,8 +176,8 @@ impl Polygon {
     }
 }
 
-/// What is left of a segment that begins on a side and runs along it, behind the side's end.
-fn behind_touch(segment: Segment, side: Segment) -> Option<Segment> {
+/// What is left of a segment that begins on a side and runs along it, after the side's end.
+fn after_touch(segment: Segment, side: Segment) -> Option<Segment> {
     let ends = match (segment.0.is_at(side.0), segment.0.is_at(side.1)) {
         (true, true) => return None,
         (true, false) => [Some(side.1), None],

@@ -88,12 +88,12 @@ impl Line {
         if self.crossing(other).is_some() {
             return Real::ZERO;
         }
-        let tells = |(a, b): &&(Real, Real)| {
+        let determines = |(a, b): &&(Real, Real)| {
             [a, b].iter().all(|number| !number.is_zero() && !number.0.is_nan())
         };
         let ratio = [(self.a, other.a), (self.b, other.b)]
             .iter()
-            .find(tells)
+            .find(determines)
             .map_or(Real(1.0), |(a, b)| *a / *b);
         (self.c - ratio * other.c).abs() / self.a.hypotenuse(self.b)
     }

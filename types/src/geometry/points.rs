@@ -6,7 +6,7 @@ use super::real::Real;
 impl Point {
     pub(super) const ORIGIN: Self = Self { x: Real::ZERO, y: Real::ZERO };
 
-    /// Whether both are one place.
+    /// Whether both are the same point.
     pub fn is_at(self, other: Self) -> bool {
         if [self.x, self.y, other.x, other.y].iter().any(|number| number.0.is_nan()) {
             return self.x.exactly(other.x).is_eq() && self.y.exactly(other.y).is_eq();
@@ -22,7 +22,7 @@ impl Point {
         self.y.is_below(other.y)
     }
 
-    /// Whether one stands above the other.
+    /// Whether one is above the other.
     pub fn is_vertical_to(self, other: Self) -> bool {
         self.x.is_near(other.x)
     }

@@ -85,10 +85,10 @@ impl<'a> Reader<'a> {
             return 0;
         }
         if matches!(bytes.get(end), Some(b'e' | b'E')) {
-            let behind = end + 1 + usize::from(matches!(bytes.get(end + 1), Some(b'+' | b'-')));
-            let exponent = digits(behind);
+            let after = end + 1 + usize::from(matches!(bytes.get(end + 1), Some(b'+' | b'-')));
+            let exponent = digits(after);
             if exponent > 0 {
-                end = behind + exponent;
+                end = after + exponent;
             }
         }
         end
@@ -128,7 +128,7 @@ impl<'a> Reader<'a> {
         self.next_is(b'(') && !self.rest[1..].contains(&b'(')
     }
 
-    /// Points with or without delimiters around all of them; whether these were brackets.
+    /// Points with or without delimiters around all of them; whether these were square brackets.
     fn points(
         &mut self,
         count: usize,
@@ -143,11 +143,11 @@ impl<'a> Reader<'a> {
             }
             self.rest = &self.rest[1..];
         } else if self.next_is(b'(') {
-            let mut behind = Self { rest: &self.rest[1..], ..*self };
-            behind.skip_spaces();
-            if behind.next_is(b'(') || self.opens_once() {
+            let mut after = Self { rest: &self.rest[1..], ..*self };
+            after.skip_spaces();
+            if after.next_is(b'(') || self.opens_once() {
                 enclosed = true;
-                self.rest = behind.rest;
+                self.rest = after.rest;
             }
         }
         let mut points = Vec::with_capacity(count);
@@ -248,11 +248,11 @@ pub(super) fn circle(text: &str) -> Result<Circle, ValueError> {
     let in_angles = reader.accept(b'<');
     let mut enclosed = in_angles;
     if !in_angles && reader.next_is(b'(') {
-        let mut behind = Reader { rest: &reader.rest[1..], ..reader };
-        behind.skip_spaces();
-        if behind.next_is(b'(') {
+        let mut after = Reader { rest: &reader.rest[1..], ..reader };
+        after.skip_spaces();
+        if after.next_is(b'(') {
             enclosed = true;
-            reader.rest = behind.rest;
+            reader.rest = after.rest;
         }
     }
     let center = reader.point()?;

@@ -1,4 +1,4 @@
-//! What makes a new jsonb of an old one: `||`, `-`, `#-`, `jsonb_set`, `jsonb_insert`,
+//! Functions that modify a jsonb: `||`, `-`, `#-`, `jsonb_set`, `jsonb_insert`,
 //! `jsonb_strip_nulls`, `jsonb_pretty`.
 
 use common::sqlstate::SqlState;
@@ -219,9 +219,9 @@ fn change_element(
     Ok(())
 }
 
-/// `a[…][…] = value` of an UPDATE. The steps are keys or, where `are_indexes` says so, places in
-/// arrays. What is missing on the way is made: an array for a place, an object for a key, and nulls
-/// before a place beyond an array's end.
+/// `a[…][…] = value` of an UPDATE. The steps are keys or, where `are_indexes` says so, indexes in
+/// arrays. What is missing on the way is made: an array for an index, an object for a key, and
+/// nulls before an index beyond an array's end.
 pub fn assign(
     a: Option<&str>,
     path: &[Option<&str>],
@@ -308,7 +308,7 @@ pub fn strip_nulls(a: &str) -> Result<String, ValueError> {
     Ok(without_nulls(parse_jsonb(a)?).to_text())
 }
 
-/// `json_strip_nulls`: the same, written without blanks.
+/// `json_strip_nulls`: the same, written without spaces.
 pub fn strip_nulls_of_json(a: &str) -> Result<String, ValueError> {
     let mut out = String::new();
     write_dense(&without_nulls(parse_json(a)?), &mut out);

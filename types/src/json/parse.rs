@@ -112,7 +112,7 @@ impl<'a> Reader<'a> {
         let end = (self.at.min(self.text.len())..=self.text.len())
             .find(|at| self.text.is_char_boundary(*at))
             .unwrap_or(self.text.len());
-        let (before, behind) = self.text.split_at(end);
+        let (before, after) = self.text.split_at(end);
         let line_start = before.rfind('\n').map_or(0, |at| at + 1);
         let mut start = line_start;
         while end - start >= SHOWN_BYTES_MAX {
@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
         }
         let number = before.matches('\n').count() + 1;
         let prefix = if start > line_start { "..." } else { "" };
-        let suffix = if behind.is_empty() || behind.starts_with(['\n', '\r']) { "" } else { "..." };
+        let suffix = if after.is_empty() || after.starts_with(['\n', '\r']) { "" } else { "..." };
         let context = format!("JSON data, line {number}: {prefix}{}{suffix}", &before[start..]);
         ValueError::Within { error: Box::new(error), context }
     }
@@ -455,7 +455,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// The same with the place of the key.
+    /// The same with the position of the key.
     fn each_member_raw(
         &mut self,
         mut member: impl FnMut(&mut Self, usize) -> Result<(), ValueError>,

@@ -32,25 +32,25 @@ fn head_and_parts(value: &Json) -> (usize, Vec<&Json>) {
     }
 }
 
-/// Tells each object in a document that begins at byte `start` where it begins; answers where the
+/// Reports the offset of each object in a document that begins at byte `start`; returns where the
 /// document ends.
-pub(crate) fn place_objects(
+pub(crate) fn locate_objects(
     value: &Json,
     start: usize,
-    tell: &mut impl FnMut(&Json, usize),
+    report: &mut impl FnMut(&Json, usize),
 ) -> usize {
     match value {
-        Json::Object(_) => tell(value, start.next_multiple_of(4)),
+        Json::Object(_) => report(value, start.next_multiple_of(4)),
         Json::Array(_) => {}
         scalar => return start + part(scalar, start),
     }
     let (head, parts) = head_and_parts(value);
     parts
         .into_iter()
-        .fold(start.next_multiple_of(4) + head, |end, value| place_objects(value, end, tell))
+        .fold(start.next_multiple_of(4) + head, |end, value| locate_objects(value, end, report))
 }
 
-/// What a value adds to the data behind `from` bytes.
+/// What a value adds to the data after `from` bytes.
 fn part(value: &Json, from: usize) -> usize {
     let padding = from.next_multiple_of(4) - from;
     match value {

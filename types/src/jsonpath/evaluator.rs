@@ -236,15 +236,11 @@ impl<'a> Evaluator<'a> {
                 format_args!("jsonpath {accessor} can only be applied to an {kind}"),
             )
         };
+        let needs_array = |accessor| only(SqlState::SQL_JSON_ARRAY_NOT_FOUND, accessor, "array");
         let next = match (step, &*item) {
             (Step::Key(key), Json::Object(_)) => match items::member(&item, key) {
                 Some(value) => value,
-                None => {
-                    return scope.mismatch(
-                        SqlState::SQL_JSON_MEMBER_NOT_FOUND,
-                        format_args!("JSON object does not contain key \"{key}\""),
-                    );
-                }
+                None => return missing_key(scope, key),
             },
             (Step::Key(_), _) => {
                 return only(SqlState::SQL_JSON_MEMBER_NOT_FOUND, "member accessor", "object");
@@ -255,19 +251,12 @@ impl<'a> Evaluator<'a> {
                     .try_for_each(|child| self.follow(rest, child, scope, sink));
             }
             (Step::AnyKey, _) => {
-                return only(
-                    SqlState::SQL_JSON_OBJECT_NOT_FOUND,
-                    "wildcard member accessor",
-                    "object",
-                );
+                let sqlstate = SqlState::SQL_JSON_OBJECT_NOT_FOUND;
+                return only(sqlstate, "wildcard member accessor", "object");
             }
             (Step::AnyElement, _) if self.is_lax => item,
             (Step::AnyElement, _) => {
-                return only(
-                    SqlState::SQL_JSON_ARRAY_NOT_FOUND,
-                    "wildcard array accessor",
-                    "array",
-                );
+                return needs_array("wildcard array accessor");
             }
             (Step::Elements(ranges), Json::Array(_)) => {
                 return self.subscripted(ranges, rest, &children(&item), scope, sink);
@@ -276,7 +265,7 @@ impl<'a> Evaluator<'a> {
                 return self.subscripted(ranges, rest, &[item], scope, sink);
             }
             (Step::Elements(_), _) => {
-                return only(SqlState::SQL_JSON_ARRAY_NOT_FOUND, "array accessor", "array");
+                return needs_array("array accessor");
             }
             (Step::AnyLevel { first, last }, _) => {
                 return self.descend((*first, *last), rest, item, scope, sink);
@@ -290,13 +279,11 @@ impl<'a> Evaluator<'a> {
             (Step::Datetime(template), json) => {
                 items::datetime(json, template.as_deref()).map_err(Stop::Error)?
             }
-            (Step::Method(Method::Type), json) => {
-                Cow::Owned(Json::String(items::type_name(json).to_owned()))
-            }
+            (Step::Method(Method::Type), json) => type_of(json),
             (Step::Method(Method::Size), Json::Array(elements)) => number(elements.len() as i64),
             (Step::Method(Method::Size), _) if self.is_lax => number(1_i64),
             (Step::Method(Method::Size), _) => {
-                return only(SqlState::SQL_JSON_ARRAY_NOT_FOUND, "item method .size()", "array");
+                return needs_array("item method .size()");
             }
             (Step::Method(Method::Double), _) => items::double(&item).map_err(Stop::Error)?,
             (Step::Method(Method::KeyValue), json) => {
@@ -527,4 +514,16 @@ fn rounded(method: Method, item: &Json) -> Result<Item<'static>, Stop> {
         _ => Ok(decimal::abs(&value)),
     };
     result.map(number).map_err(Stop::Error)
+}
+
+/// The result of `.type()`.
+fn type_of(json: &Json) -> Item<'static> {
+    Cow::Owned(Json::String(items::type_name(json).to_owned()))
+}
+
+fn missing_key(scope: Scope<'_, '_>, key: &str) -> Flow {
+    scope.mismatch(
+        SqlState::SQL_JSON_MEMBER_NOT_FOUND,
+        format_args!("JSON object does not contain key \"{key}\""),
+    )
 }

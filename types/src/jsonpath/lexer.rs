@@ -35,8 +35,8 @@ pub(super) fn syntax_error(near: &str) -> ValueError {
 }
 
 fn error_at(what: &str, near: &str) -> ValueError {
-    let place = if near.is_empty() { "end".to_owned() } else { format!("or near \"{near}\"") };
-    ValueError::new(SqlState::SYNTAX_ERROR, format!("{what} at {place} of jsonpath input"))
+    let location = if near.is_empty() { "end".to_owned() } else { format!("or near \"{near}\"") };
+    ValueError::new(SqlState::SYNTAX_ERROR, format!("{what} at {location} of jsonpath input"))
 }
 
 /// All tokens, each with what an error at it shows; the last is [`Token::End`].
@@ -44,20 +44,20 @@ pub(super) fn tokens(text: &str) -> Vec<(Token, String)> {
     let (mut out, mut rest) = (Vec::new(), text.trim_ascii_start());
     while let Some(first) = rest.chars().next() {
         let found = match rest.strip_prefix("/*").map(|comment| comment.split_once("*/")) {
-            Some(Some((_, behind))) => {
-                rest = behind.trim_ascii_start();
+            Some(Some((_, after))) => {
+                rest = after.trim_ascii_start();
                 continue;
             }
             Some(None) => Err(error_at("unexpected end of comment", "")),
             None => token(rest, first),
         };
         let (token, length) = found.unwrap_or_else(|error| (Token::Fault(error), rest.len()));
-        let (own, behind) = rest.split_at(length);
-        rest = behind.trim_ascii_start();
-        // PostgreSQL shows what it has read last: the blanks behind a word, the quote that ends a
-        // string.
+        let (own, after) = rest.split_at(length);
+        rest = after.trim_ascii_start();
+        // PostgreSQL shows what it has read last: the whitespace after a word, the quote that ends
+        // a string.
         let shown = match token {
-            Token::Word(_) => &behind[..behind.len() - rest.len()],
+            Token::Word(_) => &after[..after.len() - rest.len()],
             _ if own.ends_with('"') => "\"",
             _ => own,
         };

@@ -1,5 +1,5 @@
-//! The `id` by which `.keyvalue()` tells objects apart: the number of a document, and the object's
-//! place in PostgreSQL's stored form of it.
+//! The `id` by which `.keyvalue()` distinguishes objects: the number of a document, and the
+//! object's offset in PostgreSQL's stored form of it.
 //!
 //! The path's document has the number 0, its variables 1, and each pair that `.keyvalue()` makes
 //! the next.
@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use crate::json::parse::Json;
-use crate::json::stored_size::place_objects;
+use crate::json::stored_size::locate_objects;
 
 /// What a document's number counts for.
 const DOCUMENT: u64 = 10_000_000_000;
@@ -35,7 +35,7 @@ impl<'a> ObjectIds<'a> {
     pub(super) fn of(&mut self, object: &Json) -> u64 {
         if self.known.is_empty() {
             for (number, document) in (0..).zip(self.given) {
-                place_objects(document, 0, &mut |found, at| {
+                locate_objects(document, 0, &mut |found, at| {
                     _ = self.known.insert(found, number * DOCUMENT + at as u64)
                 });
             }
@@ -43,7 +43,7 @@ impl<'a> ObjectIds<'a> {
         let mut id = self.known.get(&std::ptr::from_ref(object)).copied();
         // The parts of a pair are copies, and known by what is in them.
         if let (None, Some((pair, number))) = (id, self.pairs.last()) {
-            place_objects(pair, 0, &mut |found, at| {
+            locate_objects(pair, 0, &mut |found, at| {
                 id = id.or_else(|| {
                     (found.to_text() == object.to_text()).then_some(number * DOCUMENT + at as u64)
                 })

@@ -311,7 +311,7 @@ impl Parser {
         Ok(Chain { head, steps: Vec::new() })
     }
 
-    /// The accessor that stands here, if one does.
+    /// The accessor that occurs here, if one does.
     fn step(&mut self) -> Result<Option<Step>, ValueError> {
         if self.take("[") {
             return self.subscripts().map(Some);

@@ -24,7 +24,7 @@ pub fn is_ancestor(ancestor: &str, path: &str) -> bool {
 
 /// 42601, for a text of which `rest` could not be read.
 pub(super) fn syntax_error(type_name: &str, text: &str, rest: &str) -> ValueError {
-    let (place, detail) = match rest {
+    let (location, detail) = match rest {
         "" => (String::new(), Some("Unexpected end of input.".to_owned())),
         _ => {
             (format!(" at character {}", text[..text.len() - rest.len()].chars().count() + 1), None)
@@ -32,7 +32,7 @@ pub(super) fn syntax_error(type_name: &str, text: &str, rest: &str) -> ValueErro
     };
     ValueError::Other {
         sqlstate: SqlState::SYNTAX_ERROR,
-        message: format!("{type_name} syntax error{place}"),
+        message: format!("{type_name} syntax error{location}"),
         detail,
         hint: None,
     }

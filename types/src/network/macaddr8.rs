@@ -6,7 +6,7 @@ use common::sqlstate::SqlState;
 use crate::error::ValueError;
 use crate::text::whitespace::is_space;
 
-/// Reads eight bytes, or six, in hexadecimal; one kind of separator may stand behind each.
+/// Reads eight bytes, or six, in hexadecimal; one kind of separator may follow each.
 pub fn parse(text: &str) -> Result<[u8; 8], ValueError> {
     let wrong = || ValueError::syntax("macaddr8", text);
     let mut rest = text.trim_matches(|c: char| c.is_ascii() && is_space(c as u8)).as_bytes();

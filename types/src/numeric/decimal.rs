@@ -19,7 +19,7 @@ pub use crate::numeric::transcendental::{exp, ln, log, log10, pow, sqrt};
 pub(crate) const MIN_SIGNIFICANT_DIGITS: i64 = 16;
 /// And at most so many after the point.
 pub(crate) const MAX_RESULT_SCALE: i64 = 1_000;
-/// `round` and `trunc` take scales as far as a numeric has digits, before and behind the point.
+/// `round` and `trunc` take scales as far as a numeric has digits, before and after the point.
 const ROUND_SCALES: (i64, i64) = (-131_073, 16_383);
 /// The most digits before the point.
 pub(crate) const WHOLE_DIGITS_MAX: i64 = 131_072;
@@ -63,7 +63,7 @@ pub(crate) fn digit_count(value: &BigUint) -> i64 {
     .unwrap_or(i64::MAX)
 }
 
-/// How many digits stand before the point; not above 0 for numbers below 1.
+/// How many digits come before the point; not above 0 for numbers below 1.
 pub(crate) fn whole_digits(value: &BigDecimal) -> i64 {
     let (unscaled, scale) = value.as_bigint_and_scale();
     if unscaled.is_zero() { 0 } else { digit_count(unscaled.magnitude()) - scale }
@@ -97,7 +97,7 @@ pub(crate) fn to_base_10000(value: &BigDecimal) -> Base10000 {
     Base10000 { digits, weight, negative: unscaled.sign() == Sign::Minus }
 }
 
-/// Puts a number together from digits of base 10000, cut to a scale.
+/// Puts a number together from digits of base 10000, truncated to a scale.
 pub(crate) fn from_base_10000(form: &Base10000, scale: i64) -> BigDecimal {
     let mut text = String::with_capacity(form.digits.len() * 4);
     for digit in &form.digits {
@@ -114,7 +114,7 @@ pub(crate) fn overflow() -> ValueError {
     ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
 }
 
-/// A finite value apart: the digits as a whole number, and how many of them stand after the point.
+/// A finite value apart: the digits as a whole number, and how many of them come after the point.
 pub(crate) fn parts(value: &BigDecimal) -> (BigInt, i64) {
     value.clone().into_bigint_and_scale()
 }
@@ -243,9 +243,9 @@ fn first_digit(unscaled: &BigInt, scale: i64) -> (i64, i64) {
         return (0, 0);
     }
     let magnitude = unscaled.magnitude();
-    // The place of the first decimal digit: 10^place.
-    let place = digit_count(magnitude) - 1 - scale;
-    let weight = place.div_euclid(BASE_DIGITS);
+    // The position of the first decimal digit: 10^power.
+    let power = digit_count(magnitude) - 1 - scale;
+    let weight = power.div_euclid(BASE_DIGITS);
     // The number without all digits below that weight.
     let below = weight * BASE_DIGITS + scale;
     let digit = if below >= 0 {
@@ -330,52 +330,56 @@ pub fn rem(a: &Numeric, b: &Numeric) -> Result<Numeric, ValueError> {
     }
 }
 
-/// How the digits behind a scale are taken away.
+/// How the digits after a scale are removed.
 #[derive(Clone, Copy)]
-enum Cut {
+enum Rounding {
     Round,
     Truncate,
     Ceiling,
     Floor,
 }
 
-fn cut(a: &Numeric, scale: i64, how: Cut) -> Result<Numeric, ValueError> {
+fn to_scale(a: &Numeric, scale: i64, how: Rounding) -> Result<Numeric, ValueError> {
     let Numeric::Finite(value) = a else { return Ok(a.clone()) };
     let (unscaled, from) = parts(value);
-    let cut_at = if scale >= from {
+    let kept_digits = if scale >= from {
         rescaled(unscaled, from, scale)
     } else {
         let unit = signed_power_of_ten(from - scale);
         let whole = &unscaled / &unit;
         let rest = !(&unscaled % &unit).is_zero();
         match how {
-            Cut::Round => divide_rounded(&unscaled, &unit),
-            Cut::Ceiling if rest && unscaled.is_positive() => whole + 1,
-            Cut::Floor if rest && unscaled.is_negative() => whole - 1,
-            Cut::Truncate | Cut::Ceiling | Cut::Floor => whole,
+            Rounding::Round => divide_rounded(&unscaled, &unit),
+            Rounding::Ceiling if rest && unscaled.is_positive() => whole + 1,
+            Rounding::Floor if rest && unscaled.is_negative() => whole - 1,
+            Rounding::Truncate | Rounding::Ceiling | Rounding::Floor => whole,
         }
     };
-    if scale < 0 { finite(cut_at * signed_power_of_ten(scale), 0) } else { finite(cut_at, scale) }
+    if scale < 0 {
+        finite(kept_digits * signed_power_of_ten(scale), 0)
+    } else {
+        finite(kept_digits, scale)
+    }
 }
 
 /// Rounds half away from zero to digits after the point, before it for a negative scale.
 pub fn round(a: &Numeric, scale: i32) -> Result<Numeric, ValueError> {
-    cut(a, i64::from(scale).clamp(ROUND_SCALES.0, ROUND_SCALES.1), Cut::Round)
+    to_scale(a, i64::from(scale).clamp(ROUND_SCALES.0, ROUND_SCALES.1), Rounding::Round)
 }
 
-/// Cuts digits off.
+/// Truncates.
 pub fn trunc(a: &Numeric, scale: i32) -> Result<Numeric, ValueError> {
-    cut(a, i64::from(scale).clamp(ROUND_SCALES.0, ROUND_SCALES.1), Cut::Truncate)
+    to_scale(a, i64::from(scale).clamp(ROUND_SCALES.0, ROUND_SCALES.1), Rounding::Truncate)
 }
 
 /// The least whole number that is not less.
 pub fn ceil(a: &Numeric) -> Result<Numeric, ValueError> {
-    cut(a, 0, Cut::Ceiling)
+    to_scale(a, 0, Rounding::Ceiling)
 }
 
 /// The largest whole number that is not more.
 pub fn floor(a: &Numeric) -> Result<Numeric, ValueError> {
-    cut(a, 0, Cut::Floor)
+    to_scale(a, 0, Rounding::Floor)
 }
 
 /// `scale(a)`: digits after the point; `None` for the special values.

@@ -310,7 +310,7 @@ pub fn width_bucket(operand: f64, low: f64, high: f64, count: i32) -> Result<i32
     if low == high {
         return Err(bad("lower bound cannot equal upper bound"));
     }
-    let (before, behind) = if low < high {
+    let (before, after) = if low < high {
         (operand < low, operand >= high)
     } else {
         (operand > low, operand <= high)
@@ -318,7 +318,7 @@ pub fn width_bucket(operand: f64, low: f64, high: f64, count: i32) -> Result<i32
     if before {
         return Ok(0);
     }
-    if behind {
+    if after {
         return count.checked_add(1).ok_or_else(|| ValueError::out_of_range("integer"));
     }
     let count = f64::from(count);

@@ -16,7 +16,7 @@ pub fn parse_integer<T: TryFrom<i64>>(text: &str, type_name: &str) -> Result<T, 
     let junk = unsigned.trim_start_matches(|c: char| c.is_ascii_digit());
     let value =
         digits[..digits.len() - junk.len()].parse::<i64>().ok().and_then(|v| T::try_from(v).ok());
-    // Too many digits are told of before what follows them.
+    // Too many digits are reported before what follows them.
     if junk == unsigned || !junk.is_empty() && value.is_some() {
         return Err(ValueError::syntax(type_name, text));
     }

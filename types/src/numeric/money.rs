@@ -6,7 +6,7 @@ use crate::error::ValueError;
 use crate::text::whitespace::{is_space, trim};
 
 const SYMBOL: &str = "$";
-/// Digits behind the point.
+/// Digits after the point.
 const FRACTION: usize = 2;
 
 /// Reads an amount: a prefix with the sign and the currency symbol, a number in which commas are
@@ -47,9 +47,9 @@ fn leading_cents(text: &str) -> (u64, &str) {
         Some(rest) => rest.trim_start_matches(','),
         None => rest,
     };
-    for place in &mut fraction {
+    for slot in &mut fraction {
         if let Some(digit @ b'0'..=b'9') = rest.bytes().next() {
-            (*place, rest) = (digit, rest[1..].trim_start_matches(','));
+            (*slot, rest) = (digit, rest[1..].trim_start_matches(','));
         }
     }
     let digits = whole.bytes().filter(u8::is_ascii_digit).chain(fraction);
@@ -129,7 +129,7 @@ fn below_thousand(number: u64) -> String {
     }
 }
 
-/// An amount in English words, with PostgreSQL's second blank behind round thousands.
+/// An amount in English words, with PostgreSQL's second space after round thousands.
 pub fn words(amount: i64) -> String {
     let size = amount.unsigned_abs();
     let (dollars, cents) = (size / 100, size % 100);

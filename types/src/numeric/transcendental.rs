@@ -121,7 +121,7 @@ impl Fixed {
         };
         let mut shift = signed(above.bits()) - signed(below.bits());
         let mut y = near_one(shift);
-        // A number near 1 is not shifted: its logarithm has its digits far behind the point.
+        // A number near 1 is not shifted: its logarithm has its digits far after the point.
         let aside = if &y * 4 < &one * 3 { -1 } else { i64::from(&y * 2 >= &one * 3) };
         if aside != 0 {
             shift += aside;
@@ -195,7 +195,8 @@ pub fn sqrt(a: &Numeric) -> Result<Numeric, ValueError> {
     // Each group of four digits before the point gives the root two.
     let root_weight = 2 * to_base_10000(value).weight + 1;
     let result_scale = (MIN_SIGNIFICANT_DIGITS - root_weight).max(scale).clamp(0, MAX_RESULT_SCALE);
-    // One digit more tells which way to round: the root of what is no square is never exactly half.
+    // One digit more determines which way to round: the root of what is no square is never exactly
+    // half.
     let shift = 2 * (result_scale + 1) - scale;
     let shifted = if shift >= 0 { unscaled * ten_to(shift) } else { unscaled / ten_to(shift) };
     finite(divide_rounded(&shifted.sqrt(), &BigInt::from(10)), result_scale)
@@ -277,7 +278,7 @@ pub fn log(base: &Numeric, a: &Numeric) -> Result<Numeric, ValueError> {
     if matches!(base, Numeric::NaN) || matches!(a, Numeric::NaN) {
         return Ok(Numeric::NaN);
     }
-    // Where a number is infinite, a negative one is told before zero.
+    // Where a number is infinite, a negative one is reported before zero.
     let finite_both = matches!((base, a), (Numeric::Finite(_), Numeric::Finite(_)));
     if !finite_both && signum(a) < 0 {
         positive(a)?;
@@ -435,7 +436,7 @@ struct Floating {
 }
 
 impl Floating {
-    fn cut(self, bits: u64) -> Self {
+    fn truncated_to(self, bits: u64) -> Self {
         let surplus = self.mantissa.bits().saturating_sub(bits);
         Self {
             mantissa: self.mantissa >> surplus,
@@ -448,7 +449,7 @@ impl Floating {
             mantissa: &self.mantissa * &other.mantissa,
             exponent: self.exponent + other.exponent,
         }
-        .cut(bits)
+        .truncated_to(bits)
     }
 
     fn over(&self, other: &Self, bits: u64) -> Self {
@@ -462,7 +463,7 @@ impl Floating {
 
     fn power(self, mut exponent: u32, bits: u64) -> Self {
         let mut result = Self { mantissa: BigInt::one(), exponent: 0 };
-        let mut square = self.cut(bits);
+        let mut square = self.truncated_to(bits);
         while exponent > 0 {
             step_on(&square.mantissa);
             if exponent % 2 == 1 {

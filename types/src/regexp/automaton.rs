@@ -1,7 +1,8 @@
-//! All places that a part of a regular expression can reach from one place, forwards or backwards.
+//! All positions that a part of a regular expression can reach from one position, forwards or
+//! backwards.
 //!
 //! The `regex` crates answer one match, and know no lookaround; [`crate::regexp::groups`] has to
-//! choose among all. A back reference stands here for whatever its group could match.
+//! choose among all. Here a back reference represents whatever its group could match.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -51,7 +52,7 @@ pub(crate) struct Automaton {
 enum State {
     Accept,
     Character(Arc<ClassUnicode>, usize),
-    Place(Look, usize),
+    Assertion(Look, usize),
     Look { inner: Box<Automaton>, negated: bool, next: usize },
     Fork(Vec<usize>),
 }
@@ -111,9 +112,10 @@ impl Automaton {
         budget.spend(1)?;
         let state = match node {
             Node::Atom(class) => State::Character(Arc::clone(class), next),
-            Node::Place(place) => {
-                State::Place(Look::from_repr(place.as_repr()).ok_or_else(too_complex)?, next)
-            }
+            Node::Assertion(assertion) => State::Assertion(
+                Look::from_repr(assertion.as_repr()).ok_or_else(too_complex)?,
+                next,
+            ),
             Node::Look { ahead, negated, inner } => {
                 let direction = if *ahead { Direction::Forward } else { Direction::Backward };
                 State::Look {
@@ -165,7 +167,7 @@ pub(crate) struct Ends<'a> {
     at: usize,
     limit: usize,
     budget: &'a Budget,
-    /// The states that are reached at `at`, and those behind its character.
+    /// The states that are reached at `at`, and those after its character.
     waiting: Vec<usize>,
     following: Vec<usize>,
     /// Where each state was reached last.
@@ -194,8 +196,8 @@ impl Ends<'_> {
                 State::Character(class, next) => {
                     self.following.extend(read.filter(|c| contains(class, *c)).map(|_| *next))
                 }
-                State::Place(place, next) => self.waiting.extend(
-                    LookMatcher::new().matches(*place, text.as_bytes(), at).then_some(*next),
+                State::Assertion(assertion, next) => self.waiting.extend(
+                    LookMatcher::new().matches(*assertion, text.as_bytes(), at).then_some(*next),
                 ),
                 State::Look { inner, negated, next } => {
                     let limit = if inner.direction == Direction::Forward { text.len() } else { 0 };

@@ -18,10 +18,10 @@ impl Parser<'_> {
     /// What follows the opening bracket.
     pub(crate) fn brackets(&mut self) -> Result<Node, ValueError> {
         if self.take("[:<:]]") {
-            return Ok(Node::Place(self.options.word_place('m')));
+            return Ok(Node::Assertion(self.options.word_assertion('m')));
         }
         if self.take("[:>:]]") {
-            return Ok(Node::Place(self.options.word_place('M')));
+            return Ok(Node::Assertion(self.options.word_assertion('M')));
         }
         let negated = self.take("^");
         let mut out = ClassUnicode::empty();
@@ -65,7 +65,7 @@ impl Parser<'_> {
             '\\' => Ok(match self.escape()? {
                 Escape::Character(c) => Item::Character(c),
                 Escape::Class(class) => Item::Class(class),
-                Escape::Place(_) => return Err(bad_escape()),
+                Escape::Assertion(_) => return Err(bad_escape()),
                 Escape::Digits if self.reference().is_some() => return Err(bad_escape()),
                 Escape::Digits => Item::Character(self.octal()?),
             }),

@@ -9,7 +9,7 @@ use crate::text::strings::{self, TextBuffer};
 /// No function collects more matches.
 const MATCHES_MAX: usize = 1 << 24;
 
-/// The byte behind the character at a byte; behind the text if there is none.
+/// The byte after the character at a byte; after the text if there is none.
 fn after_character(text: &str, at: usize) -> usize {
     at + text[at..].chars().next().map_or(1, char::len_utf8)
 }
@@ -37,7 +37,7 @@ fn for_each(
     Ok(())
 }
 
-/// The byte of the character position where a search begins; `None` behind the text's end.
+/// The byte of the character position where a search begins; `None` after the text's end.
 fn start_byte(text: &str, start: i32) -> Result<Option<usize>, ValueError> {
     let Some(index) = usize::try_from(start).ok().and_then(|s| s.checked_sub(1)) else {
         return Err(bad_parameter("start", start));
@@ -145,16 +145,16 @@ pub fn instr(
     text: &str,
     start: i32,
     n: i32,
-    behind: bool,
+    wants_end: bool,
     group: i32,
 ) -> Result<i32, ValueError> {
     let range = nth_part(regexp, text, start, n, group)?;
     Ok(range.map_or(0, |range| {
-        strings::length(&text[..if behind { range.end } else { range.start }]) + 1
+        strings::length(&text[..if wants_end { range.end } else { range.start }]) + 1
     }))
 }
 
-/// The text between matches. Empty matches at the ends of the text and right behind a match
+/// The text between matches. Empty matches at the ends of the text and right after a match
 /// separate nothing.
 pub fn split<'a>(regexp: &Regexp, text: &'a str) -> Result<Vec<&'a str>, ValueError> {
     let mut out = Vec::new();

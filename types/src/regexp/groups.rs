@@ -1,16 +1,17 @@
 //! Where a match ends, and which text each group has: PostgreSQL's rules (its manual, 9.7.3.5).
 //!
 //! The whole match is the longest from its beginning, or the shortest where the expression prefers
-//! that. Its text is then dealt out from the top: in a sequence the earlier part takes as much (or
-//! as little) as lets the rest match what remains; of branches the first that matches all of the
-//! text has it; a repetition gives each round as much as it can, and its groups keep the last
+//! that. Its text is then distributed from the top: in a sequence the earlier part takes as much
+//! (or as little) as lets the rest match what remains; of branches the first that matches all of
+//! the text has it; a repetition gives each round as much as it can, and its groups keep the last
 //! round. Neighbours without groups that prefer the same are one part.
 //!
 //! `(a|ab)(c|bcd)?(d*)` in `abcd`: the match is all four letters. The first group could take `a` or
-//! `ab`, and the rest matches behind either: it takes `ab`. Of `cd` the second takes `c`, and the
+//! `ab`, and the rest matches after either: it takes `ab`. Of `cd` the second takes `c`, and the
 //! third `d`. An engine that tries branches in their order finds `a`, `bcd` and nothing.
 //!
-//! A back reference is checked when its text is dealt to it; if that fails, the next cut is tried.
+//! A back reference is checked when its text is assigned to it; if that fails, the next split is
+//! tried.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -29,7 +30,7 @@ use crate::text::strings::BYTES_PER_TICK;
 const STATES_MAX: usize = 1 << 20;
 
 type Result<T> = std::result::Result<T, ValueError>;
-type Places<'a> = Box<dyn Iterator<Item = Result<usize>> + 'a>;
+type Offsets<'a> = Box<dyn Iterator<Item = Result<usize>> + 'a>;
 
 /// An expression, ready to deal out texts.
 pub(crate) struct CaptureResolver {
@@ -42,14 +43,14 @@ pub(crate) struct CaptureResolver {
 struct Part {
     automaton: Automaton,
     preference: Option<Preference>,
-    inside: Inside,
+    inside: CapturePlan,
 }
 
 /// What becomes of the text that a part has got.
-enum Inside {
+enum CapturePlan {
     Nothing,
     /// Counted from 0.
-    Group(usize, Box<Inside>),
+    Group(usize, Box<CapturePlan>),
     BackReference(usize, Count),
     /// Each part with all that follows it, read backwards.
     Sequence(Vec<(Part, Automaton)>),
@@ -73,12 +74,12 @@ impl CaptureResolver {
         start: usize,
         budget: &Budget,
     ) -> Result<Option<Match>> {
-        let mut deal =
-            Deal { text, budget, options: self.options, groups: vec![None; self.groups] };
-        for end in deal.ends(&self.whole, start..text.len())? {
+        let mut search =
+            CaptureSearch { text, budget, options: self.options, groups: vec![None; self.groups] };
+        for end in search.ends(&self.whole, start..text.len())? {
             let whole = start..end?;
-            if deal.give(&self.whole.inside, whole.clone())? {
-                return Ok(Some(Match { whole, groups: deal.groups }));
+            if search.give(&self.whole.inside, whole.clone())? {
+                return Ok(Some(Match { whole, groups: search.groups }));
             }
         }
         Ok(None)
@@ -89,16 +90,17 @@ impl Part {
     /// Of one node, or of several without groups.
     fn new(nodes: &[Node], budget: &Budget) -> Result<Self> {
         let automaton = Automaton::new(nodes, Direction::Forward, budget)?;
-        let inside = if let [node] = nodes { Inside::new(node, budget)? } else { Inside::Nothing };
+        let inside =
+            if let [node] = nodes { CapturePlan::new(node, budget)? } else { CapturePlan::Nothing };
         Ok(Self { automaton, preference: nodes.iter().find_map(Node::preference), inside })
     }
 }
 
-impl Inside {
+impl CapturePlan {
     fn new(node: &Node, budget: &Budget) -> Result<Self> {
         Ok(match node {
             _ if !has_groups(node) => Self::Nothing,
-            Node::Atom(_) | Node::Place(_) | Node::Look { .. } => Self::Nothing,
+            Node::Atom(_) | Node::Assertion(_) | Node::Look { .. } => Self::Nothing,
             Node::Group { inner, number: Some(number) } => {
                 Self::Group(number - 1, Box::new(Self::new(inner, budget)?))
             }
@@ -113,7 +115,7 @@ impl Inside {
                 let (mut parts, mut rest) = (Vec::new(), nodes.as_slice());
                 while rest.iter().any(has_groups) {
                     let alike = alike(rest);
-                    // The node that ends a stretch of neighbours is a part of its own.
+                    // The node that ends a run of neighbours is a part of its own.
                     for length in [alike, 1].into_iter().filter(|length| *length > 0) {
                         let part = Part::new(&rest[..length], budget)?;
                         rest = &rest[length..];
@@ -185,41 +187,41 @@ fn alike(nodes: &[Node]) -> usize {
     nodes.iter().take_while(fits).count()
 }
 
-/// One text being dealt out.
-struct Deal<'a> {
+/// One text being distributed among the groups.
+struct CaptureSearch<'a> {
     text: &'a str,
     budget: &'a Budget,
     options: Options,
     groups: Vec<Option<Range<usize>>>,
 }
 
-impl<'a> Deal<'a> {
-    /// Where a part can end that begins where the stretch does; the preferred place first.
-    fn ends(&self, part: &'a Part, stretch: Range<usize>) -> Result<Places<'a>> {
-        let ends = part.automaton.ends(self.text, stretch.start, stretch.end, self.budget);
+impl<'a> CaptureSearch<'a> {
+    /// Where a part can end that begins where the span does; the preferred position first.
+    fn ends(&self, part: &'a Part, span: Range<usize>) -> Result<Offsets<'a>> {
+        let ends = part.automaton.ends(self.text, span.start, span.end, self.budget);
         Ok(match part.preference {
             Some(Preference::Shortest) => Box::new(ends),
             _ => Box::new(ends.collect::<Result<Vec<_>>>()?.into_iter().rev().map(Ok)),
         })
     }
 
-    /// Deals out a stretch that the part's automaton has matched; false when back references do not
+    /// Distributes a span that the part's automaton has matched; false when back references do not
     /// fit.
-    fn give(&mut self, inside: &'a Inside, stretch: Range<usize>) -> Result<bool> {
+    fn give(&mut self, inside: &'a CapturePlan, span: Range<usize>) -> Result<bool> {
         inside.clear(&mut self.groups);
         let fits = match inside {
-            Inside::Nothing => true,
-            Inside::Group(index, inside) => {
-                self.groups[*index] = Some(stretch.clone());
-                self.give(inside, stretch)?
+            CapturePlan::Nothing => true,
+            CapturePlan::Group(index, inside) => {
+                self.groups[*index] = Some(span.clone());
+                self.give(inside, span)?
             }
-            Inside::BackReference(index, count) => self.repeats(*index, *count, stretch),
-            Inside::Sequence(parts) => self.give_in_turn(parts, stretch)?,
-            Inside::Branches(branches) => self.give_to_first(branches, &stretch)?,
-            Inside::Rounds(part, count) => {
-                let needs_none = count.least == 0 && stretch.is_empty();
+            CapturePlan::BackReference(index, count) => self.repeats(*index, *count, span),
+            CapturePlan::Sequence(parts) => self.give_in_turn(parts, span)?,
+            CapturePlan::Branches(branches) => self.give_to_first(branches, &span)?,
+            CapturePlan::Rounds(part, count) => {
+                let needs_none = count.least == 0 && span.is_empty();
                 let takes_none = needs_none && part.preference == Some(Preference::Shortest);
-                takes_none || self.give_in_rounds(part, *count, stretch)? || needs_none
+                takes_none || self.give_in_rounds(part, *count, span)? || needs_none
             }
         };
         if !fits {
@@ -228,11 +230,11 @@ impl<'a> Deal<'a> {
         Ok(fits)
     }
 
-    /// Whether a stretch is a group's text, so many times.
-    fn repeats(&self, group: usize, count: Count, stretch: Range<usize>) -> bool {
+    /// Whether a span is a group's text, so many times.
+    fn repeats(&self, group: usize, count: Count, span: Range<usize>) -> bool {
         let Some(group) = self.groups[group].clone() else { return false };
-        interrupt::ticks((group.len() + stretch.len()) / BYTES_PER_TICK);
-        let (once, all) = (self.text[group].chars(), self.text[stretch].chars());
+        interrupt::ticks((group.len() + span.len()) / BYTES_PER_TICK);
+        let (once, all) = (self.text[group].chars(), self.text[span].chars());
         let (length, whole) = (once.clone().count(), all.clone().count());
         let is_same = |(a, b): (char, char)| {
             a == b
@@ -247,21 +249,18 @@ impl<'a> Deal<'a> {
         }
     }
 
-    fn give_in_turn(
-        &mut self,
-        parts: &'a [(Part, Automaton)],
-        stretch: Range<usize>,
-    ) -> Result<bool> {
+    fn give_in_turn(&mut self, parts: &'a [(Part, Automaton)], span: Range<usize>) -> Result<bool> {
         let Some(((part, following), rest)) = parts.split_first() else { return Ok(true) };
         let beginnings = following
-            .ends(self.text, stretch.end, stretch.start, self.budget)
+            .ends(self.text, span.end, span.start, self.budget)
             .collect::<Result<Vec<_>>>()?;
-        for cut in self.ends(part, stretch.clone())? {
-            let cut = cut?;
-            let rest_matches = beginnings.binary_search_by(|beginning| cut.cmp(beginning)).is_ok();
+        for split_at in self.ends(part, span.clone())? {
+            let split_at = split_at?;
+            let rest_matches =
+                beginnings.binary_search_by(|beginning| split_at.cmp(beginning)).is_ok();
             if rest_matches
-                && self.give(&part.inside, stretch.start..cut)?
-                && self.give_in_turn(rest, cut..stretch.end)?
+                && self.give(&part.inside, span.start..split_at)?
+                && self.give_in_turn(rest, split_at..span.end)?
             {
                 return Ok(true);
             }
@@ -269,13 +268,13 @@ impl<'a> Deal<'a> {
         Ok(false)
     }
 
-    fn give_to_first(&mut self, branches: &'a [Part], stretch: &Range<usize>) -> Result<bool> {
+    fn give_to_first(&mut self, branches: &'a [Part], span: &Range<usize>) -> Result<bool> {
         for branch in branches {
             let last = branch
                 .automaton
-                .ends(self.text, stretch.start, stretch.end, self.budget)
+                .ends(self.text, span.start, span.end, self.budget)
                 .try_fold(None, |_, end| end.map(Some))?;
-            if last == Some(stretch.end) && self.give(&branch.inside, stretch.clone())? {
+            if last == Some(span.end) && self.give(&branch.inside, span.clone())? {
                 return Ok(true);
             }
         }
@@ -283,24 +282,18 @@ impl<'a> Deal<'a> {
     }
 
     /// At least one round. A round is empty only where there would be too few otherwise.
-    fn give_in_rounds(
-        &mut self,
-        part: &'a Part,
-        count: Count,
-        stretch: Range<usize>,
-    ) -> Result<bool> {
+    fn give_in_rounds(&mut self, part: &'a Part, count: Count, span: Range<usize>) -> Result<bool> {
         let least = count.least as usize;
         let mut tried = HashSet::new();
-        let mut rounds = vec![(stretch.start, self.ends(part, stretch.clone())?)];
+        let mut rounds = vec![(span.start, self.ends(part, span.clone())?)];
         while let (round, Some((start, ends))) = (rounds.len(), rounds.last_mut()) {
             let (start, Some(end)) = (*start, ends.next().transpose()?) else {
                 rounds.pop();
                 continue;
             };
-            let is_last = end == stretch.end;
-            let is_needed = || {
-                round < least && self.text[end..stretch.end].chars().nth(least - round).is_none()
-            };
+            let is_last = end == span.end;
+            let is_needed =
+                || round < least && self.text[end..span.end].chars().nth(least - round).is_none();
             let may_be = if is_last {
                 round >= least
             } else {
@@ -313,7 +306,7 @@ impl<'a> Deal<'a> {
                 return Ok(true);
             }
             if tried.insert((end, if count.most.is_some() { round } else { round.min(least) })) {
-                rounds.push((end, self.ends(part, end..stretch.end)?));
+                rounds.push((end, self.ends(part, end..span.end)?));
             }
         }
         Ok(false)

@@ -45,7 +45,7 @@ impl LongSearcher {
         })
     }
 
-    /// The match, if there is one. The outer `None` means that a lazy DFA cannot tell: it knows
+    /// The match, if there is one. The outer `None` means that a lazy DFA cannot decide: it knows
     /// word boundaries only in ASCII text.
     pub(super) fn search(&self, input: &Input<'_>) -> Option<Option<Range<usize>>> {
         let kept = self.caches.lock().ok()?.take();

@@ -22,7 +22,7 @@ pub(super) type Slots = Rc<[Option<usize>]>;
 /// Finds the same match and groups as the `regex` crates do.
 pub(super) struct NfaSearcher {
     nfa: NFA,
-    /// Finds the places where a match may begin.
+    /// Finds the positions where a match may begin.
     prefilter: Option<Prefilter>,
 }
 

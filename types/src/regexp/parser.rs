@@ -65,8 +65,8 @@ impl Options {
         Node::Atom(Arc::new(class))
     }
 
-    /// The place beside words that `\m`, `\M`, `\y` or `\Y` means.
-    pub(crate) fn word_place(self, letter: char) -> Look {
+    /// The word boundary that `\m`, `\M`, `\y` or `\Y` means.
+    pub(crate) fn word_assertion(self, letter: char) -> Look {
         let (all, ascii) = match letter {
             'm' => (Look::WordStartUnicode, Look::WordStartAscii),
             'M' => (Look::WordEndUnicode, Look::WordEndAscii),
@@ -131,7 +131,7 @@ fn unbalanced() -> ValueError {
 pub(crate) enum Escape {
     Character(char),
     Class(ClassUnicode),
-    Place(Look),
+    Assertion(Look),
     Digits,
 }
 
@@ -279,7 +279,7 @@ impl Parser<'_> {
         if !self.quantifier_follows() {
             return Ok(part);
         }
-        if matches!(part, Node::Place(_) | Node::Look { .. }) {
+        if matches!(part, Node::Assertion(_) | Node::Look { .. }) {
             return Err(bad_quantifier());
         }
         let (least, most, fixed) = match self.next() {
@@ -302,7 +302,7 @@ impl Parser<'_> {
         })
     }
 
-    /// `m}`, `m,}` or `m,n}`; the last tells the first form.
+    /// `m}`, `m,}` or `m,n}`; the last indicates the first form.
     fn bounds(&mut self) -> Result<(u32, Option<u32>, bool), ValueError> {
         let bad = || invalid("invalid repetition count(s)");
         let least = self.count()?.ok_or_else(bad)?;
@@ -335,9 +335,10 @@ impl Parser<'_> {
         if self.quantifier_follows() {
             return Err(bad_quantifier());
         }
-        let place =
-            |lines, text| Node::Place(if self.options.newline_anchors { lines } else { text });
-        let (start, end) = (place(Look::StartLF, Look::Start), place(Look::EndLF, Look::End));
+        let assertion =
+            |lines, text| Node::Assertion(if self.options.newline_anchors { lines } else { text });
+        let (start, end) =
+            (assertion(Look::StartLF, Look::Start), assertion(Look::EndLF, Look::End));
         Ok(match self.next() {
             None => Node::EMPTY,
             Some('^') => start,
@@ -384,7 +385,7 @@ impl Parser<'_> {
         Ok(match self.escape()? {
             Escape::Character(c) => self.options.character(c),
             Escape::Class(class) => Node::Atom(Arc::new(class)),
-            Escape::Place(place) => Node::Place(place),
+            Escape::Assertion(assertion) => Node::Assertion(assertion),
             Escape::Digits => self.reference_or_octal()?,
         })
     }
@@ -413,9 +414,9 @@ impl Parser<'_> {
             'd' | 'D' => self.shorthand("digit", c)?,
             's' | 'S' => self.shorthand("space", c)?,
             'w' | 'W' => self.shorthand("word", c)?,
-            'A' => Escape::Place(Look::Start),
-            'Z' => Escape::Place(Look::End),
-            'm' | 'M' | 'y' | 'Y' => Escape::Place(self.options.word_place(c)),
+            'A' => Escape::Assertion(Look::Start),
+            'Z' => Escape::Assertion(Look::End),
+            'm' | 'M' | 'y' | 'Y' => Escape::Assertion(self.options.word_assertion(c)),
             '0'..='9' => {
                 self.rest = before;
                 Escape::Digits

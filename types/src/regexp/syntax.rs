@@ -13,7 +13,7 @@ use crate::text::letters::Letters;
 pub(crate) enum Node {
     /// One of these characters.
     Atom(Arc<ClassUnicode>),
-    Place(Look),
+    Assertion(Look),
     /// Those that capture have numbers, from 1.
     Group {
         inner: Box<Node>,
@@ -55,7 +55,7 @@ impl Count {
     }
 }
 
-/// Which of the matches that begin at one place is meant.
+/// Which of the matches that begin at one position is meant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Preference {
     Longest,
@@ -78,7 +78,9 @@ impl Node {
     /// The nodes that share this one's text.
     fn parts(&self) -> &[Self] {
         match self {
-            Self::Atom(_) | Self::Place(_) | Self::Look { .. } | Self::BackReference { .. } => &[],
+            Self::Atom(_) | Self::Assertion(_) | Self::Look { .. } | Self::BackReference { .. } => {
+                &[]
+            }
             Self::Group { inner, .. } | Self::Repeat { inner, .. } => std::slice::from_ref(inner),
             Self::Sequence(parts) | Self::Branches(parts) => parts,
         }
@@ -106,11 +108,11 @@ impl Node {
         }
     }
 
-    /// What matches all texts that this does, wherever they stand.
+    /// What matches all texts that this does, wherever they occur.
     pub(crate) fn anywhere(&self) -> Self {
         match self {
             Self::Atom(_) => self.clone(),
-            Self::Place(_) | Self::Look { .. } => Self::EMPTY,
+            Self::Assertion(_) | Self::Look { .. } => Self::EMPTY,
             Self::Group { inner, .. } => inner.anywhere(),
             // Copies of copies would grow beyond all bounds.
             Self::BackReference { .. } => Self::Repeat {
@@ -132,7 +134,7 @@ impl Node {
         let all = |parts: &[Self]| parts.iter().map(|part| part.to_hir(greedy)).collect();
         match self {
             Self::Atom(class) => Hir::class(Class::Unicode(ClassUnicode::clone(class))),
-            Self::Place(place) => Hir::look(*place),
+            Self::Assertion(assertion) => Hir::look(*assertion),
             Self::Look { .. } => Hir::empty(),
             Self::Group { inner, number: Some(number) } => Hir::capture(Capture {
                 index: *number as u32,
@@ -180,7 +182,10 @@ fn class_text(name: &str) -> Option<&'static str> {
         "digit" => "0-9",
         "xdigit" => "0-9A-Fa-f",
         "space" => {
-            r"\x{9}-\x{d}\x{20}\x{1680}\x{2000}-\x{2006}\x{2008}-\x{200a}\x{2028}\x{2029}\x{205f}\x{3000}"
+            concat!(
+                r"\x{9}-\x{d}\x{20}\x{1680}\x{2000}-\x{2006}\x{2008}-\x{200a}",
+                r"\x{2028}\x{2029}\x{205f}\x{3000}"
+            )
         }
         "blank" => r"\x{9}\x{20}",
         "upper" => r"\p{Uppercase}",

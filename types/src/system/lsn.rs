@@ -1,5 +1,5 @@
-//! `pg_lsn`: places in the server's log, as two halves in hexadecimal: `16/B374D848`. They travel
-//! as eight bytes, highest first.
+//! `pg_lsn`: positions in the server's log, as two halves in hexadecimal: `16/B374D848`. They
+//! travel as eight bytes, highest first.
 
 use std::io::Write;
 

@@ -1,7 +1,7 @@
 //! The texts of `regclass` and its relatives, which only the catalog knows.
 //!
 //! Such a value may be deep in a row or an array that some function writes or reads. So whoever has
-//! the catalog lends it for that time ([`with`]). Without it, objects other than the server's own
+//! the catalog lends it for that time ([`with`]). Without it, objects other than built-in ones
 //! types are written and read as numbers.
 
 use std::cell::RefCell;
@@ -31,7 +31,7 @@ thread_local! {
     static LENT: RefCell<Option<Arc<dyn ObjectNames>>> = const { RefCell::new(None) };
 }
 
-/// Does something with these names at hand, if there are any.
+/// Does something with these names in scope, if there are any.
 pub fn with<T>(names: Option<Arc<dyn ObjectNames>>, work: impl FnOnce() -> T) -> T {
     struct Before(Option<Arc<dyn ObjectNames>>);
     impl Drop for Before {
@@ -93,7 +93,7 @@ pub fn search_objects(kind: Scalar) -> impl Iterator<Item = &'static SearchObjec
 }
 
 /// The oid of an object by its name, or by its number; 0A000 when that takes the catalog, and it is
-/// not at hand.
+/// not in scope.
 pub(crate) fn parse(text: &str, kind: Scalar) -> Result<u32, ValueError> {
     if text == "-" {
         return Ok(0);

@@ -1,10 +1,10 @@
-//! What tells transactions and versions of rows: `xid` and `cid`, `xid8`, `tid`, and snapshots.
+//! Identifiers of transactions and row versions: `xid` and `cid`, `xid8`, `tid`, and snapshots.
 //!
 //! | type | stored as |
 //! | --- | --- |
 //! | xid, cid | a number of 32 bits |
 //! | xid8 | a number of 64 bits, the highest byte first |
-//! | tid | a block of four bytes and a place of two |
+//! | tid | a block of four bytes and an offset of two |
 //! | pg_snapshot, txid_snapshot | the wire form: a count of four bytes, then xmin, xmax and the transactions that ran between them |
 
 use std::io::Write;
@@ -14,8 +14,8 @@ use common::sqlstate::SqlState;
 use crate::error::ValueError;
 use crate::text::whitespace::is_space;
 
-/// The number that a text begins with, as C reads it: after blanks and a sign, in the base that its
-/// beginning tells; and what is behind.
+/// The number that a text begins with, as C reads it: after spaces and a sign, in the base that its
+/// beginning indicates; and what follows.
 fn leading_number(text: &str, may_have_base: bool) -> Option<(u64, &str)> {
     let trimmed = text.trim_start_matches(|c: char| c.is_ascii() && is_space(c as u8));
     let unsigned = trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed);
@@ -52,22 +52,22 @@ pub(crate) fn write_long(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(itoa::Buffer::new().format(long_from_bytes(bytes)).as_bytes());
 }
 
-/// `(block,place)`.
-pub(crate) fn parse_place(text: &str) -> Result<Vec<u8>, ValueError> {
+/// `(block,offset)`.
+pub(crate) fn parse_tid(text: &str) -> Result<Vec<u8>, ValueError> {
     let read = || {
         let number = |text| leading_number(text, false).unwrap_or((0, text));
         let (block, rest) = number(text.split_once('(')?.1);
-        let (place, rest) = number(rest.strip_prefix(',')?);
+        let (offset, rest) = number(rest.strip_prefix(',')?);
         let short = block as u32;
         let is_block =
             block == u64::from(short) || block == i64::from(short.cast_signed()).cast_unsigned();
-        let place = u16::try_from(place).ok().filter(|_| is_block && rest.starts_with(')'))?;
-        Some([&short.to_be_bytes()[..], &place.to_be_bytes()[..]].concat())
+        let offset = u16::try_from(offset).ok().filter(|_| is_block && rest.starts_with(')'))?;
+        Some([&short.to_be_bytes()[..], &offset.to_be_bytes()[..]].concat())
     };
     read().ok_or_else(|| ValueError::syntax("tid", text))
 }
 
-pub(crate) fn write_place(bytes: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn write_tid(bytes: &[u8], out: &mut Vec<u8>) {
     if let [a, b, c, d, e, f, ..] = *bytes {
         // Writing to a vector cannot fail.
         let _ =
@@ -96,18 +96,18 @@ impl Snapshot {
         let mut rest = rest.strip_prefix(':')?;
         let mut running = Vec::new();
         while !rest.is_empty() {
-            let (number, behind) = leading_number(rest, false)?;
+            let (number, after) = leading_number(rest, false)?;
             running.push(number);
-            rest = match behind.strip_prefix(',') {
-                Some(behind) => behind,
-                None if behind.is_empty() => behind,
+            rest = match after.strip_prefix(',') {
+                Some(after) => after,
+                None if after.is_empty() => after,
                 None => return None,
             };
         }
         Self { xmin, xmax, running }.checked()
     }
 
-    /// The snapshot, if its numbers are in order; one that stands there twice counts once.
+    /// The snapshot, if its numbers are in order; one that occurs there twice counts once.
     fn checked(mut self) -> Option<Self> {
         let is_within = |number: &u64| (self.xmin..self.xmax).contains(number);
         let is_good = self.xmin > 0

@@ -6,15 +6,28 @@ use crate::error::ValueError;
 use crate::text::character_sets;
 
 /// The first byte of a table, and what each byte from there on becomes; those before it become
-/// blanks.
+/// spaces.
 type Table = (u8, &'static [u8]);
 
-const LATIN1: Table = (160, b"  cL Y  \"Ca  -R     'u .,      ?AAAAAAACEEEEIIII NOOOOOxOUUUUYTBaaaaaaaceeeeiiii nooooo/ouuuuyty");
-const LATIN2: Table = (160, b" A L LS \"SSTZ-ZZ a,l'ls ,sstz\"zzRAAAALCCCEEEEIIDDNNOOOOxRUUUUYTBraaaalccceeeeiiddnnoooo/ruuuuyt.");
-const LATIN9: Table = (160, b"  cL YS sCa  -R     Zu .z   EeY?AAAAAAACEEEEIIII NOOOOOxOUUUUYTBaaaaaaaceeeeiiii nooooo/ouuuuyty");
+const LATIN1: Table = (
+    160,
+    b"  cL Y  \"Ca  -R     'u .,      ?\
+      AAAAAAACEEEEIIII NOOOOOxOUUUUYTBaaaaaaaceeeeiiii nooooo/ouuuuyty",
+);
+const LATIN2: Table = (
+    160,
+    b" A L LS \"SSTZ-ZZ a,l'ls ,sstz\"zz\
+      RAAAALCCCEEEEIIDDNNOOOOxRUUUUYTBraaaalccceeeeiiddnnoooo/ruuuuyt.",
+);
+const LATIN9: Table = (
+    160,
+    b"  cL YS sCa  -R     Zu .z   EeY?\
+      AAAAAAACEEEEIIII NOOOOOxOUUUUYTBaaaaaaaceeeeiiii nooooo/ouuuuyty",
+);
 const WIN1250: Table = (
     128,
-    b"  ' \"    %S<STZZ `'\"\".--  s>stzz   L A  \"CS  -RZ  ,l'u .,as L\"lzRAAAALCCCEEEEIIDDNNOOOOxRUUUUYTBraaaalccceeeeiiddnnoooo/ruuuuyt ",
+    b"  ' \"    %S<STZZ `'\"\".--  s>stzz   L A  \"CS  -RZ  ,l'u .,as L\"lz\
+      RAAAALCCCEEEEIIDDNNOOOOxRUUUUYTBraaaalccceeeeiiddnnoooo/ruuuuyt ",
 );
 
 /// The text's bytes, taken for an encoding's; 0A000 for most encodings.

@@ -13,7 +13,7 @@ fn wrong_digit(kind: &str, digit: char) -> ValueError {
     )
 }
 
-/// Reads a bit string: bits, `b…`, or hexadecimal digits behind `x`.
+/// Reads a bit string: bits, `b…`, or hexadecimal digits after `x`.
 pub fn parse(text: &str) -> Result<String, ValueError> {
     match text.chars().next() {
         Some('x' | 'X') => hexadecimal(&text[1..]),
@@ -39,7 +39,7 @@ fn hexadecimal(digits: &str) -> Result<String, ValueError> {
 }
 
 /// Fits bits to a declared length: `bit(n)` has exactly that many, `bit varying(n)` at most. An
-/// explicit cast cuts and fills.
+/// explicit cast truncates and pads.
 pub fn fit(
     bits: String,
     scalar: Scalar,

@@ -1,8 +1,8 @@
 //! Texts in the order of a locale, and in its language's capitals.
 //!
 //! Comparisons, sorting and grouping work over keys: bytes whose order is the texts'. A *class* is
-//! one for all texts that the rules hold for equal; a *key* tells these apart by their code points,
-//! as a deterministic collation does, and has the text in it.
+//! one for all texts that the rules hold for equal; a *key* distinguishes these by their code
+//! points, as a deterministic collation does, and has the text in it.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -29,7 +29,7 @@ pub struct Rules {
     locale: Locale,
 }
 
-/// Those that somebody asked for, by tag. A server sees a handful.
+/// Those that were requested, by tag. A server sees a handful.
 static KNOWN: LazyLock<ArcSwap<HashMap<String, Arc<Rules>>>> = LazyLock::new(ArcSwap::default);
 
 impl Rules {

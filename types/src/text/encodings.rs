@@ -52,7 +52,7 @@ pub fn to_hex(bytes: &[u8]) -> String {
         .collect()
 }
 
-/// Reads two digits for each byte; blanks may stand between bytes.
+/// Reads two digits for each byte; whitespace may occur between bytes.
 fn from_hex(text: &str) -> Result<Vec<u8>, ValueError> {
     let mut out = Vec::with_capacity(text.len() / 2);
     let mut high: Option<u32> = None;
@@ -80,14 +80,14 @@ fn to_base64(bytes: &[u8]) -> String {
     for group in bytes.chunks(3) {
         let bits = group.iter().fold(0_u32, |bits, b| bits << 8 | u32::from(*b))
             << (8 * (3 - group.len()));
-        // A line break stands only where something follows it.
+        // A line break occurs only where something follows it.
         if line == BASE64_LINE {
             out.push('\n');
             line = 0;
         }
-        for place in 0..4 {
-            let index = (bits >> (18 - 6 * place)) & 63;
-            out.push(if place > group.len() { '=' } else { char::from(BASE64[index as usize]) });
+        for position in 0..4 {
+            let index = (bits >> (18 - 6 * position)) & 63;
+            out.push(if position > group.len() { '=' } else { char::from(BASE64[index as usize]) });
         }
         line += 4;
     }

@@ -39,7 +39,7 @@ fn continues_identifier(c: char) -> bool {
     starts_identifier(c) || c.is_ascii_digit() || c == '$'
 }
 
-fn blank(c: char) -> bool {
+fn is_whitespace(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\r' | '\x0c')
 }
 
@@ -53,7 +53,7 @@ pub fn parse_ident(text: &str, strict: bool) -> Result<Vec<String>, ValueError> 
         hint: None,
     };
     let mut parts = Vec::new();
-    let mut rest = text.trim_start_matches(blank);
+    let mut rest = text.trim_start_matches(is_whitespace);
     let mut after_dot = false;
     loop {
         if let Some(quoted) = rest.strip_prefix('"') {
@@ -73,10 +73,10 @@ pub fn parse_ident(text: &str, strict: bool) -> Result<Vec<String>, ValueError> 
         } else {
             return Err(refused(after_dot.then_some("No valid identifier after \".\".")));
         }
-        rest = rest.trim_start_matches(blank);
+        rest = rest.trim_start_matches(is_whitespace);
         if let Some(after) = rest.strip_prefix('.') {
             after_dot = true;
-            rest = after.trim_start_matches(blank);
+            rest = after.trim_start_matches(is_whitespace);
         } else if rest.is_empty() || !strict {
             return Ok(parts);
         } else {
@@ -85,7 +85,7 @@ pub fn parse_ident(text: &str, strict: bool) -> Result<Vec<String>, ValueError> 
     }
 }
 
-/// What stands before the closing quote, and what follows it.
+/// What comes before the closing quote, and what follows it.
 fn quoted_part(text: &str) -> Option<(String, &str)> {
     let mut name = String::new();
     let mut rest = text;

@@ -102,7 +102,7 @@ fn byte_of(text: &str, index: usize) -> usize {
     text.char_indices().nth(index).map_or(text.len(), |(at, _)| at)
 }
 
-/// The half-open range of a substring, from 0, cut to what is at or behind the first character;
+/// The half-open range of a substring, from 0, clamped to what is at or after the first character;
 /// `None` for the end is the text's end.
 pub(crate) fn substring_range(
     start: i32,
@@ -188,13 +188,13 @@ fn padding(text: &str, wanted: i32, fill: &str) -> Result<(usize, String), Value
     ))
 }
 
-/// Fills on the left, or cuts on the right, to a length.
+/// Pads on the left, or truncates on the right, to a length.
 pub fn lpad(text: &str, wanted: i32, fill: &str) -> Result<String, ValueError> {
     let (keep, padding) = padding(text, wanted, fill)?;
     Ok(padding + &text[..keep])
 }
 
-/// Fills or cuts on the right, to a length.
+/// Pads or truncates on the right, to a length.
 pub fn rpad(text: &str, wanted: i32, fill: &str) -> Result<String, ValueError> {
     let (keep, padding) = padding(text, wanted, fill)?;
     let mut padded = String::with_capacity(keep + padding.len());
@@ -229,7 +229,7 @@ pub fn replace(text: &str, from: &str, to: &str) -> Result<String, ValueError> {
     Ok(out.into_text())
 }
 
-/// Characters of `from` replaced by those at the same places of `to`; those without one vanish.
+/// Characters of `from` replaced by those at the same positions of `to`; those without one vanish.
 pub fn translate(text: &str, from: &str, to: &str) -> String {
     let to: Vec<char> = to.chars().collect();
     let changed = |c: char| match from.chars().position(|f| f == c) {
@@ -324,7 +324,7 @@ fn bad_pair() -> ValueError {
     ValueError::new(SqlState::SYNTAX_ERROR, "invalid Unicode surrogate pair")
 }
 
-/// The code of an escape behind its backslash, and what follows it.
+/// The code of an escape after its backslash, and what follows it.
 fn escaped_code(rest: &str) -> Result<(u32, &str), ValueError> {
     let (digits, rest) = match rest.as_bytes().first() {
         Some(b'u') => (4, &rest[1..]),

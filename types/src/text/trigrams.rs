@@ -1,5 +1,5 @@
 //! The trigrams of pg_trgm: each three consecutive characters of a word in lower case, with two
-//! blanks before it and one after it.
+//! spaces before it and one after it.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -15,7 +15,7 @@ fn is_word_character(c: char) -> bool {
 }
 
 /// The trigrams of the words among some characters, in order. `None` is a wildcard, at which a word
-/// is cut without padding.
+/// is split without padding.
 fn of_characters(characters: impl Iterator<Item = Option<char>>) -> Vec<Trigram> {
     let (mut trigrams, mut last) = (Vec::new(), [Some(' '); 2]);
     for next in characters.chain([Some(' ')]) {
@@ -59,7 +59,7 @@ pub fn similarity(a: &str, b: &str) -> f32 {
     share(a.intersection(&b).count(), a.len(), b.len())
 }
 
-/// A stretch of a text's trigrams, compared with those that are wanted.
+/// A span of a text's trigrams, compared with those that are wanted.
 #[derive(Clone, Copy, Default)]
 struct Extent {
     first: usize,
@@ -67,10 +67,10 @@ struct Extent {
     common: usize,
 }
 
-/// The greatest similarity between `words` and a stretch of `text`; with `is_strict`, a stretch of
+/// The greatest similarity between `words` and a span of `text`; with `is_strict`, a span of
 /// whole words.
 ///
-/// As in PostgreSQL, the beginning of the stretch only moves forward, so a better stretch that
+/// As in PostgreSQL, the beginning of the span only moves forward, so a better span that
 /// overlaps an earlier best one can be missed.
 pub fn word_similarity(words: &str, text: &str, is_strict: bool) -> f32 {
     let (wanted, found) = (trigrams(words), in_order(text));

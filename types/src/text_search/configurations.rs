@@ -116,7 +116,7 @@ pub struct Analyzed<'a> {
     /// `None` for stop words and unknown words.
     pub lexeme: Option<String>,
     /// How many of the tokens up to here were known.
-    pub place: usize,
+    pub word_number: usize,
 }
 
 /// A configuration whose dictionaries have been found.
@@ -160,11 +160,11 @@ impl Analyzer {
 
     /// All tokens of a text.
     pub fn analyze<'a>(&self, text: &'a str) -> impl Iterator<Item = Analyzed<'a>> {
-        let mut place = 0;
+        let mut word_number = 0;
         tokens(text).into_iter().map(move |(kind, text)| {
             let (dictionary, lexeme) = self.look_up(kind, text).unzip();
-            place += usize::from(dictionary.is_some());
-            Analyzed { kind, text, dictionary, lexeme: lexeme.flatten(), place }
+            word_number += usize::from(dictionary.is_some());
+            Analyzed { kind, text, dictionary, lexeme: lexeme.flatten(), word_number }
         })
     }
 
@@ -185,15 +185,15 @@ impl Analyzer {
     pub fn document<'t>(&self, texts: impl IntoIterator<Item = &'t str>) -> Document<'static> {
         let (mut lexemes, mut start) = (Vec::new(), 0);
         for text in texts {
-            let (before, mut places) = (lexemes.len(), 0);
-            for Analyzed { lexeme, place, .. } in self.analyze(text) {
-                places = place;
+            let (before, mut word_numbers) = (lexemes.len(), 0);
+            for Analyzed { lexeme, word_number, .. } in self.analyze(text) {
+                word_numbers = word_number;
                 lexemes.extend(lexeme.map(|text| Lexeme {
                     text: text.into(),
-                    positions: vec![Position::new(start + place, 0)],
+                    positions: vec![Position::new(start + word_number, 0)],
                 }));
             }
-            start += places + usize::from(lexemes.len() > before);
+            start += word_numbers + usize::from(lexemes.len() > before);
         }
         let mut document = Document { lexemes }.normalized();
         document

@@ -16,8 +16,8 @@ use crate::wire::Input;
 
 /// The length of the longest lexeme.
 pub const LEXEME_BYTES_MAX: usize = 2046;
-/// Later words share this place.
-pub const PLACE_MAX: u16 = (1 << 14) - 1;
+/// Later words share this position.
+pub const WORD_NUMBER_MAX: u16 = (1 << 14) - 1;
 const POSITIONS_MAX: usize = 256;
 const BYTES_MAX: usize = (1 << 20) - 1;
 /// The letters of the weights, from weight 0 on.
@@ -32,17 +32,20 @@ pub fn weight_of(letter: char) -> Option<u8> {
         .map(|(_, weight)| weight)
 }
 
-/// Where a lexeme stands, counted in words from 1.
+/// The position of a lexeme, counted in words from 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Position {
-    pub place: u16,
+    pub word_number: u16,
     pub weight: u8,
 }
 
 impl Position {
-    /// A position; places beyond the last become the last.
-    pub fn new(place: usize, weight: u8) -> Self {
-        Self { place: u16::try_from(place).unwrap_or(PLACE_MAX).min(PLACE_MAX), weight }
+    /// A position; numbers beyond the last become the last.
+    pub fn new(word_number: usize, weight: u8) -> Self {
+        Self {
+            word_number: u16::try_from(word_number).unwrap_or(WORD_NUMBER_MAX).min(WORD_NUMBER_MAX),
+            weight,
+        }
     }
 }
 
@@ -72,9 +75,10 @@ impl<'a> Document<'a> {
         let lexeme = |_| {
             let (text, count) = (input.terminated_text()?.into(), input.u16()?);
             let position = |_| {
-                input
-                    .u16()
-                    .map(|bits| Position { place: bits & PLACE_MAX, weight: (bits >> 14) as u8 })
+                input.u16().map(|bits| Position {
+                    word_number: bits & WORD_NUMBER_MAX,
+                    weight: (bits >> 14) as u8,
+                })
             };
             Ok(Lexeme { text, positions: (0..count).map(position).collect::<Result<_, _>>()? })
         };
@@ -102,13 +106,13 @@ impl<'a> Document<'a> {
             }
             out.extend(text.bytes().chain([0]).chain((positions.len() as u16).to_be_bytes()));
             out.extend(positions.iter().flat_map(|position| {
-                (u16::from(position.weight) << 14 | position.place).to_be_bytes()
+                (u16::from(position.weight) << 14 | position.word_number).to_be_bytes()
             }));
         }
         Ok(out)
     }
 
-    /// Sorts, and merges what is repeated; of two weights in one place the higher stays.
+    /// Sorts, and merges what is repeated; of two weights in one position the higher stays.
     #[must_use]
     pub fn normalized(mut self) -> Self {
         self.lexemes.sort_by(|a, b| a.text.cmp(&b.text));
@@ -120,8 +124,8 @@ impl<'a> Document<'a> {
             is_same
         });
         for Lexeme { positions, .. } in &mut self.lexemes {
-            positions.sort_by_key(|position| (position.place, Reverse(position.weight)));
-            positions.dedup_by_key(|position| position.place);
+            positions.sort_by_key(|position| (position.word_number, Reverse(position.weight)));
+            positions.dedup_by_key(|position| position.word_number);
             positions.truncate(POSITIONS_MAX);
         }
         self
@@ -168,11 +172,11 @@ impl<'a> Document<'a> {
             .lexemes
             .iter()
             .filter_map(|lexeme| lexeme.positions.last())
-            .map(|position| position.place)
+            .map(|position| position.word_number)
             .max()
             .unwrap_or(0);
         for position in other.lexemes.iter_mut().flat_map(|lexeme| &mut lexeme.positions) {
-            *position = Position::new(usize::from(position.place + last), position.weight);
+            *position = Position::new(usize::from(position.word_number + last), position.weight);
         }
         self.lexemes.append(&mut other.lexemes);
         self.normalized()
@@ -195,7 +199,7 @@ fn parse_position(text: &str, whole: &str) -> Result<Position, ValueError> {
             SqlState::SYNTAX_ERROR,
             format!("wrong position info in tsvector: \"{whole}\""),
         )),
-        (Some(weight), place) => Ok(Position::new(place, weight)),
+        (Some(weight), word_number) => Ok(Position::new(word_number, weight)),
     }
 }
 
@@ -204,8 +208,8 @@ impl fmt::Display for Document<'_> {
         for (at, lexeme) in self.lexemes.iter().enumerate() {
             f.write_str(if at == 0 { "" } else { " " })?;
             lexeme_text::write(&lexeme.text, f)?;
-            for (at, Position { place, weight }) in lexeme.positions.iter().enumerate() {
-                write!(f, "{}{place}", if at == 0 { ':' } else { ',' })?;
+            for (at, Position { word_number, weight }) in lexeme.positions.iter().enumerate() {
+                write!(f, "{}{word_number}", if at == 0 { ':' } else { ',' })?;
                 if *weight > 0 {
                     write!(f, "{}", WEIGHTS[usize::from(*weight)])?;
                 }

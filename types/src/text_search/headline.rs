@@ -1,7 +1,7 @@
 //! `ts_headline`: an excerpt of a text in which the words of a query are marked.
 //!
-//! A *cover* is a stretch of tokens in which the query holds. Excerpts are covers that are cut or
-//! padded to the wanted number of words, and that neither begin nor end with a short word or a
+//! A *cover* is a span of tokens in which the query holds. Excerpts are covers that are truncated
+//! or padded to the wanted number of words, and that neither begin nor end with a short word or a
 //! number if that can be helped.
 
 use std::cmp::Reverse;
@@ -126,7 +126,7 @@ fn word(text: &str, end: char) -> Option<(String, &str)> {
 struct Token<'a> {
     kind: Kind,
     text: &'a str,
-    place: u16,
+    word_number: u16,
     /// The indexes of the operands that name it.
     operands: Vec<usize>,
 }
@@ -160,7 +160,7 @@ pub fn headline(analyzer: &Analyzer, text: &str, query: &Query, options: &Option
         Token {
             kind: token.kind,
             text: token.text,
-            place: Position::new(token.place, 0).place,
+            word_number: Position::new(token.word_number, 0).word_number,
             operands: naming.map(|(at, _)| at).collect(),
         }
     });
@@ -233,8 +233,9 @@ impl Text<'_> {
             let tokens = hits.iter().map(|at| &self.tokens[*at]);
             holds_among(
                 query,
-                tokens
-                    .flat_map(|token| token.operands.iter().map(|operand| (*operand, token.place))),
+                tokens.flat_map(|token| {
+                    token.operands.iter().map(|operand| (*operand, token.word_number))
+                }),
             )
         };
         let cover = |first: usize| {
@@ -285,8 +286,8 @@ impl Text<'_> {
             .unwrap_or(limit)..=last
     }
 
-    /// Cuts a cover into pieces of at most the wanted length, each from a hit to a hit; with each,
-    /// its number of hits and words.
+    /// Splits a cover into pieces of at most the wanted length, each from a hit to a hit; with
+    /// each, its number of hits and words.
     fn pieces(&self, cover: &Span, out: &mut Vec<(Span, usize, usize)>) {
         let mut from = *cover.start();
         while let Some(first) = (from..=*cover.end()).find(|at| self.tokens[*at].is_hit()) {

@@ -1,7 +1,7 @@
 //! `@@`: whether a query holds.
 //!
 //! Outside a phrase an operand is true or false. Within one, each part of the query has the set of
-//! places where a match of it ends.
+//! positions where a match of it ends.
 
 use std::collections::BTreeSet;
 
@@ -14,38 +14,42 @@ pub(super) type Occurrences = Option<BTreeSet<u32>>;
 /// Where matches end.
 #[derive(Default)]
 struct Ends {
-    places: BTreeSet<u32>,
+    word_numbers: BTreeSet<u32>,
     /// They end everywhere but there.
     is_complement: bool,
-    /// From the first place of a match to its last.
+    /// From the first position of a match to its last.
     width: u32,
 }
 
 impl Ends {
     fn is_nowhere(&self) -> bool {
-        self.places.is_empty() && !self.is_complement
+        self.word_numbers.is_empty() && !self.is_complement
     }
 
     fn complement(self) -> Self {
         Self { is_complement: !self.is_complement, ..self }
     }
 
-    /// The same matches, ending later by `more` places.
+    /// The same matches, ending later by `more` positions.
     fn shifted(self, more: u32) -> Self {
         Self {
-            places: self.places.into_iter().map(|place| place.saturating_add(more)).collect(),
+            word_numbers: self
+                .word_numbers
+                .into_iter()
+                .map(|word_number| word_number.saturating_add(more))
+                .collect(),
             ..self
         }
     }
 
     fn intersection(&self, other: &Self, width: u32) -> Self {
-        let places = match (self.is_complement, other.is_complement) {
-            (false, false) => &self.places & &other.places,
-            (false, true) => &self.places - &other.places,
-            (true, false) => &other.places - &self.places,
-            (true, true) => &self.places | &other.places,
+        let word_numbers = match (self.is_complement, other.is_complement) {
+            (false, false) => &self.word_numbers & &other.word_numbers,
+            (false, true) => &self.word_numbers - &other.word_numbers,
+            (true, false) => &other.word_numbers - &self.word_numbers,
+            (true, true) => &self.word_numbers | &other.word_numbers,
         };
-        Self { places, is_complement: self.is_complement && other.is_complement, width }
+        Self { word_numbers, is_complement: self.is_complement && other.is_complement, width }
     }
 }
 
@@ -60,7 +64,7 @@ fn combined(connective: Connective, left: Option<Ends>, right: Option<Ends>) -> 
         let width = left.width.saturating_add(more);
         return Some(left.shifted(more).intersection(&right, width));
     }
-    // Both begin in the same place, and are as wide as the wider one.
+    // Both begin in the same position, and are as wide as the wider one.
     let [of_left, of_right] =
         [&left, &right].map(|ends| if ends.is_nowhere() { 0 } else { ends.width });
     let width = of_left.max(of_right);
@@ -97,7 +101,9 @@ pub(super) fn holds(
         let ends = match node {
             Node::Operand(operand) => match occurrences(at, operand) {
                 None if !within[at] => Some(Ends::default().complement()),
-                places => places.map(|places| Ends { places, ..Ends::default() }),
+                word_numbers => {
+                    word_numbers.map(|word_numbers| Ends { word_numbers, ..Ends::default() })
+                }
             },
             Node::Not(ends) => Option::map(ends, Ends::complement),
             Node::Binary(connective, left, right) => combined(connective, left, right),
@@ -126,11 +132,11 @@ pub fn matches(document: &Document<'_>, query: &Query) -> bool {
         lexemes
             .iter()
             .all(|lexeme| !lexeme.positions.is_empty())
-            .then(|| positions.map(|position| position.place.into()).collect())
+            .then(|| positions.map(|position| position.word_number.into()).collect())
     })
 }
 
-/// Whether a query holds in a stretch of a document, given as the places of operands, by the
+/// Whether a query holds in a span of a document, given as the positions of operands, by the
 /// operands' indexes.
 pub(super) fn holds_among(
     query: &Query,
@@ -141,7 +147,7 @@ pub(super) fn holds_among(
             found
                 .clone()
                 .filter(|(operand, _)| *operand == at)
-                .map(|(_, place)| place.into())
+                .map(|(_, word_number)| word_number.into())
                 .collect(),
         )
     })

@@ -10,7 +10,7 @@ use common::interrupt;
 use common::sqlstate::SqlState;
 
 use crate::error::ValueError;
-use crate::text_search::document::{PLACE_MAX, WEIGHTS};
+use crate::text_search::document::{WEIGHTS, WORD_NUMBER_MAX};
 use crate::text_search::lexeme_text;
 use crate::wire::{Input, incorrect};
 
@@ -40,7 +40,7 @@ impl Operand {
 pub enum Connective {
     Or,
     And,
-    /// The right operand begins so many places after the end of the left one.
+    /// The right operand begins so many positions after the end of the left one.
     FollowedBy(u16),
 }
 
@@ -52,7 +52,7 @@ impl Connective {
     pub fn at_distance(distance: i64) -> Result<Self, ValueError> {
         u16::try_from(distance)
             .ok()
-            .filter(|distance| *distance <= PLACE_MAX + 1)
+            .filter(|distance| *distance <= WORD_NUMBER_MAX + 1)
             .map(Self::FollowedBy)
             .ok_or_else(|| {
                 let message = "distance in phrase operator must be an integer value between zero \

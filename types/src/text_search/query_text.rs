@@ -1,7 +1,7 @@
 //! The query languages: that of `tsquery` and `to_tsquery`, plain text, phrases, and that of web
 //! searches.
 //!
-//! Stop words drop out of a query, but keep their places in a phrase: `a <-> the <-> b` is
+//! Stop words drop out of a query, but keep their positions in a phrase: `a <-> the <-> b` is
 //! `a <2> b`.
 
 use common::interrupt;
@@ -18,7 +18,7 @@ const OPERATORS: &str = "!&|()<";
 /// What ends a bare lexeme.
 const ENDS: &str = "!&|()<:";
 
-/// A part of a query, with the places that stop words took at its ends. If it is empty, both
+/// A part of a query, with the positions that stop words took at its ends. If it is empty, both
 /// numbers are its width.
 #[derive(Default)]
 pub struct Part {
@@ -66,9 +66,10 @@ pub fn verbatim(operand: Operand) -> Part {
 /// The lexemes of an operand's text, as a phrase or under AND.
 pub fn analyzed(analyzer: &Analyzer, operand: &Operand, is_phrase: bool) -> Part {
     let (mut query, mut last) = (Query::default(), 0);
-    for Analyzed { lexeme, place, .. } in analyzer.analyze(&operand.text) {
+    for Analyzed { lexeme, word_number, .. } in analyzer.analyze(&operand.text) {
         let Some(text) = lexeme else { continue };
-        let distance = (place - std::mem::replace(&mut last, place)).min(1 << 14) as u16;
+        let distance =
+            (word_number - std::mem::replace(&mut last, word_number)).min(1 << 14) as u16;
         let connective = if is_phrase { Connective::FollowedBy(distance) } else { Connective::And };
         query = query.joined(connective, verbatim(Operand { text, ..*operand }).query);
     }

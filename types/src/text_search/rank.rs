@@ -6,14 +6,14 @@ use std::f64::consts::LN_2;
 
 use common::interrupt;
 
-use crate::text_search::document::{Document, Lexeme, PLACE_MAX, Position};
+use crate::text_search::document::{Document, Lexeme, Position, WORD_NUMBER_MAX};
 use crate::text_search::matching::holds_among;
 use crate::text_search::query::{Connective, Item, Operand, Query};
 
 /// What the weights D, C, B and A count unless the caller says otherwise.
 pub const DEFAULT_WEIGHTS: [f32; 4] = [0.1, 0.2, 0.4, 1.0];
 /// Where a lexeme without positions is taken to be.
-const NOWHERE: &[Position] = &[Position { place: PLACE_MAX, weight: 0 }];
+const NOWHERE: &[Position] = &[Position { word_number: WORD_NUMBER_MAX, weight: 0 }];
 /// The sum of all inverse squares.
 const INVERSE_SQUARES: f64 = 1.644_934_066_85;
 
@@ -116,8 +116,8 @@ fn by_proximity(weights: [f32; 4], found: &[&[Lexeme<'_>]]) -> Option<f32> {
                 positions(lexeme).iter().flat_map(|a| positions(other).iter().map(move |b| (a, b)))
             {
                 interrupt::tick();
-                let distance = match a.place.abs_diff(b.place) {
-                    0 if is_stripped => PLACE_MAX,
+                let distance = match a.word_number.abs_diff(b.word_number) {
+                    0 if is_stripped => WORD_NUMBER_MAX,
                     0 => continue,
                     distance => distance,
                 };
@@ -140,30 +140,31 @@ fn by_proximity(weights: [f32; 4], found: &[&[Lexeme<'_>]]) -> Option<f32> {
 type Hit = (Position, Vec<usize>);
 
 fn hits(document: &Document<'_>, query: &Query) -> Vec<Hit> {
-    let mut by_place: BTreeMap<(u16, u8, &str), Hit> = BTreeMap::new();
+    let mut by_position: BTreeMap<(u16, u8, &str), Hit> = BTreeMap::new();
     for (at, operand) in query.operands() {
         for lexeme in document.find(&operand.text, operand.is_prefix) {
             for position in
                 lexeme.positions.iter().filter(|position| operand.accepts(position.weight))
             {
-                by_place
-                    .entry((position.place, position.weight, &lexeme.text))
+                by_position
+                    .entry((position.word_number, position.weight, &lexeme.text))
                     .or_insert((*position, Vec::new()))
                     .1
                     .push(at);
             }
         }
     }
-    by_place.into_values().collect()
+    by_position.into_values().collect()
 }
 
-/// The first shortest stretch of hits in which the query holds, with its offset.
+/// The first shortest span of hits in which the query holds, with its offset.
 fn first_cover<'h>(hits: &'h [Hit], query: &Query) -> Option<(usize, &'h [Hit])> {
     let holds = |hits: &[Hit]| {
         holds_among(
             query,
-            hits.iter()
-                .flat_map(|(position, operands)| operands.iter().map(|at| (*at, position.place))),
+            hits.iter().flat_map(|(position, operands)| {
+                operands.iter().map(|at| (*at, position.word_number))
+            }),
         )
     };
     let last = (0..hits.len()).find(|last| holds(&hits[..=*last]))?;
@@ -181,8 +182,10 @@ pub fn cover_density(
     let hits = hits(document, query);
     let (mut rest, mut density, mut middles) = (hits.as_slice(), 0.0, Vec::new());
     while let Some((offset, cover)) = first_cover(rest, query) {
-        let (first, last) =
-            (usize::from(cover[0].0.place), usize::from(cover[cover.len() - 1].0.place));
+        let (first, last) = (
+            usize::from(cover[0].0.word_number),
+            usize::from(cover[cover.len() - 1].0.word_number),
+        );
         let inverses: f64 = cover
             .iter()
             .map(|(position, _)| 1.0 / f64::from(weights[usize::from(position.weight)]))

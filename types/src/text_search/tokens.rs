@@ -1,4 +1,4 @@
-//! The default parser: cuts a text into words, numbers, addresses, paths and markup.
+//! The default parser: splits a text into words, numbers, addresses, paths and markup.
 //!
 //! Each recognizer takes the rest of the text and answers the length of its match. A compound (a
 //! hyphenated word, a URL) is followed by its parts.
@@ -293,7 +293,7 @@ fn extensions(text: &str) -> usize {
     length
 }
 
-/// The length of what stands between two slashes, and whether a path may end with it.
+/// The length of what comes between two slashes, and whether a path may end with it.
 fn segment(text: &str) -> Option<(usize, bool)> {
     if let Some(after) = text.strip_prefix("..") {
         return after

@@ -1,5 +1,5 @@
-//! What is done with arrays as wholes: subscripts and slices, assignments to parts, arrays put
-//! together and cut.
+//! Operations on whole arrays: subscripts and slices, assignments to parts, arrays put
+//! together and sliced.
 
 use common::array::{Array, DIMENSIONS_MAX, Dimension, ELEMENTS_MAX, element_count};
 use common::datum::Datum;
@@ -93,7 +93,7 @@ pub fn slice(array: &Array, bounds: &[Bounds]) -> Array {
     if bounds.len() > dimensions.len() {
         return Array::default();
     }
-    let mut cut = Vec::with_capacity(dimensions.len());
+    let mut sliced = Vec::with_capacity(dimensions.len());
     for (at, dimension) in dimensions.iter().enumerate() {
         let (lower, upper) = bounds.get(at).copied().unwrap_or_default();
         let lower = lower.map_or(dimension.lower, |l| l.max(dimension.lower));
@@ -101,29 +101,29 @@ pub fn slice(array: &Array, bounds: &[Bounds]) -> Array {
         if lower > upper {
             return Array::default();
         }
-        cut.push(Dimension { length: upper - lower + 1, lower });
+        sliced.push(Dimension { length: upper - lower + 1, lower });
     }
-    let places = positions_of(array.dimensions(), &cut);
-    let elements = places.into_iter().map(|place| array[place].clone()).collect();
-    let shape = cut.into_iter().map(|d| Dimension { lower: 1, ..d }).collect();
+    let positions = positions_of(array.dimensions(), &sliced);
+    let elements = positions.into_iter().map(|position| array[position].clone()).collect();
+    let shape = sliced.into_iter().map(|d| Dimension { lower: 1, ..d }).collect();
     Array::new(shape, elements).unwrap_or_default()
 }
 
-/// The places, in row-major order, of what lies within `part` in an array of dimensions `whole`,
+/// The positions, in row-major order, of what lies within `part` in an array of dimensions `whole`,
 /// which includes it.
 fn positions_of(whole: &[Dimension], part: &[Dimension]) -> Vec<usize> {
-    let mut places = vec![0];
+    let mut positions = vec![0];
     for (dimension, range) in whole.iter().zip(part) {
         let width = dimension.length as usize;
         let first = (i64::from(range.lower) - i64::from(dimension.lower)) as usize;
-        places = places
+        positions = positions
             .iter()
-            .flat_map(|place| {
-                (first..first + range.length as usize).map(move |at| place * width + at)
+            .flat_map(|position| {
+                (first..first + range.length as usize).map(move |at| position * width + at)
             })
             .collect();
     }
-    places
+    positions
 }
 
 /// `array[subscripts] = value`; a one-dimensional array grows, with NULLs in a gap.
@@ -143,17 +143,17 @@ pub fn assign_element(
     }
     if let ([dimension], [subscript]) = (dimensions, subscripts) {
         let (grown, mut elements) = grow(array, *dimension, *subscript, *subscript)?;
-        let place = grown
+        let position = grown
             .offset(*subscript)
             .ok_or_else(|| subscript_error("array subscript out of range"))?;
-        elements[place] = value;
+        elements[position] = value;
         return build(vec![grown], elements);
     }
-    let place = array
+    let position = array
         .position(subscripts)
         .ok_or_else(|| subscript_error("array subscript out of range"))?;
     let mut elements = array.to_vec();
-    elements[place] = value;
+    elements[position] = value;
     Ok(array.with_elements(elements))
 }
 
@@ -165,8 +165,8 @@ fn grow(
     upper: i32,
 ) -> Result<(Dimension, Vec<Datum>), ValueError> {
     let before = i64::from(dimension.lower) - i64::from(lower);
-    let behind = i64::from(upper) - i64::from(dimension.upper());
-    let length = i64::from(dimension.length) + before.max(0) + behind.max(0);
+    let after = i64::from(upper) - i64::from(dimension.upper());
+    let length = i64::from(dimension.length) + before.max(0) + after.max(0);
     if length > ELEMENTS_MAX as i64 {
         return Err(too_large());
     }
@@ -230,10 +230,10 @@ pub fn assign_slice(array: &Array, bounds: &[Bounds], source: &Array) -> Result<
         }
         _ => (dimensions.to_vec(), array.to_vec()),
     };
-    let places = positions_of(&shape, &part);
-    let values = source.get(..places.len()).ok_or_else(too_small)?;
-    for (place, value) in places.into_iter().zip(values) {
-        elements[place] = value.clone();
+    let positions = positions_of(&shape, &part);
+    let values = source.get(..positions.len()).ok_or_else(too_small)?;
+    for (position, value) in positions.into_iter().zip(values) {
+        elements[position] = value.clone();
     }
     build(shape, elements)
 }

@@ -241,40 +241,18 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
         Scalar::Bytea => Datum::Bytea(Bytes::copy_from_slice(input.all())),
         Scalar::Uuid => Datum::Uuid(input.take()?),
         Scalar::Date => Datum::Date(read_date(input.i32()?)?),
-        Scalar::Time => {
-            let micros = input.i64()?;
-            if !(0..=DAY).contains(&micros) {
-                return Err(ValueError::new(
-                    SqlState::DATETIME_FIELD_OVERFLOW,
-                    "time out of range",
-                ));
-            }
-            Datum::Time(micros)
-        }
+        Scalar::Time => Datum::Time(read_time(input.i64()?)?),
         Scalar::Timestamp | Scalar::Timestamptz => Datum::Timestamp(read_timestamp(input.i64()?)?),
-        Scalar::Interval => {
-            let (micros, days, months) = (input.i64()?, input.i32()?, input.i32()?);
-            Datum::Interval(Interval { months, days, micros })
-        }
+        Scalar::Interval => Datum::Interval(read_interval(input)?),
         Scalar::Oid | Scalar::Xid | Scalar::Cid | object_name!() => {
             Datum::Oid(u32::from_be_bytes(input.take()?))
         }
-        Scalar::Char => {
-            let [byte] = input.take()?;
-            Datum::Text(text_input::char_of_byte(byte))
-        }
-        Scalar::Json => {
-            let text = read_text(input.all())?;
-            parse::validate(text)?;
-            Datum::Text(text.to_owned())
-        }
+        Scalar::Char => Datum::Text(text_input::char_of_byte(input.take::<1>()?[0])),
+        Scalar::Json => Datum::Text(read_json(input.all())?.to_owned()),
         Scalar::Jsonb => {
             Datum::Text(parse::to_jsonb(versioned_text(input, "jsonb version number ")?)?)
         }
-        Scalar::Jsonpath => Datum::Text(
-            crate::jsonpath::Path::parse(versioned_text(input, "jsonpath version number: ")?)?
-                .to_string(),
-        ),
+        Scalar::Jsonpath => Datum::Text(read_jsonpath(input)?),
         Scalar::Name => Datum::Text(text_input::truncate_name(read_text(input.all())?).to_owned()),
         Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Citext | Scalar::Unknown => {
             Datum::Text(read_text(input.all())?.to_owned())
@@ -321,7 +299,30 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
     })
 }
 
-/// The text behind the version of its form.
+fn read_time(micros: i64) -> Result<i64, ValueError> {
+    if !(0..=DAY).contains(&micros) {
+        return Err(ValueError::new(SqlState::DATETIME_FIELD_OVERFLOW, "time out of range"));
+    }
+    Ok(micros)
+}
+
+fn read_interval(input: &mut Input<'_>) -> Result<Interval, ValueError> {
+    let (micros, days, months) = (input.i64()?, input.i32()?, input.i32()?);
+    Ok(Interval { months, days, micros })
+}
+
+fn read_json(bytes: &[u8]) -> Result<&str, ValueError> {
+    let text = read_text(bytes)?;
+    parse::validate(text)?;
+    Ok(text)
+}
+
+fn read_jsonpath(input: &mut Input<'_>) -> Result<String, ValueError> {
+    let text = versioned_text(input, "jsonpath version number: ")?;
+    Ok(crate::jsonpath::Path::parse(text)?.to_string())
+}
+
+/// The text after the version of its form.
 fn versioned_text<'a>(input: &mut Input<'a>, what: &str) -> Result<&'a str, ValueError> {
     let [version] = input.take()?;
     if version != JSONB_VERSION {

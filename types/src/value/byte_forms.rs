@@ -44,7 +44,7 @@ pub(crate) fn write_text(
         Scalar::Macaddr8 => network::write_macaddr(bytes, out),
         Scalar::PgLsn => lsn::write(bytes, out),
         Scalar::Geometry(shape) => geometry::write(bytes, shape, settings, out),
-        Scalar::Tid => transaction_ids::write_place(bytes, out),
+        Scalar::Tid => transaction_ids::write_tid(bytes, out),
         Scalar::Xid8 => transaction_ids::write_long(bytes, out),
         Scalar::Snapshot | Scalar::TxidSnapshot => transaction_ids::write_snapshot(bytes, out),
         Scalar::Tsvector => {
@@ -101,7 +101,7 @@ pub(crate) fn parse(
         Scalar::Macaddr8 => macaddr8::parse(text)?.to_vec(),
         Scalar::PgLsn => lsn::parse(text)?.to_be_bytes().to_vec(),
         Scalar::Geometry(shape) => geometry::parse(text, shape)?,
-        Scalar::Tid => transaction_ids::parse_place(text)?,
+        Scalar::Tid => transaction_ids::parse_tid(text)?,
         Scalar::Xid8 => transaction_ids::parse_long(text).to_be_bytes().to_vec(),
         Scalar::Snapshot | Scalar::TxidSnapshot => Snapshot::parse(text)?.to_bytes(),
         Scalar::Tsvector => Document::parse(text)?.to_bytes()?,

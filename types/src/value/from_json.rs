@@ -38,7 +38,7 @@ fn value_of(
         );
     }
     match (ty.scalar, ty.is_array) {
-        // A string is read, and written anew.
+        // A string is read, and written again.
         (Scalar::Json, false) if kind == "string" => {
             return Ok(Datum::Text(json::quote(&json::as_text(part)?.unwrap_or_default())));
         }
@@ -79,14 +79,14 @@ fn array_of(
         let (mut below, mut length) = (Vec::new(), None);
         for (at, part) in level.into_iter().enumerate() {
             let Some(elements) = json::elements(part)? else {
-                let (_, place) =
-                    lengths.iter().rfold((at, String::new()), |(at, place), length| {
-                        (at / length, format!("[{}]{place}", at % length))
+                let (_, position) =
+                    lengths.iter().rfold((at, String::new()), |(at, position), length| {
+                        (at / length, format!("[{}]{position}", at % length))
                     });
-                let what = if place.is_empty() {
+                let what = if position.is_empty() {
                     "value".to_owned()
                 } else {
-                    format!("array element {place}")
+                    format!("array element {position}")
                 };
                 return Err(refused(
                     "expected JSON array",

@@ -1,4 +1,4 @@
-//! Multiranges: ordered ranges that neither overlap nor touch. [`common::ranges`] tells their
+//! Multiranges: ordered ranges that neither overlap nor touch. [`common::ranges`] describes their
 //! bytes.
 
 use common::datum::Datum;

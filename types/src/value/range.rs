@@ -1,5 +1,5 @@
 //! Ranges: what they are and what is computed with them. [`crate::value::range_text`] reads and
-//! writes them; [`common::ranges`] tells their bytes.
+//! writes them; [`common::ranges`] describes their bytes.
 
 use std::cmp::Ordering;
 
@@ -27,8 +27,8 @@ impl Bound {
         Self { inclusive: inclusive && value.is_some(), value, is_lower, kind }
     }
 
-    /// The order of ends, as places between values: just before an inclusive lower and an exclusive
-    /// upper one, just behind the others.
+    /// The order of ends, as positions between values: just before an inclusive lower and an
+    /// exclusive upper one, just after the others.
     pub fn compare(&self, other: &Self) -> Ordering {
         match (&self.value, &other.value) {
             (None, None) => other.is_lower.cmp(&self.is_lower),
@@ -61,7 +61,7 @@ impl Bound {
         }
     }
 
-    /// The other side of the same place.
+    /// The other side of the same position.
     pub(crate) fn opposite(&self) -> Self {
         Self::new(self.value.clone(), !self.inclusive, !self.is_lower, self.kind)
     }
@@ -107,7 +107,8 @@ fn canonical(mut lower: Bound, mut upper: Bound, kind: RangeKind) -> Result<Rang
     {
         upper = Bound::new(Some(next), false, false, kind);
     }
-    let is_empty = matches!((&lower.value, &upper.value), (Some(a), Some(b)) if order(a, b, kind).is_ge() && !(lower.inclusive && upper.inclusive));
+    let is_empty = matches!((&lower.value, &upper.value), (Some(a), Some(b))
+        if order(a, b, kind).is_ge() && !(lower.inclusive && upper.inclusive));
     Ok((!is_empty).then_some((lower, upper)))
 }
 
@@ -154,7 +155,7 @@ pub fn from_bytes(bytes: &[u8], kind: RangeKind) -> Option<Range> {
     take(bytes, kind).map(|(range, _)| range)
 }
 
-/// Reads a range from the beginning of bytes, and answers what comes behind it.
+/// Reads a range from the beginning of bytes, and answers what comes after it.
 pub(crate) fn take(bytes: &[u8], kind: RangeKind) -> Option<(Range, &[u8])> {
     let (&first, mut rest) = bytes.split_first()?;
     if first == 0 {

@@ -69,7 +69,7 @@ pub fn parse(text: &str, kind: RangeKind, settings: &FormatSettings) -> Result<R
     )
 }
 
-/// The text of a bound, and what comes behind it; `None` when there is no bound.
+/// The text of a bound, and what comes after it; `None` when there is no bound.
 fn bound_text<'a>(input: &'a str, whole: &str) -> Result<(Option<String>, &'a str), ValueError> {
     if input.starts_with([',', ')', ']']) {
         return Ok((None, input));

@@ -140,7 +140,7 @@ pub fn visible_columns(bytes: &[u8], ty: SqlType) -> Result<Vec<(SqlType, Datum)
     }
 }
 
-/// The same, each with the collation that the row's type tells of it.
+/// The same, each with the collation that the row's type gives it.
 pub fn collated_columns(
     bytes: &[u8],
     ty: SqlType,
@@ -295,8 +295,8 @@ pub fn with_column(
     for attribute in definition.attributes.iter().skip(values.len()) {
         values.push((attribute.ty, Datum::Null));
     }
-    if let (Some(place), Some(attribute)) = (values.get_mut(at), definition.attributes.get(at)) {
-        *place = (attribute.ty, value);
+    if let (Some(slot), Some(attribute)) = (values.get_mut(at), definition.attributes.get(at)) {
+        *slot = (attribute.ty, value);
     }
     encoded(&values)
 }

@@ -9,7 +9,7 @@ use crate::network::Inet;
 use crate::numeric::decimal::stored_size;
 use crate::value::{multirange, range, record_text};
 
-/// The length that stands before values of no fixed width.
+/// The length that comes before values of no fixed width.
 const LENGTH: usize = 4;
 /// With that length in one byte instead, a value in a row has at most so many.
 const SHORT_MAX: usize = 127;
@@ -89,7 +89,7 @@ fn array_content(value: &Datum, dimensions: usize, element: SqlType) -> usize {
             end = aligned(end, alignment(element)) + size;
         }
     }
-    // Each element's place is counted up to where the next may begin.
+    // Each element's size is counted up to where the next may begin.
     aligned(end, alignment(element)) - LENGTH
 }
 

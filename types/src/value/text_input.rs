@@ -115,11 +115,11 @@ pub fn parse_bool(text: &str) -> Result<bool, ValueError> {
 
 /// The part of a text that fits into a name.
 pub fn truncate_name(text: &str) -> &str {
-    let mut cut = text.len().min(NAME_BYTES_MAX);
-    while !text.is_char_boundary(cut) {
-        cut -= 1;
+    let mut end = text.len().min(NAME_BYTES_MAX);
+    while !text.is_char_boundary(end) {
+        end -= 1;
     }
-    &text[..cut]
+    &text[..end]
 }
 
 /// The one-byte type from its text: a byte, or `\ooo` for one that is no ASCII.
@@ -153,7 +153,7 @@ fn hex_digit(byte: u8) -> Option<u8> {
     char::from(byte).to_digit(16).and_then(|d| u8::try_from(d).ok())
 }
 
-/// Bytes in hex (`\x…`, blanks allowed between pairs) or with octal escapes.
+/// Bytes in hex (`\x…`, spaces allowed between pairs) or with octal escapes.
 pub fn parse_bytea(text: &str) -> Result<Bytes, ValueError> {
     let bad = |message: String| ValueError::new(SqlState::INVALID_PARAMETER_VALUE, message);
     let bytes = text.as_bytes();

@@ -270,7 +270,7 @@ fn needs_quotes(text: &[u8], delimiter: u8) -> bool {
     text.is_empty() || text.eq_ignore_ascii_case(b"null") || text.iter().any(special)
 }
 
-/// Puts quotes around what stands from `start` on.
+/// Puts quotes around what comes from `start` on.
 fn quote_tail(out: &mut Vec<u8>, start: usize) {
     let text = out.split_off(start);
     out.push(b'"');

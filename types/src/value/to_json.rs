@@ -16,7 +16,7 @@ pub fn from_datum(value: &Datum, ty: SqlType, settings: &FormatSettings) -> Stri
     out
 }
 
-/// `row_to_json`: a row as an object; `separator` stands between its members.
+/// `row_to_json`: a row as an object; `separator` comes between its members.
 pub fn of_row(row: &[u8], ty: SqlType, separator: &str, settings: &FormatSettings) -> String {
     let mut out = String::new();
     write_row(row, ty, separator, settings, &mut out);
@@ -90,8 +90,8 @@ fn write_datum(value: &Datum, ty: SqlType, settings: &FormatSettings, out: &mut 
         Datum::Date(_) | Datum::Timestamp(_) => {
             let iso = FormatSettings { date_format: DateFormat::Iso, ..*settings };
             let mut text = text_output::to_text(value, ty, &iso);
-            if let (Some(blank), false) = (text.find(' '), ty.scalar == Scalar::Date) {
-                text.replace_range(blank..=blank, "T");
+            if let (Some(space), false) = (text.find(' '), ty.scalar == Scalar::Date) {
+                text.replace_range(space..=space, "T");
             }
             if ty.scalar == Scalar::Timestamptz {
                 complete_offset(&mut text);

@@ -15,7 +15,7 @@ use crate::error::ValueError;
 use crate::text::bits;
 
 /// Fits a value of the type without modifier into the type with it. An assignment refuses a text
-/// that is too long unless only blanks are cut; an explicit cast cuts it.
+/// that is too long unless only spaces are removed; an explicit cast truncates it.
 pub fn apply_typmod(value: Datum, ty: SqlType, explicit: bool) -> Result<Datum, ValueError> {
     if ty.typmod < 0 {
         return Ok(value);
@@ -58,15 +58,15 @@ fn fit_text(mut text: String, ty: SqlType, explicit: bool) -> Result<String, Val
     let count =
         if text.len() <= length && text.is_ascii() { text.len() } else { text.chars().count() };
     if count > length {
-        let cut = text.char_indices().nth(length).map_or(text.len(), |(at, _)| at);
-        if !explicit && !text[cut..].bytes().all(|b| b == b' ') {
+        let end = text.char_indices().nth(length).map_or(text.len(), |(at, _)| at);
+        if !explicit && !text[end..].bytes().all(|b| b == b' ') {
             let name = if ty.scalar == Scalar::Bpchar { "character" } else { "character varying" };
             return Err(ValueError::new(
                 SqlState::STRING_DATA_RIGHT_TRUNCATION,
                 format!("value too long for type {name}({length})"),
             ));
         }
-        text.truncate(cut);
+        text.truncate(end);
     } else if ty.scalar == Scalar::Bpchar {
         text.extend(std::iter::repeat_n(' ', length - count));
     }
@@ -109,7 +109,7 @@ fn fit_numeric(number: Numeric, ty: SqlType) -> Result<Numeric, ValueError> {
     Ok(Numeric::finite(rounded))
 }
 
-/// How many decimal digits stand before the point; negative when zeros follow it, the least number
+/// How many decimal digits come before the point; negative when zeros follow it, the least number
 /// for zero.
 fn digits_before_point(value: &BigDecimal) -> i64 {
     let (unscaled, scale) = value.as_bigint_and_scale();

@@ -19,13 +19,13 @@ fn options(format: &str, text: &str) -> CopyOptions {
         ["a", "b", "c"].iter().map(|c| list.contains(c)).collect::<Vec<bool>>()
     });
     while !rest.is_empty() {
-        let cut = if rest.starts_with("force") {
+        let end = if rest.starts_with("force") {
             rest.find(')').unwrap() + 1
         } else {
             rest.find(", ").unwrap_or(rest.len())
         };
-        let option = &rest[..cut];
-        rest = rest[cut..].trim_start_matches(", ");
+        let option = &rest[..end];
+        rest = rest[end..].trim_start_matches(", ");
         let (name, value) = option.split_once(' ').unwrap_or((option, ""));
         let inner = value.get(1..value.len().max(2) - 1).unwrap_or("").replace("''", "'");
         match name {
@@ -118,7 +118,7 @@ fn copy_is_postgresqls() {
             let got = read_all(&options, input, chunk);
             let same = match (&got, case[3].as_str()) {
                 (Ok(rows), None) => json!(rows) == case[3],
-                // The line of an error inside the reader is the caller's to tell, from `line()`.
+                // The line of an error inside the reader is the caller's to report, from `line()`.
                 (Err(got), Some(expected)) if got.contains('@') => got == expected,
                 (Err(got), Some(expected)) => got == expected.split(" @").next().unwrap(),
                 _ => false,
@@ -148,12 +148,18 @@ proptest! {
 
     #[test]
     fn what_is_written_is_read_back(
-        rows in prop::collection::vec(prop::array::uniform3(prop::option::of("[ab\\\\.,;'\"\\t\\r\\n\\x01Né]{0,6}")), 0..5),
+        rows in prop::collection::vec(
+            prop::array::uniform3(prop::option::of("[ab\\\\.,;'\"\\t\\r\\n\\x01Né]{0,6}")),
+            0..5,
+        ),
         format in prop::sample::select(vec![CopyFormat::Text, CopyFormat::Csv, CopyFormat::Binary]),
         header in any::<bool>(),
         chunk in 1_usize..20,
     ) {
-        let options = CopyOptions { header: header && format != CopyFormat::Binary, ..CopyOptions::new(format) };
+        let options = CopyOptions {
+            header: header && format != CopyFormat::Binary,
+            ..CopyOptions::new(format)
+        };
         let written = write_rows(&options, &rows);
         let expected: Vec<Value> = rows.iter().map(|row| json!(row)).collect();
         let got = read_all(&options, &written, chunk);
@@ -162,7 +168,10 @@ proptest! {
 
     #[test]
     fn any_bytes_are_read_or_refused(
-        bytes in prop::collection::vec(prop::sample::select(b"a\\.,\"\t\r\n\0\xff\x01PGCOPY".to_vec()), 0..60),
+        bytes in prop::collection::vec(
+            prop::sample::select(b"a\\.,\"\t\r\n\0\xff\x01PGCOPY".to_vec()),
+            0..60,
+        ),
         format in prop::sample::select(vec![CopyFormat::Text, CopyFormat::Csv, CopyFormat::Binary]),
         chunk in 1_usize..20,
     ) {

@@ -216,20 +216,29 @@ fn results_are_postgresqls() {
 
 proptest! {
     #[test]
-    fn a_difference_added_is_the_later(a in FIRST_TIMESTAMP..END_TIMESTAMP / 2, b in FIRST_TIMESTAMP..END_TIMESTAMP / 2) {
+    fn a_difference_added_is_the_later(
+        a in FIRST_TIMESTAMP..END_TIMESTAMP / 2,
+        b in FIRST_TIMESTAMP..END_TIMESTAMP / 2
+    ) {
         let difference = datetime::sub_timestamps(a, b).unwrap();
         prop_assert_eq!(datetime::add_interval(b, difference).unwrap(), a);
     }
 
     #[test]
-    fn age_is_never_longer_than_its_months(a in -1_000_000_000_000_000..1_000_000_000_000_000_i64, b in -1_000_000_000_000_000..1_000_000_000_000_000_i64) {
+    fn age_is_never_longer_than_its_months(
+        a in -1_000_000_000_000_000..1_000_000_000_000_000_i64,
+        b in -1_000_000_000_000_000..1_000_000_000_000_000_i64
+    ) {
         let age = datetime::age(a, b).unwrap();
         prop_assert!(age.days.abs() < 31 && age.micros.abs() < 86_400_000_000);
         prop_assert!((age.months >= 0 && age.days >= 0 && age.micros >= 0) == (a >= b) || a == b);
     }
 
     #[test]
-    fn cutting_twice_is_cutting_once(t in FIRST_TIMESTAMP / 2..END_TIMESTAMP / 2, unit in prop::sample::select(vec!["year", "month", "week", "day", "hour", "century"])) {
+    fn truncation_is_idempotent(
+        t in FIRST_TIMESTAMP / 2..END_TIMESTAMP / 2,
+        unit in prop::sample::select(vec!["year", "month", "week", "day", "hour", "century"])
+    ) {
         let once = datetime::date_trunc(unit, t).unwrap();
         prop_assert!(once <= t);
         prop_assert_eq!(datetime::date_trunc(unit, once).unwrap(), once);

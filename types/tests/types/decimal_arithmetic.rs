@@ -103,7 +103,11 @@ proptest! {
         let a = decimal::abs(&a);
         let root = decimal::sqrt(&a).unwrap();
         let next = decimal::sub(&decimal::mul(&root, &root).unwrap(), &a).unwrap();
-        let near = decimal::add(&decimal::mul(&a, &"1e-14".parse().unwrap()).unwrap(), &"1e-14".parse().unwrap()).unwrap();
+        let near = decimal::add(
+            &decimal::mul(&a, &"1e-14".parse().unwrap()).unwrap(),
+            &"1e-14".parse().unwrap(),
+        )
+        .unwrap();
         prop_assert!(decimal::abs(&next) <= near, "{root}");
     }
 
@@ -112,6 +116,9 @@ proptest! {
         let a = Numeric::from_unscaled(i128::from(unscaled), scale);
         let back = decimal::exp(&decimal::ln(&a).unwrap()).unwrap();
         let error = decimal::abs(&decimal::sub(&back, &a).unwrap());
-        prop_assert!(error <= decimal::mul(&a, &"1e-13".parse().unwrap()).unwrap(), "{a} came back as {back}");
+        prop_assert!(
+            error <= decimal::mul(&a, &"1e-13".parse().unwrap()).unwrap(),
+            "{a} came back as {back}"
+        );
     }
 }

@@ -39,25 +39,42 @@ proptest! {
     }
 
     #[test]
-    fn another_escape_character_is_the_backslash(text in "[ab#%_\\\\]{0,6}", pattern in "[ab%_\\\\]{0,6}") {
+    fn another_escape_character_is_the_backslash(
+        text in "[ab#%_\\\\]{0,6}",
+        pattern in "[ab%_\\\\]{0,6}"
+    ) {
         let hashed = pattern.replace('\\', "#");
         let expected = like(&text.replace('\\', "x").replace('#', "\\"), &pattern);
-        prop_assert_eq!(like(&text.replace('\\', "x"), &like_escape(&hashed, "#").expect("one character")), expected);
+        prop_assert_eq!(
+            like(&text.replace('\\', "x"), &like_escape(&hashed, "#").expect("one character")),
+            expected
+        );
     }
 
     #[test]
-    fn longest_of_branches(words in proptest::collection::vec("[ab]{1,4}", 1..5), text in "[ab]{0,8}") {
-        let found = compiled(&words.join("|")).find_at(&text, 0).expect("no limit is reached").map(|m| m.whole);
-        let start = (0..text.len()).find(|at| words.iter().any(|w| text[*at..].starts_with(w.as_str())));
+    fn longest_of_branches(
+        words in proptest::collection::vec("[ab]{1,4}", 1..5),
+        text in "[ab]{0,8}"
+    ) {
+        let found = compiled(&words.join("|"))
+            .find_at(&text, 0)
+            .expect("no limit is reached")
+            .map(|m| m.whole);
+        let start =
+            (0..text.len()).find(|at| words.iter().any(|w| text[*at..].starts_with(w.as_str())));
         let expected = start.map(|at| {
-            let length = words.iter().filter(|w| text[at..].starts_with(w.as_str())).map(String::len).max();
+            let length =
+                words.iter().filter(|w| text[at..].starts_with(w.as_str())).map(String::len).max();
             at..at + length.unwrap_or(0)
         });
         prop_assert_eq!(found, expected);
     }
 
     #[test]
-    fn any_text_compiles_or_is_refused(pattern in "[ab(){}\\[\\]|*+?\\\\^$.:=,12!<-]{0,12}", text in "[ab]{0,6}") {
+    fn any_text_compiles_or_is_refused(
+        pattern in "[ab(){}\\[\\]|*+?\\\\^$.:=,12!<-]{0,12}",
+        text in "[ab]{0,6}"
+    ) {
         if let Ok(regexp) = Regexp::compile(&pattern, Flags::default()) {
             let found = regexp.find_at(&text, 0);
             if let (Ok(Some(found)), Ok(matches)) = (found, regexp.is_match(&text)) {
@@ -67,9 +84,13 @@ proptest! {
     }
 
     #[test]
-    fn any_pattern_is_similar_or_refused(pattern in "[ab(){}\\[\\]|*+?\\\\^$.%_\"#]{0,12}", text in "[ab]{0,6}") {
+    fn any_pattern_is_similar_or_refused(
+        pattern in "[ab(){}\\[\\]|*+?\\\\^$.%_\"#]{0,12}",
+        text in "[ab]{0,6}"
+    ) {
         if let Ok(expression) = similar_to_regexp(&pattern, "#") {
-            let _ = Regexp::compile(&expression, Flags::default()).map(|regexp| regexp.is_match(&text));
+            let _ =
+                Regexp::compile(&expression, Flags::default()).map(|regexp| regexp.is_match(&text));
         }
     }
 }

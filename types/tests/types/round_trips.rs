@@ -47,7 +47,12 @@ fn any_settings() -> impl Strategy<Value = FormatSettings> {
 fn any_numeric() -> impl Strategy<Value = Numeric> {
     let finite = (any::<i128>(), 0_i8..38)
         .prop_map(|(unscaled, scale)| Numeric::from_unscaled(unscaled, scale));
-    prop_oneof![10 => finite, 1 => Just(Numeric::NaN), 1 => Just(Numeric::Infinity), 1 => Just(Numeric::NegativeInfinity)]
+    prop_oneof![
+        10 => finite,
+        1 => Just(Numeric::NaN),
+        1 => Just(Numeric::Infinity),
+        1 => Just(Numeric::NegativeInfinity),
+    ]
 }
 
 fn any_interval() -> impl Strategy<Value = Interval> {
@@ -100,7 +105,7 @@ fn any_value() -> impl Strategy<Value = (SqlType, Datum)> {
     ]
 }
 
-/// Equality that tells apart what SQL does not: display scales, and intervals that only last
+/// Equality that distinguishes what SQL does not: display scales, and intervals that only last
 /// equally long.
 fn same(a: &Datum, b: &Datum) -> bool {
     match (a, b) {
@@ -125,7 +130,10 @@ proptest! {
     fn text_is_read_back((ty, value) in any_value(), settings in any_settings()) {
         let text = text_output::to_text(&value, ty, &settings);
         let back = text_input::parse(&text, ty, &settings);
-        prop_assert!(matches!(&back, Ok(back) if same(back, &value)), "{value:?} printed as {text:?} and read as {back:?}");
+        prop_assert!(
+            matches!(&back, Ok(back) if same(back, &value)),
+            "{value:?} printed as {text:?} and read as {back:?}"
+        );
     }
 
     #[test]
@@ -134,9 +142,9 @@ proptest! {
         binary::write(&value, ty, &mut bytes);
         let back = binary::parse(&bytes, ty);
         prop_assert!(matches!(&back, Ok(back) if same(back, &value)), "{value:?} read as {back:?}");
-        for cut in 0..bytes.len().min(40) {
+        for end in 0..bytes.len().min(40) {
             // Must not panic; a shorter form may be a value of some types.
-            let _ = binary::parse(&bytes[..cut], ty);
+            let _ = binary::parse(&bytes[..end], ty);
         }
     }
 
@@ -155,7 +163,10 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_read_or_refused(text in ".*", scalar in prop::sample::select(common::types::SCALARS)) {
+    fn any_text_is_read_or_refused(
+        text in ".*",
+        scalar in prop::sample::select(common::types::SCALARS)
+    ) {
         for is_array in [false, true] {
             let ty = SqlType { is_array, ..scalar.0.into() };
             let _ = text_input::parse(&text, ty, &FormatSettings::default());
@@ -165,7 +176,9 @@ proptest! {
 
     #[test]
     fn dates_in_any_clothes_are_read_or_refused(text in "[0-9 :./+TtZzjJadmpAB-]{0,24}") {
-        for scalar in [Scalar::Date, Scalar::Time, Scalar::Timestamp, Scalar::Timestamptz, Scalar::Interval] {
+        for scalar in
+            [Scalar::Date, Scalar::Time, Scalar::Timestamp, Scalar::Timestamptz, Scalar::Interval]
+        {
             let _ = text_input::parse(&text, scalar.into(), &FormatSettings::default());
         }
     }

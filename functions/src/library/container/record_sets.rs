@@ -37,10 +37,10 @@ pub(crate) const EACH: &[(&str, Scalar, Scalar)] = &[
 /// The elements of an array with their numbers, which drivers ask of the columns of indexes and
 /// constraints.
 pub(crate) const NUMBERED: &str = "_pg_expandarray";
-/// Options `name=value`, as the catalogs have them, cut into their parts.
+/// Options `name=value`, as the catalogs have them, split into their parts.
 pub(crate) const OPTIONS: &str = "pg_options_to_table";
 
-/// The items of access lists, cut into their parts: whoever has the catalog knows the roles in
+/// The items of access lists, split into their parts: whoever has the catalog knows the roles in
 /// them.
 pub(crate) const ACCESS_LISTS: &str = "aclexplode";
 pub(crate) const ACCESS_COLUMNS: [(&str, Scalar); 4] = [
@@ -117,7 +117,7 @@ fn access_parts(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<
                 .call(ACCESS_LISTS, &[list])
                 .map_err(|report| DataFusionError::External(Box::new(report)))?
         {
-            // One item's parts behind the other's.
+            // One item's parts after the other's.
             for (at, part) in parts.iter().enumerate() {
                 columns[at % ACCESS_COLUMNS.len()].push(part.clone());
             }
@@ -198,7 +198,7 @@ pub(crate) fn fields_of(types: &[DataType]) -> Fields {
     types.iter().enumerate().map(|(at, ty)| Field::new(at.to_string(), ty.clone(), true)).collect()
 }
 
-/// The fields that a definition list in the arguments tells: a document, then names and types by
+/// The fields that a definition list in the arguments declares: a document, then names and types by
 /// turns.
 fn fields_of_definitions(args: &[DataType]) -> Fields {
     let types: Vec<DataType> = args.iter().skip(2).step_by(2).cloned().collect();

@@ -1,6 +1,6 @@
 //! Rows as values: how they are made, taken apart, cast and compared, and what json makes of them.
 //!
-//! A row tells its columns' types itself ([`common::composites`]), so that most functions here take
+//! A row carries its columns' types ([`common::composites`]), so that most functions here take
 //! any `record`; a type's definition is needed where names count or where a row is read.
 
 use common::composites::{RowDefinition, RowType};
@@ -76,11 +76,11 @@ pub fn row_value(
     let (ty, args) = match of {
         Some(of) => {
             let mut given = fields.into_iter();
-            let place = |attribute: &common::composites::Attribute| match attribute.dropped {
+            let position = |attribute: &common::composites::Attribute| match attribute.dropped {
                 true => null(attribute.ty),
                 false => given.next().map_or_else(|| null(attribute.ty), |(_, value)| value),
             };
-            (of, of.definition().attributes.iter().map(place).collect::<Vec<_>>())
+            (of, of.definition().attributes.iter().map(position).collect::<Vec<_>>())
         }
         None => {
             let shape = fields.iter().map(|(name, value)| (name.clone(), value.ty));
@@ -95,7 +95,7 @@ pub fn row_value(
 }
 
 fn made(ty: RowType, args: Vec<TypedExpr>, optional: bool) -> TypedExpr {
-    let types = args.iter().map(|value| told(value.ty)).collect();
+    let types = args.iter().map(|value| stored_type(value.ty)).collect();
     let key = if optional { ROW_OR_NULL } else { ROW_OF };
     TypedExpr::new(
         FAMILY.call(
@@ -108,8 +108,8 @@ fn made(ty: RowType, args: Vec<TypedExpr>, optional: bool) -> TypedExpr {
     )
 }
 
-/// A type as a row tells it.
-fn told(ty: SqlType) -> SqlType {
+/// A type as a row stores it.
+fn stored_type(ty: SqlType) -> SqlType {
     match ty.scalar {
         Scalar::Row(of) if of.definition().is_anonymous() => {
             SqlType { scalar: Scalar::Record, ..ty }
@@ -127,13 +127,13 @@ pub fn row_entries(value: &TypedExpr) -> Option<Vec<TypedExpr>> {
     let whole = |(at, (arg, ty)): (usize, (&Expr, &SqlType))| {
         // The modifier is known by the definition.
         let named = definition.attributes.get(at).map_or(*ty, |attribute| attribute.ty);
-        let ty = if told(named) == *ty { named } else { *ty };
+        let ty = if stored_type(named) == *ty { named } else { *ty };
         decimal_of(arg, ty).collated(collation_at(value, at))
     };
     Some(call.args.iter().zip(function.arg_types()).enumerate().map(whole).collect())
 }
 
-/// An expression with the form that it travels in, as far as that can be told.
+/// An expression with the form that it travels in, as far as that can be determined.
 fn decimal_of(expr: &Expr, ty: SqlType) -> TypedExpr {
     if ty.scalar != Scalar::Numeric || ty.is_array {
         return TypedExpr::new(expr.clone(), ty);
@@ -154,9 +154,10 @@ fn decimal_of(expr: &Expr, ty: SqlType) -> TypedExpr {
 }
 
 fn field_of(row: Expr, at: usize, ty: SqlType) -> TypedExpr {
-    let place = literal(&Datum::Int4(i32::try_from(at).unwrap_or(i32::MAX)), Scalar::Int4.into());
-    let args = vec![row, place.expr];
-    // A row tells its type itself.
+    let position =
+        literal(&Datum::Int4(i32::try_from(at).unwrap_or(i32::MAX)), Scalar::Int4.into());
+    let args = vec![row, position.expr];
+    // A row carries its own type.
     let result = if ty.scalar.is_row() { SqlType { scalar: Scalar::Record, ..ty } } else { ty };
     TypedExpr::new(
         FAMILY.call(FIELD, vec![Scalar::Record.into(), Scalar::Int4.into()], result, args),
@@ -193,10 +194,11 @@ pub fn row_fields(row: &TypedExpr) -> Option<Vec<(String, TypedExpr)>> {
 /// The row with one column changed; the value has the column's type.
 pub fn with_row_field(row: TypedExpr, name: &str, value: TypedExpr) -> Option<TypedExpr> {
     let (at, _) = row.ty.row_definition()?.named(name)?;
-    let place = literal(&Datum::Int4(i32::try_from(at).unwrap_or(i32::MAX)), Scalar::Int4.into());
+    let position =
+        literal(&Datum::Int4(i32::try_from(at).unwrap_or(i32::MAX)), Scalar::Int4.into());
     let types = vec![row.ty, Scalar::Int4.into(), value.ty.without_typmod()];
     Some(TypedExpr::new(
-        FAMILY.call(WITH_FIELD, types, row.ty, vec![row.expr, place.expr, value.expr]),
+        FAMILY.call(WITH_FIELD, types, row.ty, vec![row.expr, position.expr, value.expr]),
         row.ty,
     ))
 }
@@ -205,12 +207,12 @@ pub fn with_row_field(row: TypedExpr, name: &str, value: TypedExpr) -> Option<Ty
 pub fn row_is_null(row: TypedExpr, negated: bool) -> TypedExpr {
     let key = if negated { "row_is_not_null(any) bool" } else { "row_is_null(any) bool" };
     TypedExpr::new(
-        FAMILY.call(key, vec![told(row.ty)], Scalar::Bool.into(), vec![row.expr]),
+        FAMILY.call(key, vec![stored_type(row.ty)], Scalar::Bool.into(), vec![row.expr]),
         Scalar::Bool,
     )
 }
 
-/// What is wrong with comparing two rows, as far as their shapes tell it before there are any.
+/// What is wrong with comparing two rows, as far as their shapes show it before there are any.
 pub(crate) fn check_comparable(left: SqlType, right: SqlType) -> Result<()> {
     let (Some(left), Some(right)) = (left.row_definition(), right.row_definition()) else {
         return Ok(());

@@ -157,7 +157,7 @@ fn overlap_of(args: &Args<'_>) -> Result<Datum, ValueError> {
     Ok(overlap::overlaps(first, second).map_or(Datum::Null, Datum::Bool))
 }
 
-/// The start and the end of a period, whose end may be told by its length.
+/// The start and the end of a period, whose end may be given by its length.
 fn period(args: &Args<'_>, at: usize) -> Result<(Option<i64>, Option<i64>), ValueError> {
     let point = |value: &Datum| match value {
         Datum::Timestamp(t) | Datum::Time(t) => Some(*t),

@@ -1,4 +1,5 @@
-//! Fields of dates and times (`extract`, `date_part`) and cutting them (`date_trunc`, `date_bin`).
+//! Fields of dates and times (`extract`, `date_part`) and their truncation (`date_trunc`,
+//! `date_bin`).
 //!
 //! A field by a constant name is found once. Where all its values have few digits, the numeric that
 //! `extract` answers travels as a decimal; a year and its like may be infinite, and take the byte
@@ -220,7 +221,7 @@ fn date_part_of(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<
 
 /// Years and their like, which infinite values have too. Neighbours often share one.
 fn extract_growing(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
-    /// Stand for the infinities; no year comes near.
+    /// Represent the infinities; no year comes near.
     const FUTURE: i64 = i64::MAX;
     const PAST: i64 = i64::MIN;
     let infinity = |_, positive| Some(if positive { FUTURE } else { PAST });

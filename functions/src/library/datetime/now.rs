@@ -1,4 +1,4 @@
-//! What time it is: of the transaction, of the statement, and by the clock of this node.
+//! The current date and time: of the transaction, of the statement, and by the clock of this node.
 //!
 //! Transaction and statement carry their time in the settings, so that every node sees the same;
 //! `clock_timestamp` and `timeofday` are there to see time pass, and read the clock at each call.

@@ -1,8 +1,8 @@
 //! Sums, differences and multiples of dates, times and intervals.
 //!
-//! The kernels bear the names of PostgreSQL's functions behind the operators. An operator over
-//! constants is computed at once, so that `date '1998-12-01' - interval '90 days'` can be compared
-//! with a column as a constant.
+//! The kernels bear the names of PostgreSQL's functions that implement the operators. An operator
+//! over constants is computed at once, so that `date '1998-12-01' - interval '90 days'` can be
+//! compared with a column as a constant.
 
 use std::cmp::Ordering;
 

@@ -101,7 +101,7 @@ fn crypt(args: &Args<'_>) -> Value {
             format!("a bcrypt cost above {BCRYPT_COST_MAX} is not supported"),
         );
     }
-    // PostgreSQL 15 has none of the methods of SHA, and the library cuts salts by bytes.
+    // PostgreSQL 15 has none of the methods of SHA, and the library truncates salts by bytes.
     if !salt.is_ascii()
         || salt.starts_with('$')
             && !["$1$", "$2a$", "$2b$", "$2y$"].iter().any(|method| salt.starts_with(method))

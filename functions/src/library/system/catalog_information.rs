@@ -1,7 +1,7 @@
 //! Functions that the catalog answers.
 //!
 //! Each evaluates on a coordinator only, through [`crate::context::CatalogLookup`]; elsewhere it is
-//! 0A000. All are stable, so that a call with constant arguments is computed before a plan is cut
+//! 0A000. All are stable, so that a call with constant arguments is computed before a plan is split
 //! into fragments; also those that PostgreSQL calls volatile (the sizes).
 //!
 //! # What reaches `CatalogLookup::call`
@@ -230,7 +230,7 @@ const PRIVILEGES: &[(&str, &[&str])] = &[
     ("parameter", &["SET", "ALTER SYSTEM"]),
 ];
 
-/// The rights that a member of a role has.
+/// The privileges that a member of a role has.
 const ROLE_PRIVILEGES: &[&str] = &["USAGE", "MEMBER"];
 
 static FAMILY: Family = Family::new(definitions);

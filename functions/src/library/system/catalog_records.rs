@@ -219,7 +219,7 @@ pub(crate) fn is_record(name: &str) -> bool {
     named(name).is_some()
 }
 
-/// Asks the catalog for the rows of each call, one behind the other in an array; a NULL among the
+/// Asks the catalog for the rows of each call, one after the other in an array; a NULL among the
 /// arguments has a row of NULLs.
 fn ask(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
     let name = call.name.trim_start_matches("records_of_");

@@ -1,4 +1,4 @@
-//! Functions that tell a client where it is: version, database, user, search path, types of values,
+//! Session information functions: version, database, user, search path, types of values,
 //! encodings.
 
 use common::SERVER_VERSION;
@@ -60,19 +60,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("pg_is_other_temp_schema(oid) bool", is_other_temporary_schema).stable(),
         // The log goes to no file, and no transaction waits for a safe snapshot.
         row("pg_current_logfile() text", |_| Ok(Datum::Null)).stable(),
-        row("pg_current_logfile(text) text", |a| match a.text(0)? {
-            "stderr" | "csvlog" | "jsonlog" => Ok(Datum::Null),
-            other => Err(ValueError::Other {
-                sqlstate: SqlState::INVALID_PARAMETER_VALUE,
-                message: format!("log format \"{other}\" is not supported"),
-                detail: None,
-                hint: Some(
-                    "The supported log formats are \"stderr\", \"csvlog\", and \"jsonlog\"."
-                        .to_owned(),
-                ),
-            }),
-        })
-        .stable(),
+        row("pg_current_logfile(text) text", current_logfile).stable(),
         row("pg_safe_snapshot_blocking_pids(int4) int4[]", |_| Ok(Datum::Array(Vec::new().into())))
             .stable(),
         row("pg_jit_available() bool", |_| Ok(Datum::Bool(false))).stable(),
@@ -96,6 +84,20 @@ pub(crate) fn definitions() -> Vec<Definition> {
         out.push(row(signature, ask_catalog).stable());
     }
     out
+}
+
+fn current_logfile(args: &Args<'_>) -> Result<Datum, ValueError> {
+    match args.text(0)? {
+        "stderr" | "csvlog" | "jsonlog" => Ok(Datum::Null),
+        other => Err(ValueError::Other {
+            sqlstate: SqlState::INVALID_PARAMETER_VALUE,
+            message: format!("log format \"{other}\" is not supported"),
+            detail: None,
+            hint: Some(
+                "The supported log formats are \"stderr\", \"csvlog\", and \"jsonlog\".".to_owned(),
+            ),
+        }),
+    }
 }
 
 /// Without a session there is no client whose encoding could differ from the server's.

@@ -33,7 +33,7 @@ const CATALOG_POSITION: &str = "catalog_place(variadic any) tid";
 
 /// A `ctid`: the six bytes that are shown, and then all that identifies the row, so that no two
 /// rows have the same.
-fn place(identity: Vec<u8>) -> Datum {
+fn tid_of(identity: Vec<u8>) -> Datum {
     let hash = <md5::Md5 as md5::Digest>::digest(&identity);
     Datum::Bytea([&hash[..6], &identity].concat().into())
 }
@@ -76,12 +76,12 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("txid_status(int8) text", ask_catalog).volatile(),
         row("pg_xact_status(xid8) text", ask_catalog).volatile(),
         ask("pg_export_snapshot() text"),
-        row(ROW_POSITION, |a| Ok(place([&a.oid(1)?.to_be_bytes()[..], a.bytes(0)?].concat())))
+        row(ROW_POSITION, |a| Ok(tid_of([&a.oid(1)?.to_be_bytes()[..], a.bytes(0)?].concat())))
             .hidden(),
         row(ROW_STAMP, |a| Ok(a.settings().stamp.map_or(Datum::Null, Datum::Oid)))
             .volatile()
             .hidden(),
-        row(CATALOG_POSITION, |a| Ok(place(format!("{:?}", a.values).into_bytes())))
+        row(CATALOG_POSITION, |a| Ok(tid_of(format!("{:?}", a.values).into_bytes())))
             .hidden()
             .nullable(),
         row("=(xid,int4) bool", |a| Ok(Datum::Bool(a.oid(0)? == a.int4(1)?.cast_unsigned()))),

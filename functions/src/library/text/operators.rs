@@ -85,7 +85,8 @@ pub(crate) fn like(text: Expr, pattern: Expr, negated: bool) -> Expr {
         let inner = pattern.strip_prefix('%').unwrap_or(pattern);
         !inner.strip_suffix('%').unwrap_or(inner).contains(['%', '_', '\\'])
     };
-    if matches!(&pattern, Expr::Literal(ScalarValue::Utf8(pattern), _) if pattern.as_deref().is_none_or(is_simple))
+    if matches!(&pattern, Expr::Literal(ScalarValue::Utf8(pattern), _)
+        if pattern.as_deref().is_none_or(is_simple))
     {
         return native_like(text, pattern, negated);
     }

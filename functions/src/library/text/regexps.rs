@@ -186,13 +186,13 @@ fn searching() -> Vec<Definition> {
         2,
         "int4",
         |a| {
-            let (start, n, behind) =
+            let (start, n, wants_end) =
                 (positive(a, 2, "start")?, positive(a, 3, "n")?, integer(a, 4, 0)?);
-            if !matches!(behind, 0 | 1) {
-                return Err(regexps::bad_parameter("endoption", behind));
+            if !matches!(wants_end, 0 | 1) {
+                return Err(regexps::bad_parameter("endoption", wants_end));
             }
             let group = group(a, 6)?;
-            regexps::instr(&*expression(a, 5)?, a.text(0)?, start, n, behind == 1, group)
+            regexps::instr(&*expression(a, 5)?, a.text(0)?, start, n, wants_end == 1, group)
                 .map(Datum::Int4)
         },
     );

@@ -196,7 +196,7 @@ fn lists() -> Vec<Definition> {
 }
 
 /// The operators of the pattern operator classes; a character(n) counts without its trailing
-/// blanks.
+/// spaces.
 fn bytewise_orders() -> Vec<Definition> {
     let orders: [(&str, &str, RowFn); 4] = [
         ("~<~", "lt", |a| bytewise(a, Ordering::is_lt)),

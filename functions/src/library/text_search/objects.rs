@@ -1,6 +1,6 @@
 //! How a call gets its configuration or dictionary.
 //!
-//! Workers have no catalog at hand when they compute. So names are looked up when a statement is
+//! Workers have no catalog available when they compute. So names are looked up when a statement is
 //! bound, and a call that may need user-defined objects gets their definitions as a last argument
 //! that nobody wrote.
 
@@ -113,7 +113,8 @@ pub(crate) fn add_definitions(
     definition: &Definition,
     args: &mut Vec<TypedExpr>,
 ) {
-    let takes_object = matches!(definition.args.first(), Some(ArgType::Exact(ty)) if matches!(ty.scalar, Scalar::Regconfig | Scalar::Regdictionary));
+    let takes_object = matches!(definition.args.first(), Some(ArgType::Exact(ty))
+        if matches!(ty.scalar, Scalar::Regconfig | Scalar::Regdictionary));
     let Some(first) = args.first().filter(|_| takes_object && definition.args.len() > 1) else {
         return;
     };

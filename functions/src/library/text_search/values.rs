@@ -15,29 +15,6 @@ use crate::set_returning::record;
 type Value = Result<Datum, ValueError>;
 
 pub(super) fn definitions() -> Vec<Definition> {
-    let operators: [(&str, &str, RowFn); 9] = [
-        ("@@ @@@ ts_match_vq", "(tsvector,tsquery) bool", |a| {
-            Ok(Datum::Bool(matches(&document(a, 0)?, &query(a, 1)?)))
-        }),
-        ("@@ @@@ ts_match_qv", "(tsquery,tsvector) bool", |a| {
-            Ok(Datum::Bool(matches(&document(a, 1)?, &query(a, 0)?)))
-        }),
-        ("|| tsvector_concat", "(tsvector,tsvector) tsvector", |a| {
-            of_document(&document(a, 0)?.followed_by(document(a, 1)?))
-        }),
-        ("&& tsquery_and", "(tsquery,tsquery) tsquery", |a| joined(a, Connective::And)),
-        ("|| tsquery_or", "(tsquery,tsquery) tsquery", |a| joined(a, Connective::Or)),
-        ("<-> tsquery_phrase", "(tsquery,tsquery) tsquery", |a| {
-            joined(a, Connective::FollowedBy(1))
-        }),
-        ("!! tsquery_not", "(tsquery) tsquery", |a| of_query(&query(a, 0)?.negated())),
-        ("@> tsq_mcontains", "(tsquery,tsquery) bool", |a| {
-            Ok(Datum::Bool(query(a, 0)?.contains(&query(a, 1)?)))
-        }),
-        ("<@ tsq_mcontained", "(tsquery,tsquery) bool", |a| {
-            Ok(Datum::Bool(query(a, 1)?.contains(&query(a, 0)?)))
-        }),
-    ];
     let mut out = vec![
         row("tsquery_phrase(tsquery,tsquery,int4) tsquery", |a| {
             joined(a, Connective::at_distance(a.int4(2)?.into())?)
@@ -78,7 +55,9 @@ pub(super) fn definitions() -> Vec<Definition> {
                 .map(Datum::Array)
         }),
     ];
-    out.extend(operators.into_iter().flat_map(|(names, types, body)| aliased(names, types, body)));
+    out.extend(
+        operators().into_iter().flat_map(|(names, types, body)| aliased(names, types, body)),
+    );
     for (weights, normalization) in
         [("", ""), ("", ",int4"), ("float4[],", ""), ("float4[],", ",int4")]
     {
@@ -89,6 +68,33 @@ pub(super) fn definitions() -> Vec<Definition> {
         ]);
     }
     out
+}
+
+/// The names, signature and body of each operator.
+fn operators() -> [(&'static str, &'static str, RowFn); 9] {
+    [
+        ("@@ @@@ ts_match_vq", "(tsvector,tsquery) bool", |a| {
+            Ok(Datum::Bool(matches(&document(a, 0)?, &query(a, 1)?)))
+        }),
+        ("@@ @@@ ts_match_qv", "(tsquery,tsvector) bool", |a| {
+            Ok(Datum::Bool(matches(&document(a, 1)?, &query(a, 0)?)))
+        }),
+        ("|| tsvector_concat", "(tsvector,tsvector) tsvector", |a| {
+            of_document(&document(a, 0)?.followed_by(document(a, 1)?))
+        }),
+        ("&& tsquery_and", "(tsquery,tsquery) tsquery", |a| joined(a, Connective::And)),
+        ("|| tsquery_or", "(tsquery,tsquery) tsquery", |a| joined(a, Connective::Or)),
+        ("<-> tsquery_phrase", "(tsquery,tsquery) tsquery", |a| {
+            joined(a, Connective::FollowedBy(1))
+        }),
+        ("!! tsquery_not", "(tsquery) tsquery", |a| of_query(&query(a, 0)?.negated())),
+        ("@> tsq_mcontains", "(tsquery,tsquery) bool", |a| {
+            Ok(Datum::Bool(query(a, 0)?.contains(&query(a, 1)?)))
+        }),
+        ("<@ tsq_mcontained", "(tsquery,tsquery) bool", |a| {
+            Ok(Datum::Bool(query(a, 1)?.contains(&query(a, 0)?)))
+        }),
+    ]
 }
 
 fn document<'a>(args: &Args<'a>, index: usize) -> Result<Document<'a>, ValueError> {
@@ -174,13 +180,13 @@ fn of_lexemes(args: &Args<'_>) -> Value {
 }
 
 fn as_record(Lexeme { text: lexeme, positions }: Lexeme<'_>) -> Value {
-    let places = Datum::Array(
-        positions.iter().map(|position| Datum::Int2(position.place.cast_signed())).collect(),
+    let word_numbers = Datum::Array(
+        positions.iter().map(|position| Datum::Int2(position.word_number.cast_signed())).collect(),
     );
     let weights = list(positions.iter().map(|position| WEIGHTS[usize::from(position.weight)]));
-    let [places, weights] =
-        if positions.is_empty() { [Datum::Null, Datum::Null] } else { [places, weights] };
-    record(["text", "int2[]", "text[]"], [text(lexeme)?, places, weights])
+    let [word_numbers, weights] =
+        if positions.is_empty() { [Datum::Null, Datum::Null] } else { [word_numbers, weights] };
+    record(["text", "int2[]", "text[]"], [text(lexeme)?, word_numbers, weights])
 }
 
 fn ranked(args: &Args<'_>, rank: fn([f32; 4], &Document<'_>, &Query, i32) -> f32) -> Value {

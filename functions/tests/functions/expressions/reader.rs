@@ -17,7 +17,6 @@ enum Token {
     End,
 }
 
-#[allow(clippy::too_many_lines, reason = "one branch for each kind of token")]
 fn tokens(text: &str) -> Vec<Token> {
     let chars: Vec<char> = text.chars().collect();
     let mut out = Vec::new();
@@ -27,31 +26,8 @@ fn tokens(text: &str) -> Vec<Token> {
         if c.is_whitespace() {
             at += 1;
         } else if c == '\'' || (c == 'E' && chars.get(at + 1) == Some(&'\'')) {
-            let escapes = c == 'E';
-            at += if escapes { 2 } else { 1 };
-            let mut value = String::new();
-            loop {
-                match (chars[at], chars.get(at + 1)) {
-                    ('\'', Some('\'')) => {
-                        value.push('\'');
-                        at += 2;
-                    }
-                    ('\'', _) => break,
-                    ('\\', Some(next)) if escapes => {
-                        value.push(match next {
-                            'n' => '\n',
-                            't' => '\t',
-                            other => *other,
-                        });
-                        at += 2;
-                    }
-                    (c, _) => {
-                        value.push(c);
-                        at += 1;
-                    }
-                }
-            }
-            at += 1;
+            let (value, end) = string_literal(&chars, at);
+            at = end;
             out.push(Token::Text(value));
         } else if c.is_ascii_digit()
             || (c == '.' && chars.get(at + 1).is_some_and(char::is_ascii_digit))
@@ -97,6 +73,35 @@ fn tokens(text: &str) -> Vec<Token> {
     }
     out.push(Token::End);
     out
+}
+
+/// The value of the string literal that begins at `at`, and where it ends.
+fn string_literal(chars: &[char], mut at: usize) -> (String, usize) {
+    let escapes = chars[at] == 'E';
+    at += if escapes { 2 } else { 1 };
+    let mut value = String::new();
+    loop {
+        match (chars[at], chars.get(at + 1)) {
+            ('\'', Some('\'')) => {
+                value.push('\'');
+                at += 2;
+            }
+            ('\'', _) => break,
+            ('\\', Some(next)) if escapes => {
+                value.push(match next {
+                    'n' => '\n',
+                    't' => '\t',
+                    other => *other,
+                });
+                at += 2;
+            }
+            (c, _) => {
+                value.push(c);
+                at += 1;
+            }
+        }
+    }
+    (value, at + 1)
 }
 
 struct Reader<'a> {
@@ -149,7 +154,7 @@ impl Reader<'_> {
         found
     }
 
-    /// The binary operator that stands here, with its precedence.
+    /// The binary operator that occurs here, with its precedence.
     fn operator(&self) -> Option<(String, u8)> {
         match self.peek() {
             Token::Op(op) => Some(match op.as_str() {
@@ -267,7 +272,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What stands behind an opening bracket, and the closing one.
+    /// What follows an opening bracket, and the closing one.
     fn subscript(&mut self) -> Result<resolve::Subscript> {
         let is = |token: &Token, op: &str| matches!(token, Token::Op(found) if found == op);
         let low = if is(self.peek(), ":") { None } else { Some(self.expr(0)?) };

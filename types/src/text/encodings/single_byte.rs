@@ -1,7 +1,7 @@
 //! The character sets with one byte for each character, as tables of their upper halves.
 //!
 //! The tables come from `encoding_rs`, which follows web browsers. [`character`] corrects the
-//! places where PostgreSQL differs from them.
+//! positions where PostgreSQL differs from them.
 
 use std::sync::LazyLock;
 
