@@ -1,10 +1,10 @@
-//! What a statement reads and writes, for whoever decides whether it may.
+//! The relations and routines that a statement accesses, for privilege checks.
 
 use std::collections::BTreeSet;
 
 use common::ids::Oid;
 
-/// A way to use a relation.
+/// A kind of access to a relation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AccessKind {
     Select,
@@ -28,7 +28,7 @@ pub struct Access {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Accesses {
     pub relations: Vec<Access>,
-    /// The functions that users made.
+    /// The user-defined functions.
     pub routines: Vec<Oid>,
     /// Filled only while the query of a view or a policy is bound by itself.
     pub(crate) dependencies: ColumnDependencies,
@@ -60,7 +60,7 @@ impl ColumnDependencies {
 }
 
 impl Accesses {
-    /// The place of a use, which is new if there was none of the kind.
+    /// The index of a use; one is added if there was none of the kind.
     pub fn of(&mut self, relation: Oid, through: Option<Oid>, kind: AccessKind) -> &mut Access {
         let same = |known: &Access| {
             (known.relation, known.through, known.kind) == (relation, through, kind)
@@ -72,7 +72,7 @@ impl Accesses {
         &mut self.relations[at]
     }
 
-    /// A call of a function that a user made.
+    /// A call of a user-defined function.
     pub fn call(&mut self, routine: Oid) {
         if !self.routines.contains(&routine) {
             self.routines.push(routine);

@@ -1,4 +1,4 @@
-//! What binding makes of a statement.
+//! Bound statements: the output of the binder.
 
 use common::collations::Collation;
 use common::ids::Oid;
@@ -18,7 +18,7 @@ pub enum ExplainFormat {
     Xml,
 }
 
-/// A column of a result, as RowDescription tells it.
+/// A column of a result, as RowDescription reports it.
 #[derive(Clone, PartialEq, Debug)]
 pub struct OutputColumn {
     pub name: String,
@@ -59,7 +59,7 @@ pub const WRITTEN_ROWS: &str = "written";
 pub enum ConflictAction {
     Nothing,
     Update {
-        /// (place in the table's visible columns, new value). Column names in the expressions:
+        /// (index in the table's visible columns, new value). Column names in the expressions:
         /// `t.<i>` the existing row's i-th visible column, `excluded.<i>` the proposed one's.
         assignments: Vec<(usize, Expr)>,
         filter: Option<Expr>,
@@ -100,7 +100,7 @@ pub struct ViewCheck {
     pub condition: Expr,
 }
 
-/// How many columns tell which row of a table one is: its key, its version, and the oid of its
+/// How many columns identify a table row: its key, its version, and the oid of its
 /// table, which may be one that inherits from the table named.
 pub const ROW_IDENTITY: usize = 3;
 
@@ -112,7 +112,7 @@ pub const ROW_IDENTITY: usize = 3;
 pub struct BoundUpdate {
     pub target: Oid,
     pub source: LogicalPlan,
-    /// Places in the visible columns that are assigned.
+    /// The indexes of the visible columns that are assigned.
     pub assigned: Vec<usize>,
     pub returning: Option<BoundReturning>,
     /// When there is no FROM and no subquery: the WHERE condition and the assignments over columns
@@ -179,7 +179,7 @@ pub struct BoundPart {
     pub rows: String,
     pub types: Vec<SqlType>,
     pub statement: BoundStatement,
-    /// Nothing reads its rows: it runs behind the main statement.
+    /// Nothing reads its rows: it runs after the main statement.
     pub is_unread: bool,
 }
 
@@ -187,7 +187,7 @@ pub struct BoundPart {
 #[derive(Clone, Debug)]
 pub struct SimpleChange {
     pub filter: Option<Expr>,
-    /// (place in the visible columns, new value); empty for DELETE.
+    /// (index in the visible columns, new value); empty for DELETE.
     pub assignments: Vec<(usize, Expr)>,
     /// The rows are in partitions of the target.
     pub in_partitions: bool,
@@ -204,14 +204,14 @@ pub struct SimpleSelect {
     pub is_locking: bool,
     pub filter: Option<Expr>,
     pub outputs: Vec<Expr>,
-    /// ORDER BY over columns of the table: (place in the visible columns, descending, nulls first).
+    /// ORDER BY over columns of the table: (index in the visible columns, descending, nulls first).
     pub order_by: Vec<(usize, bool, bool)>,
     pub limit: Option<Expr>,
     pub offset: Option<Expr>,
 }
 
-/// What becomes of a row that somebody else has locked. Where a table has several clauses, the last
-/// of these counts.
+/// What happens to a row that another transaction has locked. Where a table has several clauses,
+/// the last of these counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LockPolicy {
     Wait,
@@ -399,7 +399,7 @@ pub struct BoundDeclare {
     /// `None`: neither SCROLL nor NO SCROLL.
     pub scroll: Option<bool>,
     pub hold: bool,
-    /// The tables whose rows' keys stand behind the columns of the query, and behind each key the
+    /// The tables whose rows' keys follow the columns of the query, and after each key the
     /// oid of the row's own table.
     pub keys: Vec<Oid>,
     /// A query, alone or with parts.
@@ -417,7 +417,7 @@ pub struct Bound {
     pub parameters: Vec<SqlType>,
     /// What it reads and writes.
     pub accesses: crate::accesses::Accesses,
-    /// Whether it calls functions that users made: they may do anything in its transaction.
+    /// Whether it calls user-defined functions: they may do anything in its transaction.
     pub calls_routines: bool,
     /// Whether it returns the `xmin` of rows that it writes, which must therefore be
     /// [stamped](common::row::stamp).

@@ -43,12 +43,12 @@ use crate::bound::{BoundLocking, BoundPart};
 use crate::error::BindError;
 use crate::schema::{CatalogView, ViewInfo};
 use scope::MissingRows;
-use settings::Reading;
+use settings::ActiveSettings;
 
 /// Binds one statement.
 pub(crate) struct Binder<'a> {
     pub(crate) view: &'a dyn CatalogView,
-    pub(crate) settings: Reading<'a>,
+    pub(crate) settings: ActiveSettings<'a>,
     pub(crate) parameters: &'a ParameterTypes,
     /// The text that positions count in.
     pub(crate) source: &'a str,
@@ -58,21 +58,21 @@ pub(crate) struct Binder<'a> {
     pub(crate) is_own: bool,
     /// The functions whose bodies are being bound in place of their calls.
     pub(crate) inlining: Vec<common::ids::Oid>,
-    /// A function that a user made is called.
+    /// A user-defined function is called.
     pub(crate) calls_routines: Cell<bool>,
     /// See [`crate::bound::Bound::stamps_rows`].
     pub(crate) stamps_rows: Cell<bool>,
     pub(crate) next_id: Cell<usize>,
     pub(crate) locking: RefCell<Vec<BoundLocking>>,
-    /// The locking query that is bound next shows the keys of its rows behind its columns.
+    /// The locking query that is bound next shows the keys of its rows after its columns.
     pub(crate) with_row_keys: Cell<bool>,
     /// The views that are being bound, the innermost last.
     pub(crate) views: RefCell<Vec<Arc<ViewInfo>>>,
     /// Their oids.
     pub(crate) owners: RefCell<Vec<common::ids::Oid>>,
     pub(crate) accesses: RefCell<Accesses>,
-    /// There are rows within fences.
-    pub(crate) has_fences: Cell<bool>,
+    /// The plan contains security barriers.
+    pub(crate) has_barriers: Cell<bool>,
     /// The tables whose policies are being bound.
     pub(crate) securing: RefCell<Vec<common::ids::Oid>>,
     /// Whether rows of a query are being locked: simple views then give their tables' rows.
@@ -86,7 +86,7 @@ pub(crate) struct Binder<'a> {
     pub(crate) open_literals: RefCell<HashMap<Expr, TypedExpr>>,
     /// Where columns stand for the first time outside of aggregates: grouping may refuse them
     /// later.
-    pub(crate) column_places: RefCell<HashMap<Column, Location>>,
+    pub(crate) column_locations: RefCell<HashMap<Column, Location>>,
     /// The columns of JOIN … USING that are computed, each with what it is: grouping by that will
     /// do.
     pub(crate) merged_values: RefCell<HashMap<Expr, Expr>>,
@@ -116,7 +116,7 @@ impl<'a> Binder<'a> {
     ) -> Self {
         Self {
             view,
-            settings: Reading::new(settings),
+            settings: ActiveSettings::new(settings),
             parameters,
             source,
             names: None,
@@ -127,7 +127,7 @@ impl<'a> Binder<'a> {
             next_id: Cell::new(0),
             parts: RefCell::default(),
             open_literals: RefCell::default(),
-            column_places: RefCell::default(),
+            column_locations: RefCell::default(),
             merged_values: RefCell::default(),
             keeps_open: Cell::new(false),
             is_on_trial: Cell::new(false),
@@ -135,7 +135,7 @@ impl<'a> Binder<'a> {
             views: RefCell::default(),
             owners: RefCell::default(),
             accesses: RefCell::default(),
-            has_fences: Cell::new(false),
+            has_barriers: Cell::new(false),
             securing: RefCell::default(),
             locks_rows: Cell::default(),
             locked_names: RefCell::default(),
@@ -168,7 +168,7 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// An error at the place of an identifier.
+    /// An error at the position of an identifier.
     pub(crate) fn error_at(&self, ident: &Ident, error: BindError) -> BindError {
         error.at(self.position(ident))
     }
@@ -182,7 +182,7 @@ pub(crate) fn plan_name(name: &str, unique: &str) -> String {
 }
 
 /// Whether an expression must be computed by a plan: it has a subquery, or calls a function that
-/// waits or that a user made.
+/// waits or is user-defined.
 pub(crate) fn needs_plan(expr: &Expr) -> bool {
     functions::effects::waits(expr) || has_subquery(expr) || functions::routines::has_call(expr)
 }

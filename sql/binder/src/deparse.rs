@@ -6,7 +6,7 @@
 //! what is written of it is put together from the text of its parts.
 //!
 //! PostgreSQL has two forms. The plain one puts each operator in parentheses; the pretty one leaves
-//! out those that nobody needs, by rules of its own ([`Form`]). The layout is the same.
+//! out those that are not needed, by rules of its own ([`Form`]). The layout is the same.
 //!
 //! A dump must be able to run what is written here. So the text is bound once more, and where the
 //! casts that PostgreSQL shows make it invalid or change its types, the definition is written
@@ -18,6 +18,7 @@
 //! | `terms` | columns, casts, CASE, subqueries, and what is made of them |
 //! | `operators` | operators and conditions |
 //! | `calls` | functions, aggregates, windows |
+//! | `special_calls` | calls with a syntax of their own |
 //! | `queries` | queries and their clauses |
 //! | `from_items` | FROM |
 //! | `rows` | rows, and what `.*` stands for |
@@ -30,6 +31,7 @@ mod key_dependence;
 mod operators;
 mod queries;
 mod rows;
+mod special_calls;
 mod terms;
 mod verbatim;
 
@@ -49,7 +51,7 @@ use crate::context::scope::{Scope, ScopeTable};
 use crate::error::Result;
 use crate::schema::{CatalogView, ViewInfo};
 
-/// Before a line that takes the blanks at the end of what stands before it.
+/// Precedes a line that removes the trailing whitespace of the text before it.
 const LINE: &str = "\u{1}\n";
 
 /// What definitions are written with.
@@ -87,8 +89,8 @@ impl Deparser<'_> {
         let wanted = self.column_types(view, true);
         let write = |writer: &Writer<'_, '_>| {
             let naming = Naming { names: Some(names), is_visible: true };
-            let text =
-                binder.in_definition(|| writer.query(&query, &Around::default(), &naming, 0))?;
+            let text = binder
+                .in_definition(|| writer.query(&query, &QueryContext::default(), &naming, 0))?;
             Ok(format!("{};", finished(&text)))
         };
         self.checked(&binder, write, |text: &String| {
@@ -238,7 +240,7 @@ struct Level<'e> {
 
 /// What surrounds a query.
 #[derive(Default)]
-struct Around<'e> {
+struct QueryContext<'e> {
     /// Whose columns it may name.
     level: Option<&'e Level<'e>>,
     ctes: Option<&'e Ctes<'e>>,

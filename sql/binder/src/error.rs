@@ -1,4 +1,4 @@
-//! What parsing and binding refuse, in PostgreSQL's words.
+//! Errors of parsing and binding, with PostgreSQL's messages.
 
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
@@ -10,7 +10,7 @@ pub type Result<T, E = BindError> = std::result::Result<T, E>;
 /// A statement that is refused.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// PostgreSQL's own error, ready to be told.
+    /// PostgreSQL's own error, ready to be reported.
     #[error("{0}")]
     Refused(Box<Report>),
     /// Building the plan failed: a statement that passed every check of ours.

@@ -1,5 +1,5 @@
-//! Expressions. This file dispatches on the kind of expression, and binds column references, casts,
-//! CASE and arrays.
+//! Expressions. This file dispatches on the kind of expression, and binds column references, casts
+//! and arrays.
 //!
 //! | module | subject |
 //! | --- | --- |
@@ -7,6 +7,7 @@
 //! | `operators`, `user_operators` | operators |
 //! | `call`, `routines` | calls of built-in and of user-defined functions |
 //! | `aggregates`, `hypothetical`, `user_aggregates`, `windows` | aggregates and window functions |
+//! | `case` | CASE |
 //! | `subquery` | subqueries in expressions |
 //! | [`type_name`], [`collation`], `domain` | names of types and collations; domain constraints |
 //! | `standalone` | expressions outside a statement, such as defaults and checks |
@@ -14,6 +15,7 @@
 
 pub(crate) mod aggregates;
 pub mod call;
+mod case;
 pub mod collation;
 pub(crate) mod domain;
 pub(crate) mod hints;
@@ -36,13 +38,12 @@ use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::logical_expr::{Case, Expr};
-use functions::collation::common_collation;
+use datafusion::logical_expr::Expr;
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
-    AccessExpr, BinaryOperator, CaseWhen, CastKind, Expr as Tree, Ident, Subscript, UnaryOperator,
+    AccessExpr, BinaryOperator, CastKind, Expr as Tree, Ident, Subscript, UnaryOperator,
 };
 use syntax::ident::{ident_name, is_bare_function};
 use syntax::operator::OperatorName;
@@ -221,7 +222,7 @@ impl Binder<'_> {
         }
     }
 
-    /// `ARRAY[…]`; what stands in brackets alone in it is a row of one dimension more.
+    /// `ARRAY[…]`; a bare list in square brackets inside it is a sub-array, which adds a dimension.
     fn array(&self, array: &sqlparser::ast::Array, env: &Environment<'_>) -> Result<TypedExpr> {
         let element = |tree: &Tree| match tree {
             Tree::Array(inner) if !inner.named => self.array(inner, env),
@@ -307,92 +308,6 @@ impl Binder<'_> {
         Ok(TypedExpr::new(test(Box::new(self.condition(tree, env, name)?)), Scalar::Bool))
     }
 
-    fn case(
-        &self,
-        operand: Option<&Tree>,
-        conditions: &[CaseWhen],
-        otherwise: Option<&Tree>,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let cx = self.cx();
-        let operand = operand.map(|tree| self.expression(tree, env)).transpose()?;
-        let operand = operand.map(|value| resolve::settle_unknown(&cx, value)).transpose()?;
-        let mut compared: Vec<TypedExpr> = operand.iter().cloned().collect();
-        let mut whens = Vec::with_capacity(conditions.len());
-        let mut results = Vec::with_capacity(conditions.len() + 1);
-        for when in conditions {
-            whens.push(match &operand {
-                Some(operand) => {
-                    let value = self.expression(&when.condition, env)?;
-                    compared.push(value.clone());
-                    let equal = self.operator("=", operand.clone(), value);
-                    equal.map_err(|error| self.at_beginning(&when.condition, error))?.expr
-                }
-                None => self.condition(&when.condition, env, "CASE/WHEN")?,
-            });
-            results.push(self.expression(&when.result, env)?);
-        }
-        if let Some(otherwise) = otherwise {
-            results.push(self.expression(otherwise, env)?);
-        }
-        if whens
-            .iter()
-            .chain(results.iter().map(|result| &result.expr))
-            .any(crate::context::placeholders::has_set)
-        {
-            return Err(sets_not_allowed("CASE"));
-        }
-        // PostgreSQL looks at ELSE first when it chooses the type.
-        let mut trees: Vec<&Tree> =
-            conditions.iter().map(|when| &when.result).chain(otherwise).collect();
-        let what = if otherwise.is_some() { resolve::CASE_WITH_ELSE } else { "CASE" };
-        if otherwise.is_some() {
-            results.rotate_right(1);
-            trees.rotate_right(1);
-        }
-        let ty = self.common_type(&trees, &results, what)?;
-        // The NULL that stands for ELSE is of no domain.
-        let ty = if otherwise.is_none() && (!ty.is_array || ty.is_domain_over_arrays()) {
-            ty.without_alias()
-        } else {
-            ty
-        };
-        let mut cast = Vec::with_capacity(results.len());
-        for result in results {
-            cast.push(resolve::cast(&cx, result, ty, CastContext::Implicit)?);
-        }
-        let otherwise = otherwise.map(|_| cast.remove(0));
-        let collation = common_collation(cast.iter().chain(&otherwise))?;
-        // What answers something else each time is computed once, and looked up among the values.
-        let mut once = functions::effects::case_operand(&whens);
-        if operand.is_some_and(|value| value.expr.is_volatile()) {
-            let keys = resolve::unify(&cx, compared, "CASE")?
-                .0
-                .into_iter()
-                .map(|value| Ok(resolve::group_key_expr(&cx, value)?.expr));
-            whens = keys.collect::<Result<_>>()?;
-            once = Some(Box::new(whens.remove(0)));
-        }
-        let model = cast.first().cloned();
-        let when_then_expr =
-            whens.into_iter().zip(cast).map(|(w, r)| (Box::new(w), Box::new(r.expr))).collect();
-        let otherwise = match otherwise {
-            Some(otherwise) => otherwise.expr,
-            None => resolve::literal(&Datum::Null, ty).expr,
-        };
-        let expr =
-            Expr::Case(Case { expr: once, when_then_expr, else_expr: Some(Box::new(otherwise)) });
-        Ok(match model {
-            Some(model) => TypedExpr {
-                expr,
-                ty: if trees.len() > conditions.len() { ty } else { ty.without_typmod() },
-                collation,
-                ..model
-            },
-            None => TypedExpr::new(expr, ty),
-        })
-    }
-
     fn collate(
         &self,
         tree: &Tree,
@@ -404,7 +319,7 @@ impl Binder<'_> {
     }
 
     /// `a[1]`, `t.a[1]`, `(t.c).f`: the names before the first subscript are a column's, those in
-    /// other places are of columns in rows.
+    /// other positions are of columns in rows.
     fn access(
         &self,
         root: &Tree,
@@ -518,7 +433,7 @@ impl Binder<'_> {
             .map_err(|e| self.error_at(ident, e))?;
         match found {
             Some(value) => {
-                self.note_place(&value.expr, ident.span.start, env);
+                self.note_location(&value.expr, ident.span.start, env);
                 Ok(value)
             }
             None if ident.quote_style.is_none() && is_bare_function(&name) => {
@@ -584,7 +499,7 @@ impl Binder<'_> {
         let found = found.and_then(|found| self.or_variable(found, &names));
         match found.map_err(|e| self.error_at(first, e))? {
             Some(value) => {
-                self.note_place(&value.expr, first.span.start, env);
+                self.note_location(&value.expr, first.span.start, env);
                 Ok(value)
             }
             None if table_found => {

@@ -1,10 +1,10 @@
-//! Definitions that mean the same to every session.
+//! Pins the names in stored definitions, so that they mean the same in every session.
 //!
 //! A view, a default or a condition is kept as text, and bound again by sessions with other
 //! settings. So whatever settings make something else of is written down in a form that they cannot
-//! touch: what users made is named by oid ([`common::ids::Oid::reference`]), which also outlives
-//! new names, and constants are written as the default settings write them. Who binds such a text
-//! does so with [`SessionSettings::for_definition`], where a bare name is one of the server's own.
+//! touch: a user-defined object is named by oid ([`common::ids::Oid::reference`]), which also
+//! outlives new names, and constants are written as the default settings write them. Who binds such
+//! a text does so with [`SessionSettings::for_definition`], where a bare name is a built-in one.
 //!
 //! What a part means is for the binder to say. So each part that may be concerned is tried in its
 //! other forms, and has the one with which the whole is still bound to the same ([`pinned`]);
@@ -45,10 +45,10 @@ const READ_BY_SETTINGS: &[Scalar] = &[
     Scalar::Multirange(RangeKind::Date),
 ];
 
-/// The tree in a form that means to every session what it means to this one; `meaning` tells what a
-/// tree is bound to with some settings, `None` when it is refused.
+/// The tree in a form that means to every session what it means to this one; `meaning` returns what
+/// a tree is bound to with some settings, `None` when it is refused.
 ///
-/// All places are tried at once, and halves of them where that means something else.
+/// All positions are tried at once, and halves of them where that means something else.
 ///
 /// # Errors
 ///
@@ -70,8 +70,8 @@ pub fn pinned<T: Clone + VisitMut, M: PartialEq>(
     let is_it = |tree: &T, settings: &SessionSettings| {
         meaning(tree, settings).is_some_and(|new| new == meant)
     };
-    // The last places come first: one that has its form is a place no longer, and those before it
-    // keep their numbers.
+    // The last positions come first: one that has its form is a position no longer, and those
+    // before it keep their numbers.
     let mut open = vec![(0..positions, 0)];
     for _ in 0..TRIALS_MAX {
         let Some((range, form)) = open.pop() else { break };
@@ -150,22 +150,22 @@ pub fn type_name(ty: SqlType) -> String {
     }
 }
 
-/// Whether the text of a definition names something that a user made: a function, an operator, a
+/// Whether the text of a definition names a user-defined object: a function, an operator, a
 /// type.
 pub fn uses(text: &str, object: Oid) -> bool {
     text.contains(&format!("\"{}\".", object.reference())) && used(text).any(|oid| oid == object)
 }
 
-/// What a user made of what the text of a definition names, as often as it names it.
+/// The user-defined objects that the text of a definition names, once for each mention.
 pub fn used(text: &str) -> impl Iterator<Item = Oid> {
     // Relations stand by themselves, and others before a name.
     split_at_references(text)
         .into_iter()
         .skip(1)
-        .filter_map(|behind| behind.split_once("\".")?.0.parse().ok().map(Oid))
+        .filter_map(|after| after.split_once("\".")?.0.parse().ok().map(Oid))
 }
 
-/// The text with names in the places of references, as far as it can be shown without being
+/// The text with names in place of references, as far as it can be shown without being
 /// understood.
 pub fn readable(text: &str, settings: &SessionSettings) -> String {
     let mut parts = split_at_references(text).into_iter();
@@ -194,7 +194,7 @@ pub fn readable(text: &str, settings: &SessionSettings) -> String {
     out
 }
 
-/// The schema of something that a user made, and its name; an operator's is its symbol, which
+/// The schema of a user-defined object, and its name; an operator's is its symbol, which
 /// stays.
 fn object_name(oid: Oid, settings: &SessionSettings) -> Option<(String, Option<String>)> {
     let routines = settings.routines.named(&[], Some(&oid.reference()), "");
@@ -281,7 +281,7 @@ impl VisitorMut for Names<'_> {
     }
 }
 
-/// Puts some places into one of their other forms, and counts all.
+/// Puts some positions into one of their other forms, and counts all.
 struct Attempt<'s> {
     settings: &'s SessionSettings,
     changed: Range<usize>,

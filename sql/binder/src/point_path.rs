@@ -34,7 +34,7 @@ impl Binder<'_> {
         if !item.joins.is_empty() || alias.as_ref().is_some_and(|a| !a.columns.is_empty()) {
             return Ok(None);
         }
-        // What is wrong is told by the general way.
+        // The general path reports any error.
         let Ok(info) = self.relation(name) else { return Ok(None) };
         if info.kind != RelationKind::Table
             || (info.tree.is_some() && !info.is_declaratively_partitioned)
@@ -83,7 +83,7 @@ impl Binder<'_> {
         }))
     }
 
-    /// The place of the table's column that a name in ORDER BY means, if that sorts as its bytes in
+    /// The index of the table's column that a name in ORDER BY means, if that sorts as its bytes in
     /// a key do: no locale has a say in it or in its fields.
     fn sorted_column(
         &self,
@@ -129,7 +129,7 @@ impl Binder<'_> {
         let Some(filter) = self.simple_condition(condition, &scope)? else { return Ok(None) };
         let env = Environment::new(&scope, None, None, "UPDATE");
         let mut values = Vec::with_capacity(assignments.len());
-        // What is wrong, or names a WITH query, is told by the general way.
+        // The general path handles errors and names of WITH queries.
         let Ok(assigned) = self.assignments(info, assignments, &env) else { return Ok(None) };
         for (at, value) in assigned {
             let Some(value) = simple(value, table)? else { return Ok(None) };
@@ -140,7 +140,8 @@ impl Binder<'_> {
 }
 
 fn is_plain(select: &Select) -> bool {
-    let ungrouped = matches!(&select.group_by, GroupByExpr::Expressions(items, modifiers) if items.is_empty() && modifiers.is_empty());
+    let ungrouped = matches!(&select.group_by, GroupByExpr::Expressions(items, modifiers)
+        if items.is_empty() && modifiers.is_empty());
     let distinct = matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_)));
     ungrouped && !distinct && select.having.is_none() && select.named_window.is_empty()
 }

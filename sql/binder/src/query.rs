@@ -1,10 +1,11 @@
-//! Queries. This file binds WITH, set operations, VALUES, and the ORDER BY around them.
+//! Queries. This file binds WITH, set operations, and the ORDER BY around them.
 //!
 //! | module | subject |
 //! | --- | --- |
-//! | `select`, `grouping`, `ordering`, `limit` | one SELECT, clause by clause |
+//! | `select`, `select_list`, `grouping`, `ordering`, `limit` | one SELECT, clause by clause |
 //! | `from_clause`, `joins`, `table_sample` | FROM items |
 //! | `set_returning`, `series` | set-returning functions, in FROM and in the select list |
+//! | `values` | VALUES lists |
 //! | `distinct` | row equality for DISTINCT and set operations |
 //! | `recursion`, `materialized_ctes` | checks of recursive WITH queries; WITH queries that run once |
 //! | `row_order` | passes the order of a subquery in FROM on to aggregates |
@@ -22,9 +23,11 @@ pub(crate) mod recursion;
 pub(crate) mod row_locks;
 pub(crate) mod row_order;
 pub(crate) mod select;
+pub(crate) mod select_list;
 pub(crate) mod series;
 pub(crate) mod set_returning;
 pub(crate) mod table_sample;
+mod values;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -33,19 +36,18 @@ use common::error::Report;
 use common::interrupt;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::common::DFSchema;
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{
-    Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, TableScanBuilder, Values,
+    Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, TableScanBuilder,
     WindowFrame,
 };
 use functions::context::CastContext;
 use functions::resolve::{self, AggregateCall, SortKey, WindowCall};
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
-    Expr as Tree, LimitClause, OrderBy, OrderByKind, Parens, Query, SetExpr, SetOperator,
-    SetQuantifier, UnaryOperator, Value, Values as ValuesTree,
+    Expr as Tree, LimitClause, OrderBy, OrderByKind, Query, SetExpr, SetOperator, SetQuantifier,
+    UnaryOperator, Value,
 };
 use syntax::ident::ident_name;
 
@@ -112,7 +114,7 @@ impl Binder<'_> {
             && !has_comma(query)
             && !has_comma(inner)
         {
-            return self.query(&with_clauses_behind(inner, query)?, outer, ctes);
+            return self.query(&with_outer_clauses(inner, query)?, outer, ctes);
         }
         let no_scope = Scope::default();
         let env = Environment::new(&no_scope, outer, ctes, "LIMIT");
@@ -265,131 +267,7 @@ impl Binder<'_> {
         self.project(plan, columns.collect())
     }
 
-    /// VALUES as a query of its own.
-    pub(crate) fn values(
-        &self,
-        values: &ValuesTree,
-        outer: Option<&Environment<'_>>,
-        ctes: Option<&Ctes<'_>>,
-    ) -> Result<Relation> {
-        let scope = Scope::default();
-        let env = Environment::new(&scope, outer, ctes, "VALUES");
-        let mut rows = Vec::with_capacity(values.rows.len());
-        for row in &values.rows {
-            rows.push(self.entries(&row.content, &env)?);
-        }
-        let width = rows.first().map_or(0, Vec::len);
-        if let Some(other) = rows.iter().position(|row| row.len() != width) {
-            return Err(self.of_other_length(&values.rows[other]));
-        }
-        let cx = self.cx();
-        let (mut types, mut collations) = (Vec::with_capacity(width), Vec::with_capacity(width));
-        for at in 0..width {
-            let column: Vec<TypedExpr> = rows.iter().map(|row| row[at].clone()).collect();
-            let trees: Vec<&Tree> = values
-                .rows
-                .iter()
-                .filter_map(|row| row.content.get(at).or(row.content.last()))
-                .collect();
-            collations.push(functions::collation::common_collation(&column)?);
-            types.push(self.common_type(&trees, &column, "VALUES")?);
-        }
-        let mut exprs = Vec::with_capacity(rows.len());
-        for row in rows {
-            let cast = row
-                .into_iter()
-                .zip(&types)
-                .map(|(value, ty)| Ok(resolve::cast(&cx, value, *ty, CastContext::Implicit)?.expr));
-            exprs.push(cast.collect::<Result<Vec<Expr>>>()?);
-        }
-        let plan = self.rows_plan(exprs, &types)?;
-        let named = types.iter().enumerate().map(|(at, ty)| Output {
-            name: format!("column{}", at + 1),
-            value: TypedExpr::new(Expr::Literal(datafusion::common::ScalarValue::Null, None), *ty)
-                .collated(collations[at]),
-            origin: None,
-        });
-        self.renamed(plan, named.collect())
-    }
-
-    pub(crate) fn of_other_length(&self, row: &Parens<Vec<Tree>>) -> BindError {
-        let error =
-            BindError::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length");
-        row.content.first().into_iter().fold(error, |error, tree| self.at_beginning(tree, error))
-    }
-
-    /// Rows of expressions without columns, all cast to `types` already.
-    pub(crate) fn rows_plan(&self, rows: Vec<Vec<Expr>>, types: &[SqlType]) -> Result<LogicalPlan> {
-        let outputs = |row: Vec<Expr>| -> Vec<Output> {
-            let values = row.into_iter().zip(types);
-            values
-                .map(|(expr, ty)| Output {
-                    name: String::new(),
-                    value: TypedExpr::new(expr, *ty),
-                    origin: None,
-                })
-                .collect()
-        };
-        let is_plain = |row: &Vec<Expr>| {
-            !row.iter().any(|e| crate::context::needs_plan(e) || e.contains_outer())
-        };
-        if rows.len() > 1 && rows.iter().all(is_plain) {
-            // The names that the node has when it is built anew, for its parameters' values.
-            let fields = types.iter().enumerate();
-            let fields = fields.map(|(at, ty)| {
-                (
-                    None,
-                    Arc::new(arrow::datatypes::Field::new(
-                        format!("column{}", at + 1),
-                        ty.arrow(),
-                        true,
-                    )),
-                )
-            });
-            let schema =
-                DFSchema::new_with_metadata(fields.collect(), std::collections::HashMap::new())?;
-            return Ok(LogicalPlan::Values(Values { schema: Arc::new(schema), values: rows }));
-        }
-        let mut plans = Vec::with_capacity(rows.len());
-        for row in rows {
-            plans.push(self.project(crate::context::relation::one_row(), outputs(row))?.plan);
-        }
-        let mut plans = plans.into_iter();
-        let first = plans.next().unwrap_or_else(crate::context::relation::one_row);
-        if plans.len() == 0 { Ok(first) } else { distinct::union(first, plans, true) }
-    }
-
-    /// ORDER BY behind VALUES: any expressions over its columns.
-    fn order_values(
-        &self,
-        relation: Relation,
-        order: Option<&OrderBy>,
-        env: &Environment<'_>,
-    ) -> Result<Relation> {
-        let Some(order) = order else { return Ok(relation) };
-        let columns = from_clause::scope_columns(&relation)?;
-        let scope = Scope {
-            tables: vec![crate::context::scope::ScopeTable {
-                name: "*VALUES*".to_owned(),
-                columns,
-                ..Default::default()
-            }],
-        };
-        let mut keys = Vec::new();
-        for item in order_expressions(order)? {
-            let value = match self.output_meant(&item.expr, "ORDER BY", &relation.columns)? {
-                Some(at) => relation.columns[at].value.clone(),
-                None => self.expression(
-                    &item.expr,
-                    &Environment::new(&scope, env.outer, env.ctes, "ORDER BY"),
-                )?,
-            };
-            keys.push(self.sort_expr(value, item)?);
-        }
-        Ok(Relation { plan: sorted(relation.plan, keys), ..relation })
-    }
-
-    /// ORDER BY behind a set operation: output columns by name or number.
+    /// ORDER BY after a set operation: output columns by name or number.
     fn order_output(&self, relation: Relation, order: Option<&OrderBy>) -> Result<Relation> {
         let Some(order) = order else { return Ok(relation) };
         let mut keys = Vec::new();
@@ -506,7 +384,7 @@ impl Binder<'_> {
         start = self.cast_columns(Relation { plan: start.plan, columns: settled }, &types)?;
         from_clause::rename_columns(&mut start.columns, cte.alias)?;
         let table = self.unique("work");
-        // The working table's columns go by their place.
+        // The working table's columns go by their position.
         let fields: Vec<_> = start
             .plan
             .schema()
@@ -621,8 +499,8 @@ pub(crate) fn constant(tree: &Tree) -> Option<String> {
     }
 }
 
-/// A query in parentheses with the clauses that stand behind these: they are its own.
-pub(crate) fn with_clauses_behind(inner: &Query, around: &Query) -> Result<Query> {
+/// A parenthesised query combined with the clauses after the parentheses, which belong to it.
+pub(crate) fn with_outer_clauses(inner: &Query, around: &Query) -> Result<Query> {
     let once = |is_twice: bool, clause: &str| match is_twice {
         true => Err(BindError::new(
             SqlState::SYNTAX_ERROR,
@@ -634,16 +512,16 @@ pub(crate) fn with_clauses_behind(inner: &Query, around: &Query) -> Result<Query
         Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit, offset),
         _ => (None, None),
     };
-    let ((limit, offset), (limit_behind, offset_behind)) = (counts(inner), counts(around));
+    let ((limit, offset), (limit_after, offset_after)) = (counts(inner), counts(around));
     once(inner.order_by.is_some() && around.order_by.is_some(), "ORDER BY")?;
-    once(offset.is_some() && offset_behind.is_some(), "OFFSET")?;
+    once(offset.is_some() && offset_after.is_some(), "OFFSET")?;
     once(
         (limit.is_some() || inner.fetch.is_some())
-            && (limit_behind.is_some() || around.fetch.is_some()),
+            && (limit_after.is_some() || around.fetch.is_some()),
         "LIMIT",
     )?;
     once(inner.with.is_some() && around.with.is_some(), "WITH")?;
-    let (limit, offset) = (limit.or(limit_behind), offset.or(offset_behind));
+    let (limit, offset) = (limit.or(limit_after), offset.or(offset_after));
     Ok(Query {
         order_by: inner.order_by.clone().or_else(|| around.order_by.clone()),
         limit_clause: (limit.is_some() || offset.is_some()).then(|| LimitClause::LimitOffset {

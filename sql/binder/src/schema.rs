@@ -1,4 +1,4 @@
-//! What the binder asks of a catalog.
+//! The binder's interface to the catalog.
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ pub enum RelationKind {
     /// Rows come from somewhere else (pg_catalog, information_schema, partita); it cannot be
     /// written.
     SystemView,
-    /// The one row that tells where a sequence stands.
+    /// The single row that holds a sequence's state.
     Sequence,
     /// A query under a name.
     View,
@@ -68,7 +68,7 @@ pub struct ViewInfo {
     pub instead: InsteadOf,
     /// Whether it may be read; a materialized view must have been filled.
     pub is_populated: bool,
-    /// WITH (security_barrier): functions that users have made see no row that the view leaves out.
+    /// WITH (security_barrier): user-defined functions see no row that the view leaves out.
     pub is_barrier: bool,
 }
 

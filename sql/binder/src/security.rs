@@ -1,4 +1,4 @@
-//! What the current role may see and change.
+//! Privileges, row security and security barriers.
 //!
 //! - `privileges` records the relations and columns that a statement uses. The caller checks them.
 //! - `row_security` turns policies into conditions on the rows that are read and written.

@@ -60,7 +60,7 @@ fn bind_with(
         return bind_with(statement, view, settings, declared, MissingRows::Marked);
     }
     let mut locking = binder.locking.take();
-    binder.settle_fences(&mut bound, &mut locking)?;
+    binder.settle_barriers(&mut bound, &mut locking)?;
     Ok(Bound {
         statement: bound,
         locking,

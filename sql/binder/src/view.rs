@@ -70,7 +70,8 @@ impl Binder<'_> {
             row_type,
             ..ScopeTable::default()
         };
-        let plan = if view.is_barrier { self.fence(relation.plan)? } else { relation.plan };
+        let plan =
+            if view.is_barrier { self.security_barrier(relation.plan)? } else { relation.plan };
         Ok((plan, table))
     }
 

@@ -3,7 +3,7 @@
 //! - [`parse`]: the text to a [`tree::Program`], with PostgreSQL's syntax errors.
 //! - [`tree`]: statements, declarations, targets. SQL stays text: a [`tree::Fragment`] with the
 //!   names that it may use.
-//! - [`scope`]: what a name means at one place of the text.
+//! - [`scope`]: what a name means at one position of the text.
 //! - [`conditions`]: names of errors, as `EXCEPTION WHEN` and `RAISE` take them.
 //!
 //! Invariant: variables are numbered here, once; whoever runs a program needs no names but for SQL.

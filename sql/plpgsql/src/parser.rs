@@ -178,7 +178,7 @@ impl<'a> Parser<'a> {
         self.tokens[self.at.min(self.tokens.len() - 1)]
     }
 
-    /// The token behind so many others.
+    /// The token after so many others.
     fn ahead(&self, count: usize) -> Token {
         self.tokens[(self.at + count).min(self.tokens.len() - 1)]
     }
@@ -246,7 +246,7 @@ impl<'a> Parser<'a> {
         Ok(Some(label))
     }
 
-    /// The label behind an END, which must be the one before.
+    /// The label after an END, which must be the one before.
     fn end_label(&mut self, label: Option<&str>) -> Parsed<()> {
         let token = self.peek();
         let is_reserved = token.kind == Kind::Word
@@ -261,7 +261,7 @@ impl<'a> Parser<'a> {
         Err(self.error(token, SqlState::SYNTAX_ERROR, message))
     }
 
-    /// The line of a token that stands behind those that were asked for before.
+    /// The line of a token that follows those that were asked for before.
     fn line_of(&mut self, token: Token) -> u32 {
         let (from, line) = self.counted;
         let more = self.text.get(from..token.start).unwrap_or_default().matches('\n').count();
@@ -371,7 +371,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// The code behind SQLSTATE.
+    /// The code after SQLSTATE.
     fn sqlstate(&mut self) -> Parsed<SqlState> {
         let token = self.next();
         let code = (token.kind == Kind::Text).then(|| string_value(self.text_of(token)));
@@ -385,7 +385,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The SQL between two places of the text.
+    /// The SQL between two positions of the text.
     fn fragment(&mut self, text: String) -> Fragment {
         self.fragments += 1;
         Fragment { id: self.fragments - 1, text, scope: self.scope.clone() }

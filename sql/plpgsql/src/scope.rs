@@ -1,5 +1,5 @@
-//! What a name means: blocks, loops and functions are levels with a label each, and every
-//! declaration is seen from behind itself on.
+//! Name resolution: blocks, loops and functions are levels with a label each, and every
+//! declaration is visible from its end onwards.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ enum Entry {
     Variable { name: String, id: VariableId },
 }
 
-/// The names at one place of a text, the innermost first.
+/// The names at one position of a text, the innermost first.
 #[derive(Clone, Debug, Default)]
 pub struct Scope(Option<Arc<Node>>);
 

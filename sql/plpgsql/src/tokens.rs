@@ -20,7 +20,7 @@ pub(crate) enum Kind {
     End,
 }
 
-/// A token by its place in the text.
+/// A token by its position in the text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Token {
     pub(crate) kind: Kind,
@@ -30,7 +30,7 @@ pub(crate) struct Token {
 
 const OPERATOR: &str = "~!@#^&|`?+-*/%<>=";
 
-/// Cuts a text into tokens; the last one is [`Kind::End`].
+/// Splits a text into tokens; the last one is [`Kind::End`].
 pub(crate) fn tokenize(text: &str) -> Result<Vec<Token>, Report> {
     let mut tokens = Vec::new();
     let mut at = 0;
@@ -208,7 +208,7 @@ fn unterminated(text: &str, at: usize, what: &str) -> Report {
     report.at(position(text, at))
 }
 
-/// The place of a byte in characters, from 1.
+/// The position of a byte in characters, from 1.
 pub(crate) fn position(text: &str, at: usize) -> u32 {
     u32::try_from(text[..at].chars().count() + 1).unwrap_or(u32::MAX)
 }
@@ -217,19 +217,19 @@ pub(crate) fn position(text: &str, at: usize) -> u32 {
 mod tests {
     use super::*;
 
-    fn cut(text: &str) -> Vec<&str> {
+    fn split(text: &str) -> Vec<&str> {
         tokenize(text).unwrap().iter().map(|token| &text[token.start..token.end]).collect()
     }
 
     #[test]
-    fn texts_are_cut() {
-        assert_eq!(cut("x:=1..10;"), ["x", ":=", "1", "..", "10", ";", ""]);
-        assert_eq!(cut("a<=b--c\n<<l>> 1.5e-3"), ["a", "<=", "b", "<<", "l", ">>", "1.5e-3", ""]);
+    fn texts_are_split() {
+        assert_eq!(split("x:=1..10;"), ["x", ":=", "1", "..", "10", ";", ""]);
+        assert_eq!(split("a<=b--c\n<<l>> 1.5e-3"), ["a", "<=", "b", "<<", "l", ">>", "1.5e-3", ""]);
         assert_eq!(
-            cut("'a''b' E'\\'' $x$ ' $x$ $1 /* /* */ */ \"Q\"\"\""),
+            split("'a''b' E'\\'' $x$ ' $x$ $1 /* /* */ */ \"Q\"\"\""),
             ["'a''b'", "E'\\''", "$x$ ' $x$", "$1", "\"Q\"\"\"", ""]
         );
-        assert_eq!(cut("r%type t.*"), ["r", "%", "type", "t", ".", "*", ""]);
+        assert_eq!(split("r%type t.*"), ["r", "%", "type", "t", ".", "*", ""]);
         assert_eq!(tokenize("x 'abc").unwrap_err().position, Some(3));
     }
 }

@@ -1,4 +1,4 @@
-//! What a text is made of.
+//! The syntax tree of PL/pgSQL.
 
 use common::sqlstate::SqlState;
 
@@ -8,7 +8,7 @@ use crate::scope::Scope;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct VariableId(pub usize);
 
-/// A piece of SQL: an expression (what may stand behind SELECT) or a statement.
+/// A piece of SQL: an expression (what may follow SELECT) or a statement.
 #[derive(Clone, Debug)]
 pub struct Fragment {
     /// Its number in the program: whoever runs it keeps what it has made of it by that.
@@ -43,7 +43,7 @@ pub enum Conflict {
 pub struct Variable {
     pub name: String,
     pub ty: DeclaredType,
-    /// The parts of the name behind COLLATE.
+    /// The parts of the name after COLLATE.
     pub collation: Option<Vec<String>>,
     pub is_constant: bool,
     pub is_not_null: bool,
@@ -57,7 +57,7 @@ pub struct Variable {
 /// A type as it is written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DeclaredType {
-    /// A type's name, modifiers and brackets included.
+    /// A type's name, modifiers and array brackets included.
     Named(String),
     /// `name%TYPE`, of a variable.
     OfVariable(VariableId, Vec<String>),
@@ -352,7 +352,7 @@ pub struct Movement {
 }
 
 impl StatementKind {
-    /// As PostgreSQL calls the statement where it tells the context of an error.
+    /// As PostgreSQL calls the statement where it reports the context of an error.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Block(_) => "statement block",

@@ -80,16 +80,20 @@ pub fn built_in(name: &DataType) -> Result<SqlType, Report> {
         DataType::JSONB => plain(Scalar::Jsonb),
         DataType::Regclass => plain(Scalar::Regclass),
         DataType::Custom(name, modifiers) => custom(name, modifiers),
-        DataType::GeometricType(kind) => plain(Scalar::Geometry(match kind {
-            GeometricTypeKind::Point => Shape::Point,
-            GeometricTypeKind::Line => Shape::Line,
-            GeometricTypeKind::LineSegment => Shape::Lseg,
-            GeometricTypeKind::GeometricBox => Shape::Box,
-            GeometricTypeKind::GeometricPath => Shape::Path,
-            GeometricTypeKind::Polygon => Shape::Polygon,
-            GeometricTypeKind::Circle => Shape::Circle,
-        })),
+        DataType::GeometricType(kind) => plain(Scalar::Geometry(shape_of(*kind))),
         other => Err(unknown(&other.to_string().to_ascii_lowercase())),
+    }
+}
+
+fn shape_of(kind: GeometricTypeKind) -> Shape {
+    match kind {
+        GeometricTypeKind::Point => Shape::Point,
+        GeometricTypeKind::Line => Shape::Line,
+        GeometricTypeKind::LineSegment => Shape::Lseg,
+        GeometricTypeKind::GeometricBox => Shape::Box,
+        GeometricTypeKind::GeometricPath => Shape::Path,
+        GeometricTypeKind::Polygon => Shape::Polygon,
+        GeometricTypeKind::Circle => Shape::Circle,
     }
 }
 

@@ -1,11 +1,11 @@
 //! The text of a statement without its constants, for statistics and logs. It is only shown and
 //! compared, never parsed.
 
-/// A longer result is cut, so that the cost does not grow with the statement.
+/// A longer result is truncated, so that the cost does not grow with the statement.
 const TEXT_BYTES_MAX: usize = 2 << 10;
 
 /// Replaces numbers and strings by the parameters that follow the statement's own. Comments go, and
-/// blanks become one.
+/// each run of whitespace becomes one space.
 pub fn without_constants(text: &str, mut parameters: usize) -> String {
     let (mut out, mut rest) =
         (String::new(), text.trim_ascii().trim_end_matches(';').trim_ascii_end());
@@ -16,8 +16,8 @@ pub fn without_constants(text: &str, mut parameters: usize) -> String {
                 parameters += 1;
                 out.push_str(&format!("${parameters}"));
             }
-            Kind::Blank if out.is_empty() || out.ends_with(' ') => {}
-            Kind::Blank => out.push(' '),
+            Kind::Whitespace if out.is_empty() || out.ends_with(' ') => {}
+            Kind::Whitespace => out.push(' '),
             Kind::Other => out.push_str(&rest[..length]),
         }
         rest = &rest[length..];
@@ -28,7 +28,7 @@ pub fn without_constants(text: &str, mut parameters: usize) -> String {
 
 enum Kind {
     Constant,
-    Blank,
+    Whitespace,
     Other,
 }
 
@@ -38,14 +38,14 @@ fn token(text: &str) -> (Kind, usize) {
     let run = |from: usize, belongs: &dyn Fn(u8) -> bool| {
         bytes[from..].iter().position(|byte| !belongs(*byte)).map_or(bytes.len(), |at| from + at)
     };
-    let behind = |from: usize, end: &str| {
+    let end_after = |from: usize, end: &str| {
         text[from..].find(end).map_or(text.len(), |at| from + at + end.len())
     };
     let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte >= 0x80;
     match bytes {
-        [b'-', b'-', ..] => (Kind::Blank, behind(2, "\n")),
-        [b'/', b'*', ..] => (Kind::Blank, comment_end(bytes)),
-        [b'"', ..] => (Kind::Other, behind(1, "\"")),
+        [b'-', b'-', ..] => (Kind::Whitespace, end_after(2, "\n")),
+        [b'/', b'*', ..] => (Kind::Whitespace, comment_end(bytes)),
+        [b'"', ..] => (Kind::Other, end_after(1, "\"")),
         [b'\'', ..] => (Kind::Constant, string_end(bytes, 1, false)),
         [prefix @ (b'e' | b'E' | b'b' | b'B' | b'x' | b'X' | b'n' | b'N'), b'\'', ..] => {
             (Kind::Constant, string_end(bytes, 2, prefix.eq_ignore_ascii_case(&b'e')))
@@ -53,7 +53,7 @@ fn token(text: &str) -> (Kind, usize) {
         [b'$', b'0'..=b'9', ..] => (Kind::Other, run(1, &is_letter)),
         [b'$', ..] => match run(1, &is_letter) {
             end if bytes.get(end) == Some(&b'$') => {
-                (Kind::Constant, behind(end + 1, &text[..=end]))
+                (Kind::Constant, end_after(end + 1, &text[..=end]))
             }
             end => (Kind::Other, end),
         },
@@ -72,7 +72,7 @@ fn token(text: &str) -> (Kind, usize) {
         [first, ..] if is_letter(*first) => {
             (Kind::Other, run(0, &|byte| is_letter(byte) || byte == b'$'))
         }
-        [first, ..] if first.is_ascii_whitespace() => (Kind::Blank, 1),
+        [first, ..] if first.is_ascii_whitespace() => (Kind::Whitespace, 1),
         _ => (Kind::Other, 1),
     }
 }

@@ -38,20 +38,20 @@ pub(crate) fn with_parser<T>(
 #[derive(Debug, Default)]
 pub(crate) struct PartitaDialect {
     base: PostgreSqlDialect,
-    /// Where brackets open around a query that begins with a bracket of its own, as in
+    /// Where parentheses open around a query that begins with a parenthesis of its own, as in
     /// `((SELECT 1) UNION SELECT 2)`: as an expression begins, the parser would take the inner one
     /// for all of it.
-    query_brackets: Vec<Location>,
+    query_parentheses: Vec<Location>,
     /// Where they open around values of which the first begins with a subquery.
-    list_brackets: Vec<Location>,
+    list_parentheses: Vec<Location>,
 }
 
 impl PartitaDialect {
     /// For these tokens.
     fn of(tokens: &[TokenWithSpan]) -> Self {
-        let (mut query_brackets, mut list_brackets) = (Vec::new(), Vec::new());
-        // Of each open bracket: where it is, whether another stands before it, and whether a query
-        // begins in it.
+        let (mut query_parentheses, mut list_parentheses) = (Vec::new(), Vec::new());
+        // Of each open parenthesis: where it is, whether another stands before it, and whether a
+        // query begins in it.
         let mut open: Vec<(Location, bool, bool)> = Vec::new();
         let mut before = None;
         let mut closed = None;
@@ -61,24 +61,28 @@ impl PartitaDialect {
             } else {
                 Keyword::NoKeyword
             };
-            let is_bracketed = before == Some(&Token::LParen);
+            let is_parenthesised = before == Some(&Token::LParen);
             if let (Some((_, true, true)), Some((around, ..))) = (closed.take(), open.last())
                 && token.token != Token::RParen
                 && keyword != Keyword::FOR
             {
-                if continues_query(keyword) { &mut query_brackets } else { &mut list_brackets }
-                    .push(*around);
+                if continues_query(keyword) {
+                    &mut query_parentheses
+                } else {
+                    &mut list_parentheses
+                }
+                .push(*around);
             }
             match token.token {
-                Token::LParen => open.push((token.span.start, is_bracketed, false)),
+                Token::LParen => open.push((token.span.start, is_parenthesised, false)),
                 Token::RParen => {
                     closed = open.pop();
-                    // What begins with a query in brackets begins with a query.
+                    // What begins with a query in parentheses begins with a query.
                     if let (Some((_, true, true)), Some(around)) = (closed, open.last_mut()) {
                         around.2 = true;
                     }
                 }
-                _ if is_bracketed
+                _ if is_parenthesised
                     && matches!(keyword, Keyword::SELECT | Keyword::VALUES | Keyword::WITH) =>
                 {
                     if let Some(around) = open.last_mut() {
@@ -89,11 +93,11 @@ impl PartitaDialect {
             }
             before = Some(&token.token);
         }
-        Self { query_brackets, list_brackets, ..Self::default() }
+        Self { query_parentheses, list_parentheses, ..Self::default() }
     }
 }
 
-/// What may follow a query in brackets to make a greater one.
+/// What may follow a query in parentheses to make a greater one.
 fn continues_query(keyword: Keyword) -> bool {
     use Keyword::{EXCEPT, FETCH, INTERSECT, LIMIT, OFFSET, ORDER, UNION};
     matches!(keyword, UNION | INTERSECT | EXCEPT | ORDER | LIMIT | OFFSET | FETCH)
@@ -124,7 +128,7 @@ impl Dialect for PartitaDialect {
     }
 
     // Where a form that begins with one of these has a fault, the parser would try the word as a
-    // name, and tell of another place.
+    // name, and report another position.
     fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
         matches!(keyword, Keyword::CASE | Keyword::CAST | Keyword::ARRAY | Keyword::NOT)
             || self.base.is_reserved_for_identifier(keyword)
@@ -139,7 +143,7 @@ impl Dialect for PartitaDialect {
         true
     }
 
-    // FROM and a name behind a WITH query: what [`crate::rewrite::search_cycle`] puts there.
+    // FROM and a name after a WITH query: what [`crate::rewrite::search_cycle`] puts there.
     fn supports_from_first_insert(&self) -> bool {
         true
     }
@@ -225,7 +229,7 @@ impl Dialect for PartitaDialect {
         Ok(option.map(|option| option.map(Some)))
     }
 
-    // The parser knows COLLATE behind the first part of an expression only.
+    // The parser knows COLLATE after the first part of an expression only.
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
         // Labels, which the parser would take for operators.
         if is_keyword(parser, 0, Keyword::MATCH)
@@ -256,7 +260,7 @@ impl Dialect for PartitaDialect {
         let negated = is_keyword(parser, 0, Keyword::NOT);
         if is_keyword(parser, negated.into(), Keyword::IN)
             && self
-                .list_brackets
+                .list_parentheses
                 .contains(&parser.peek_nth_token_ref(usize::from(negated) + 1).span.start)
         {
             while parser.next_token().token != Token::LParen {}
@@ -275,7 +279,7 @@ impl Dialect for PartitaDialect {
         if operator::is_ahead(parser) || operator::is_quantified_ahead(parser) {
             return Some(operator::infix(parser, expr, precedence));
         }
-        // Comparisons stand in no order that would tell what `a < b < c` means.
+        // Comparisons are not associative, so `a < b < c` has no meaning.
         let is_comparison = |op: &BinaryOperator| {
             use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
             matches!(op, Lt | Gt | Eq | NotEq | LtEq | GtEq)
@@ -342,7 +346,7 @@ impl Dialect for PartitaDialect {
             }
             Token::LParen
                 if is_keyword(parser, 1, Keyword::VALUES)
-                    || self.query_brackets.contains(&parser.peek_token_ref().span.start) =>
+                    || self.query_parentheses.contains(&parser.peek_token_ref().span.start) =>
             {
                 parser.next_token();
                 let query = parser
@@ -362,7 +366,8 @@ impl Dialect for PartitaDialect {
 }
 
 fn is_keyword(parser: &Parser<'_>, n: usize, keyword: Keyword) -> bool {
-    matches!(&parser.peek_nth_token_ref(n).token, Token::Word(word) if word.keyword == keyword && word.quote_style.is_none())
+    matches!(&parser.peek_nth_token_ref(n).token, Token::Word(word)
+        if word.keyword == keyword && word.quote_style.is_none())
 }
 
 /// Reserved keywords with which no expression begins; the parser would take them for names. ON is a

@@ -62,12 +62,12 @@ pub enum Step {
 
 /// A target's column, and the steps from there.
 pub fn assignment_target(name: &ObjectName) -> Result<(ObjectName, Vec<Step>), Report> {
-    let Some((column, behind)) = name.0.split_first() else {
+    let Some((column, after)) = name.0.split_first() else {
         return Ok((name.clone(), Vec::new()));
     };
     let column = ObjectName(vec![column.clone()]);
     let hidden = |ident: &Ident| ident.value.strip_prefix(SUBSCRIPT_MARK).map(str::to_owned);
-    if let [only] = behind
+    if let [only] = after
         && let Some(text) = only.as_ident().and_then(hidden)
     {
         let tree = parse_expression(&format!("x{text}"))?;
@@ -91,10 +91,8 @@ pub fn assignment_target(name: &ObjectName) -> Result<(ObjectName, Vec<Step>), R
         }
         return Ok((column, steps));
     }
-    let fields = behind
-        .iter()
-        .filter_map(|part| part.as_ident())
-        .map(|ident| Step::Field(ident_name(ident)));
+    let fields =
+        after.iter().filter_map(|part| part.as_ident()).map(|ident| Step::Field(ident_name(ident)));
     Ok((column, fields.collect()))
 }
 

@@ -36,7 +36,8 @@ fn refused(text: &str, source: &str) -> Option<Report> {
     })
 }
 
-/// The parser tells the place in its message only: `Expected: …, found: x at Line: 1, Column: 8`.
+/// The parser reports the position in its message only:
+/// `Expected: …, found: x at Line: 1, Column: 8`.
 fn syntax_error(error: ParserError, source: &str) -> Report {
     let message = match error {
         ParserError::ParserError(message) if message == "conflicting or redundant options" => {
@@ -73,10 +74,10 @@ fn syntax_error(error: ParserError, source: &str) -> Report {
 
 /// The error of a statement at which a parser has failed, or stopped too early.
 pub(crate) fn error_of(error: Option<ParserError>, parser: &Parser<'_>, source: &str) -> Report {
-    let told = error
+    let reported = error
         .map(|error| syntax_error(error, source))
         .filter(|report| !report.message.starts_with("syntax error: "));
-    told.unwrap_or_else(|| near(parser.peek_token_ref(), source))
+    reported.unwrap_or_else(|| near(parser.peek_token_ref(), source))
 }
 
 /// Runs a grammar rule that must consume all tokens.

@@ -15,8 +15,8 @@ pub fn ident_name(ident: &sqlparser::ast::Ident) -> String {
         ident.value.to_ascii_lowercase()
     };
     if name.len() > NAME_BYTES_MAX {
-        let cut = (0..=NAME_BYTES_MAX).rev().find(|&at| name.is_char_boundary(at)).unwrap_or(0);
-        name.truncate(cut);
+        let end = (0..=NAME_BYTES_MAX).rev().find(|&at| name.is_char_boundary(at)).unwrap_or(0);
+        name.truncate(end);
     }
     name
 }
@@ -33,7 +33,7 @@ pub fn name_parts(name: &ObjectName) -> Result<Vec<String>, Report> {
 /// The first part of a name that stands for one table alone: no schema has this name.
 pub const ONLY: &str = "\u{1}only";
 
-/// Whether a name is one behind ONLY.
+/// Whether a name was preceded by ONLY.
 pub fn is_only(name: &ObjectName) -> bool {
     name.0.first().and_then(|part| part.as_ident()).is_some_and(|first| first.value == ONLY)
 }

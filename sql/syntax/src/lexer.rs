@@ -21,10 +21,10 @@ use sqlparser::keywords::Keyword as K;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer, Whitespace};
 
 use crate::dialect::PartitaDialect;
-use crate::position::{Places, char_position, near, position_of};
+use crate::position::{OffsetMap, char_position, near, position_of};
 use crate::tokens::significant;
 
-/// Comments of a text that may begin right behind an operator which `sqlparser` takes them for a
+/// Comments of a text that may begin right after an operator which `sqlparser` takes them for a
 /// part of.
 const COMMENTS_MAX: usize = 100;
 
@@ -35,7 +35,7 @@ pub(crate) fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>, Report> {
     tokens_and_notices(text).map(|(tokens, _)| tokens)
 }
 
-/// The tokens of a text, and what is to be told of its names.
+/// The tokens of a text, and the notices about its names.
 pub(crate) fn tokens_and_notices(text: &str) -> Result<(Vec<TokenWithSpan>, Vec<Report>), Report> {
     reserve_stack_for_visitors();
     let mut tokens = join_adjacent_strings(numbers::join(with_operators(text)?, text));
@@ -50,9 +50,11 @@ pub(crate) fn tokens_and_notices(text: &str) -> Result<(Vec<TokenWithSpan>, Vec<
                 SqlState::SYNTAX_ERROR,
                 "zero-length delimited identifier at or near \"\"\"\"",
             );
-            return Err(report.at(char_position(text, Places::new(text).offset(token.span.start))));
+            return Err(
+                report.at(char_position(text, OffsetMap::new(text).offset(token.span.start)))
+            );
         }
-        notices.extend(cut_name(&mut word.value));
+        notices.extend(truncate_name(&mut word.value));
     }
     free_names(&mut tokens);
     unicode_escapes::normalise(&mut tokens, text)?;
@@ -65,14 +67,14 @@ fn raw_tokens(text: &str) -> Result<Vec<TokenWithSpan>, Report> {
     let (plain, values) = escape_strings::without_values(text)?;
     let mut tokens =
         Tokenizer::new(&dialect, &plain).tokenize_with_location().map_err(|error| {
-            let mut offset = Places::new(text).offset(error.location);
+            let mut offset = OffsetMap::new(text).offset(error.location);
             let is_dollar = error.message.contains("dollar");
             if error.message.contains("comment") {
                 offset = text.rfind("/*").unwrap_or(offset);
             } else if is_dollar && !text[offset..].starts_with('$') {
                 // The quote that opens stands last.
-                let behind = text.rfind('$').unwrap_or(offset);
-                offset = text[..behind].rfind('$').unwrap_or(offset);
+                let after = text.rfind('$').unwrap_or(offset);
+                offset = text[..after].rfind('$').unwrap_or(offset);
             }
             let rest = &text[offset..];
             let what = if error.message.contains("comment") {
@@ -106,7 +108,7 @@ fn with_operators(text: &str) -> Result<Vec<TokenWithSpan>, Report> {
             1 => Location::new(comment.line, comment.column + position.column - 1),
             line => Location::new(comment.line + line - 1, position.column),
         };
-        let rest = raw_tokens(&text[Places::new(text).offset(comment)..])?;
+        let rest = raw_tokens(&text[OffsetMap::new(text).offset(comment)..])?;
         tokens.extend(rest.into_iter().map(|t| TokenWithSpan {
             span: Span::new(placed(t.span.start), placed(t.span.end)),
             ..t
@@ -115,8 +117,8 @@ fn with_operators(text: &str) -> Result<Vec<TokenWithSpan>, Report> {
     Ok(tokens)
 }
 
-/// Cuts a name that is too long; what the parser's own names carry has no end.
-fn cut_name(name: &mut String) -> Option<Report> {
+/// Truncates a name that is too long; the text carried by the parser's markers has no limit.
+fn truncate_name(name: &mut String) -> Option<Report> {
     if name.len() <= NAME_BYTES_MAX || name.starts_with(common::ids::REFERENCE) {
         return None;
     }
@@ -128,7 +130,7 @@ fn cut_name(name: &mut String) -> Option<Report> {
     ))
 }
 
-/// Strings that only blanks with a line break separate are one string.
+/// Strings separated only by whitespace that contains a line break are one string.
 fn join_adjacent_strings(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     use Token::{
         EscapedStringLiteral, HexStringLiteral, NationalStringLiteral,
@@ -197,7 +199,7 @@ pub(crate) fn refuse_neighbours(tokens: &[TokenWithSpan], source: &str) -> Resul
                 });
             }
             (_, Token::HexStringLiteral(_)) => {
-                let rest = &source[Places::new(source).offset(token.span.start)..];
+                let rest = &source[OffsetMap::new(source).offset(token.span.start)..];
                 if rest.starts_with('0') {
                     return Err(junk(
                         rest.split(|c: char| !c.is_alphanumeric() && c != '_')

@@ -1,5 +1,5 @@
-//! Lifting literals out of a text, so that statements that differ in them alone share what was
-//! bound for one of them.
+//! Parameterises the literals of a text, so that statements that differ only in literals share one
+//! bound statement.
 //!
 //! `SELECT v FROM t WHERE id = 17 AND k = 'x'` becomes `SELECT v FROM t WHERE id = $1 AND k = $2`
 //! with the values 17 and `x`. An integer is a parameter of the type that the literal has; a plain
@@ -19,11 +19,12 @@ const TEXT_BYTES_MAX: usize = 4 << 10;
 /// Literals of one text.
 const LITERALS_MAX: usize = 64;
 /// Words after which a number does not stand for its value, a literal is not an expression, or a
-/// parameter would mean something else: `cidr('…')` reads the text, `cidr($1)` cuts an address.
+/// parameter would mean something else: `cidr('…')` reads the text, `cidr($1)` truncates an
+/// address.
 const POSITIONAL: [&str; 10] =
     ["cidr", "order", "group", "limit", "offset", "fetch", "interval", "returning", "over", "for"];
 
-/// A literal that was lifted out.
+/// A literal that was replaced by a parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Literal {
     /// An integer that int4 holds.
@@ -37,14 +38,14 @@ pub enum Literal {
 /// A text without its literals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parameterised {
-    /// The text with `$1`, `$2`, … in the places of the literals.
+    /// The text with `$1`, `$2`, … in place of the literals.
     pub template: String,
     pub literals: Vec<Literal>,
     /// Whether all of them are of [`Which::Compared`].
     pub are_compared: bool,
 }
 
-/// Which literals are lifted.
+/// Which literals are parameterised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Which {
     /// All. There must be no clause in which a number is a position.
@@ -56,7 +57,7 @@ pub enum Which {
 
 /// What the words so far make of a literal that comes next.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum LiteralContext {
     Other,
     Operand,
     LowerBound,
@@ -69,7 +70,7 @@ enum Place {
     Assignments,
 }
 
-impl Place {
+impl LiteralContext {
     fn after(self, token: &str, is_literal: bool) -> Self {
         let is = |word: &str| token.eq_ignore_ascii_case(word);
         match self {
@@ -89,9 +90,9 @@ impl Place {
         }
     }
 
-    /// Whether a literal here is compared, with this text behind it.
-    fn compares(self, literal: &Literal, behind: &str) -> bool {
-        let next = behind.trim_ascii_start().bytes().next();
+    /// Whether a literal here is compared, with this text after it.
+    fn compares(self, literal: &Literal, after: &str) -> bool {
+        let next = after.trim_ascii_start().bytes().next();
         let goes_on = next.is_some_and(|byte| {
             is_of_operator(byte) || (byte == b':' && !matches!(literal, Literal::Unknown(_)))
         });
@@ -99,8 +100,8 @@ impl Place {
     }
 }
 
-/// Lifts literals out of one statement; `None` when it has none, or is not of the simplest kind:
-/// SELECT, INSERT, UPDATE or DELETE without comments, parameters and escapes.
+/// Parameterises the literals of one statement; `None` when it has none, or is not of the simplest
+/// kind: SELECT, INSERT, UPDATE or DELETE without comments, parameters and escapes.
 pub fn parameterise(text: &str, which: Which) -> Option<Parameterised> {
     if text.len() > TEXT_BYTES_MAX || !begins_simply(text) {
         return None;
@@ -110,7 +111,7 @@ pub fn parameterise(text: &str, which: Which) -> Option<Parameterised> {
         literals: Vec::new(),
         are_compared: true,
     };
-    let (mut at, mut position) = (0, Place::Other);
+    let (mut at, mut context) = (0, LiteralContext::Other);
     while at < text.len() {
         let (literal, end) = token(text, at)?;
         let (token, is_literal) = (&text[at..end], literal.is_some());
@@ -118,7 +119,7 @@ pub fn parameterise(text: &str, which: Which) -> Option<Parameterised> {
             return None;
         }
         let is_compared =
-            literal.as_ref().is_some_and(|literal| position.compares(literal, &text[end..]));
+            literal.as_ref().is_some_and(|literal| context.compares(literal, &text[end..]));
         match literal.filter(|_| is_compared || which == Which::All) {
             Some(literal) => {
                 parameterised.push(literal)?;
@@ -126,13 +127,13 @@ pub fn parameterise(text: &str, which: Which) -> Option<Parameterised> {
             }
             None => parameterised.template.push_str(token),
         }
-        (at, position) = (end, position.after(token, is_literal));
+        (at, context) = (end, context.after(token, is_literal));
     }
     (!parameterised.literals.is_empty()).then_some(parameterised)
 }
 
-/// Where the token that begins at a place ends, with its value if it is a literal. `None`: the text
-/// is not simple.
+/// Where the token that begins at a position ends, with its value if it is a literal. `None`: the
+/// text is not simple.
 fn token(text: &str, at: usize) -> Option<(Option<Literal>, usize)> {
     let bytes = text.as_bytes();
     let end = match bytes[at] {
@@ -180,7 +181,7 @@ fn run(bytes: &[u8], from: usize, belongs: impl Fn(u8) -> bool) -> usize {
 }
 
 fn integer(digits: &str) -> Option<Literal> {
-    // Behind a minus, the least integer has another type than its digits.
+    // After a minus, the least integer has another type than its digits.
     if !digits.bytes().all(|b| b.is_ascii_digit()) || digits.parse() == Ok(i32::MIN.unsigned_abs())
     {
         return None;
@@ -263,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn compared_literals_are_told_from_others() {
+    fn compared_literals_are_distinguished_from_others() {
         let text = "select 1, d->>'k' from t where d->>'k' = 'x' and a in (2, 3) and b between 4 \
                     and 5 and 6 < c and e >= 7 / 0 order by 1 limit 8";
         let template = "select 1, d->>'k' from t where d->>'k' = $1 and a in ($2, $3) and b \

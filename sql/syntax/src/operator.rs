@@ -72,7 +72,7 @@ pub(crate) fn is_ahead(parser: &Parser<'_>) -> bool {
     has_no_rank(&parser.peek_token_ref().token) || is_named_ahead(parser)
 }
 
-/// Whether any operator comes next with ANY, SOME or ALL behind it.
+/// Whether any operator comes next with ANY, SOME or ALL after it.
 pub(crate) fn is_quantified_ahead(parser: &Parser<'_>) -> bool {
     let length = like_ahead(parser)
         .map(|(_, words)| words)
@@ -102,7 +102,8 @@ fn like_ahead(parser: &Parser<'_>) -> Option<(&'static str, usize)> {
 }
 
 fn is_named_ahead(parser: &Parser<'_>) -> bool {
-    let is_word = matches!(&parser.peek_token_ref().token, Token::Word(w) if w.keyword == Keyword::OPERATOR && w.quote_style.is_none());
+    let is_word = matches!(&parser.peek_token_ref().token, Token::Word(w)
+        if w.keyword == Keyword::OPERATOR && w.quote_style.is_none());
     is_word && parser.peek_nth_token_ref(1).token == Token::LParen
 }
 
@@ -161,8 +162,8 @@ pub(crate) fn prefix(parser: &mut Parser<'_>, precedence: u8) -> Result<Expr, Pa
     Ok(unary(known, operand))
 }
 
-/// An operator before its operand, which is in brackets if it begins with another: trees are kept
-/// as text, where the two would be one, and `--` a comment.
+/// An operator before its operand, which is in parentheses if it begins with another: trees are
+/// kept as text, where the two would be one, and `--` a comment.
 pub(crate) fn unary(op: UnaryOperator, operand: Expr) -> Expr {
     let mut first = &operand;
     while let Expr::BinaryOp { left, .. } = first {

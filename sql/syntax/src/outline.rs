@@ -35,7 +35,8 @@ impl<'a> Outline<'a> {
 
     /// Whether a token is this unquoted word.
     pub fn is(&self, at: usize, word: &str) -> bool {
-        matches!(self.token(at), Token::Word(found) if found.quote_style.is_none() && found.value.eq_ignore_ascii_case(word))
+        matches!(self.token(at), Token::Word(found)
+            if found.quote_style.is_none() && found.value.eq_ignore_ascii_case(word))
     }
 
     /// The `n`-th occurrence of an unquoted word, counted from 0.
@@ -66,7 +67,8 @@ impl<'a> Outline<'a> {
     pub fn call(&self, accepts: impl Fn(&str) -> bool) -> Option<usize> {
         (0..self.tokens.len()).find(|at| {
             *self.token(at + 1) == Token::LParen
-                && matches!(self.token(*at), Token::Word(word) if accepts(&word.value.to_ascii_lowercase()))
+                && matches!(self.token(*at), Token::Word(word)
+                    if accepts(&word.value.to_ascii_lowercase()))
         })
     }
 

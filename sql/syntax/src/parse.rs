@@ -31,7 +31,7 @@ use crate::errors::{error_of, parse_whole};
 use crate::lexer::markers;
 use crate::lexer::{refuse_neighbours, tokenize, tokens_and_notices};
 use crate::parse::finish::Finisher;
-use crate::position::{Places, char_position};
+use crate::position::{OffsetMap, char_position};
 use crate::rewrite;
 use crate::rewrite::atomic_bodies;
 use crate::rewrite::create_table;
@@ -81,14 +81,14 @@ pub struct ParsedStatement {
     pub deferrable: Option<bool>,
     /// The variables of the program that it stands in.
     pub names: Option<Arc<dyn Names>>,
-    /// It is the server's own, and may name relations by their oids
+    /// It is built in, and may name relations by their oids
     /// ([`common::ids::Oid::reference`]).
     pub is_own: bool,
     /// The options and the condition of a COPY.
     pub copy: Option<Arc<CopyClauses>>,
     /// What VACUUM, ANALYZE, CHECKPOINT, REINDEX, CLUSTER or ALTER SYSTEM asks for.
     pub maintenance: Option<Arc<MaintenanceStatement>>,
-    /// Names that were too long: told when the statement is.
+    /// Names that were too long; they are reported with the statement.
     pub notices: Arc<[Report]>,
 }
 
@@ -128,7 +128,7 @@ impl ParsedStatement {
         &self.source
     }
 
-    /// Whether there is nothing but blanks and comments.
+    /// Whether there is nothing but whitespace and comments.
     pub fn is_empty(&self) -> bool {
         matches!(self.syntax, Syntax::Empty)
     }
@@ -139,7 +139,7 @@ impl ParsedStatement {
         Self { names: Some(names), ..self.clone() }
     }
 
-    /// The same as one of the server's own.
+    /// The same as a built-in one.
     #[must_use]
     pub fn own(self) -> Self {
         Self { is_own: true, ..self }
@@ -178,7 +178,7 @@ fn statements_of(text: &str, is_from_client: bool) -> Result<Vec<ParsedStatement
     let source: Arc<str> = text.into();
     let (mut tokens, notices) = tokens_and_notices(text)?;
     atomic_bodies::normalise(&mut tokens, text);
-    let mut positions = Places::new(text);
+    let mut positions = OffsetMap::new(text);
     let mut statements = Vec::new();
     for piece in tokens.split(|t| t.token == Token::SemiColon) {
         let mut significant = piece.iter().filter(|t| !matches!(t.token, Token::Whitespace(_)));
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_cut_at_semicolons_outside_of_strings() {
+    fn a_text_is_split_at_semicolons_outside_of_strings() {
         let texts: Vec<String> = parse_statements(" select ';' ; ;\n/* ; */ select 2;")
             .unwrap()
             .iter()

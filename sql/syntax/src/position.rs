@@ -11,7 +11,7 @@ pub(crate) fn near(token: &TokenWithSpan, source: &str) -> Report {
     if token.token == Token::EOF || token.span.start.line == 0 {
         return at_end(source);
     }
-    let mut positions = Places::new(source);
+    let mut positions = OffsetMap::new(source);
     let start = positions.offset(token.span.start);
     let end = positions.offset(token.span.end).max(start);
     let shown = source
@@ -39,25 +39,25 @@ pub fn position_of(location: Location, text: &str) -> Option<u32> {
     offset_of(location, text).map(|offset| char_position(text, offset))
 }
 
-/// The byte offset of such a place.
+/// The byte offset of such a position.
 pub fn offset_of(location: Location, text: &str) -> Option<usize> {
-    (location.line > 0).then(|| Places::new(text).offset(location))
+    (location.line > 0).then(|| OffsetMap::new(text).offset(location))
 }
 
 /// Turns the tokenizer's lines and columns (in characters) into byte offsets; cheap when asked in
 /// ascending order.
-pub(crate) struct Places<'a> {
+pub(crate) struct OffsetMap<'a> {
     text: &'a str,
     at: Location,
     offset: usize,
 }
 
-impl<'a> Places<'a> {
+impl<'a> OffsetMap<'a> {
     pub(crate) fn new(text: &'a str) -> Self {
         Self { text, at: Location::new(1, 1), offset: 0 }
     }
 
-    /// What is written between two places.
+    /// What is written between two positions.
     pub(crate) fn text_of(&mut self, start: Location, end: Location) -> &'a str {
         let text = self.text;
         let start = self.offset(start);

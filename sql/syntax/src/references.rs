@@ -5,14 +5,14 @@ use common::ids::REFERENCE;
 use sqlparser::tokenizer::Token;
 
 use crate::lexer::tokenize;
-use crate::position::Places;
+use crate::position::OffsetMap;
 
 /// The text before the first reference, and what follows the opening quote and the marker of each.
 /// The same characters inside of a string are data.
 pub fn split_at_references(text: &str) -> Vec<&str> {
     let tokens =
         if text.contains(REFERENCE) { tokenize(text).unwrap_or_default() } else { Vec::new() };
-    let (mut positions, mut parts, mut from) = (Places::new(text), Vec::new(), 0);
+    let (mut positions, mut parts, mut from) = (OffsetMap::new(text), Vec::new(), 0);
     for token in tokens.iter().filter(
         |token| matches!(&token.token, Token::Word(word) if word.value.starts_with(REFERENCE)),
     ) {

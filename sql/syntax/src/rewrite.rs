@@ -23,7 +23,9 @@ pub mod row_lock;
 pub(crate) mod search_cycle;
 pub(crate) mod spellings;
 pub(crate) mod subscript_targets;
+mod table_command;
 pub mod table_sample;
+mod window_frame;
 
 use std::ops::Range;
 
@@ -44,14 +46,14 @@ pub(crate) fn everywhere(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> 
 /// the earlier ones.
 pub(crate) fn statement(tokens: &mut Vec<TokenWithSpan>, source: &str) {
     row_lock::normalise(tokens);
-    insert::bracketed_source(tokens);
+    insert::parenthesised_source(tokens);
     subscript_targets::normalise(tokens, source);
     domain::normalise(tokens);
     inheritance::normalise(tokens);
     role_settings(tokens);
     concurrent_drops(tokens);
     executed_tables(tokens);
-    table_commands(tokens);
+    table_command::normalise(tokens);
     empty_lists(tokens);
     merge_actions(tokens);
     from_items::normalise(tokens);
@@ -61,10 +63,10 @@ pub(crate) fn statement(tokens: &mut Vec<TokenWithSpan>, source: &str) {
     row_stars(tokens);
     row_values(tokens);
     is_null_words(tokens);
-    frame_exclusions(tokens);
+    window_frame::exclusions(tokens);
     similar_substrings(tokens);
     value_stars(tokens);
-    frame_distances(tokens);
+    window_frame::distances(tokens);
     nameless_definitions(tokens);
     insert::overriding(tokens);
     conflict_target::normalise(tokens);
@@ -260,29 +262,6 @@ fn value_stars(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// A string that begins the distance of a window frame is put in brackets: the parser would take it
-/// for an interval's, and nothing behind it.
-fn frame_distances(tokens: &mut Vec<TokenWithSpan>) {
-    use Keyword::{AND, BETWEEN, FOLLOWING, GROUPS, PRECEDING, RANGE, ROWS};
-    let is_one_of = |token: &TokenWithSpan, keywords: &[Keyword]| {
-        keywords.iter().any(|keyword| is_keyword(token, *keyword))
-    };
-    let positions: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
-    for found in positions.windows(3).rev() {
-        let [before, string, behind] = [0, 1, 2].map(|n| &tokens[found[n]]);
-        let is_distance =
-            behind.token == Token::DoubleColon || is_one_of(behind, &[PRECEDING, FOLLOWING]);
-        if is_distance
-            && matches!(string.token, Token::SingleQuotedString(_))
-            && is_one_of(before, &[AND, BETWEEN, RANGE, ROWS, GROUPS])
-        {
-            let span = string.span;
-            tokens.insert(found[1] + 1, TokenWithSpan { token: Token::RParen, span });
-            tokens.insert(found[1], TokenWithSpan { token: Token::LParen, span });
-        }
-    }
-}
-
 /// `substring(a SIMILAR b ESCAPE c)` is `substring(a FROM b FOR c)`.
 fn similar_substrings(tokens: &mut [TokenWithSpan]) {
     let mut depth = 0;
@@ -308,92 +287,6 @@ fn similar_substrings(tokens: &mut [TokenWithSpan]) {
             tokens[at].token = Token::make_keyword("FOR");
             open.pop();
         }
-    }
-}
-
-/// `TABLE t` at the beginning of a query is `SELECT * FROM t`.
-fn table_commands(tokens: &mut Vec<TokenWithSpan>) {
-    let keyword = |token: &Token| {
-        if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
-    };
-    let is_blank = |t: &&TokenWithSpan| matches!(t.token, Token::Whitespace(_) | Token::LParen);
-    let first = tokens.iter().find(|t| !is_blank(t)).map(|t| keyword(&t.token));
-    let mut is_query = matches!(
-        first,
-        Some(
-            Keyword::TABLE
-                | Keyword::SELECT
-                | Keyword::WITH
-                | Keyword::VALUES
-                | Keyword::INSERT
-                | Keyword::MERGE
-        )
-    );
-    let holds_query = matches!(
-        first,
-        Some(
-            Keyword::EXPLAIN
-                | Keyword::CREATE
-                | Keyword::ALTER
-                | Keyword::EXECUTE
-                | Keyword::COPY
-                | Keyword::PREPARE
-                | Keyword::DECLARE
-                | Keyword::UPDATE
-                | Keyword::DELETE
-        )
-    );
-    if !is_query && !holds_query {
-        return;
-    }
-    let mut before: Option<Token> = None;
-    let mut at = 0;
-    while at < tokens.len() {
-        let token = tokens[at].token.clone();
-        let begins = match &before {
-            // In brackets, or behind the queries of a WITH.
-            None | Some(Token::LParen | Token::RParen) => true,
-            // The source of an INSERT.
-            Some(other) if is_query && keyword(other) != Keyword::INTO => true,
-            Some(other) => {
-                matches!(
-                    keyword(other),
-                    Keyword::UNION
-                        | Keyword::ALL
-                        | Keyword::INTERSECT
-                        | Keyword::EXCEPT
-                        | Keyword::EXPLAIN
-                        | Keyword::ANALYZE
-                        | Keyword::AS
-                        | Keyword::FOR
-                )
-            }
-        };
-        is_query |= keyword(&token) == Keyword::INTO
-            && before.as_ref().is_some_and(|word| keyword(word) == Keyword::INSERT);
-        // These clauses end with a name, and the query that follows may be a TABLE. An element of
-        // CREATE SCHEMA ends the query.
-        is_query |= before == Some(Token::RParen)
-            && matches!(keyword(&token), Keyword::SEARCH | Keyword::CYCLE);
-        is_query &= !(holds_query && matches!(keyword(&token), Keyword::CREATE | Keyword::GRANT));
-        if begins && keyword(&token) == Keyword::TABLE {
-            let span = tokens[at].span;
-            let blank = Token::Whitespace(Whitespace::Space);
-            let select = [
-                Token::make_keyword("SELECT"),
-                blank.clone(),
-                Token::Mul,
-                blank,
-                Token::make_keyword("FROM"),
-            ];
-            let count = select.len();
-            tokens.splice(at..=at, select.into_iter().map(|token| TokenWithSpan { token, span }));
-            at += count - 1;
-        }
-        if !matches!(token, Token::Whitespace(_)) {
-            before = Some(token);
-        }
-        at += 1;
     }
 }
 
@@ -571,7 +464,10 @@ fn row_values(tokens: &mut Vec<TokenWithSpan>) {
                 | T::CustomBinaryOperator(_)
         )
     };
-    let is_one_of = |token: &Token, keywords: &[Keyword]| matches!(token, Token::Word(w) if w.quote_style.is_none() && keywords.contains(&w.keyword));
+    let is_one_of = |token: &Token, keywords: &[Keyword]| {
+        matches!(token, Token::Word(w)
+            if w.quote_style.is_none() && keywords.contains(&w.keyword))
+    };
     let significant: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
     for start in (1..significant.len().saturating_sub(2)).rev() {
         let [name, point, star] = [0, 1, 2].map(|n| significant[start + n]);
@@ -582,7 +478,7 @@ fn row_values(tokens: &mut Vec<TokenWithSpan>) {
             continue;
         }
         let before = &tokens[significant[start - 1]].token;
-        let is_behind = is_operator(before)
+        let is_after = is_operator(before)
             || is_one_of(before, &[AND, OR, NOT, WHERE, ON, HAVING, CASE, WHEN, THEN, ELSE]);
         let goes_on = significant.get(start + 3).is_some_and(|at| {
             let next = &tokens[*at].token;
@@ -590,7 +486,7 @@ fn row_values(tokens: &mut Vec<TokenWithSpan>) {
                 || *next == Token::DoubleColon
                 || is_one_of(next, &[IS, IN, NOT, AND, OR, BETWEEN])
         });
-        if is_behind || goes_on {
+        if is_after || goes_on {
             let span = tokens[name].span;
             tokens.insert(star + 1, TokenWithSpan { token: Token::RParen, span });
             let call = [Token::make_word(ROW_VALUE, Some('"')), Token::LParen]
@@ -604,7 +500,8 @@ fn row_values(tokens: &mut Vec<TokenWithSpan>) {
 /// follows AS or a dot.
 fn is_null_words(tokens: &mut Vec<TokenWithSpan>) {
     for at in (0..tokens.len()).rev() {
-        let is_word = matches!(&tokens[at].token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("isnull"));
+        let is_word = matches!(&tokens[at].token, Token::Word(word)
+            if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("isnull"));
         let before =
             tokens[..at].iter().rfind(|token| !matches!(token.token, Token::Whitespace(_)));
         let ends_value = before.is_some_and(|token| match &token.token {
@@ -654,82 +551,6 @@ fn distinct_groups(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// Begins the name of a window that says what the frame leaves out; behind the same character may
+/// Begins the name of a window that says what the frame leaves out; after the same character may
 /// follow the name of another window.
 pub const EXCLUSION: char = '\u{1}';
-
-/// `EXCLUDE …` at the end of a window frame becomes a name at the beginning of the window,
-/// [`EXCLUSION`]; `EXCLUDE NO OTHERS` says nothing.
-fn frame_exclusions(tokens: &mut Vec<TokenWithSpan>) {
-    let word = |token: &TokenWithSpan| match &token.token {
-        Token::Word(word) if word.quote_style.is_none() => word.value.to_ascii_uppercase(),
-        Token::RParen => ")".to_owned(),
-        _ => String::new(),
-    };
-    for at in (0..tokens.len()).rev() {
-        if !tokens.get(at).is_some_and(|token| is_keyword(token, Keyword::EXCLUDE)) {
-            continue;
-        }
-        let (positions, words): (Vec<usize>, Vec<String>) = significant(&tokens[at..])
-            .skip(1)
-            .take(3)
-            .map(|(behind, token)| (at + behind, word(token)))
-            .unzip();
-        match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["NO", "OTHERS", ")"] => drop(tokens.drain(at..positions[2])),
-            ["CURRENT", "ROW", ")"] => exclude(tokens, at, positions[2], "current row"),
-            ["GROUP", ")", ..] => exclude(tokens, at, positions[1], "group"),
-            ["TIES", ")", ..] => exclude(tokens, at, positions[1], "ties"),
-            _ => {}
-        }
-    }
-}
-
-/// Takes out the tokens of a clause that ends before the parenthesis at `end`, and puts its name
-/// behind the one that opens there.
-fn exclude(tokens: &mut Vec<TokenWithSpan>, start: usize, end: usize, what: &str) {
-    let mut depth = 0_usize;
-    let opening = tokens[..start].iter().rposition(|token| match token.token {
-        Token::RParen => {
-            depth += 1;
-            false
-        }
-        Token::LParen if depth == 0 => true,
-        Token::LParen => {
-            depth -= 1;
-            false
-        }
-        _ => false,
-    });
-    let Some(opening) = opening else { return };
-    tokens.drain(start..end);
-    let first = tokens
-        .iter()
-        .enumerate()
-        .skip(opening + 1)
-        .find(|(_, token)| !matches!(token.token, Token::Whitespace(_)));
-    let begins =
-        [Keyword::PARTITION, Keyword::ORDER, Keyword::ROWS, Keyword::RANGE, Keyword::GROUPS];
-    let named = first.and_then(|(at, token)| match &token.token {
-        Token::Word(word) if word.quote_style.is_some() || !begins.contains(&word.keyword) => {
-            Some((at, word.clone()))
-        }
-        _ => None,
-    });
-    let span = tokens[opening].span;
-    let name = |base: &str| TokenWithSpan {
-        token: Token::make_word(&format!("{EXCLUSION}{what}{EXCLUSION}{base}"), Some('"')),
-        span,
-    };
-    match named {
-        Some((at, base)) => {
-            let base = if base.quote_style.is_some() {
-                base.value
-            } else {
-                base.value.to_ascii_lowercase()
-            };
-            tokens[at] = name(&base);
-        }
-        None => tokens.insert(opening + 1, name("")),
-    }
-}

@@ -10,7 +10,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::position::{near, position_of};
 
-/// The tokens that are no blanks, with their places.
+/// The tokens that are not whitespace, with their positions.
 pub(crate) fn significant(
     tokens: &[TokenWithSpan],
 ) -> impl Iterator<Item = (usize, &TokenWithSpan)> {
@@ -48,7 +48,7 @@ pub(crate) fn written(token: &TokenWithSpan) -> String {
     }
 }
 
-/// A place among a statement's tokens.
+/// A position among a statement's tokens.
 pub(crate) struct Cursor<'a> {
     pub(crate) tokens: &'a [TokenWithSpan],
     pub(crate) at: usize,
@@ -57,21 +57,21 @@ pub(crate) struct Cursor<'a> {
 }
 
 impl Cursor<'_> {
-    fn skip_blanks(&mut self) {
+    fn skip_whitespace(&mut self) {
         while self.tokens.get(self.at).is_some_and(|t| matches!(t.token, Token::Whitespace(_))) {
             self.at += 1;
         }
     }
 
-    /// The next token that is no blank, if there is one.
+    /// The next token that is not whitespace, if there is one.
     pub(crate) fn peek(&mut self) -> Option<&TokenWithSpan> {
-        self.skip_blanks();
+        self.skip_whitespace();
         self.tokens.get(self.at)
     }
 
-    /// Takes the next token that is no blank.
+    /// Takes the next token that is not whitespace.
     pub(crate) fn next(&mut self) -> Result<&TokenWithSpan, Report> {
-        self.skip_blanks();
+        self.skip_whitespace();
         self.at += 1;
         self.tokens
             .get(self.at - 1)
@@ -98,8 +98,9 @@ impl Cursor<'_> {
 
     /// Whether this word comes next.
     pub(crate) fn peek_is(&mut self, word: &str) -> bool {
-        self.skip_blanks();
-        matches!(self.tokens.get(self.at).map(|t| &t.token), Some(Token::Word(w)) if w.value.eq_ignore_ascii_case(word))
+        self.skip_whitespace();
+        matches!(self.tokens.get(self.at).map(|t| &t.token), Some(Token::Word(w))
+            if w.value.eq_ignore_ascii_case(word))
     }
 
     /// Takes this word, if it comes next.
@@ -140,7 +141,8 @@ pub(crate) fn is_keyword(token: &TokenWithSpan, keyword: Keyword) -> bool {
 
 /// Takes a word that is no keyword of the parser's.
 pub(crate) fn accepts(parser: &mut Parser<'_>, word: &str) -> bool {
-    let found = matches!(&parser.peek_token_ref().token, Token::Word(w) if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(word));
+    let found = matches!(&parser.peek_token_ref().token, Token::Word(w)
+        if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(word));
     if found {
         parser.next_token();
     }

@@ -1,4 +1,4 @@
-//! The WITH queries that are in sight. Each is bound anew where it is used, so that its columns
+//! The WITH queries that are in scope. Each is bound again where it is used, so that its columns
 //! have names of their own there.
 
 use std::ops::ControlFlow;
@@ -73,7 +73,7 @@ impl<'a> Ctes<'a> {
     }
 }
 
-/// The queries of a WITH clause, each behind those that it names; as they are written when they
+/// The queries of a WITH clause, each after those that it names; as they are written when they
 /// name each other in a circle.
 pub(crate) fn in_order_of_need(with: &With) -> Vec<&CteTree> {
     let mut rest: Vec<&CteTree> = with.cte_tables.iter().collect();
@@ -105,7 +105,7 @@ pub(crate) fn reference(part: &impl Visit, name: &str) -> Option<Ident> {
 /// Stops at a relation of a name, but not where an inner WITH gives the name another meaning.
 pub(crate) struct FirstReference<'n> {
     name: &'n str,
-    /// How many of the queries around the place do so.
+    /// How many of the queries around this point do so.
     hidden: usize,
 }
 
@@ -135,7 +135,7 @@ impl Visitor for FirstReference<'_> {
     }
 }
 
-/// The WITH clause of a query and the place in it, if it defines the name.
+/// The WITH clause of a query and the index in it, if it defines the name.
 pub(crate) fn definition<'q>(query: &'q Query, name: &str) -> Option<(&'q With, usize)> {
     let with = query.with.as_ref()?;
     Some((with, with.cte_tables.iter().position(|cte| ident_name(&cte.alias.name) == name)?))

@@ -1,4 +1,4 @@
-//! What surrounds an expression while it is bound.
+//! The environment in which an expression is bound.
 
 use std::cell::{Cell, RefCell};
 
@@ -27,7 +27,7 @@ pub(crate) struct Collected {
     pub(crate) listed: RefCell<Vec<(Tree, TypedExpr)>>,
     /// There is a GROUP BY.
     pub(crate) has_groups: bool,
-    /// The order in which FROM gives the rows, for the aggregates that tell it.
+    /// The order in which FROM gives the rows, for the aggregates that depend on it.
     pub(crate) row_order: Option<SortKey>,
 }
 

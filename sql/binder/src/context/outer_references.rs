@@ -1,6 +1,6 @@
 //! Values of enclosing queries, as subqueries name them.
 //!
-//! No two columns of a statement have one name, so a plan itself tells what it takes from outside:
+//! No two columns of a statement have one name, so a plan itself shows what it takes from outside:
 //! the outer references to columns that it does not make.
 
 use std::sync::Arc;
@@ -130,7 +130,7 @@ pub(crate) fn refers_to(expr: &Expr, is_it: impl Fn(&Column) -> bool) -> bool {
     })
 }
 
-/// A subquery whose outer columns have other places.
+/// A subquery whose outer references point to other columns.
 pub(crate) fn with_outer_columns(
     expr: Expr,
     moved: &[(Column, Column)],

@@ -49,7 +49,7 @@ pub(crate) fn replace_placeholders(expr: Expr, kind: &str, results: &[Expr]) -> 
     Ok(replaced.data)
 }
 
-/// The place of such a function's arguments, as messages call it.
+/// The context of such a function's arguments, as messages call it.
 pub(crate) const IN_FROM: &str = "functions in FROM";
 
 /// A call of a set-returning function where none may be.

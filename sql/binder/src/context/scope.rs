@@ -1,4 +1,4 @@
-//! The names that a query's expressions may use.
+//! Scopes: the names that a query's expressions may use.
 
 use crate::context::system_columns;
 use common::composites::RowType;
@@ -47,7 +47,7 @@ pub(crate) struct ScopeTable {
     /// Columns of the plan that those are computed of, as `tableoid` is, and the columns of a view
     /// that is changed through.
     pub(crate) beneath: Vec<(Column, DataType)>,
-    /// Places of the primary key's columns, for grouping by it.
+    /// Indexes of the primary key's columns, for grouping by it.
     pub(crate) primary_key: Vec<usize>,
     /// For a table: where its row is in the plan.
     pub(crate) row: Option<ScopeRow>,
@@ -75,7 +75,7 @@ impl ScopeTable {
             || self.beneath.iter().any(|(own, _)| own == column)
     }
 
-    /// The column of a name behind the item's; `None` when there is none, 42702 when there are
+    /// The column of a name after the item's; `None` when there is none, 42702 when there are
     /// several.
     pub(crate) fn column(&self, name: &str) -> Result<Option<&ScopeColumn>> {
         let mut found = self.columns.iter().filter(|c| c.name == name);
@@ -156,7 +156,7 @@ impl Scope {
         self.tables.iter().flat_map(|t| t.joined.iter().chain(&t.columns)).filter(|c| !c.merged)
     }
 
-    /// Puts the items of another scope behind these; the same name twice is 42712.
+    /// Puts the items of another scope after these; the same name twice is 42712.
     pub(crate) fn append(&mut self, other: Self) -> Result<()> {
         for table in &other.tables {
             // Tables of two schemas may have one name.
@@ -229,7 +229,7 @@ impl ScopeRow {
     }
 }
 
-/// What tells which row it is: key, version, and the oid of its table, which may be one that
+/// The row's identity: key, version, and the oid of its table, which may be one that
 /// inherits from the target.
 pub(crate) type RowIdentity = [TypedExpr; 3];
 
@@ -258,7 +258,7 @@ pub(crate) fn row_scope(qualifier: &str, name: &str, info: &RelationInfo) -> Sco
     scope
 }
 
-/// Whether outer joins tell a missing row from a row of NULLs. That takes a column, and few
+/// Whether outer joins distinguish a missing row from a row of NULLs. That takes a column, and few
 /// statements look: these are bound a second time.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum MissingRows {

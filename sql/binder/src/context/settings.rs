@@ -9,20 +9,20 @@ use functions::context::SessionSettings;
 use crate::context::Binder;
 
 /// The settings of what is being bound now.
-pub(crate) struct Reading<'a> {
+pub(crate) struct ActiveSettings<'a> {
     given: &'a SessionSettings,
     of_definitions: OnceCell<SessionSettings>,
     /// How many definitions are being read, each inside of the one before.
     depth: Cell<usize>,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> ActiveSettings<'a> {
     pub(crate) fn new(given: &'a SessionSettings) -> Self {
         Self { given, of_definitions: OnceCell::new(), depth: Cell::new(0) }
     }
 }
 
-impl Deref for Reading<'_> {
+impl Deref for ActiveSettings<'_> {
     type Target = SessionSettings;
 
     fn deref(&self) -> &SessionSettings {

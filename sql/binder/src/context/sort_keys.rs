@@ -36,12 +36,13 @@ pub(crate) fn direction(item: &sqlparser::ast::OrderByExpr) -> Result<(bool, boo
 
 /// A value as an item sorts it: `USING ~<~` and `~>~` go by code points.
 pub(crate) fn sorted_by(value: TypedExpr, item: &sqlparser::ast::OrderByExpr) -> TypedExpr {
-    let is_pattern_order = matches!(&item.options.sort, Some(sqlparser::ast::OrderBySort::Using(by)) if by.to_string().ends_with('~'));
+    let is_pattern_order = matches!(&item.options.sort, Some(sqlparser::ast::OrderBySort::Using(by))
+        if by.to_string().ends_with('~'));
     if is_pattern_order { TypedExpr { collation: Derivation::Default, ..value } } else { value }
 }
 
-/// Whether the aggregate's result tells the order of its rows.
-pub(crate) fn tells_order(name: &str) -> bool {
+/// Whether the aggregate's result depends on the order of its rows.
+pub(crate) fn depends_on_order(name: &str) -> bool {
     matches!(
         name,
         "array_agg"

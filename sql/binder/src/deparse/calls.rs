@@ -6,9 +6,9 @@ use common::types::{Scalar, SqlType};
 use functions::resolve;
 use functions::routines::{Routine, RoutineType};
 use sqlparser::ast::{
-    BinaryOperator, CastKind, DataType, DateTimeField, DuplicateTreatment, Expr as Tree, Function,
-    FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList, FunctionArguments,
-    ObjectName, OrderByExpr, TrimWhereField, Value, WindowFrameUnits, WindowSpec, WindowType,
+    BinaryOperator, CastKind, DataType, DuplicateTreatment, Expr as Tree, Function, FunctionArg,
+    FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList, FunctionArguments, ObjectName,
+    OrderByExpr, Value, WindowFrameUnits, WindowSpec, WindowType,
 };
 use syntax::dialect::VARIADIC;
 use syntax::ident::{ident_name, is_bare_function};
@@ -35,7 +35,7 @@ struct Given {
 }
 
 impl Writer<'_, '_> {
-    /// A call of one of the server's own functions.
+    /// A call of a built-in function.
     pub(super) fn call(&self, name: &str, args: Vec<Written>) -> Result<Written> {
         let (args, result) = self.arguments(name, args, false)?;
         Ok(Written::new(format!("{}({})", quote_ident(name), texts(&args)), result, Form::Call)
@@ -43,7 +43,7 @@ impl Writer<'_, '_> {
     }
 
     /// The arguments, cast to what the function takes, and the type of its result.
-    fn arguments(
+    pub(super) fn arguments(
         &self,
         name: &str,
         args: Vec<Written>,
@@ -92,17 +92,7 @@ impl Writer<'_, '_> {
             return Ok(call);
         }
         if let Some(aggregate) = self.users_aggregate(&function.name)? {
-            let given = self.given(list, level, indent)?;
-            let ty = self.binder.expression(tree, level.env)?.ty;
-            let call = format!(
-                "{}({})",
-                self.routine_name(&aggregate),
-                self.inside_call(&given, list, level, indent)?
-            );
-            return Ok(Written {
-                has_columns: true,
-                ..Written::new(call + &self.after_call(function, level, indent)?, ty, Form::Call)
-            });
+            return self.aggregate_call(&aggregate, function, list, tree, level, indent);
         }
         let name = function_name(&function.name, self.settings)?;
         if matches!(function.args, FunctionArguments::None) && is_bare_function(&name) {
@@ -125,11 +115,47 @@ impl Writer<'_, '_> {
             )
             .of([&value]));
         }
+        self.built_in_call(&name, function, list, tree, level, indent)
+    }
+
+    /// A call of a user-defined aggregate.
+    fn aggregate_call(
+        &self,
+        aggregate: &Routine,
+        function: &Function,
+        list: &FunctionArgumentList,
+        tree: &Tree,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Written> {
+        let given = self.given(list, level, indent)?;
+        let ty = self.binder.expression(tree, level.env)?.ty;
+        let call = format!(
+            "{}({})",
+            self.routine_name(aggregate),
+            self.inside_call(&given, list, level, indent)?
+        );
+        Ok(Written {
+            has_columns: true,
+            ..Written::new(call + &self.after_call(function, level, indent)?, ty, Form::Call)
+        })
+    }
+
+    /// A call of a built-in function or aggregate in the ordinary call syntax.
+    fn built_in_call(
+        &self,
+        name: &str,
+        function: &Function,
+        list: &FunctionArgumentList,
+        tree: &Tree,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<Written> {
         let mut given = self.given(list, level, indent)?;
         if name == ROW_VALUE {
             return given.values.pop().ok_or_else(|| unwritten(tree));
         }
-        if let Some(written) = self.conditional(&name, &given.values)? {
+        if let Some(written) = self.conditional(name, &given.values)? {
             return Ok(written);
         }
         let within = function
@@ -141,31 +167,31 @@ impl Writer<'_, '_> {
         let all: Vec<Written> =
             std::mem::take(&mut given.values).into_iter().chain(within).collect();
         let known = self
-            .arguments(&name, all.clone(), given.variadic)
+            .arguments(name, all.clone(), given.variadic)
             .ok()
             .filter(|_| given.names.iter().all(Option::is_none));
         let (mut args, result) = match known {
             Some(known) => known,
-            None => self.without_signature(&name, all, function, level)?,
+            None => self.without_signature(name, all, function, level)?,
         };
         let ordered = args.split_off(direct.min(args.len()));
         given.values = args;
-        let shown = match name.as_str() {
+        let shown = match name {
             "grouping" => "GROUPING".to_owned(),
             "normalize" | "current_timestamp" | "current_time" | "localtime" | "localtimestamp"
                 if function.name.0.len() == 1 =>
             {
                 name.to_ascii_uppercase()
             }
-            _ if name.starts_with("partita.") => name.clone(),
-            _ => self.extension_name(extensions_needed(&name), quote_ident(&name)),
+            _ if name.starts_with("partita.") => name.to_owned(),
+            _ => self.extension_name(extensions_needed(name), quote_ident(name)),
         };
         let text = format!(
             "{shown}({}){}",
             self.inside_call(&given, list, level, indent)?,
             self.after_call(function, level, indent)?
         );
-        let has_columns = function.over.is_some() || resolve::is_aggregate(&name);
+        let has_columns = function.over.is_some() || resolve::is_aggregate(name);
         Ok(Written { has_columns, ..Written::new(text, result, Form::Call) }
             .of(given.values.iter().chain(&ordered)))
     }
@@ -320,7 +346,7 @@ impl Writer<'_, '_> {
         Ok(self.binder.routines(name)?.into_iter().find(|routine| routine.is_aggregate))
     }
 
-    /// A call of a function that a user made.
+    /// A call of a user-defined function.
     fn users_call(
         &self,
         function: &Function,
@@ -365,7 +391,7 @@ impl Writer<'_, '_> {
         Ok(Some(Written::new(text, call.value.ty, Form::Call).of(&given.values)))
     }
 
-    /// The name of a function that a user made, with its schema where the bare name means another
+    /// The name of a user-defined function, with its schema where the bare name means another
     /// one or none.
     fn routine_name(&self, routine: &Routine) -> String {
         let by_name = self.settings.routines.named(&self.settings.search_path, None, &routine.name);
@@ -527,100 +553,6 @@ impl Writer<'_, '_> {
             Bound::Following(Some(tree)) => format!("{} FOLLOWING", offset(tree)?),
         })
     }
-
-    /// EXTRACT, POSITION, SUBSTRING, TRIM, OVERLAY, AT TIME ZONE, …
-    pub(super) fn special_call(
-        &self,
-        tree: &Tree,
-        level: &Level<'_>,
-        indent: usize,
-    ) -> Result<Written> {
-        let part = |tree: &Tree| self.expression(tree, level, indent);
-        let (name, given): (&str, Vec<&Tree>) = match tree {
-            Tree::Extract { expr, .. } => ("extract", vec![expr]),
-            Tree::Position { expr, r#in } => ("position", vec![r#in, expr]),
-            Tree::Substring { expr, substring_from, substring_for, .. } => {
-                let args = std::iter::once(expr)
-                    .chain(substring_from)
-                    .chain(substring_for)
-                    .map(AsRef::as_ref)
-                    .collect();
-                ("substring", args)
-            }
-            Tree::Trim { trim_where, trim_what, expr, trim_characters } => {
-                let name = match trim_where {
-                    Some(TrimWhereField::Leading) => "ltrim",
-                    Some(TrimWhereField::Trailing) => "rtrim",
-                    Some(TrimWhereField::Both) | None => "btrim",
-                };
-                let characters =
-                    trim_what.as_deref().into_iter().chain(trim_characters.iter().flatten());
-                (name, std::iter::once(expr.as_ref()).chain(characters).collect())
-            }
-            Tree::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
-                let args = [expr, overlay_what, overlay_from]
-                    .into_iter()
-                    .chain(overlay_for)
-                    .map(AsRef::as_ref)
-                    .collect();
-                ("overlay", args)
-            }
-            Tree::AtTimeZone { timestamp, time_zone } => ("timezone", vec![time_zone, timestamp]),
-            Tree::IsNormalized { expr, .. } => ("is_normalized", vec![expr]),
-            other => return Err(unwritten(other)),
-        };
-        let mut given = given.into_iter().map(part).collect::<Result<Vec<_>>>()?;
-        match tree {
-            Tree::Substring { substring_from: None, .. } => {
-                given.insert(1, Written::new("1", Scalar::Int4, Form::Plain))
-            }
-            Tree::Extract { .. } => given.insert(0, Written::new("", Scalar::Text, Form::Plain)),
-            Tree::IsNormalized { .. } => given.push(Written::new("", Scalar::Text, Form::Plain)),
-            _ => {}
-        }
-        let (args, result) = self.arguments(name, given, false)?;
-        let text = |at: usize| args[at].text.as_str();
-        let text = match tree {
-            Tree::Extract { field, .. } => {
-                let field = match field {
-                    DateTimeField::Custom(name) => name.value.clone(),
-                    field => field.to_string().to_lowercase(),
-                };
-                format!("EXTRACT({field} FROM {})", text(1))
-            }
-            Tree::Position { .. } => format!("POSITION(({}) IN ({}))", text(1), text(0)),
-            // A pattern is an argument like others.
-            Tree::Substring { special: false, .. }
-                if args
-                    .get(1)
-                    .is_some_and(|from| from.ty != Scalar::Text.into() && from.open.is_none()) =>
-            {
-                let length =
-                    args.get(2).map(|length| format!(" FOR {}", length.text)).unwrap_or_default();
-                format!("SUBSTRING({} FROM {}{length})", text(0), text(1))
-            }
-            Tree::Trim { trim_where, .. } => {
-                let side = trim_where.map_or("BOTH".to_owned(), |side| side.to_string());
-                let what = if args.len() > 1 { format!(" {}", text(1)) } else { String::new() };
-                format!("TRIM({side}{what} FROM {})", text(0))
-            }
-            Tree::Overlay { .. } => {
-                let length =
-                    args.get(3).map(|length| format!(" FOR {}", length.text)).unwrap_or_default();
-                format!("OVERLAY({} PLACING {} FROM {}{length})", text(0), text(1), text(2))
-            }
-            Tree::AtTimeZone { .. } => {
-                format!("({} AT TIME ZONE {})", self.operand(&args[1]), self.operand(&args[0]))
-            }
-            Tree::IsNormalized { form, negated, .. } => {
-                let form = form.map(|form| format!("{form} ")).unwrap_or_default();
-                let test = format!("({} IS {form}NORMALIZED)", text(0));
-                if *negated { format!("(NOT {test})") } else { test }
-            }
-            _ => format!("{}({})", quote_ident(name), texts(&args)),
-        };
-        Ok(Written::new(text, result, Form::Call).of(&args))
-    }
 }
 
 fn is_star(list: &FunctionArgumentList) -> bool {
@@ -647,7 +579,8 @@ fn with_text_constants(call: &Function) -> Function {
         | FunctionArg::Named { arg: given, .. }
         | FunctionArg::ExprNamed { arg: given, .. }) = arg;
         if let FunctionArgExpr::Expr(tree) = given
-            && matches!(unnested(tree), Tree::Value(value) if value.value == Value::Null || string(&value.value).is_some())
+            && matches!(unnested(tree), Tree::Value(value)
+                if value.value == Value::Null || string(&value.value).is_some())
         {
             *tree = Tree::Cast {
                 kind: CastKind::DoubleColon,

@@ -13,7 +13,7 @@ use types::text::quoting::quote_ident;
 
 use super::operators::unknown;
 use super::terms::QUERY_INDENT;
-use super::{Around, Item, Level, Naming, Writer};
+use super::{Item, Level, Naming, QueryContext, Writer};
 use crate::context::environment::Environment;
 use crate::context::scope::Scope;
 use crate::error::Result;
@@ -25,7 +25,7 @@ impl Writer<'_, '_> {
         &self,
         from: &[TableWithJoins],
         scope: &Scope,
-        around: &Around<'_>,
+        around: &QueryContext<'_>,
     ) -> Result<Vec<Item>> {
         let mut factors = Vec::new();
         from.iter().for_each(|item| add_factors(item, &mut factors));
@@ -75,7 +75,7 @@ impl Writer<'_, '_> {
         Ok(items)
     }
 
-    fn is_cte(&self, name: &sqlparser::ast::ObjectName, around: &Around<'_>) -> bool {
+    fn is_cte(&self, name: &sqlparser::ast::ObjectName, around: &QueryContext<'_>) -> bool {
         let only =
             if let [part] = name.0.as_slice() { part.as_ident().map(ident_name) } else { None };
         only.is_some_and(|name| around.ctes.is_some_and(|ctes| ctes.find(&name).is_some()))
@@ -85,7 +85,7 @@ impl Writer<'_, '_> {
         &self,
         from: &[TableWithJoins],
         level: &Level<'_>,
-        around: &Around<'_>,
+        around: &QueryContext<'_>,
         base: usize,
     ) -> Result<String> {
         let mut at = 0;
@@ -102,7 +102,7 @@ impl Writer<'_, '_> {
         item: &TableWithJoins,
         at: &mut usize,
         level: &Level<'_>,
-        around: &Around<'_>,
+        around: &QueryContext<'_>,
         base: usize,
     ) -> Result<String> {
         let start = *at;
@@ -179,38 +179,16 @@ impl Writer<'_, '_> {
         factor: &TableFactor,
         at: &mut usize,
         level: &Level<'_>,
-        around: &Around<'_>,
+        around: &QueryContext<'_>,
         base: usize,
     ) -> Result<String> {
         if let TableFactor::NestedJoin { table_with_joins, alias } = factor {
             let Some(alias) = alias else {
                 return self.joined(table_with_joins, at, level, around, base);
             };
-            let inner = self
-                .binder
-                .sources(std::slice::from_ref(table_with_joins), level.env.outer, around.ctes)?
-                .scope;
-            let items = self.items(std::slice::from_ref(table_with_joins), &inner, around)?;
-            // The join's columns keep the names that they had when the definition was made.
-            let mut names = items
-                .iter()
-                .zip(&inner.tables)
-                .flat_map(|(item, table)| item.columns.iter().zip(&table.columns));
-            let is_renamed = names.any(|(shown, column)| *shown != quote_ident(&column.name));
-            let env = Environment::new(&inner, level.env.outer, level.env.ctes, "FROM");
-            let here = Level { env: &env, items, outer: level.outer, taken: level.taken.clone() };
-            let text = self.joined(table_with_joins, &mut 0, &here, around, base)?;
-            let item = &Item {
-                is_renamed: is_renamed || level.items[*at].is_renamed,
-                ..level.items[*at].clone()
-            };
+            let item = &level.items[*at];
             *at += 1;
-            let text = if self.pretty { format!("({text})") } else { text };
-            return Ok(format!(
-                "{text} {}{}",
-                quote_ident(&item.name),
-                column_aliases(Some(alias), item)
-            ));
+            return self.aliased_join(table_with_joins, alias, item, level, around, base);
         }
         let item = &level.items[*at];
         *at += 1;
@@ -257,7 +235,7 @@ impl Writer<'_, '_> {
             }
             TableFactor::Derived { lateral, subquery, alias, sample: None } => {
                 let outer = if *lateral { Some(level) } else { around.level };
-                let inside = Around { level: outer, ctes: around.ctes, taken: level.names() };
+                let inside = QueryContext { level: outer, ctes: around.ctes, taken: level.names() };
                 let text = self.query(
                     subquery,
                     &inside,
@@ -273,6 +251,35 @@ impl Writer<'_, '_> {
             }
             other => self.function_item(other, item, level, base),
         }
+    }
+
+    /// A parenthesised join with an alias, which makes it the single FROM item `item`.
+    fn aliased_join(
+        &self,
+        table_with_joins: &TableWithJoins,
+        alias: &TableAlias,
+        item: &Item,
+        level: &Level<'_>,
+        around: &QueryContext<'_>,
+        base: usize,
+    ) -> Result<String> {
+        let inner = self
+            .binder
+            .sources(std::slice::from_ref(table_with_joins), level.env.outer, around.ctes)?
+            .scope;
+        let items = self.items(std::slice::from_ref(table_with_joins), &inner, around)?;
+        // The join's columns keep the names that they had when the definition was made.
+        let mut names = items
+            .iter()
+            .zip(&inner.tables)
+            .flat_map(|(item, table)| item.columns.iter().zip(&table.columns));
+        let is_renamed = names.any(|(shown, column)| *shown != quote_ident(&column.name));
+        let env = Environment::new(&inner, level.env.outer, level.env.ctes, "FROM");
+        let here = Level { env: &env, items, outer: level.outer, taken: level.taken.clone() };
+        let text = self.joined(table_with_joins, &mut 0, &here, around, base)?;
+        let item = &Item { is_renamed: is_renamed || item.is_renamed, ..item.clone() };
+        let text = if self.pretty { format!("({text})") } else { text };
+        Ok(format!("{text} {}{}", quote_ident(&item.name), column_aliases(Some(alias), item)))
     }
 
     fn sample(&self, sample: &TableSampleKind, level: &Level<'_>, base: usize) -> Result<String> {
@@ -437,7 +444,7 @@ fn quoted(names: &[String]) -> String {
     names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ")
 }
 
-/// The columns that a NATURAL JOIN compares: those of the tables before `middle` that one behind it
+/// The columns that a NATURAL JOIN compares: those of the tables before `middle` that one after it
 /// has too.
 fn natural(tables: &[crate::context::scope::ScopeTable], middle: usize) -> Option<String> {
     let (left, right) = tables.split_at(middle);
@@ -472,7 +479,8 @@ fn has_using_alias(join: &JoinOperator) -> bool {
     let is_alias = |name: &sqlparser::ast::ObjectName| {
         name_parts(name).is_ok_and(|parts| parts[0].starts_with(USING_ALIAS))
     };
-    matches!(kind_of(join), Ok((_, JoinConstraint::Using(names))) if names.last().is_some_and(is_alias))
+    matches!(kind_of(join), Ok((_, JoinConstraint::Using(names)))
+        if names.last().is_some_and(is_alias))
 }
 
 /// The words before JOIN, and the condition.

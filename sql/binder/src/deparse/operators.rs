@@ -62,7 +62,7 @@ impl Writer<'_, '_> {
         self.operator(&symbol, left, right)
     }
 
-    /// An operator that a user made, with its schema where the symbol alone means another one or
+    /// A user-defined operator, with its schema where the symbol alone means another one or
     /// none.
     fn users_operator(
         &self,
@@ -442,7 +442,7 @@ pub(super) fn texts(parts: &[Written]) -> String {
     parts.iter().map(|part| part.text.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-/// The symbol of one of the server's own operators.
+/// The symbol of a built-in operator.
 pub(super) fn symbol(op: &BinaryOperator) -> Result<String> {
     let name = OperatorName::of_binary(op);
     match name.schema.as_deref() {

@@ -15,15 +15,15 @@ use super::calls::direction_words;
 use super::operators::unknown;
 use super::rows::Output;
 use super::terms::QUERY_INDENT;
-use super::{Around, Form, LINE, Level, Naming, Writer, Written};
+use super::{Form, LINE, Level, Naming, QueryContext, Writer, Written};
 use crate::context::ctes::Ctes;
 use crate::context::environment::{Collected, Environment};
 use crate::error::Result;
 use crate::expr::unnested;
 use crate::query::grouping::{nested_sets, without_distinct};
-use crate::query::{constant, order_expressions, with_clauses_behind};
+use crate::query::{constant, order_expressions, with_outer_clauses};
 
-/// The clauses behind a query's body.
+/// The clauses after a query's body.
 #[derive(Clone, Copy)]
 struct Clauses<'q> {
     with: Option<&'q With>,
@@ -32,16 +32,16 @@ struct Clauses<'q> {
 }
 
 impl Writer<'_, '_> {
-    /// A query whose lines begin that far from the left; its text begins with a blank.
+    /// A query whose lines begin that far from the left; its text begins with a space.
     pub(super) fn query(
         &self,
         query: &Query,
-        around: &Around<'_>,
+        around: &QueryContext<'_>,
         naming: &Naming<'_>,
         base: usize,
     ) -> Result<String> {
         if let SetExpr::Query(inner) = query.body.as_ref() {
-            return self.query(&with_clauses_behind(inner, query)?, around, naming, base);
+            return self.query(&with_outer_clauses(inner, query)?, around, naming, base);
         }
         let own;
         let ctes = match &query.with {
@@ -51,7 +51,7 @@ impl Writer<'_, '_> {
             }
             None => around.ctes,
         };
-        let around = Around { level: around.level, ctes, taken: around.taken.clone() };
+        let around = QueryContext { level: around.level, ctes, taken: around.taken.clone() };
         let clauses = Clauses {
             with: query.with.as_ref(),
             order: query.order_by.as_ref(),
@@ -116,12 +116,12 @@ impl Writer<'_, '_> {
     fn with(
         &self,
         with: Option<&With>,
-        around: &Around<'_>,
+        around: &QueryContext<'_>,
         taken: &[String],
         base: usize,
     ) -> Result<String> {
         let Some(with) = with else { return Ok(String::new()) };
-        let inside = Around { level: around.level, ctes: around.ctes, taken: taken.to_vec() };
+        let inside = QueryContext { level: around.level, ctes: around.ctes, taken: taken.to_vec() };
         let (inner, mut queries) = (base + QUERY_INDENT, Vec::new());
         for cte in &with.cte_tables {
             let columns: Vec<String> = cte
@@ -153,7 +153,7 @@ impl Writer<'_, '_> {
     fn set_expression(
         &self,
         body: &SetExpr,
-        around: &Around<'_>,
+        around: &QueryContext<'_>,
         naming: &Naming<'_>,
         types: &[SqlType],
         base: usize,
@@ -189,8 +189,11 @@ impl Writer<'_, '_> {
                     ))
                 };
                 let hidden = Naming { names: naming.names, is_visible: false };
-                let is_same = matches!(plain(left), SetExpr::SetOperation { op: other, set_quantifier: all, .. }
-                    if other == op && is_all(*all) == is_all(*set_quantifier));
+                let is_same = matches!(
+                    plain(left),
+                    SetExpr::SetOperation { op: other, set_quantifier: all, .. }
+                        if other == op && is_all(*all) == is_all(*set_quantifier)
+                );
                 let is_operation =
                     |side: &SetExpr| matches!(plain(side), SetExpr::SetOperation { .. });
                 let word = match op {
@@ -221,7 +224,7 @@ impl Writer<'_, '_> {
     fn values(
         &self,
         values: &Values,
-        around: &Around<'_>,
+        around: &QueryContext<'_>,
         types: &[SqlType],
         base: usize,
     ) -> Result<String> {
@@ -248,7 +251,7 @@ impl Writer<'_, '_> {
         &self,
         select: &Select,
         clauses: Clauses<'_>,
-        around: &Around<'_>,
+        around: &QueryContext<'_>,
         naming: &Naming<'_>,
         types: &[SqlType],
         base: usize,
@@ -295,37 +298,11 @@ impl Writer<'_, '_> {
         if let Some(tree) = &select.selection {
             text.push_str(&format!("{line}  WHERE {}", condition(tree)?.text));
         }
-        if let GroupByExpr::Expressions(trees, _) = &select.group_by
-            && !trees.is_empty()
-        {
-            let (is_distinct, trees) = without_distinct(trees);
-            let groups = trees
-                .iter()
-                .map(|tree| self.group(tree, &outputs, &level, base))
-                .collect::<Result<Vec<_>>>()?;
-            text.push_str(&format!(
-                "{line}  GROUP BY {}{}",
-                if is_distinct { "DISTINCT " } else { "" },
-                groups.join(", ")
-            ));
-        }
+        text.push_str(&self.group_by_clause(select, &outputs, &level, base)?);
         if let Some(tree) = &select.having {
             text.push_str(&format!("{line} HAVING {}", condition(tree)?.text));
         }
-        let windows = select.named_window.iter().map(|definition| {
-            let NamedWindowExpr::WindowSpec(spec) = &definition.1 else {
-                return Err(unknown("WINDOW"));
-            };
-            Ok(format!(
-                "{} AS ({})",
-                quote_ident(&ident_name(&definition.0)),
-                self.window(spec, &level, base)?
-            ))
-        });
-        let windows = windows.collect::<Result<Vec<_>>>()?;
-        if !windows.is_empty() {
-            text.push_str(&format!("{line}  WINDOW {}", windows.join(", ")));
-        }
+        text.push_str(&self.window_clause(select, &level, base)?);
         if let Some(order) = clauses.order {
             let key = |item: &sqlparser::ast::OrderByExpr| {
                 Ok(format!(
@@ -342,6 +319,46 @@ impl Writer<'_, '_> {
             text.push_str(&locks(query, &level, &line));
         }
         Ok(text)
+    }
+
+    /// The GROUP BY clause on its own line, or an empty string.
+    fn group_by_clause(
+        &self,
+        select: &Select,
+        outputs: &[Output],
+        level: &Level<'_>,
+        base: usize,
+    ) -> Result<String> {
+        let trees = match &select.group_by {
+            GroupByExpr::Expressions(trees, _) if !trees.is_empty() => trees,
+            _ => return Ok(String::new()),
+        };
+        let (is_distinct, trees) = without_distinct(trees);
+        let groups = trees
+            .iter()
+            .map(|tree| self.group(tree, outputs, level, base))
+            .collect::<Result<Vec<_>>>()?;
+        let distinct = if is_distinct { "DISTINCT " } else { "" };
+        Ok(format!("{}  GROUP BY {distinct}{}", Self::line(base), groups.join(", ")))
+    }
+
+    /// The WINDOW clause on its own line, or an empty string.
+    fn window_clause(&self, select: &Select, level: &Level<'_>, base: usize) -> Result<String> {
+        let windows = select.named_window.iter().map(|definition| {
+            let NamedWindowExpr::WindowSpec(spec) = &definition.1 else {
+                return Err(unknown("WINDOW"));
+            };
+            Ok(format!(
+                "{} AS ({})",
+                quote_ident(&ident_name(&definition.0)),
+                self.window(spec, level, base)?
+            ))
+        });
+        let windows = windows.collect::<Result<Vec<_>>>()?;
+        if windows.is_empty() {
+            return Ok(String::new());
+        }
+        Ok(format!("{}  WINDOW {}", Self::line(base), windows.join(", ")))
     }
 
     /// The columns of a select list.
@@ -442,7 +459,8 @@ impl Writer<'_, '_> {
         base: usize,
     ) -> Result<String> {
         let one = |tree: &Tree| {
-            let is_column = matches!(tree, Tree::Identifier(ident) if level.env.scope.column(&ident_name(ident)).ok().flatten().is_some());
+            let is_column = matches!(tree, Tree::Identifier(ident)
+                if level.env.scope.column(&ident_name(ident)).ok().flatten().is_some());
             match is_column {
                 true => Ok(self.expression(tree, level, base)?.text),
                 false => self.sorted_by(tree, outputs, level, base),
@@ -453,10 +471,10 @@ impl Writer<'_, '_> {
                 trees.iter().map(one).collect::<Result<Vec<_>>>()?.join(", "),
             )
         };
-        let sets = |sets: &[Vec<Tree>], brackets_single: bool| {
-            let set = |set: &Vec<Tree>| match nested_sets(set).filter(|_| brackets_single) {
+        let sets = |sets: &[Vec<Tree>], parenthesises_single: bool| {
+            let set = |set: &Vec<Tree>| match nested_sets(set).filter(|_| parenthesises_single) {
                 Some(nested) => self.group(&nested, outputs, level, base),
-                None if set.len() == 1 && !brackets_single => all(set),
+                None if set.len() == 1 && !parenthesises_single => all(set),
                 None => Ok(format!("({})", all(set)?)),
             };
             Ok::<_, crate::error::BindError>(

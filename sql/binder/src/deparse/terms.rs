@@ -9,7 +9,7 @@ use syntax::ident::{ident_name, is_bare_function};
 use types::text::quoting::quote_ident;
 
 use super::operators::{symbol, texts};
-use super::{Around, BY_ITSELF, Form, Level, Naming, Writer, Written};
+use super::{BY_ITSELF, Form, Level, Naming, QueryContext, Writer, Written};
 use crate::context::scope::ScopeTable;
 use crate::error::{BindError, Result};
 use crate::expr::type_name::{NamedType, named_type};
@@ -252,7 +252,8 @@ impl Writer<'_, '_> {
         level: &Level<'_>,
         indent: usize,
     ) -> Result<String> {
-        let around = Around { level: Some(level), ctes: level.env.ctes, taken: level.names() };
+        let around =
+            QueryContext { level: Some(level), ctes: level.env.ctes, taken: level.names() };
         let base = if level.env.clause == BY_ITSELF { indent } else { indent + QUERY_INDENT };
         Ok(format!(
             "({})",

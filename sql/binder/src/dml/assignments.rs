@@ -21,7 +21,7 @@ use crate::view::updatable::assigned_twice;
 const PARTS_MAX: usize = 200;
 
 impl Binder<'_> {
-    /// SET lists: (place of the column, its new value).
+    /// SET lists: (index of the column, its new value).
     pub(crate) fn assignments(
         &self,
         info: &RelationInfo,
@@ -90,7 +90,7 @@ impl Binder<'_> {
     ) -> Result<()> {
         for (name, value) in names.iter().zip(values) {
             let (name, steps) = embedded::assignment_target(name)?;
-            let at = self.column_place(info, &name)?;
+            let at = self.column_index(info, &name)?;
             let column = &info.columns[at];
             refuse_generated(column, |name| {
                 format!("column \"{name}\" can only be updated to DEFAULT")
@@ -119,7 +119,7 @@ impl Binder<'_> {
     ) -> Result<()> {
         let target = name.0.first().and_then(|part| part.as_ident());
         let (name, steps) = embedded::assignment_target(name)?;
-        let at = self.column_place(info, &name)?;
+        let at = self.column_index(info, &name)?;
         let column = &info.columns[at];
         if is_default(tree) {
             refuse_default(&steps)?;
@@ -234,7 +234,7 @@ impl Binder<'_> {
 /// What a SET list has assigned so far.
 #[derive(Default)]
 struct Assigned {
-    /// By the places of the columns.
+    /// By column index.
     values: Vec<(usize, Expr)>,
     /// The column of each part that was assigned: other parts may follow.
     parts: Vec<usize>,
@@ -275,5 +275,6 @@ pub(super) fn refuse_generated(
 }
 
 pub(super) fn is_default(tree: &Tree) -> bool {
-    matches!(unnested(tree), Tree::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
+    matches!(unnested(tree), Tree::Identifier(ident)
+        if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
 }

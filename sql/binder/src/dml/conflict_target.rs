@@ -1,4 +1,4 @@
-//! Which unique key ON CONFLICT names.
+//! Resolves the target of ON CONFLICT to a unique key.
 
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -16,7 +16,7 @@ use crate::error::{BindError, Result};
 use crate::schema::{RelationInfo, UniqueKey};
 
 /// What a target asks of a key.
-struct Wanted {
+struct KeyRequirement {
     /// Sorted, each once.
     attnums: Vec<i16>,
     expressions: Vec<Expr>,
@@ -70,7 +70,7 @@ impl Binder<'_> {
         elements: &[Tree],
         condition: Option<&Tree>,
         table: &Scope,
-    ) -> Result<Wanted> {
+    ) -> Result<KeyRequirement> {
         let (mut attnums, mut expressions) = (Vec::new(), Vec::new());
         for element in elements {
             match crate::expr::unnested(element) {
@@ -92,7 +92,7 @@ impl Binder<'_> {
         attnums.sort_unstable();
         attnums.dedup();
         let condition = condition.map(|condition| self.of_row(condition, table)).transpose()?;
-        Ok(Wanted { attnums, expressions, condition: conjuncts(condition) })
+        Ok(KeyRequirement { attnums, expressions, condition: conjuncts(condition) })
     }
 
     fn of_row(&self, tree: &Tree, table: &Scope) -> Result<Expr> {
@@ -108,7 +108,7 @@ impl Binder<'_> {
 
     /// Whether a key has just these columns and expressions, and holds for all rows that the
     /// condition leaves.
-    fn fits(&self, key: &UniqueKey, wanted: &Wanted, table: &Scope) -> Result<bool> {
+    fn fits(&self, key: &UniqueKey, wanted: &KeyRequirement, table: &Scope) -> Result<bool> {
         let mut attnums: Vec<i16> =
             key.attnums.iter().copied().filter(|attnum| *attnum > 0).collect();
         attnums.sort_unstable();

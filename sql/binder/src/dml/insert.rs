@@ -6,7 +6,7 @@ use common::error::SqlError;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use common::user_types::extensions::Extensions;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{Expr as Tree, Insert, ObjectName, SelectItem, SetExpr, TableObject, Values};
@@ -26,7 +26,10 @@ use crate::dml::returning::given_columns;
 use crate::error::{BindError, Result};
 use crate::expr::operators::is_star;
 use crate::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
-use crate::view::updatable::{Place, ViewChange, ViewTarget};
+use crate::view::updatable::{InsertTarget, ViewChange, ViewTarget};
+
+/// The plan of the rows to insert, and the rows themselves if they can be computed without it.
+type InsertSource = (LogicalPlan, Option<Vec<Vec<Expr>>>);
 
 impl Binder<'_> {
     pub(crate) fn insert(&self, insert: &Insert, ctes: Option<&Ctes<'_>>) -> Result<BoundInsert> {
@@ -42,45 +45,7 @@ impl Binder<'_> {
         };
         let overriding = Overriding::of(insert)?;
         self.note_inserted(insert, shape, view.as_ref(), &named);
-        let types: Vec<SqlType> = info.columns.iter().map(|c| c.ty).collect();
-        let written = insert.source.as_deref().map(without_brackets);
-        let selected = written.map(selected).transpose()?.flatten();
-        let (source, rows) = match selected.as_ref().or(written) {
-            None => {
-                let row = self.completed(&info, &[], Vec::new(), overriding)?;
-                (self.rows_plan(vec![row.clone()], &types)?, Some(vec![row]))
-            }
-            Some(query) => match query.body.as_ref() {
-                SetExpr::Values(values)
-                    if query.with.is_none()
-                        && query.order_by.is_none()
-                        && query.limit_clause.is_none()
-                        && query.fetch.is_none() =>
-                {
-                    let rows =
-                        self.insert_values(&info, positions, values, columns, overriding, ctes)?;
-                    let plain = !rows.iter().flatten().any(crate::context::needs_plan);
-                    (self.rows_plan(rows.clone(), &types)?, plain.then_some(rows))
-                }
-                _ => {
-                    self.keeps_open.set(true);
-                    let relation = self.query(query, None, ctes)?;
-                    self.keeps_open.set(false);
-                    let positions = positions(relation.columns.len())?;
-                    (
-                        self.insert_query(
-                            &info,
-                            &positions,
-                            relation,
-                            (query, columns),
-                            overriding,
-                        )?
-                        .plan,
-                        None,
-                    )
-                }
-            },
-        };
+        let (source, rows) = self.insert_source(insert, &info, positions, overriding, ctes)?;
         let alias = insert.table_alias.as_ref().map(|a| ident_name(&a.alias));
         let shown = alias.unwrap_or_else(|| shape.name.clone());
         let mut scope = row_scope("t", &shown, shape);
@@ -116,13 +81,61 @@ impl Binder<'_> {
         })
     }
 
+    /// Binds DEFAULT VALUES, the VALUES list or the query of an INSERT.
+    fn insert_source(
+        &self,
+        insert: &Insert,
+        info: &RelationInfo,
+        positions: impl Fn(usize) -> Result<Vec<InsertTarget>>,
+        overriding: Option<Overriding>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<InsertSource> {
+        let columns = insert::columns(insert);
+        let types: Vec<SqlType> = info.columns.iter().map(|c| c.ty).collect();
+        let written = insert.source.as_deref().map(without_parentheses);
+        let selected = written.map(selected).transpose()?.flatten();
+        Ok(match selected.as_ref().or(written) {
+            None => {
+                let row = self.completed(info, &[], Vec::new(), overriding)?;
+                (self.rows_plan(vec![row.clone()], &types)?, Some(vec![row]))
+            }
+            Some(query) => match query.body.as_ref() {
+                SetExpr::Values(values)
+                    if query.with.is_none()
+                        && query.order_by.is_none()
+                        && query.limit_clause.is_none()
+                        && query.fetch.is_none() =>
+                {
+                    let rows =
+                        self.insert_values(info, positions, values, columns, overriding, ctes)?;
+                    let plain = !rows.iter().flatten().any(crate::context::needs_plan);
+                    (self.rows_plan(rows.clone(), &types)?, plain.then_some(rows))
+                }
+                _ => {
+                    self.keeps_open.set(true);
+                    let relation = self.query(query, None, ctes)?;
+                    self.keeps_open.set(false);
+                    let positions = positions(relation.columns.len())?;
+                    let relation = self.insert_query(
+                        info,
+                        &positions,
+                        relation,
+                        (query, columns),
+                        overriding,
+                    )?;
+                    (relation.plan, None)
+                }
+            },
+        })
+    }
+
     /// The columns that an INSERT gives values for.
     fn note_inserted(
         &self,
         insert: &Insert,
         shape: &RelationInfo,
         view: Option<&ViewTarget>,
-        named: &[Place],
+        named: &[InsertTarget],
     ) {
         let width = match insert.source.as_ref().map(|query| query.body.as_ref()) {
             None => 0,
@@ -137,28 +150,29 @@ impl Binder<'_> {
         self.note_written(shape, view, AccessKind::Insert, &positions);
     }
 
-    /// Places of the named columns, or of all.
+    /// Indexes of the named columns, or of all.
     pub(crate) fn insert_columns(
         &self,
         info: &RelationInfo,
         names: &[ObjectName],
-    ) -> Result<Vec<Place>> {
+    ) -> Result<Vec<InsertTarget>> {
         if names.is_empty() {
             return Ok((0..info.columns.len())
-                .map(|at| Place { at, steps: Vec::new(), position: None })
+                .map(|at| InsertTarget { at, steps: Vec::new(), position: None })
                 .collect());
         }
-        let mut positions: Vec<Place> = Vec::with_capacity(names.len());
+        let mut positions: Vec<InsertTarget> = Vec::with_capacity(names.len());
         for name in names {
             let (column, steps) = embedded::assignment_target(name)?;
-            let at = self.column_place(info, &column)?;
+            let at = self.column_index(info, &column)?;
             let has_elements = steps.iter().any(|step| matches!(step, Step::Elements(_)));
-            let is_whole = |other: &Place| other.steps.is_empty() || steps.is_empty();
-            let is_same = |other: &Place| {
+            let is_whole = |other: &InsertTarget| other.steps.is_empty() || steps.is_empty();
+            let is_same = |other: &InsertTarget| {
                 !has_elements
                     && (other.steps.starts_with(&steps) || steps.starts_with(&other.steps))
             };
-            let is_taken = |other: &Place| other.at == at && (is_whole(other) || is_same(other));
+            let is_taken =
+                |other: &InsertTarget| other.at == at && (is_whole(other) || is_same(other));
             if positions.iter().any(is_taken) {
                 let message =
                     format!("column \"{}\" specified more than once", info.columns[at].name);
@@ -166,7 +180,7 @@ impl Binder<'_> {
                 return Err(self.at_name(&column, error));
             }
             let ident = name.0.first().and_then(|part| part.as_ident());
-            positions.push(Place {
+            positions.push(InsertTarget {
                 at,
                 steps,
                 position: ident.and_then(|ident| self.position(ident)),
@@ -180,14 +194,14 @@ impl Binder<'_> {
     pub(crate) fn completed(
         &self,
         info: &RelationInfo,
-        positions: &[Place],
+        positions: &[InsertTarget],
         given: Vec<Option<Given<'_>>>,
         overriding: Option<Overriding>,
     ) -> Result<Vec<Expr>> {
         let mut row: Vec<Option<Expr>> = vec![None; info.columns.len()];
         let scope = Scope::default();
         let env = Environment::new(&scope, None, None, "INSERT");
-        for (value, Place { at, steps, position }) in given.into_iter().zip(positions) {
+        for (value, InsertTarget { at, steps, position }) in given.into_iter().zip(positions) {
             let at = *at;
             if value.is_none() {
                 refuse_default(steps)?;
@@ -218,7 +232,7 @@ impl Binder<'_> {
     fn insert_values(
         &self,
         info: &RelationInfo,
-        positions: impl Fn(usize) -> Result<Vec<Place>>,
+        positions: impl Fn(usize) -> Result<Vec<InsertTarget>>,
         values: &Values,
         named: &[ObjectName],
         overriding: Option<Overriding>,
@@ -286,7 +300,7 @@ impl Binder<'_> {
     fn insert_query(
         &self,
         info: &RelationInfo,
-        positions: &[Place],
+        positions: &[InsertTarget],
         relation: Relation,
         (query, named): (&sqlparser::ast::Query, &[ObjectName]),
         overriding: Option<Overriding>,
@@ -325,14 +339,14 @@ fn makes_rows(values: &Values) -> bool {
     row.content.iter().any(is_set) && !row.content.iter().any(is_default)
 }
 
-/// A query that has nothing but brackets around it.
-fn without_brackets(query: &sqlparser::ast::Query) -> &sqlparser::ast::Query {
+/// The query inside any enclosing parentheses.
+fn without_parentheses(query: &sqlparser::ast::Query) -> &sqlparser::ast::Query {
     let is_bare = query.with.is_none()
         && query.order_by.is_none()
         && query.limit_clause.is_none()
         && query.fetch.is_none();
     match query.body.as_ref() {
-        SetExpr::Query(inner) if is_bare && query.locks.is_empty() => without_brackets(inner),
+        SetExpr::Query(inner) if is_bare && query.locks.is_empty() => without_parentheses(inner),
         _ => query,
     }
 }

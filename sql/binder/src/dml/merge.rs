@@ -12,7 +12,7 @@ use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
     JoinConstraint, Merge, MergeAction as ActionTree, MergeClause, MergeClauseKind,
-    MergeInsertKind, MergeUpdateKind, TableFactor, TableWithJoins,
+    MergeInsertExpr, MergeInsertKind, MergeUpdateKind, TableFactor, TableWithJoins,
 };
 use syntax::rewrite::insert::Overriding;
 
@@ -60,20 +60,7 @@ impl Binder<'_> {
             None,
             ctes,
         )?;
-        if let Some(own) = target
-            .scope
-            .tables
-            .iter()
-            .find(|own| source.scope.tables.iter().any(|item| item.name == own.name))
-        {
-            let error = BindError::new(
-                SqlState::DUPLICATE_ALIAS,
-                format!("name \"{}\" specified more than once", own.name),
-            );
-            return Err(
-                error.with_detail("The name is used both as MERGE target table and data source.")
-            );
-        }
+        check_distinct_names(&target.scope, &source.scope)?;
         let source_scope = source.scope.clone();
         let inserts =
             merge.clauses.iter().any(|clause| clause.clause_kind != MergeClauseKind::Matched);
@@ -156,16 +143,8 @@ impl Binder<'_> {
             )?),
         };
         let env = Environment::new(scope, None, ctes, "MERGE");
-        let own = || {
-            scopes
-                .both
-                .tables
-                .first()
-                .map(|t| t.columns.as_slice())
-                .unwrap_or_default()
-                .iter()
-                .map(|column| column.value.clone())
-        };
+        let columns = scopes.both.tables.first().map(|t| t.columns.as_slice()).unwrap_or_default();
+        let own = || columns.iter().map(|column| column.value.clone());
         let (action, values) = match &clause.action {
             ActionTree::DoNothing { .. } => (MergeAction::Nothing, None),
             ActionTree::Delete { .. } => {
@@ -192,24 +171,7 @@ impl Binder<'_> {
                 (MergeAction::Update, Some(values))
             }
             ActionTree::Insert(insert) => {
-                let MergeInsertKind::Values(rows) = &insert.kind else {
-                    return Err(BindError::new(
-                        SqlState::SYNTAX_ERROR,
-                        "syntax error at or near \"ROW\"",
-                    ));
-                };
-                let overriding = Overriding::of_action(&insert.columns);
-                let columns = &insert.columns[usize::from(overriding.is_some())..];
-                let positions = self.insert_columns(info, columns)?;
-                self.note_use(
-                    info.oid,
-                    AccessKind::Insert,
-                    positions.iter().map(|position| info.columns[position.at].attnum),
-                );
-                let row = rows.rows.first().map(|row| row.content.as_slice()).unwrap_or_default();
-                let given = self.given_row(row, &env)?;
-                check_width(given.len(), positions.len(), !columns.is_empty())?;
-                (MergeAction::Insert, Some(self.completed(info, &positions, given, overriding)?))
+                (MergeAction::Insert, Some(self.inserted_values(insert, info, &env)?))
             }
         };
         let old: Vec<TypedExpr> = own().collect();
@@ -226,6 +188,30 @@ impl Binder<'_> {
         };
         Ok(Branch { action, condition, values })
     }
+
+    /// The values of all visible columns for the INSERT action of a WHEN clause.
+    fn inserted_values(
+        &self,
+        insert: &MergeInsertExpr,
+        info: &RelationInfo,
+        env: &Environment<'_>,
+    ) -> Result<Vec<Expr>> {
+        let MergeInsertKind::Values(rows) = &insert.kind else {
+            return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"ROW\""));
+        };
+        let overriding = Overriding::of_action(&insert.columns);
+        let columns = &insert.columns[usize::from(overriding.is_some())..];
+        let positions = self.insert_columns(info, columns)?;
+        self.note_use(
+            info.oid,
+            AccessKind::Insert,
+            positions.iter().map(|position| info.columns[position.at].attnum),
+        );
+        let row = rows.rows.first().map(|row| row.content.as_slice()).unwrap_or_default();
+        let given = self.given_row(row, env)?;
+        check_width(given.len(), positions.len(), !columns.is_empty())?;
+        self.completed(info, &positions, given, overriding)
+    }
 }
 
 /// CASE of conditions and their values.
@@ -238,7 +224,7 @@ pub(crate) fn case(branches: impl Iterator<Item = (Expr, Expr)>, otherwise: Expr
     Expr::Case(Case { expr: None, when_then_expr, else_expr: Some(Box::new(otherwise)) })
 }
 
-/// A clause behind one of its kind that always holds is never reached.
+/// A clause after one of its kind that always holds is never reached.
 fn check_reachable(clauses: &[MergeClause]) -> Result<()> {
     for kind in [MergeClauseKind::Matched, MergeClauseKind::NotMatched] {
         let of_kind: Vec<&MergeClause> =
@@ -248,6 +234,22 @@ fn check_reachable(clauses: &[MergeClause]) -> Result<()> {
             let message = "unreachable WHEN clause specified after unconditional WHEN clause";
             return Err(BindError::new(SqlState::SYNTAX_ERROR, message));
         }
+    }
+    Ok(())
+}
+
+/// Rejects a source that has the same name as the target.
+fn check_distinct_names(target: &Scope, source: &Scope) -> Result<()> {
+    if let Some(own) =
+        target.tables.iter().find(|own| source.tables.iter().any(|item| item.name == own.name))
+    {
+        let error = BindError::new(
+            SqlState::DUPLICATE_ALIAS,
+            format!("name \"{}\" specified more than once", own.name),
+        );
+        return Err(
+            error.with_detail("The name is used both as MERGE target table and data source.")
+        );
     }
     Ok(())
 }

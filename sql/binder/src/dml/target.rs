@@ -76,7 +76,7 @@ impl Binder<'_> {
         }
     }
 
-    pub(crate) fn column_place(&self, info: &RelationInfo, name: &ObjectName) -> Result<usize> {
+    pub(crate) fn column_index(&self, info: &RelationInfo, name: &ObjectName) -> Result<usize> {
         let [part] = name.0.as_slice() else {
             return Err(BindError::unsupported("an assignment to a part of a column"));
         };

@@ -1,5 +1,5 @@
 //! Calls of aggregates, and of GROUPING. A call belongs to the innermost query whose columns it
-//! names, which may be one around the place of the call.
+//! names, which may be one that encloses the call.
 
 use common::sqlstate::SqlState;
 use common::types::Scalar;
@@ -18,7 +18,7 @@ use crate::context::Binder;
 use crate::context::environment::{Collected, Environment};
 use crate::context::outer_references::refers_to;
 use crate::context::relation::result_column;
-use crate::context::sort_keys::{direction, sorted_by, tells_order};
+use crate::context::sort_keys::{depends_on_order, direction, sorted_by};
 use crate::error::{BindError, Result};
 
 /// The clause of an ordered-set aggregate's arguments that are the same for all rows of a group.
@@ -33,7 +33,7 @@ impl Binder<'_> {
     ) -> Result<TypedExpr> {
         let mut call =
             self.aggregate_call(name, function, &env.inside("aggregate", false, false))?;
-        // What stands before WITHIN GROUP does not tell whose the aggregate is.
+        // The arguments before WITHIN GROUP do not determine which query the aggregate belongs to.
         let args = call
             .args
             .iter()
@@ -44,7 +44,7 @@ impl Binder<'_> {
             return Ok(self.exported(self.aggregate(name, function, owner)?, collected));
         }
         let collected = collector(env, "aggregate functions")?;
-        if call.order_by.is_empty() && !call.distinct && tells_order(name) {
+        if call.order_by.is_empty() && !call.distinct && depends_on_order(name) {
             call.order_by.extend(collected.row_order.clone());
         }
 
@@ -218,7 +218,7 @@ fn outer_owner<'a, 'e>(
     std::iter::successors(env.outer, |level| level.outer).find(|level| is_named(level))
 }
 
-/// What takes the aggregates of a place; 42803 where none may be.
+/// The collector for the aggregates of the current clause; 42803 where none are allowed.
 fn collector<'e>(env: &Environment<'e>, what: &str) -> Result<&'e Collected> {
     env.collected.filter(|_| env.aggregates_allowed).ok_or_else(|| {
         let message = match env.clause {
@@ -231,15 +231,15 @@ fn collector<'e>(env: &Environment<'e>, what: &str) -> Result<&'e Collected> {
     })
 }
 
-/// The place of a call among those of one operator, to which it is added if it is new. DataFusion
-/// names a result by its expression without casts, brackets and subqueries: where that name is
+/// The index of a call among those of one operator, to which it is added if it is new. DataFusion
+/// names a result by its expression without casts, parentheses and subqueries: where that name is
 /// taken, it gets another.
-pub(crate) fn place_among(call: Expr, calls: &mut Vec<Expr>) -> usize {
+pub(crate) fn index_among(call: Expr, calls: &mut Vec<Expr>) -> usize {
     let is_it = |known: &Expr| {
         if let Expr::Alias(named) = known { *named.expr == call } else { *known == call }
     };
-    let draws_anew = matches!(call, Expr::AggregateFunction(_)) && call.is_volatile();
-    calls.iter().position(is_it).filter(|_| !draws_anew).unwrap_or_else(|| {
+    let is_volatile_aggregate = matches!(call, Expr::AggregateFunction(_)) && call.is_volatile();
+    calls.iter().position(is_it).filter(|_| !is_volatile_aggregate).unwrap_or_else(|| {
         let column = result_column(&call);
         let is_taken = calls.iter().any(|known| result_column(known) == column);
         calls.push(if is_taken {
@@ -258,7 +258,7 @@ pub(crate) fn take_aggregates(expr: Expr, list: &std::cell::RefCell<Vec<Expr>>) 
             return Ok(Transformed::no(e));
         }
         let mut list = list.borrow_mut();
-        let at = place_among(e, &mut list);
+        let at = index_among(e, &mut list);
         Ok(Transformed::new(Expr::Column(result_column(&list[at])), true, TreeNodeRecursion::Jump))
     })?;
     Ok(taken.data)

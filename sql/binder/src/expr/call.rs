@@ -199,8 +199,9 @@ impl Binder<'_> {
         let args = self.in_domains_of_call(args, |types| {
             resolve::call_signature(&self.cx(), name, types, variadic)
         })?;
-        let value = resolve::call(&self.cx(), name, args.clone(), variadic)
-            .map_err(|error| self.in_way(name, function, &args).unwrap_or(error.into()))?;
+        let value = resolve::call(&self.cx(), name, args.clone(), variadic).map_err(|error| {
+            self.mismatched_argument(name, function, &args).unwrap_or(error.into())
+        })?;
         if matches!(name, "coalesce" | "greatest" | "least") {
             self.check_literals(&args, value.ty)?;
         }
@@ -238,7 +239,12 @@ impl Binder<'_> {
 
     /// For functions that take values of one type: the error of the first argument that has
     /// another.
-    fn in_way(&self, name: &str, function: &Function, args: &[TypedExpr]) -> Option<BindError> {
+    fn mismatched_argument(
+        &self,
+        name: &str,
+        function: &Function,
+        args: &[TypedExpr],
+    ) -> Option<BindError> {
         let what = match name {
             "coalesce" => "COALESCE",
             "greatest" => "GREATEST",
@@ -253,8 +259,8 @@ impl Binder<'_> {
         self.common_type(&trees.collect::<Option<Vec<_>>>()?, args, what).err()
     }
 
-    /// A call under a name that no function has: a column of its argument, a cast to a type that a
-    /// user made, or an error.
+    /// A call under a name that no function has: a column of its argument, a cast to a
+    /// user-defined type, or an error.
     fn call_of_no_function(&self, function: &Function, env: &Environment<'_>) -> Result<TypedExpr> {
         let parts = syntax::ident::name_parts(&function.name)?;
         self.check_schema(&parts)?;
@@ -380,7 +386,7 @@ impl Binder<'_> {
             return Ok(GivenArguments { variadic: true, ..GivenArguments::positional(args) });
         }
         let mut positional = self.function_arguments(positional, env)?;
-        // JDBC passes a parameter of type void in the place of an OUT argument.
+        // JDBC passes a parameter of type void in place of an OUT argument.
         positional.retain(|arg| {
             env.clause == "CALL arguments"
                 || arg.ty.scalar != Scalar::Void

@@ -1,4 +1,4 @@
-//! Domains: what a value must fulfil to be one of a type.
+//! Domains: the constraints that a value of the type must satisfy.
 
 use std::cell::LazyCell;
 use std::sync::Arc;

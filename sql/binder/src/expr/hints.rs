@@ -1,4 +1,4 @@
-//! What a name that is not there was perhaps meant to be: PostgreSQL's hints.
+//! PostgreSQL's hints for a name that does not exist.
 
 use common::error::{Report, SqlError};
 use common::ids::Oid;
@@ -15,13 +15,13 @@ use crate::error::BindError;
 const DISTANCE_MAX: usize = 3;
 
 /// The columns that are nearest to a name: two at most, and none when there are more of them.
-struct Nearest {
+struct NearestColumns {
     /// What a column must not be farther than.
     distance: usize,
     found: Vec<String>,
 }
 
-impl Nearest {
+impl NearestColumns {
     fn consider(&mut self, distance: usize, shown: &str) {
         if distance < self.distance {
             self.distance = distance;
@@ -55,7 +55,7 @@ impl Binder<'_> {
         let shown = table.map_or_else(|| format!("\"{name}\""), |table| format!("{table}.{name}"));
         let report =
             Report::new(SqlState::UNDEFINED_COLUMN, format!("column {shown} does not exist"));
-        let mut nearest = Nearest { distance: DISTANCE_MAX + 1, found: Vec::new() };
+        let mut nearest = NearestColumns { distance: DISTANCE_MAX + 1, found: Vec::new() };
         let mut level = Some(env);
         while let Some(around) = level {
             for item in around.scope.tables.iter().filter(|item| !item.name.is_empty()) {
@@ -97,7 +97,8 @@ impl Binder<'_> {
             .unwrap_or(error)
     }
 
-    /// 42P01 for a table that no FROM item is called by; one that has another name here is told.
+    /// 42P01 for a table that no FROM item is called by; one that has another name here is
+    /// mentioned.
     pub(crate) fn missing_item(&self, table: &str, env: &Environment<'_>) -> BindError {
         let named = self.relation(&ObjectName::from(vec![Ident::with_quote('"', table)])).ok();
         let is_it = |item: &&ScopeTable, oid: Oid| {

@@ -36,18 +36,7 @@ impl Binder<'_> {
             let mut values = self.function_arguments(arguments, env)?;
             values
                 .extend(self.sort_keys(keys, env)?.iter().map(functions::resolve::SortKey::value));
-            let types: Vec<String> = values.iter().map(|value| value.ty.plain_name()).collect();
-            let message = format!("function {name}({}) does not exist", types.join(", "));
-            let report = common::error::Report::new(SqlState::UNDEFINED_FUNCTION, message);
-            return Err(report
-                .with_hint(format!(
-                    "To use the hypothetical-set aggregate {name}, the number of hypothetical \
-                     direct arguments (here {}) must match the number of ordering columns (here \
-                     {}).",
-                    arguments.len(),
-                    keys.len()
-                ))
-                .into());
+            return Err(argument_count_mismatch(name, &values, arguments.len(), keys.len()));
         }
         // Whether a row stands before the hypothetical one: it does by the first key in which they
         // differ.
@@ -126,7 +115,7 @@ impl Binder<'_> {
     }
 }
 
-/// Expressions that stand in a text by names of their own, so that they keep their places in the
+/// Expressions that stand in a text by names of their own, so that they keep their positions in the
 /// statement.
 #[derive(Default)]
 struct Parts<'a>(Vec<&'a Tree>);
@@ -152,4 +141,21 @@ impl<'a> Parts<'a> {
         });
         text
     }
+}
+
+/// The error for a call whose direct arguments and ordering columns differ in number.
+fn argument_count_mismatch(
+    name: &str,
+    values: &[TypedExpr],
+    arguments: usize,
+    keys: usize,
+) -> BindError {
+    let types: Vec<String> = values.iter().map(|value| value.ty.plain_name()).collect();
+    let message = format!("function {name}({}) does not exist", types.join(", "));
+    let report = common::error::Report::new(SqlState::UNDEFINED_FUNCTION, message);
+    let hint = format!(
+        "To use the hypothetical-set aggregate {name}, the number of hypothetical direct \
+         arguments (here {arguments}) must match the number of ordering columns (here {keys})."
+    );
+    report.with_hint(hint).into()
 }

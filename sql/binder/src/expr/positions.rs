@@ -1,7 +1,7 @@
 //! Where in the text an error is, as PostgreSQL points at it: at the operator that does not exist,
 //! at the constant that cannot be read, or else where the expression begins.
 //!
-//! The syntax tree knows places of names and values alone. What stands beside these is looked for
+//! The syntax tree has positions only for names and values. Anything next to these is looked for
 //! in the text, which costs nothing until there is an error.
 
 use std::ops::ControlFlow;
@@ -22,7 +22,7 @@ use crate::context::environment::Environment;
 use crate::error::{BindError, Result};
 
 impl Binder<'_> {
-    /// An error of an expression, at its place.
+    /// An error of an expression, at its position.
     pub(crate) fn placed(&self, tree: &Tree, error: BindError) -> BindError {
         let report = error.report();
         if report.position.is_some() || !self.views.borrow().is_empty() {
@@ -37,7 +37,7 @@ impl Binder<'_> {
             // An error that no constant makes is one of computing, which PostgreSQL does later.
             true => constant_in(tree, &report.message)
                 .and_then(|constant| offset_of(constant, self.source)),
-            false => self.operator_place(tree).or_else(|| self.beginning(tree)),
+            false => self.operator_offset(tree).or_else(|| self.beginning(tree)),
         };
         error.at(position.map(|offset| char_position(self.source, offset)))
     }
@@ -50,8 +50,8 @@ impl Binder<'_> {
         error.at(self.beginning(tree).map(|offset| char_position(self.source, offset)))
     }
 
-    /// An error of a query in brackets, at the first of these.
-    pub(crate) fn at_bracket(&self, query: &Query, error: BindError) -> BindError {
+    /// An error of a parenthesised query, at the first parenthesis.
+    pub(crate) fn at_parenthesis(&self, query: &Query, error: BindError) -> BindError {
         let position = offset_of(query.span().start, self.source)
             .and_then(|start| self.source.get(..start)?.rfind('('));
         error.at(position
@@ -70,20 +70,20 @@ impl Binder<'_> {
         }
     }
 
-    /// An error of the type that an expression is cast to: at its name, or else behind what stands
+    /// An error of the type that an expression is cast to: at its name, or else after what stands
     /// between the two.
     pub(crate) fn at_cast(&self, expr: &Tree, ty: &DataType, error: BindError) -> BindError {
         let position = || {
             let end = offset_of(expr.span().end, self.source)?;
-            let behind = self.source.get(end..)?.to_ascii_lowercase();
-            let sign = behind
+            let after = self.source.get(end..)?.to_ascii_lowercase();
+            let sign = after
                 .find("::")
                 .map(|at| at + 2)
                 .into_iter()
-                .chain(behind.find(" as ").map(|at| at + 4))
+                .chain(after.find(" as ").map(|at| at + 4))
                 .min()?;
-            let blanks = behind.get(sign..)?.len() - behind.get(sign..)?.trim_start().len();
-            Some(char_position(self.source, end + sign + blanks))
+            let spaces = after.get(sign..)?.len() - after.get(sign..)?.trim_start().len();
+            Some(char_position(self.source, end + sign + spaces))
         };
         let error = self.at_type(ty, error);
         if self.views.borrow().is_empty() { error.at(position()) } else { error }
@@ -124,20 +124,20 @@ impl Binder<'_> {
         Ok(condition)
     }
 
-    /// Remembers where a column stands, for [`Self::at_place_of`].
-    pub(crate) fn note_place(&self, column: &Expr, position: Location, env: &Environment<'_>) {
+    /// Remembers where a column stands, for [`Self::at_ungrouped_column`].
+    pub(crate) fn note_location(&self, column: &Expr, position: Location, env: &Environment<'_>) {
         let (Expr::Column(column) | Expr::OuterReferenceColumn(_, column)) = column else { return };
         // Inside of an aggregate a column is no matter of the groups.
         if env.collected.is_some()
             && (env.aggregates_allowed || env.clause == super::aggregates::DIRECT_ARGUMENTS)
         {
-            self.column_places.borrow_mut().entry(column.clone()).or_insert(position);
+            self.column_locations.borrow_mut().entry(column.clone()).or_insert(position);
         }
     }
 
     /// An error of a column of the rows, which was found only when these were grouped.
-    pub(crate) fn at_place_of(&self, column: &Expr, error: BindError) -> BindError {
-        let positions = self.column_places.borrow();
+    pub(crate) fn at_ungrouped_column(&self, column: &Expr, error: BindError) -> BindError {
+        let positions = self.column_locations.borrow();
         let position = if let Expr::Column(column) = column { positions.get(column) } else { None };
         error.at(position
             .filter(|_| self.views.borrow().is_empty())
@@ -152,7 +152,7 @@ impl Binder<'_> {
         }
     }
 
-    /// An error of what a name stands for, unless it has a place already.
+    /// An error of what a name stands for, unless it has a position already.
     pub(crate) fn at_name(&self, name: &ObjectName, error: BindError) -> BindError {
         match name.0.first().and_then(|part| part.as_ident()) {
             Some(ident) => self.error_at(ident, error),
@@ -160,7 +160,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The type that expressions have in common; the first that has another is the one in the way.
+    /// The common type of expressions; an error points at the first one that does not match.
     pub(crate) fn common_type(
         &self,
         trees: &[&Tree],
@@ -218,9 +218,9 @@ impl Binder<'_> {
     }
 
     /// The byte where the operator stands that an expression is made with.
-    fn operator_place(&self, tree: &Tree) -> Option<usize> {
+    fn operator_offset(&self, tree: &Tree) -> Option<usize> {
         let (left, word) = match tree {
-            Tree::Nested(inner) => return self.operator_place(inner),
+            Tree::Nested(inner) => return self.operator_offset(inner),
             Tree::BinaryOp { left, op, .. } => (left, op.to_string()),
             Tree::AnyOp { left, compare_op, .. } | Tree::AllOp { left, compare_op, .. } => {
                 (left, compare_op.to_string())
@@ -241,9 +241,9 @@ impl Binder<'_> {
             _ => return None,
         };
         let end = offset_of(left.span().end, self.source)?;
-        let behind =
+        let after =
             self.source.get(end..)?.to_ascii_lowercase().find(&word.to_ascii_lowercase())?;
-        Some(end + behind)
+        Some(end + after)
     }
 }
 
@@ -280,7 +280,10 @@ fn negated_word(negated: bool, word: &str) -> String {
 fn constant_in(tree: &Tree, message: &str) -> Option<Location> {
     let mut first = None;
     let named = visit_expressions(tree, |part| match part {
-        Tree::Value(value) if matches!(&value.value, Value::Number(digits, _) if types::numeric::input::parse_numeric(digits).is_err()) => {
+        Tree::Value(value)
+            if matches!(&value.value, Value::Number(digits, _)
+                if types::numeric::input::parse_numeric(digits).is_err()) =>
+        {
             ControlFlow::Break(value.span.start)
         }
         Tree::Value(value) | Tree::TypedString(TypedString { value, .. }) => {

@@ -1,4 +1,4 @@
-//! Calls of functions and procedures that users made.
+//! Calls of user-defined functions and procedures.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl GivenArguments {
         format!("{}({})", name.join("."), positional.chain(named).collect::<Vec<_>>().join(", "))
     }
 
-    /// In the order of the parameters of one of the server's own functions; whether the keyword
+    /// In the order of the parameters of a built-in function; whether the keyword
     /// VARIADIC was there.
     pub(crate) fn arranged(self, name: &str) -> Result<(Vec<TypedExpr>, bool)> {
         if self.named.is_empty() {
@@ -79,7 +79,7 @@ impl BoundRoutine {
 }
 
 impl Binder<'_> {
-    /// The functions that users made under a name.
+    /// The user-defined functions under a name.
     pub(crate) fn routines(&self, name: &ObjectName) -> Result<Vec<Arc<Routine>>> {
         let parts = syntax::ident::name_parts(name)?;
         if let [.., schema, _] = parts.as_slice() {
@@ -105,7 +105,7 @@ impl Binder<'_> {
         Ok(self.settings.routines.named(&self.settings.search_path, schema, name))
     }
 
-    /// The call, if it means one of these functions; `None`: one of the server's own.
+    /// The call, if it means one of these functions; `None`: a built-in function.
     pub(crate) fn routine_call(
         &self,
         routines: &[Arc<Routine>],
@@ -121,26 +121,7 @@ impl Binder<'_> {
             .collect();
         let names: Vec<&str> = given.named.iter().map(|(name, _)| name.as_str()).collect();
         let parts = syntax::ident::name_parts(name)?;
-        let own = match parts.as_slice() {
-            [name] => Some(name.as_str()),
-            [schema, name] if super::call::is_of_extension_in(schema, name, &self.settings) => {
-                Some(name.as_str())
-            }
-            _ => None,
-        };
-        // A function hides the server's own of the same arguments where the search path has
-        // pg_catalog behind its schema.
-        let path = &self.settings.search_path;
-        let before = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
-        let takes = |routine: &Arc<Routine>| {
-            routine
-                .parameters
-                .iter()
-                .map(|p| p.ty.clone())
-                .eq(types.iter().map(|ty| RoutineType::Value(ty.without_typmod())))
-        };
-        let own =
-            own.filter(|name| !self.settings.routines.named(before, None, name).iter().any(takes));
+        let own = self.built_in_candidate(&parts, &types);
         let shown = || format!("function {}", given.shown(&parts));
         let (routine, positions, spreads) = match resolve::routines::choose(
             &self.cx(),
@@ -180,6 +161,33 @@ impl Binder<'_> {
             }
         };
         self.accesses.borrow_mut().call(routine.oid);
+        let mut args = self.routine_arguments(&routine, given, positions, spreads)?;
+        if let Some(value) = self.inlined(&routine, &args)? {
+            return Ok(Some(BoundRoutine { routine, value }));
+        }
+        if routine.is_constructor {
+            args = args
+                .into_iter()
+                .zip(&routine.parameters)
+                .map(|(arg, parameter)| self.as_domain(arg, parameter.domain))
+                .collect::<Result<_>>()?;
+        } else {
+            self.calls_routines.set(true);
+        }
+        let row = record.filter(|_| routine.result == RoutineType::Value(Scalar::Record.into()));
+        let value = resolve::routines::call(&self.cx(), &routine, args, row)?;
+        Ok(Some(BoundRoutine { routine, value }))
+    }
+
+    /// One value for each parameter: the given argument, the array of variadic arguments, or the
+    /// default. `positions` has the parameter's index for each given argument.
+    fn routine_arguments(
+        &self,
+        routine: &Routine,
+        given: &GivenArguments,
+        positions: Vec<usize>,
+        spreads: bool,
+    ) -> Result<Vec<TypedExpr>> {
         let mut taken: Vec<Vec<TypedExpr>> = vec![Vec::new(); routine.parameters.len()];
         for (value, position) in
             given.positional.iter().chain(given.named.iter().map(|(_, value)| value)).zip(positions)
@@ -205,21 +213,30 @@ impl Binder<'_> {
                 _ => values.pop().ok_or_else(|| Report::internal("an argument is missing"))?,
             });
         }
-        if let Some(value) = self.inlined(&routine, &args)? {
-            return Ok(Some(BoundRoutine { routine, value }));
-        }
-        if routine.is_constructor {
-            args = args
-                .into_iter()
-                .zip(&routine.parameters)
-                .map(|(arg, parameter)| self.as_domain(arg, parameter.domain))
-                .collect::<Result<_>>()?;
-        } else {
-            self.calls_routines.set(true);
-        }
-        let row = record.filter(|_| routine.result == RoutineType::Value(Scalar::Record.into()));
-        let value = resolve::routines::call(&self.cx(), &routine, args, row)?;
-        Ok(Some(BoundRoutine { routine, value }))
+        Ok(args)
+    }
+
+    /// The name of the built-in function that a call with these argument types may refer to.
+    fn built_in_candidate<'n>(&self, parts: &'n [String], types: &[SqlType]) -> Option<&'n str> {
+        let own = match parts {
+            [name] => Some(name.as_str()),
+            [schema, name] if super::call::is_of_extension_in(schema, name, &self.settings) => {
+                Some(name.as_str())
+            }
+            _ => None,
+        };
+        // A function hides the built-in one with the same arguments where the search path has
+        // pg_catalog after its schema.
+        let path = &self.settings.search_path;
+        let before = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
+        let takes = |routine: &Arc<Routine>| {
+            routine
+                .parameters
+                .iter()
+                .map(|p| p.ty.clone())
+                .eq(types.iter().map(|ty| RoutineType::Value(ty.without_typmod())))
+        };
+        own.filter(|name| !self.settings.routines.named(before, None, name).iter().any(takes))
     }
 
     /// `(row).name`: a column, or else what the function of that name makes of the row.
@@ -418,7 +435,7 @@ impl Binder<'_> {
         };
         let bound =
             inside.expression(&tree, &Environment::new(&scope, None, None, "a function's body"));
-        // What is wrong with it is told when it runs.
+        // Errors in the body are reported when it runs.
         let Ok(value) = bound.and_then(|value| {
             Ok(resolve::cast(&cx, value, result.without_typmod(), CastContext::Assignment)?)
         }) else {
@@ -441,17 +458,11 @@ impl Binder<'_> {
             .for_each(|routine| self.accesses.borrow_mut().call(routine));
         self.calls_routines.set(self.calls_routines.get() || inside.calls_routines.get());
         let Some(is_null) = is_null else { return Ok(Some(value)) };
-        let null = datafusion::common::ScalarValue::try_from(&value.arrow())?;
-        let case = Case {
-            expr: None,
-            when_then_expr: vec![(Box::new(is_null), Box::new(Expr::Literal(null, None)))],
-            else_expr: Some(Box::new(value.expr)),
-        };
-        Ok(Some(TypedExpr { expr: Expr::Case(case), ..value }))
+        null_if(is_null, value).map(Some)
     }
 }
 
-/// The types of a column definition list behind a call: `AS t (a int, b text)`.
+/// The types of a column definition list after a call: `AS t (a int, b text)`.
 pub(crate) fn defined_row(
     alias: Option<&TableAlias>,
     settings: &functions::context::SessionSettings,
@@ -509,4 +520,15 @@ fn only_expression(text: &str) -> Option<Tree> {
         std::ops::ControlFlow::<()>::Continue(())
     });
     (!has_query).then_some(tree)
+}
+
+/// `value`, or NULL where `is_null` holds.
+fn null_if(is_null: Expr, value: TypedExpr) -> Result<TypedExpr> {
+    let null = datafusion::common::ScalarValue::try_from(&value.arrow())?;
+    let case = Case {
+        expr: None,
+        when_then_expr: vec![(Box::new(is_null), Box::new(Expr::Literal(null, None)))],
+        else_expr: Some(Box::new(value.expr)),
+    };
+    Ok(TypedExpr { expr: Expr::Case(case), ..value })
 }

@@ -99,11 +99,11 @@ impl Binder<'_> {
                 }
             };
             if item.optional && may_miss {
-                if let Some(witness) =
+                if let Some(marker) =
                     item.primary_key.first().map(|at| &item.columns[*at]).or(item.column(PRESENT)?)
                 {
                     return Ok(Some(TypedExpr {
-                        expr: when(value(witness).expr.is_not_null(), row.expr).end()?,
+                        expr: when(value(marker).expr.is_not_null(), row.expr).end()?,
                         ..row
                     }));
                 }

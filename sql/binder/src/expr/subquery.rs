@@ -25,7 +25,7 @@ use crate::error::{BindError, Result};
 
 /// The rows that decide a quantified comparison: those of which the operator says this.
 #[derive(Clone, Copy)]
-struct Sought<'a> {
+struct DecidingRows<'a> {
     op: &'a str,
     truth: bool,
 }
@@ -99,7 +99,7 @@ impl Binder<'_> {
                 SqlState::SYNTAX_ERROR,
                 "number of columns does not match number of values",
             );
-            return Err(self.at_bracket(query, error));
+            return Err(self.at_parenthesis(query, error));
         }
         self.row_values(relation)
     }
@@ -184,7 +184,7 @@ impl Binder<'_> {
                 Expr::InSubquery(InSubquery::new(equal.left, as_subquery(keys.plan), negated));
             return Ok(TypedExpr::new(expr, Scalar::Bool));
         }
-        self.any(left, Sought { op: "=", truth: true }, relation, negated, env)
+        self.any(left, DecidingRows { op: "=", truth: true }, relation, negated, env)
     }
 
     /// `x op ANY (SELECT …)` and `x op ALL (SELECT …)`.
@@ -201,7 +201,7 @@ impl Binder<'_> {
         }
         let relation = self.subquery_of_width(query, left.len(), env)?;
         // For all rows: for none is it false, or might it be.
-        self.any(left, Sought { op, truth: !all }, relation, all, env)
+        self.any(left, DecidingRows { op, truth: !all }, relation, all, env)
     }
 
     /// `x op ANY (array)` and ALL with an operator that no function of arrays knows: over the
@@ -241,7 +241,7 @@ impl Binder<'_> {
         let elements = self.elements_of(self.as_outer(array.clone(), env)?)?;
         let found = self.any(
             vec![left],
-            Sought { op, truth: !all },
+            DecidingRows { op, truth: !all },
             elements,
             all,
             &env.inside(env.clause, true, true),
@@ -253,7 +253,7 @@ impl Binder<'_> {
     fn any(
         &self,
         left: Vec<TypedExpr>,
-        sought: Sought<'_>,
+        sought: DecidingRows<'_>,
         relation: Relation,
         negated: bool,
         env: &Environment<'_>,
@@ -301,7 +301,7 @@ impl Binder<'_> {
     fn in_array(
         &self,
         left: &[TypedExpr],
-        sought: Sought<'_>,
+        sought: DecidingRows<'_>,
         relation: &Relation,
         env: &Environment<'_>,
     ) -> Option<Expr> {
@@ -339,7 +339,7 @@ impl Binder<'_> {
     fn found_by_bounds(
         &self,
         left: &[TypedExpr],
-        sought: Sought<'_>,
+        sought: DecidingRows<'_>,
         relation: &Relation,
     ) -> Result<Option<Expr>> {
         let bound = match (sought.op, sought.truth) {

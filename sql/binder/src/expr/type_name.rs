@@ -79,7 +79,7 @@ pub fn named_type(name: &DataType, settings: &SessionSettings) -> Result<NamedTy
             }
         })?),
         // What the parser knows as a type of another database, as `string` or `datetime`, may be
-        // one that a user made.
+        // a user-defined one.
         other => built_in(other).map(NamedType::from).or_else(|error| {
             let word = other.to_string().to_ascii_lowercase();
             match found(std::slice::from_ref(&word), settings) {
@@ -93,7 +93,7 @@ pub fn named_type(name: &DataType, settings: &SessionSettings) -> Result<NamedTy
     }
 }
 
-/// The type that a user made and a name means; whether it is that of its arrays. A reference in the
+/// The user-defined type that a name means; whether it is that of its arrays. A reference in the
 /// place of the schema means its object.
 fn found<'s>(name: &[String], settings: &'s SessionSettings) -> Option<(&'s Arc<UserType>, bool)> {
     match name {
@@ -111,7 +111,7 @@ fn found<'s>(name: &[String], settings: &'s SessionSettings) -> Option<(&'s Arc<
     }
 }
 
-/// For `anyarray` and `anyelement`, a cast to which changes nothing: whether it is the former.
+/// For `anyarray` and `anyelement`, a cast to which changes nothing: whether it is `anyarray`.
 pub(crate) fn polymorphic(name: &DataType) -> Option<bool> {
     let DataType::Custom(name, _) = name else { return None };
     let parts = syntax::ident::name_parts(name).ok()?;
@@ -150,7 +150,7 @@ fn of_extension(name: &[String], settings: &SessionSettings) -> Option<SqlType> 
     is_there.then(|| SqlType { is_array: last.starts_with('_'), ..scalar.into() })
 }
 
-/// The oid of the type that a name means, if a user made it.
+/// The oid of the type that a name means, if it is user-defined.
 pub(crate) fn made_type(name: &ObjectName, settings: &SessionSettings) -> Option<Oid> {
     let (ty, is_array) = found(&syntax::ident::name_parts(name).ok()?, settings)?;
     Some(if is_array { ty.array_oid } else { ty.oid })

@@ -1,5 +1,5 @@
-//! Aggregates that users made: the values of their arguments are collected into an array, as rows
-//! if there are several, and the function behind the aggregate goes through it.
+//! User-defined aggregates: the values of their arguments are collected into an array, as rows
+//! if there are several, and the aggregate's function iterates over it.
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ impl Binder<'_> {
                 || resolve::function_exists(name, self.cx().extensions())
         };
         let has_namesake = !others.is_empty() || own.as_ref().is_some_and(is_own);
-        // The server's own come first where they take just the same.
+        // Built-in aggregates take precedence where they take the same arguments.
         let mut meant = aggregates.to_vec();
         match self.taken_by_others(own.as_deref(), others, &types, is_star(list)) {
             Some(true) => return Ok(None),
@@ -118,7 +118,7 @@ fn is_star(list: &FunctionArgumentList) -> bool {
     matches!(list.args.as_slice(), [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)])
 }
 
-/// The arguments, those of WITHIN GROUP behind the others; whether the last one is an array with
+/// The arguments, those of WITHIN GROUP after the others; whether the last one is an array with
 /// the keyword VARIADIC.
 fn given_trees<'t>(
     list: &'t FunctionArgumentList,
@@ -151,7 +151,10 @@ fn given_trees<'t>(
 fn takes_exactly(routine: &Routine, types: &[SqlType]) -> bool {
     // To a text it is all the same whether it has a limit.
     let plain = |ty: SqlType| if ty == Scalar::Varchar.into() { Scalar::Text.into() } else { ty };
-    let is_of = |parameter: &RoutineType, ty: &SqlType| matches!(parameter, RoutineType::Value(wanted) if plain(*wanted) == plain(*ty));
+    let is_of = |parameter: &RoutineType, ty: &SqlType| {
+        matches!(parameter, RoutineType::Value(wanted)
+            if plain(*wanted) == plain(*ty))
+    };
     routine.parameters.len() == types.len()
         && routine.parameters.iter().zip(types).all(|(parameter, ty)| is_of(&parameter.ty, ty))
 }

@@ -1,4 +1,4 @@
-//! Operators: those that users made beside the server's own.
+//! Resolves operators among the user-defined and the built-in ones.
 
 use std::sync::Arc;
 
@@ -71,12 +71,12 @@ impl Binder<'_> {
         })
     }
 
-    /// Whether a user made the operator that stands between values of these types.
+    /// Whether the operator between values of these types is user-defined.
     pub(crate) fn is_made(&self, name: &OperatorName, left: SqlType, right: SqlType) -> bool {
         self.found_operator(name, left, right).is_some()
     }
 
-    /// The operator that a user made and a name means between values of these types.
+    /// The user-defined operator that a name means between values of these types.
     pub(crate) fn found_operator(
         &self,
         name: &OperatorName,

@@ -56,7 +56,7 @@ impl Binder<'_> {
     }
 
     /// A query whose rows are those of tables: locking, or of one table and nothing done to its
-    /// rows. The keys stand behind its columns.
+    /// rows. The keys follow its columns.
     fn query_with_keys(
         &self,
         query: &Query,
@@ -70,7 +70,8 @@ impl Binder<'_> {
             (relation, keys.unwrap_or_default())
         } else {
             let SetExpr::Select(select) = query.body.as_ref() else { return Ok(None) };
-            let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(items, modifiers) if items.is_empty() && modifiers.is_empty());
+            let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(items, modifiers)
+                if items.is_empty() && modifiers.is_empty());
             let has_more =
                 query.with.is_some() || query.limit_clause.is_some() || query.fetch.is_some();
             let is_one_item = matches!(select.from.as_slice(), [one] if one.joins.is_empty());
@@ -95,8 +96,8 @@ impl Binder<'_> {
             });
             match bound {
                 Ok(relation) => (relation, keys),
-                // What is wrong with it, or that it does more than read rows, the general way
-                // tells.
+                // What is wrong with it, or that it does more than read rows, the general path
+                // reports.
                 Err(_) => {
                     self.locking.borrow_mut().clear();
                     self.parts.borrow_mut().clear();

@@ -1,6 +1,6 @@
-//! What tells equal rows from others: DISTINCT, UNION, INTERSECT and EXCEPT.
+//! Row equality for DISTINCT, UNION, INTERSECT and EXCEPT.
 //!
-//! Equal values need not look the same (`1.5` and `1.50`), so rows are told apart by the keys of
+//! Equal values need not look the same (`1.5` and `1.50`), so rows are distinguished by the keys of
 //! their values (`resolve::group_key_expr`), and the first of several equal ones is shown.
 
 use std::sync::Arc;
@@ -149,7 +149,7 @@ impl Binder<'_> {
         self.only_column(relation.plan, value)
     }
 
-    /// The rows with their keys behind them; when `numbered`, the number among its equals belongs
+    /// The rows with their keys after them; when `numbered`, the number among its equals belongs
     /// to a row's key.
     pub(crate) fn with_keys(
         &self,

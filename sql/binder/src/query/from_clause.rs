@@ -128,7 +128,7 @@ impl Binder<'_> {
             let report =
                 Report::new(SqlState::SYNTAX_ERROR, format!("{what} in FROM must have an alias"));
             let error = report.with_hint(format!("For example, FROM ({example}) [AS] foo.")).into();
-            return Err(self.at_bracket(query, error));
+            return Err(self.at_parenthesis(query, error));
         };
         let relation = self.query(query, outer, ctes)?;
         self.aliased(relation, alias)
@@ -145,7 +145,7 @@ impl Binder<'_> {
         Ok(Source { plan: relation.plan, scope: Scope { tables: vec![table] } })
     }
 
-    /// The volatile columns of a subquery are computed whether somebody reads them or not: a
+    /// The volatile columns of a subquery are computed whether or not they are read: a
     /// condition that always holds does.
     fn with_effects(relation: Relation) -> Result<Relation> {
         fn is_volatile(plan: &LogicalPlan, column: &Column) -> bool {

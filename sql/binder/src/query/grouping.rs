@@ -1,4 +1,4 @@
-//! The step from rows to groups.
+//! GROUP BY, grouping sets and aggregation.
 //!
 //! Expressions are bound over the rows first; [`Binder::over_groups`] then replaces what equals a
 //! grouping expression by the group's column, and refuses any other column of the rows, unless its
@@ -46,7 +46,7 @@ struct Key {
 #[derive(Clone, Default)]
 pub(crate) struct Grouping {
     keys: Vec<Key>,
-    /// GROUPING SETS: places in `keys`.
+    /// GROUPING SETS: indexes in `keys`.
     sets: Option<Vec<Vec<usize>>>,
     /// The output columns that it names.
     named: Vec<usize>,
@@ -312,7 +312,7 @@ impl Binder<'_> {
         Ok(positions)
     }
 
-    /// The places of a key, added where it is new; a parenthesised list is several keys.
+    /// The indexes of a key, added where it is new; a parenthesised list is several keys.
     fn group_key(
         &self,
         tree: &Tree,
@@ -399,8 +399,12 @@ impl Binder<'_> {
             if let Some(key) = grouping.keys.iter().find(|k| k.value == e) {
                 return Ok(Transformed::new(key.result(), true, TreeNodeRecursion::Jump));
             }
-            let is_system_column = || e.any_column_refs() && scope.tables.iter().flat_map(|item| &item.system).any(|c| c.value.expr == e);
-            if matches!(&e, Expr::Column(Column { relation: Some(relation), .. }) if !relation.table().starts_with('\u{1}'))
+            let is_system_column = || {
+                let mut system = scope.tables.iter().flat_map(|item| &item.system);
+                e.any_column_refs() && system.any(|c| c.value.expr == e)
+            };
+            if matches!(&e, Expr::Column(Column { relation: Some(relation), .. })
+                if !relation.table().starts_with('\u{1}'))
                 || is_system_column()
             {
                 return match self.ungrouped(&e, grouping, scope, false) {
@@ -423,13 +427,17 @@ impl Binder<'_> {
                     None => self.ungrouped(&column, grouping, scope, true),
                 };
                 match after {
-                    Ok(Expr::Column(after)) if after != *before => moved.push((before.clone(), after)),
+                    Ok(Expr::Column(after)) if after != *before => {
+                        moved.push((before.clone(), after))
+                    }
                     Ok(_) => {}
                     Err(error) => failure = Some(error),
                 }
             }
             if !moved.is_empty() {
-                return Ok(Transformed::yes(crate::context::outer_references::with_outer_columns(e, &moved)?));
+                return Ok(Transformed::yes(crate::context::outer_references::with_outer_columns(
+                    e, &moved,
+                )?));
             }
             Ok(Transformed::no(e))
         })?;
@@ -506,7 +514,9 @@ impl Binder<'_> {
                      aggregate function"
                 )
             };
-            return Err(self.at_place_of(column, BindError::new(SqlState::GROUPING_ERROR, message)));
+            return Err(
+                self.at_ungrouped_column(column, BindError::new(SqlState::GROUPING_ERROR, message))
+            );
         }
         if let Some(value) = self.merged_values.borrow().get(column).filter(|_| !in_subquery) {
             return self.over_groups(value.clone(), grouping, scope);
@@ -519,14 +529,17 @@ impl Binder<'_> {
             "column \"{merged}\" must appear in the GROUP BY clause or be used in an aggregate \
              function"
         );
-        Err(self.at_place_of(column, BindError::new(SqlState::GROUPING_ERROR, message)))
+        Err(self.at_ungrouped_column(column, BindError::new(SqlState::GROUPING_ERROR, message)))
     }
 }
 
 /// Whether GROUP BY says DISTINCT, and its items.
 pub(crate) fn without_distinct(items: &[Tree]) -> (bool, &[Tree]) {
     match items {
-        [Tree::Value(first), rest @ ..] if matches!(&first.value, Value::SingleQuotedString(text) if text == DISTINCT_GROUPS) => {
+        [Tree::Value(first), rest @ ..]
+            if matches!(&first.value, Value::SingleQuotedString(text)
+            if text == DISTINCT_GROUPS) =>
+        {
             (true, rest)
         }
         _ => (false, items),

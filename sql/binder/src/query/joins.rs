@@ -273,7 +273,10 @@ impl Binder<'_> {
                 .into_iter()
                 .fold(error, |error, tree| self.at_beginning(tree, error)));
         }
-        let is_true = |c: &JoinConstraint| matches!(c, JoinConstraint::On(e) if e.to_string().eq_ignore_ascii_case("true"));
+        let is_true = |c: &JoinConstraint| {
+            matches!(c, JoinConstraint::On(e)
+                if e.to_string().eq_ignore_ascii_case("true"))
+        };
         if let Some(call) = FunctionItem::of(factor)
             && (matches!(constraint, JoinConstraint::None) || is_true(constraint))
             && (kind == JoinType::Inner

@@ -214,6 +214,9 @@ fn counts(query: &Query) -> Result<[Option<Cow<'_, Tree>>; 2]> {
         .map(syntax::embedded::quantity)
         .transpose()?
         .or(limit.map(Cow::Borrowed));
-    let is_null = |tree: &Tree| matches!(unnested(tree), Tree::Value(written) if written.value == Value::Null);
+    let is_null = |tree: &Tree| {
+        matches!(unnested(tree), Tree::Value(written)
+            if written.value == Value::Null)
+    };
     Ok([offset.map(Cow::Borrowed), limit].map(|count| count.filter(|tree| !is_null(tree))))
 }

@@ -1,10 +1,10 @@
 //! WITH queries that run once, however often they are read.
 //!
-//! A WITH query is bound anew wherever it is named, and becomes a part of the plan there. Two kinds
-//! cannot be. A change of rows is carried out by itself, once and to the end, and its rows are
-//! given to the plans that name it. The rows of a query that answers something else each time are
-//! kept in an array, beside which the rest runs; where a statement has several plans, that query is
-//! carried out by itself too.
+//! A WITH query is bound again wherever it is named, and becomes a part of the plan there. Two
+//! kinds cannot be. A change of rows is carried out by itself, once and to the end, and its rows
+//! are given to the plans that name it. The rows of a query that answers something else each time
+//! are kept in an array, beside which the rest runs; where a statement has several plans, that
+//! query is carried out by itself too.
 //!
 //! A WITH query that is read more than once and is built of many references to others is kept in
 //! the same way. Otherwise a chain of queries that each read the one before twice would double the
@@ -48,7 +48,7 @@ impl Binder<'_> {
         if let (None, SetExpr::Query(inner)) = (&query.with, query.body.as_ref())
             && has_several_plans(inner)
         {
-            return self.query_statement(&super::with_clauses_behind(inner, query)?);
+            return self.query_statement(&super::with_outer_clauses(inner, query)?);
         }
         let own;
         let ctes = match &query.with {
@@ -148,7 +148,7 @@ impl Binder<'_> {
     /// The rows of an array of them.
     pub(crate) fn kept_relation(&self, array: &TypedExpr) -> Result<Relation> {
         let rows = self.elements_of(array.clone())?;
-        self.project(rows.plan, super::select::row_outputs(&rows.columns[0].value)?)
+        self.project(rows.plan, super::select_list::row_outputs(&rows.columns[0].value)?)
     }
 
     /// INSERT, UPDATE, DELETE or MERGE.

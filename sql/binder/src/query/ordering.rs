@@ -15,9 +15,9 @@ use crate::expr::unnested;
 use crate::query::select::{Expressions, OrderItem};
 use crate::query::{constant, sorted};
 
-/// The place of an output that rows are sorted by, whether descending, and whether NULLs come
+/// The index of an output that rows are sorted by, whether descending, and whether NULLs come
 /// first.
-type OrderPlace = (usize, bool, bool);
+type OutputOrder = (usize, bool, bool);
 
 impl Binder<'_> {
     pub(crate) fn finish(
@@ -72,7 +72,7 @@ impl Binder<'_> {
             order.push((at, descending, nulls_first));
         }
         let on: Vec<usize> =
-            parts.distinct_on.into_iter().map(|value| place_among(value, &mut outputs)).collect();
+            parts.distinct_on.into_iter().map(|value| index_among(value, &mut outputs)).collect();
         refuse_conflicts(&outputs, order.iter().map(|(at, ..)| *at).chain(on.iter().copied()))?;
         // Volatile functions are called for the rows in their order, and not for those beyond a
         // limit.
@@ -135,8 +135,8 @@ impl Binder<'_> {
         Ok(first)
     }
 
-    fn order_keys(&self, outputs: &[Output], order: &[OrderPlace]) -> Result<Vec<SortKey>> {
-        let key = |&(at, descending, nulls_first): &OrderPlace| {
+    fn order_keys(&self, outputs: &[Output], order: &[OutputOrder]) -> Result<Vec<SortKey>> {
+        let key = |&(at, descending, nulls_first): &OutputOrder| {
             Ok(SortKey {
                 expr: resolve::sort_key_expr(&self.cx(), outputs[at].value.clone())?,
                 descending,
@@ -150,7 +150,7 @@ impl Binder<'_> {
         &self,
         plan: LogicalPlan,
         outputs: &[Output],
-        order: &[OrderPlace],
+        order: &[OutputOrder],
     ) -> Result<LogicalPlan> {
         let keys = self
             .order_keys(outputs, order)?
@@ -164,7 +164,7 @@ impl Binder<'_> {
         &self,
         mut plan: LogicalPlan,
         mut outputs: Vec<Output>,
-        order: &[OrderPlace],
+        order: &[OutputOrder],
     ) -> Result<Relation> {
         for (at, ..) in order {
             (plan, outputs[*at].value) = self.extend(plan, outputs[*at].value.clone())?;
@@ -176,7 +176,7 @@ impl Binder<'_> {
     fn sorted_last(
         &self,
         relation: Relation,
-        order: &[OrderPlace],
+        order: &[OutputOrder],
         distinct: Option<&DistinctTree>,
         on: &[usize],
     ) -> Result<Relation> {
@@ -200,7 +200,7 @@ impl Binder<'_> {
         plan: LogicalPlan,
         columns: &[Output],
         on: &[usize],
-        order: &[OrderPlace],
+        order: &[OutputOrder],
     ) -> Result<LogicalPlan> {
         let leading = order.iter().take_while(|(at, ..)| on.contains(at)).count();
         if leading < order.len()
@@ -226,7 +226,7 @@ impl Binder<'_> {
     ) -> Result<LogicalPlan> {
         let mut keys = Vec::new();
         let mut position = |value: &TypedExpr| {
-            Ok(place_among(resolve::settle_unknown(&self.cx(), value.clone())?, &mut keys))
+            Ok(index_among(resolve::settle_unknown(&self.cx(), value.clone())?, &mut keys))
         };
         let order = parts.order.iter().map(|(item, descending, nulls)| {
             Ok((position(item.value(&parts.outputs))?, *descending, *nulls))
@@ -240,15 +240,15 @@ impl Binder<'_> {
     }
 }
 
-/// The place of a value among outputs, to which it is added if it is new.
-fn place_among(value: TypedExpr, outputs: &mut Vec<Output>) -> usize {
+/// The index of a value among outputs, to which it is added if it is new.
+fn index_among(value: TypedExpr, outputs: &mut Vec<Output>) -> usize {
     outputs.iter().position(|output| output.value.expr == value.expr).unwrap_or_else(|| {
         outputs.push(Output { name: String::new(), value, origin: None });
         outputs.len() - 1
     })
 }
 
-/// What rows are sorted or told apart by has one collation.
+/// A value by which rows are sorted or distinguished has one collation.
 fn refuse_conflicts(outputs: &[Output], positions: impl Iterator<Item = usize>) -> Result<()> {
     for at in positions {
         outputs[at].value.collation.in_one_column(Derivation::Default, false)?;

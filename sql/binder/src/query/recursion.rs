@@ -13,9 +13,9 @@ use crate::context::ctes::{definition, in_order_of_need, named, names, reference
 use crate::error::{BindError, Result};
 use crate::query::row_order::called;
 
-/// A place where a query may not name itself.
+/// The context of a self-reference; most contexts do not allow one.
 #[derive(Clone, Copy, PartialEq)]
-enum Place {
+enum ReferenceContext {
     /// One where it may.
     Fine,
     NonRecursiveTerm,
@@ -25,7 +25,7 @@ enum Place {
     Except,
 }
 
-impl Place {
+impl ReferenceContext {
     fn words(self) -> &'static str {
         match self {
             Self::Fine => "more than once",
@@ -37,13 +37,13 @@ impl Place {
         }
     }
 
-    /// The place of a part that is a worse one.
+    /// The context of a nested part, which may be more restrictive.
     fn or(self, worse: Self) -> Self {
         if self == Self::Fine { worse } else { self }
     }
 }
 
-/// Looks for the places where one query names itself.
+/// Searches one query for self-references.
 struct Search<'b, 'a> {
     binder: &'b Binder<'a>,
     name: &'b str,
@@ -89,8 +89,8 @@ impl Binder<'_> {
                 .error_at(&cte.alias.name, BindError::new(SqlState::INVALID_RECURSION, message)));
         };
         let mut search = Search { binder: self, name: &name, found: 0 };
-        search.body(left, Place::NonRecursiveTerm)?;
-        search.body(right, Place::Fine)?;
+        search.body(left, ReferenceContext::NonRecursiveTerm)?;
+        search.body(right, ReferenceContext::Fine)?;
         let query = &cte.query;
         let decoration = [
             (query.order_by.is_some(), "ORDER BY"),
@@ -115,73 +115,78 @@ impl Binder<'_> {
 }
 
 impl Search<'_, '_> {
-    /// A reference in a place.
-    fn reference(&mut self, ident: &Ident, position: Place) -> Result<()> {
+    /// Checks a self-reference in its context.
+    fn reference(&mut self, ident: &Ident, context: ReferenceContext) -> Result<()> {
         self.found += 1;
-        if position == Place::Fine && self.found == 1 {
+        if context == ReferenceContext::Fine && self.found == 1 {
             return Ok(());
         }
         let message = format!(
             "recursive reference to query \"{}\" must not appear {}",
             self.name,
-            position.words()
+            context.words()
         );
         Err(self.binder.error_at(ident, BindError::new(SqlState::INVALID_RECURSION, message)))
     }
 
     /// A part in which relations stand in subqueries alone.
-    fn expressions(&mut self, part: &impl Visit, position: Place) -> Result<()> {
+    fn expressions(&mut self, part: &impl Visit, context: ReferenceContext) -> Result<()> {
         match reference(part, self.name) {
-            Some(ident) => self.reference(&ident, position.or(Place::Subquery)),
+            Some(ident) => self.reference(&ident, context.or(ReferenceContext::Subquery)),
             None => Ok(()),
         }
     }
 
-    fn query(&mut self, query: &Query, position: Place) -> Result<()> {
+    fn query(&mut self, query: &Query, context: ReferenceContext) -> Result<()> {
         if definition(query, self.name).is_some() {
             return Ok(());
         }
         for cte in query.with.iter().flat_map(|with| &with.cte_tables) {
-            self.query(&cte.query, position)?;
+            self.query(&cte.query, context)?;
         }
-        self.body(&query.body, position)?;
-        self.expressions(&query.order_by, position)
+        self.body(&query.body, context)?;
+        self.expressions(&query.order_by, context)
     }
 
-    fn body(&mut self, body: &SetExpr, position: Place) -> Result<()> {
+    fn body(&mut self, body: &SetExpr, context: ReferenceContext) -> Result<()> {
         match body {
-            SetExpr::Select(select) => self.select(select, position),
-            SetExpr::Query(query) => self.query(query, position),
+            SetExpr::Select(select) => self.select(select, context),
+            SetExpr::Query(query) => self.query(query, context),
             SetExpr::SetOperation { left, op, set_quantifier, right } => {
                 let all = *set_quantifier == SetQuantifier::All;
                 let (on_left, on_right) = match op {
-                    SetOperator::Union => (position, position),
-                    SetOperator::Intersect if all => {
-                        (position.or(Place::Intersect), position.or(Place::Intersect))
-                    }
-                    SetOperator::Intersect => (position, position),
+                    SetOperator::Union => (context, context),
+                    SetOperator::Intersect if all => (
+                        context.or(ReferenceContext::Intersect),
+                        context.or(ReferenceContext::Intersect),
+                    ),
+                    SetOperator::Intersect => (context, context),
                     SetOperator::Except | SetOperator::Minus => (
-                        if all { position.or(Place::Except) } else { position },
-                        position.or(Place::Except),
+                        if all { context.or(ReferenceContext::Except) } else { context },
+                        context.or(ReferenceContext::Except),
                     ),
                 };
                 self.body(left, on_left)?;
                 self.body(right, on_right)
             }
-            other => self.expressions(other, position),
+            other => self.expressions(other, context),
         }
     }
 
-    fn select(&mut self, select: &Select, position: Place) -> Result<()> {
+    fn select(&mut self, select: &Select, context: ReferenceContext) -> Result<()> {
         let before = self.found;
-        self.expressions(&select.projection, position)?;
-        select.from.iter().try_for_each(|item| self.item(item, position))?;
-        self.expressions(&select.selection, position)?;
-        self.expressions(&select.group_by, position)?;
-        self.expressions(&select.having, position)?;
+        self.expressions(&select.projection, context)?;
+        select.from.iter().try_for_each(|item| self.item(item, context))?;
+        self.expressions(&select.selection, context)?;
+        self.expressions(&select.group_by, context)?;
+        self.expressions(&select.having, context)?;
         let is_direct = select.from.iter().any(|item| {
-            let factors = std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation));
-            factors.into_iter().any(|factor| matches!(factor, TableFactor::Table { name, .. } if named(name, self.name).is_some()))
+            let factors =
+                std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation));
+            factors.into_iter().any(|factor| {
+                matches!(factor, TableFactor::Table { name, .. }
+                    if named(name, self.name).is_some())
+            })
         });
         match called(select, resolve::is_aggregate).filter(|_| is_direct && self.found > before) {
             Some(ident) => {
@@ -195,7 +200,7 @@ impl Search<'_, '_> {
         }
     }
 
-    fn item(&mut self, item: &TableWithJoins, position: Place) -> Result<()> {
+    fn item(&mut self, item: &TableWithJoins, context: ReferenceContext) -> Result<()> {
         let misses_left = |operator: &JoinOperator| {
             matches!(
                 operator,
@@ -208,33 +213,36 @@ impl Search<'_, '_> {
                 JoinOperator::Left(_) | JoinOperator::LeftOuter(_) | JoinOperator::FullOuter(_)
             )
         };
-        let of_left = |behind: usize| {
-            let is_missed =
-                item.joins[behind..].iter().any(|join| misses_left(&join.join_operator));
-            if is_missed { position.or(Place::OuterJoin) } else { position }
+        let of_left = |start: usize| {
+            let is_missed = item.joins[start..].iter().any(|join| misses_left(&join.join_operator));
+            if is_missed { context.or(ReferenceContext::OuterJoin) } else { context }
         };
         self.factor(&item.relation, of_left(0))?;
         for (at, join) in item.joins.iter().enumerate() {
             let there = of_left(at + 1);
             self.factor(
                 &join.relation,
-                if misses_right(&join.join_operator) { there.or(Place::OuterJoin) } else { there },
+                if misses_right(&join.join_operator) {
+                    there.or(ReferenceContext::OuterJoin)
+                } else {
+                    there
+                },
             )?;
-            self.expressions(&join.join_operator, position)?;
+            self.expressions(&join.join_operator, context)?;
         }
         Ok(())
     }
 
-    fn factor(&mut self, factor: &TableFactor, position: Place) -> Result<()> {
+    fn factor(&mut self, factor: &TableFactor, context: ReferenceContext) -> Result<()> {
         match factor {
             TableFactor::Table { name, .. } => {
-                named(name, self.name).map_or(Ok(()), |ident| self.reference(ident, position))
+                named(name, self.name).map_or(Ok(()), |ident| self.reference(ident, context))
             }
-            TableFactor::Derived { subquery, .. } => self.query(subquery, position),
+            TableFactor::Derived { subquery, .. } => self.query(subquery, context),
             TableFactor::NestedJoin { table_with_joins, .. } => {
-                self.item(table_with_joins, position)
+                self.item(table_with_joins, context)
             }
-            other => self.expressions(other, position),
+            other => self.expressions(other, context),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Queries that lock the rows that they give: SELECT … FOR UPDATE.
 //!
 //! Such a query is carried out before the statement that it stands in ([`BoundLocking`]), wherever
-//! it stands: its plan gives the rows in order, with what tells which row of a table it is; whoever
+//! it stands: its plan gives the rows in order, with each table row's identity; whoever
 //! executes it locks them one after the other, until there are as many as LIMIT wants. In the
 //! statement's own plan a scan of [`LockedRows`] stands for the result. One that needs rows of the
 //! statement is called by its plan instead.
@@ -52,7 +52,7 @@ impl TableSource for LockedRows {
 }
 
 impl Binder<'_> {
-    /// Binds a query with locking clauses, and puts its result in the place of a plan.
+    /// Binds a query with locking clauses, and puts its result in place of a plan.
     pub(crate) fn locking_query(
         &self,
         query: &Query,
@@ -73,7 +73,7 @@ impl Binder<'_> {
                 ));
             }
             SetExpr::Query(inner) => {
-                let whole = super::with_clauses_behind(inner, query)?;
+                let whole = super::with_outer_clauses(inner, query)?;
                 let with = whole.with.clone().or_else(|| query.with.clone());
                 return self.locking_query(&Query { with, ..whole }, outer, ctes);
             }
@@ -102,7 +102,7 @@ impl Binder<'_> {
         let names = self.locked_names.replace(names);
         let bound = self.select_with_rows(select, query, outer, ctes, first, |scope| {
             let rows = self.lock_targets(scope, select, &clauses, &mut locks)?;
-            // What a cursor keeps of each, and then all that tells which row it is.
+            // What a cursor keeps of each, and then the row's full identity.
             let of_cursor = |row: &[Output]| [row[0].clone(), row[2].clone()];
             let keys: Vec<Output> = if with_keys {
                 rows.chunks(ROW_IDENTITY).flat_map(of_cursor).collect()
@@ -119,7 +119,7 @@ impl Binder<'_> {
             relation = self.limit_by_number(relation, limit.take(), offset.take(), true)?;
         }
         relation.columns.truncate(relation.columns.len() - ROW_IDENTITY * locks.len());
-        self.place_locked_rows(relation, locks, [limit, offset], outer)
+        self.substitute_locked_rows(relation, locks, [limit, offset], outer)
     }
 
     /// Binds something only to look at it: the locking queries in it are not carried out.
@@ -140,7 +140,7 @@ impl Binder<'_> {
             && (names.is_empty() || shown.is_some_and(|shown| names.contains(&shown)))
     }
 
-    fn place_locked_rows(
+    fn substitute_locked_rows(
         &self,
         relation: Relation,
         locks: Vec<BoundRowLock>,
@@ -236,7 +236,7 @@ impl Binder<'_> {
             as_row: None,
         };
         let (plan, rows) = self.unnest(one_row(), vec![set], false)?;
-        let fields = super::select::row_outputs(&rows[0].value)?;
+        let fields = super::select_list::row_outputs(&rows[0].value)?;
         let outputs = fields
             .into_iter()
             .zip(columns)
@@ -244,7 +244,7 @@ impl Binder<'_> {
         self.project(plan, outputs.collect())
     }
 
-    /// What is locked; answers the columns that tell which rows these are: a [`RowIdentity`] for
+    /// What is locked; returns the columns that identify these rows: a [`RowIdentity`] for
     /// each lock.
     fn lock_targets(
         &self,
@@ -350,12 +350,13 @@ fn not_allowed(clause: &str, with: &str) -> BindError {
     )
 }
 
-/// What tells the clauses of a SELECT; aggregates and the like are found when it is bound.
+/// Checks the clauses of a SELECT; aggregates and the like are found when it is bound.
 fn check_select(select: &Select, clause: &str) -> Result<()> {
     if matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_))) {
         return Err(not_allowed(clause, "DISTINCT clause"));
     }
-    if !matches!(&select.group_by, GroupByExpr::Expressions(items, modifiers) if items.is_empty() && modifiers.is_empty())
+    if !matches!(&select.group_by, GroupByExpr::Expressions(items, modifiers)
+        if items.is_empty() && modifiers.is_empty())
     {
         return Err(not_allowed(clause, "GROUP BY clause"));
     }
@@ -452,5 +453,8 @@ fn is_derived(select: &Select, name: &str) -> bool {
     let factors = select.from.iter().flat_map(|item| {
         std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation))
     });
-    factors.into_iter().any(|factor| matches!(factor, TableFactor::Derived { alias: Some(alias), .. } if ident_name(&alias.name) == name))
+    factors.into_iter().any(|factor| {
+        matches!(factor, TableFactor::Derived { alias: Some(alias), .. }
+            if ident_name(&alias.name) == name)
+    })
 }

@@ -15,27 +15,22 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Window};
 use functions::resolve::{self, AggregateCall};
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
-    Distinct as DistinctTree, Expr as Tree, OrderBy, Query, Select, SelectItem,
-    SelectItemQualifiedWildcardKind,
+    Distinct as DistinctTree, Expr as Tree, GroupByExpr, OrderBy, Query, Select, SelectItem,
 };
-use syntax::ident::ident_name;
-use syntax::rewrite::NO_COLUMN;
 
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::{Collected, Environment};
-use crate::context::outer_references::outer_reference;
 use crate::context::placeholders::{SET, WINDOW, has_set, placeholders, replace_placeholders};
 use crate::context::relation::{Output, Relation, filter, result_column};
-use crate::context::scope::{Scope, ScopeColumn};
-use crate::context::sort_keys::{direction, sorted_by, tells_order};
+use crate::context::scope::Scope;
+use crate::context::sort_keys::{depends_on_order, direction, sorted_by};
 use crate::error::{BindError, Result};
-use crate::expr::unnested;
 use crate::query::grouping::Grouping;
 use crate::query::order_expressions;
 use crate::query::row_order::called;
 
-/// One ORDER BY item, bound: an output column by place, or an expression of its own.
+/// One ORDER BY item, bound: an output column by index, or an expression of its own.
 pub(crate) enum OrderItem {
     Output(usize),
     Value(TypedExpr),
@@ -78,7 +73,7 @@ impl Binder<'_> {
     }
 
     /// A SELECT for a locking clause (worded `clause`): the columns that `rows` chooses stand
-    /// behind its own.
+    /// after its own.
     pub(crate) fn select_with_rows(
         &self,
         select: &Select,
@@ -114,14 +109,8 @@ impl Binder<'_> {
         };
         let outputs = self.select_list(&select.projection, &env)?;
         if let Some(condition) = &select.selection {
-            plan = filter(
-                plan,
-                self.condition(
-                    condition,
-                    &Environment::new(&source.scope, outer, ctes, "WHERE").filtering(),
-                    "WHERE",
-                )?,
-            )?;
+            let env = Environment::new(&source.scope, outer, ctes, "WHERE").filtering();
+            plan = filter(plan, self.condition(condition, &env, "WHERE")?)?;
         }
         let mut parts = self.expressions(
             select,
@@ -159,16 +148,7 @@ impl Binder<'_> {
             plan = self.with_sets(plan, &mut parts)?.0;
         }
         if !parts.windows.is_empty() {
-            let mut calls = Vec::new();
-            let positions: Vec<usize> = parts
-                .windows
-                .drain(..)
-                .map(|call| crate::expr::aggregates::place_among(call, &mut calls))
-                .collect();
-            let results: Vec<Expr> =
-                positions.iter().map(|at| Expr::Column(result_column(&calls[*at]))).collect();
-            plan = window_plan(plan, calls)?;
-            parts.rewrite(|value| replace_placeholders(value, WINDOW, &results))?;
+            plan = with_windows(plan, &mut parts)?;
         }
         plan = parts.export(plan)?;
         let mut distinct = select.distinct.as_ref();
@@ -176,17 +156,27 @@ impl Binder<'_> {
             if parts.is_distinct_before_sets() {
                 (plan, distinct) = (self.first_of_each(plan, &mut parts)?, None);
             }
-            plan = self.with_sets(plan, &mut parts)?.0;
             let with_ties = query.is_some_and(super::limit::has_ties);
-            if !parts.order.is_empty() && distinct.is_none() && !with_ties {
-                // The rows of one call keep their order through the sort.
-                let number;
-                (plan, number) =
-                    self.with_number(plan, self.row_number(Vec::new(), Vec::new())?)?;
-                parts.order.push((OrderItem::Value(number), false, false));
-            }
+            plan = self.with_ordered_sets(plan, &mut parts, distinct.is_none() && !with_ties)?;
         }
         self.finish(plan, parts, distinct, keeps_open)
+    }
+
+    /// Adds the set-returning functions of the select list. With `is_stable`, the rows of one call
+    /// keep their order through the sort.
+    fn with_ordered_sets(
+        &self,
+        plan: LogicalPlan,
+        parts: &mut Expressions,
+        is_stable: bool,
+    ) -> Result<LogicalPlan> {
+        let plan = self.with_sets(plan, parts)?.0;
+        if parts.order.is_empty() || !is_stable {
+            return Ok(plan);
+        }
+        let (plan, number) = self.with_number(plan, self.row_number(Vec::new(), Vec::new())?)?;
+        parts.order.push((OrderItem::Value(number), false, false));
+        Ok(plan)
     }
 
     /// The plan with the result of a window function as one more column, under a name of its own.
@@ -244,20 +234,21 @@ impl Binder<'_> {
         Ok((plan, results))
     }
 
-    /// The rows of FROM; when an aggregate tells their order, with that.
+    /// The rows of FROM, with their order if an aggregate depends on it.
     fn with_row_order(
         &self,
         select: &Select,
         plan: LogicalPlan,
     ) -> Result<(LogicalPlan, Collected)> {
         let is_one = matches!(select.from.as_slice(), [item] if item.joins.is_empty());
-        let numbered = if is_one && called(select, tells_order).is_some() {
+        let numbered = if is_one && called(select, depends_on_order).is_some() {
             self.numbered_by_sort(&plan)?
         } else {
             None
         };
         let (numbered, row_order) = numbered.unzip();
-        let has_groups = matches!(&select.group_by, sqlparser::ast::GroupByExpr::Expressions(items, _) if !items.is_empty());
+        let has_groups = matches!(&select.group_by, GroupByExpr::Expressions(items, _)
+            if !items.is_empty());
         Ok((numbered.unwrap_or(plan), Collected { row_order, has_groups, ..Collected::default() }))
     }
 
@@ -335,164 +326,6 @@ impl Binder<'_> {
         })
     }
 
-    /// The output columns of a select list.
-    pub(crate) fn select_list(
-        &self,
-        items: &[SelectItem],
-        env: &Environment<'_>,
-    ) -> Result<Vec<Output>> {
-        let star = |column: &ScopeColumn| Output {
-            name: column.name.clone(),
-            value: column.value.clone(),
-            origin: column.origin,
-        };
-        let mut outputs = Vec::with_capacity(items.len());
-        for item in items {
-            match item {
-                SelectItem::Wildcard(options) => {
-                    let position = options.wildcard_token.0.span.start;
-                    if env.scope.tables.is_empty() {
-                        let error = BindError::new(
-                            SqlState::SYNTAX_ERROR,
-                            "SELECT * with no tables specified is not valid",
-                        );
-                        return Err(error.at(syntax::position::position_of(position, self.source)));
-                    }
-                    env.scope.star().for_each(|column| {
-                        self.note_place(&column.value.expr, position, env);
-                        self.note_read(column);
-                    });
-                    outputs.extend(env.scope.star().map(star));
-                }
-                SelectItem::QualifiedWildcard(
-                    SelectItemQualifiedWildcardKind::ObjectName(name),
-                    options,
-                ) => {
-                    let parts = syntax::ident::name_parts(name)?;
-                    let (schema, table) = match parts.as_slice() {
-                        [table] => (None, table),
-                        [schema, table] | [_, schema, table] => (Some(schema.as_str()), table),
-                        [_, _, _, _, ..] => {
-                            let message = format!(
-                                "improper qualified name (too many dotted names): {}.*",
-                                parts.join(".")
-                            );
-                            return Err(BindError::new(SqlState::SYNTAX_ERROR, message));
-                        }
-                        [] => continue,
-                    };
-                    match env.scope.table(schema, table)? {
-                        Some(found) => {
-                            if let Some(ident) = name.0.first().and_then(|part| part.as_ident()) {
-                                found.columns.iter().for_each(|column| {
-                                    self.note_place(&column.value.expr, ident.span.start, env)
-                                });
-                            }
-                            // What a CYCLE or SEARCH clause leaves out.
-                            let excepted = options.opt_except.iter().flat_map(|e| {
-                                std::iter::once(&e.first_element).chain(&e.additional_elements)
-                            });
-                            let excepted: Vec<String> = excepted.map(ident_name).collect();
-                            found.columns.iter().for_each(|column| self.note_read(column));
-                            outputs.extend(
-                                found
-                                    .columns
-                                    .iter()
-                                    .filter(|column| !excepted.contains(&column.name))
-                                    .map(star),
-                            );
-                        }
-                        None => outputs.extend(self.outer_star(&parts, (schema, table), env)?),
-                    }
-                }
-                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(tree), _) => {
-                    outputs.extend(row_outputs(&self.expanded_row(tree, env)?)?);
-                }
-                SelectItem::UnnamedExpr(Tree::Identifier(ident)) if ident.value == NO_COLUMN => {}
-                SelectItem::UnnamedExpr(tree)
-                    if let Tree::QualifiedWildcard(name, _) = unnested(tree) =>
-                {
-                    let item = SelectItem::QualifiedWildcard(
-                        SelectItemQualifiedWildcardKind::ObjectName(name.clone()),
-                        Default::default(),
-                    );
-                    outputs.extend(self.select_list(&[item], env)?);
-                }
-                SelectItem::ExprWithAliases { .. } => {
-                    return Err(BindError::unsupported("several names for one column"));
-                }
-                SelectItem::UnnamedExpr(tree) => match crate::expr::rows::starred(tree) {
-                    Some(row) => outputs.extend(row_outputs(&self.expanded_row(&row, env)?)?),
-                    None => outputs.push(named_by_subquery(self.output(
-                        tree,
-                        syntax::output_name::of(tree),
-                        env,
-                    )?)),
-                },
-                SelectItem::ExprWithAlias { expr, alias } => {
-                    outputs.push(self.output(expr, ident_name(alias), env)?)
-                }
-            }
-        }
-        Ok(outputs)
-    }
-
-    /// The columns of `t.*` where `t` is no FROM item of this query.
-    fn outer_star(
-        &self,
-        name: &[String],
-        (schema, table): (Option<&str>, &str),
-        env: &Environment<'_>,
-    ) -> Result<Vec<Output>> {
-        let is_own_column = name.len() == 1 && env.scope.column(table)?.is_some();
-        for around in
-            std::iter::successors(env.outer, |level| level.outer).filter(|_| !is_own_column)
-        {
-            let Some(found) = around.scope.table(schema, table)? else { continue };
-            let column = |column: &ScopeColumn| {
-                self.note_read(column);
-                let value = TypedExpr {
-                    expr: outer_reference(column, around.scope),
-                    ..column.value.clone()
-                };
-                Output { name: column.name.clone(), value, origin: None }
-            };
-            return Ok(found.columns.iter().map(column).collect());
-        }
-        let row = self.starred_value(name, env)?.ok_or_else(|| self.missing_item(table, env))?;
-        row_outputs(&self.with_fields_read(row, None))
-    }
-
-    fn output(&self, tree: &Tree, name: String, env: &Environment<'_>) -> Result<Output> {
-        let value = self.expression(tree, env)?;
-        let is_unique = |all: &&Collected| {
-            functions::effects::has_subquery(&value.expr)
-                || all.aggregates.borrow().iter().any(Expr::is_volatile)
-        };
-        if let Some(collected) = env.collected.filter(is_unique) {
-            collected.listed.borrow_mut().push((unnested(tree).clone(), value.clone()));
-        }
-        let origin = match &value.expr {
-            Expr::Column(_) => env
-                .scope
-                .tables
-                .iter()
-                .flat_map(|t| &t.columns)
-                .find(|c| c.value.expr == value.expr)
-                .and_then(|c| c.origin),
-            _ => None,
-        };
-        Ok(Output { name, value, origin })
-    }
-
-    /// An expression that may repeat an item of the select list.
-    pub(crate) fn listed_or_new(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
-        let listed = env.collected.and_then(|all| {
-            all.listed.borrow().iter().find(|(item, _)| item == unnested(tree)).cloned()
-        });
-        listed.map_or_else(|| self.expression(tree, env), |(_, value)| Ok(value))
-    }
-
     /// An ORDER BY item means an output column by name or number, or else an expression over the
     /// rows.
     fn order_item(
@@ -517,7 +350,7 @@ impl Binder<'_> {
 }
 
 impl Expressions {
-    /// Set-returning functions come behind a sort that none of them is a key of, and so behind its
+    /// Set-returning functions come after a sort that none of them is a key of, and so after its
     /// DISTINCT ON.
     fn is_distinct_before_sets(&self) -> bool {
         let mut keys =
@@ -559,31 +392,6 @@ impl Expressions {
         }
         Ok(())
     }
-}
-
-/// A subquery goes by its column's name, which the text does not tell where that is a star.
-fn named_by_subquery(output: Output) -> Output {
-    let (Expr::ScalarSubquery(query), "?column?") = (&output.value.expr, &*output.name) else {
-        return output;
-    };
-    match query
-        .subquery
-        .schema()
-        .field(0)
-        .name()
-        .split_once(functions::typed_expr::PLAN_NAME_SEPARATOR)
-    {
-        Some((name, _)) if !name.is_empty() => Output { name: name.to_owned(), ..output },
-        _ => output,
-    }
-}
-
-/// The columns of a row as output columns.
-pub(crate) fn row_outputs(row: &TypedExpr) -> Result<Vec<Output>> {
-    Ok(crate::expr::rows::fields(row)?
-        .into_iter()
-        .map(|(name, value)| Output { name, value, origin: None })
-        .collect())
 }
 
 /// Window functions on a plan; those with the same partitions and order are computed together.
@@ -673,4 +481,19 @@ fn reject_foreign_clauses(select: &Select) -> Result<()> {
         Some((_, name)) => Err(BindError::unsupported(name)),
         None => Ok(()),
     }
+}
+
+/// Adds the window functions to the plan, and replaces their placeholders with the results.
+fn with_windows(plan: LogicalPlan, parts: &mut Expressions) -> Result<LogicalPlan> {
+    let mut calls = Vec::new();
+    let positions: Vec<usize> = parts
+        .windows
+        .drain(..)
+        .map(|call| crate::expr::aggregates::index_among(call, &mut calls))
+        .collect();
+    let results: Vec<Expr> =
+        positions.iter().map(|at| Expr::Column(result_column(&calls[*at]))).collect();
+    let plan = window_plan(plan, calls)?;
+    parts.rewrite(|value| replace_placeholders(value, WINDOW, &results))?;
+    Ok(plan)
 }

@@ -316,7 +316,7 @@ impl Binder<'_> {
                 only.value = self.in_domain(only.value.clone(), &only.value.ty.into(), false)?;
             }
             if only.value.ty.row_definition().is_some() {
-                columns = super::select::row_outputs(&only.value)?;
+                columns = super::select_list::row_outputs(&only.value)?;
             }
         }
         for (column, (_, named)) in columns.iter_mut().zip(&call.definitions).filter(|_| checks) {

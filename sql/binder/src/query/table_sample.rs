@@ -61,7 +61,7 @@ impl Binder<'_> {
             Scalar::Float4,
             "TABLESAMPLE",
         )?))?;
-        let chance = match seed {
+        let random = match seed {
             None => resolve::call(&cx, "random", Vec::new(), false)?,
             Some(seed) => {
                 let key = TypedExpr::new(
@@ -70,17 +70,17 @@ impl Binder<'_> {
                 );
                 let seed =
                     self.once(resolve::sample_seed(argument(seed, Scalar::Float8, "REPEATABLE")?))?;
-                self.chance_of(key, self.cast_to(seed, Scalar::Text.into())?)?
+                self.seeded_random(key, self.cast_to(seed, Scalar::Text.into())?)?
             }
         };
         let hundred = resolve::literal(&Datum::Float8(100.0), Scalar::Float8.into());
-        let scaled = resolve::binary_operator(&cx, "*", chance, hundred)?;
+        let scaled = resolve::binary_operator(&cx, "*", random, hundred)?;
         let taken = resolve::binary_operator(&cx, "<", scaled, percent)?;
         Ok(Source { plan: filter(source.plan, taken.expr)?, scope: source.scope })
     }
 
     /// A number from 0 to 1 that a row always has for a seed.
-    fn chance_of(&self, key: TypedExpr, seed: TypedExpr) -> Result<TypedExpr> {
+    fn seeded_random(&self, key: TypedExpr, seed: TypedExpr) -> Result<TypedExpr> {
         let cx = self.cx();
         let text =
             |value: &str| resolve::literal(&Datum::Text(value.to_owned()), Scalar::Text.into());

@@ -1,11 +1,11 @@
-//! Fences around rows that somebody may not see.
+//! Security barriers around rows that the current role may not see.
 //!
-//! What users have made may tell of the rows that it sees, and so may functions that do more than
+//! User-defined code may leak the rows that it sees, and so may functions that do more than
 //! compute. So nothing that stands above a table's policies, or above a view with
-//! `security_barrier`, is computed for rows that these leave out: a fence keeps it from being moved
-//! beneath. Binding puts one around each of them. Only once the statement is bound is it known what
-//! stands above: then a fence goes that keeps off nothing, for it would keep conditions from the
-//! table's key and indexes too.
+//! `security_barrier`, is computed for rows that these leave out: a barrier keeps it from being
+//! moved beneath. Binding puts one around each of them. Only once the statement is bound is it
+//! known what stands above: then a barrier that blocks nothing is removed, for it would keep
+//! conditions from the table's key and indexes too.
 
 use std::sync::Arc;
 
@@ -19,19 +19,19 @@ use crate::context::Binder;
 use crate::error::Result;
 
 impl Binder<'_> {
-    /// Nothing that stands above it is computed beneath it, as long as that may tell of rows.
-    pub(crate) fn fence(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        self.has_fences.set(true);
-        Ok(fenced(plan)?)
+    /// Adds a security barrier: nothing above it that may leak rows is computed beneath it.
+    pub(crate) fn security_barrier(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        self.has_barriers.set(true);
+        Ok(with_barrier(plan)?)
     }
 
-    /// Takes away the fences that keep off nothing.
-    pub(crate) fn settle_fences(
+    /// Removes the barriers that block nothing.
+    pub(crate) fn settle_barriers(
         &self,
         statement: &mut BoundStatement,
         locking: &mut [BoundLocking],
     ) -> Result<()> {
-        if !self.has_fences.get() {
+        if !self.has_barriers.get() {
             return Ok(());
         }
         locking.iter_mut().flat_map(BoundLocking::plans).try_for_each(settle)?;
@@ -40,11 +40,11 @@ impl Binder<'_> {
 }
 
 /// A limit that no table reaches: no condition is moved through a limit.
-fn fenced(plan: LogicalPlan) -> PlanResult<LogicalPlan> {
+fn with_barrier(plan: LogicalPlan) -> PlanResult<LogicalPlan> {
     LogicalPlanBuilder::from(plan).limit_by_expr(None, Some(lit(i64::MAX)))?.build()
 }
 
-/// What is within a fence.
+/// The input of a barrier, if the plan is one.
 fn within(plan: &LogicalPlan) -> Option<&Arc<LogicalPlan>> {
     match plan {
         LogicalPlan::Limit(Limit { skip: None, fetch: Some(fetch), input })
@@ -61,58 +61,58 @@ fn settle(plan: &mut LogicalPlan) -> Result<()> {
     Ok(())
 }
 
-/// The plan with those fences alone that keep something off; `tells`: something above it may tell
-/// of rows.
-fn settled(plan: LogicalPlan, tells: bool) -> PlanResult<LogicalPlan> {
+/// The plan with only the barriers that block something; `leaks`: something above it may leak
+/// rows.
+fn settled(plan: LogicalPlan, leaks: bool) -> PlanResult<LogicalPlan> {
     if let Some(inner) = within(&plan) {
         let inner = settled(LogicalPlan::clone(inner), false)?;
-        return if tells { fenced(inner) } else { Ok(inner) };
+        return if leaks { with_barrier(inner) } else { Ok(inner) };
     }
-    let tells = tells || node_tells(&plan)?;
-    let plan = if tells { with_harmless_within(plan)? } else { plan };
-    let plan = plan.map_subqueries(|subquery| settled(subquery, tells).map(Transformed::yes))?.data;
-    Ok(plan.map_children(|child| settled(child, tells).map(Transformed::yes))?.data)
+    let leaks = leaks || node_leaks(&plan)?;
+    let plan = if leaks { with_harmless_within(plan)? } else { plan };
+    let plan = plan.map_subqueries(|subquery| settled(subquery, leaks).map(Transformed::yes))?.data;
+    Ok(plan.map_children(|child| settled(child, leaks).map(Transformed::yes))?.data)
 }
 
-/// Conditions right above a fence that tell nothing go beneath it, where they choose the way to the
-/// rows.
+/// Leakproof conditions directly above a barrier move beneath it, where they can determine the
+/// access path.
 fn with_harmless_within(plan: LogicalPlan) -> PlanResult<LogicalPlan> {
     let LogicalPlan::Filter(filter) = &plan else { return Ok(plan) };
     let Some(inner) = within(&filter.input) else { return Ok(plan) };
     let is_harmless = |expr: &Expr| {
-        !tells(expr) && !functions::effects::has_subquery(expr) && !expr.contains_outer()
+        !expr_leaks(expr) && !functions::effects::has_subquery(expr) && !expr.contains_outer()
     };
     let (harmless, others): (Vec<Expr>, Vec<Expr>) =
         split_conjunction_owned(filter.predicate.clone()).into_iter().partition(is_harmless);
     let Some(harmless) = conjunction(harmless) else { return Ok(plan) };
-    let fence = fenced(LogicalPlan::Filter(Filter::try_new(harmless, Arc::clone(inner))?))?;
+    let barrier = with_barrier(LogicalPlan::Filter(Filter::try_new(harmless, Arc::clone(inner))?))?;
     match conjunction(others) {
-        Some(others) => Filter::try_new(others, Arc::new(fence)).map(LogicalPlan::Filter),
-        None => Ok(fence),
+        Some(others) => Filter::try_new(others, Arc::new(barrier)).map(LogicalPlan::Filter),
+        None => Ok(barrier),
     }
 }
 
-/// Whether something that a node computes by itself, or in its subqueries, may tell of rows.
-fn node_tells(plan: &LogicalPlan) -> PlanResult<bool> {
+/// Whether something that a node computes by itself, or in its subqueries, may leak rows.
+fn node_leaks(plan: &LogicalPlan) -> PlanResult<bool> {
     let mut found = false;
     plan.apply_expressions(|expr| {
-        found |= tells(expr);
+        found |= expr_leaks(expr);
         expr.apply(|part| {
             found |= functions::effects::subquery_of(part)
-                .is_some_and(|subquery| plan_tells(&subquery.subquery));
+                .is_some_and(|subquery| plan_leaks(&subquery.subquery));
             Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         })
     })?;
     Ok(found)
 }
 
-fn plan_tells(plan: &LogicalPlan) -> bool {
-    plan.exists(node_tells).unwrap_or(true)
+fn plan_leaks(plan: &LogicalPlan) -> bool {
+    plan.exists(node_leaks).unwrap_or(true)
 }
 
-/// Whether an expression calls what a user has made, be it for an operator, a cast or a domain, or
+/// Whether an expression calls user-defined code, be it for an operator, a cast or a domain, or
 /// does more than compute.
-fn tells(expr: &Expr) -> bool {
+fn expr_leaks(expr: &Expr) -> bool {
     let does_more = |part: &Expr| Ok(part.is_volatile_node() && !functions::is_required_row(part));
     functions::routines::has_call(expr)
         || functions::domains::checks_by_routines(expr)

@@ -1,4 +1,4 @@
-//! What the statement that is being bound uses ([`crate::accesses`]).
+//! Records the accesses of the statement being bound ([`crate::accesses`]).
 
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -104,7 +104,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The columns that are written, by their places in what the statement sees.
+    /// The columns that are written, by their indexes in what the statement sees.
     pub(crate) fn note_written(
         &self,
         written: &RelationInfo,

@@ -161,7 +161,7 @@ impl Binder<'_> {
                 plan = filter(plan, condition)?;
             }
         }
-        self.fence(plan)
+        self.security_barrier(plan)
     }
 
     /// Makes the first of the values of new rows demand what the policies say of these, so that

@@ -1,5 +1,4 @@
-//! Views that are changed through: a change of a simple view's rows is one of the rows of the table
-//! beneath.
+//! Updatable views: DML on a simple view is applied to its base table.
 //!
 //! A view is simple when each of its rows is one row of one table, or of another simple view, and
 //! at least one of its columns is a column of it. What it shows is then put down as expressions
@@ -50,7 +49,7 @@ impl ViewChange {
         }
     }
 
-    /// The way in which the relation is used.
+    /// How the relation is accessed.
     pub(crate) fn access(self) -> AccessKind {
         match self {
             Self::Insert => AccessKind::Insert,
@@ -83,11 +82,11 @@ impl ViewChange {
 /// A column of a view over the row of the table.
 struct ViewColumn {
     value: TypedExpr,
-    /// The place of the table's column that it is.
+    /// The index of the table column that it refers to.
     position: Option<usize>,
 }
 
-/// A simple view as a way to change a table.
+/// A simple view as the target of DML on its table.
 pub(crate) struct ViewTarget {
     /// The table.
     pub(crate) base: Arc<RelationInfo>,
@@ -125,17 +124,21 @@ impl ViewTarget {
         self.columns.get(at).is_some_and(|column| column.position.is_some())
     }
 
-    /// The first `width` of the named places of the view, as places of the table.
-    pub(crate) fn positions(&self, named: &[Place], width: usize) -> Result<Vec<Place>> {
-        let position = |(number, position): (usize, &Place)| {
+    /// Maps the first `width` of the view's named targets to the table's columns.
+    pub(crate) fn positions(
+        &self,
+        named: &[InsertTarget],
+        width: usize,
+    ) -> Result<Vec<InsertTarget>> {
+        let position = |(number, position): (usize, &InsertTarget)| {
             let at = if number < width {
                 self.position(position.at, ViewChange::Insert)?
             } else {
                 position.at
             };
-            Ok(Place { at, ..position.clone() })
+            Ok(InsertTarget { at, ..position.clone() })
         };
-        let positions: Vec<Place> =
+        let positions: Vec<InsertTarget> =
             named.iter().enumerate().map(position).collect::<Result<_>>()?;
         self.refuse_twice(
             positions
@@ -225,7 +228,7 @@ impl ViewTarget {
             .collect()
     }
 
-    /// The view's columns in the place of the table's that were scanned; under the same name when
+    /// The view's columns in place of the table's that were scanned; under the same name when
     /// it is an alias.
     pub(crate) fn scope_table(
         &self,
@@ -272,7 +275,7 @@ impl ViewTarget {
             Some(condition) => crate::context::relation::filter(plan, condition)?,
             None => plan,
         };
-        if self.is_barrier { binder.fence(plan) } else { Ok(plan) }
+        if self.is_barrier { binder.security_barrier(plan) } else { Ok(plan) }
     }
 }
 
@@ -396,21 +399,7 @@ impl Binder<'_> {
         }
         let inner_conditions =
             beneath.as_ref().map(|b| b.conditions.as_slice()).unwrap_or_default();
-        let check = |(view, condition): &(String, Expr)| ViewCheck {
-            view: view.clone(),
-            condition: condition.clone(),
-        };
-        let checks = match view.check_option {
-            // Those beneath are checked first.
-            Some(CheckOption::Cascaded) => {
-                inner_conditions.iter().rev().chain(&conditions).map(check).collect()
-            }
-            Some(CheckOption::Local) => {
-                let inner = beneath.as_ref().map(|b| b.checks.clone()).unwrap_or_default();
-                inner.into_iter().chain(conditions.iter().map(check)).collect()
-            }
-            None => beneath.as_ref().map(|b| b.checks.clone()).unwrap_or_default(),
-        };
+        let checks = view_checks(view, &conditions, beneath.as_ref());
         conditions.extend(inner_conditions.iter().cloned());
         let shape = Arc::new(shape(info, &base, &columns));
         let is_barrier =
@@ -492,7 +481,7 @@ fn shape(info: &RelationInfo, base: &RelationInfo, columns: &[ViewColumn]) -> Re
     shape
 }
 
-/// The SELECT of a query that gives a row for each row that it reads; otherwise what is in the way.
+/// The SELECT of a query that gives a row for each row that it reads; otherwise the obstacle.
 fn simple_query(query: &Query) -> std::result::Result<&Select, &'static str> {
     let select = match query.body.as_ref() {
         SetExpr::Select(select) => select,
@@ -519,7 +508,7 @@ fn simple_query(query: &Query) -> std::result::Result<&Select, &'static str> {
 
 /// What an INSERT writes to: a column, or a column in a row of it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Place {
+pub(crate) struct InsertTarget {
     pub(crate) at: usize,
     /// What leads to a part of it.
     pub(crate) steps: Vec<Step>,
@@ -546,4 +535,28 @@ pub fn updatable_columns(
     let Some(query) = &info.view else { return Ok(Vec::new()) };
     let target = binder.view_target(info, query, ViewChange::Update)?;
     Ok((0..info.columns.len()).map(|at| target.is_updatable(at)).collect())
+}
+
+/// The checks of a view's CHECK OPTION, and those of the view `beneath` it.
+fn view_checks(
+    view: &ViewInfo,
+    conditions: &[(String, Expr)],
+    beneath: Option<&ViewTarget>,
+) -> Vec<ViewCheck> {
+    let inner_conditions = beneath.map(|b| b.conditions.as_slice()).unwrap_or_default();
+    let check = |(view, condition): &(String, Expr)| ViewCheck {
+        view: view.clone(),
+        condition: condition.clone(),
+    };
+    match view.check_option {
+        // Those beneath are checked first.
+        Some(CheckOption::Cascaded) => {
+            inner_conditions.iter().rev().chain(conditions).map(check).collect()
+        }
+        Some(CheckOption::Local) => {
+            let inner = beneath.map(|b| b.checks.clone()).unwrap_or_default();
+            inner.into_iter().chain(conditions.iter().map(check)).collect()
+        }
+        None => beneath.map(|b| b.checks.clone()).unwrap_or_default(),
+    }
 }

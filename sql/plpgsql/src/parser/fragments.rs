@@ -9,7 +9,7 @@ use crate::tokens::Kind;
 use crate::tree::{Fragment, IntoClause, Part, Query, Target, Targets, VariableId};
 
 impl Parser<'_> {
-    /// An expression up to one of these, which is taken too: its place among them.
+    /// An expression up to one of these, which is taken too: its index among them.
     pub(super) fn expression_until(&mut self, ends: &[&str]) -> Parsed<(Fragment, usize)> {
         self.until(ends, true)
     }
@@ -77,7 +77,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Expressions between commas up to one of these ends: its place among them.
+    /// Expressions between commas up to one of these ends: its index among them.
     pub(super) fn expressions_until(&mut self, ends: &[&str]) -> Parsed<(Vec<Fragment>, usize)> {
         let mut all = vec![","];
         all.extend(ends);
@@ -144,7 +144,7 @@ impl Parser<'_> {
         Ok(Target { variable, name: names.join("."), path })
     }
 
-    /// Behind a bracket: `i]`, or `low:high]`.
+    /// After an opening square bracket: `i]`, or `low:high]`.
     fn subscript(&mut self) -> Parsed<Part> {
         let low = if self.accepts(":") {
             None
@@ -167,7 +167,7 @@ impl Parser<'_> {
         Ok(targets)
     }
 
-    /// What stands behind INTO.
+    /// What follows INTO.
     pub(super) fn into(&mut self) -> Parsed<IntoClause> {
         let is_strict = self.accepts("strict");
         Ok(IntoClause { is_strict, targets: self.targets()? })

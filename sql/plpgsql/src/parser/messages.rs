@@ -158,7 +158,7 @@ impl Parser<'_> {
     }
 }
 
-/// As many arguments as there are places for them.
+/// As many arguments as there are placeholders for them.
 fn check_placeholders(format: &str, arguments: usize) -> Parsed<()> {
     let positions = format.replace("%%", "").matches('%').count();
     let what = match positions.cmp(&arguments) {

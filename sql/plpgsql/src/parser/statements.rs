@@ -1,4 +1,4 @@
-//! Which statement begins here.
+//! Parses a statement, dispatching on its first tokens.
 
 use common::error::Report;
 use common::sqlstate::SqlState;

@@ -21,7 +21,7 @@ fn names(statements: &[Statement]) -> Vec<&'static str> {
 }
 
 #[test]
-fn statements_are_told_apart() {
+fn statements_are_distinguished() {
     let program = parsed(
         "declare r record; a int[] := '{1}'; c cursor (n int) for select n; begin
            a[1] := 2; r.x = 3; select 1, 2 into a, r from t where into_ = 1; insert into t values \

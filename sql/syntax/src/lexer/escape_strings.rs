@@ -1,8 +1,8 @@
 //! Strings with backslashes, `E'…'`: what they say, and where they are wrong, in PostgreSQL's
 //! words.
 //!
-//! The tokenizer knows fewer escapes and tells no errors of them. It is given a text in which such
-//! strings hold nothing, as long as they were, and their values take their places in the tokens.
+//! The tokenizer knows fewer escapes and reports no errors in them. It is given a text in which
+//! such strings hold nothing, as long as they were, and their values replace them in the tokens.
 
 use std::borrow::Cow;
 
@@ -142,7 +142,7 @@ fn literals(text: &str, escapes: bool) -> Vec<Literal> {
     out
 }
 
-/// Whether a string behind this goes on with the one before it: there is a line's end, and nothing
+/// Whether a string after this goes on with the one before it: there is a line's end, and nothing
 /// but comments.
 fn goes_on(between: &str) -> bool {
     let says_nothing = |line: &str| {

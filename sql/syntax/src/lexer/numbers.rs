@@ -1,13 +1,13 @@
 //! Numbers with underscores between their digits, and integers of another radix: `1_000`, `0x1F`,
 //! `0o17`, `0b101`.
 //!
-//! They are written as in PostgreSQL 16; 15 has none. The tokenizer cuts them into several tokens,
-//! of which one is made again, in plain digits.
+//! They are written as in PostgreSQL 16; 15 has none. The tokenizer splits them into several
+//! tokens, of which one is made again, in plain digits.
 
 use num_bigint::BigUint;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
-use crate::position::Places;
+use crate::position::OffsetMap;
 
 /// The most digits of another radix; bringing them into ours takes quadratic time.
 const RADIX_DIGITS_MAX: usize = 10_000;
@@ -26,7 +26,7 @@ pub(crate) fn join(tokens: Vec<TokenWithSpan>, text: &str) -> Vec<TokenWithSpan>
         return tokens;
     }
     let (mut positions, mut joined, mut rest) =
-        (Places::new(text), Vec::with_capacity(tokens.len()), tokens.as_slice());
+        (OffsetMap::new(text), Vec::with_capacity(tokens.len()), tokens.as_slice());
     while let Some(first) = rest.first() {
         let whole =
             may_begin(rest).then(|| &text[positions.offset(first.span.start)..]).and_then(|text| {
@@ -61,7 +61,7 @@ fn number(text: &str) -> Option<(usize, String)> {
         _ => 10,
     };
     let is_digit = |at: usize| bytes.get(at).is_some_and(|byte| char::from(*byte).is_digit(radix));
-    let behind_digits = |mut at: usize| {
+    let after_digits = |mut at: usize| {
         while is_digit(at) || bytes.get(at) == Some(&b'_') && is_digit(at + 1) {
             at += 1;
         }
@@ -69,16 +69,16 @@ fn number(text: &str) -> Option<(usize, String)> {
     };
     let plain = |end: usize| text[..end].replace('_', "");
     if radix != 10 {
-        let end = Some(behind_digits(2)).filter(|end| *end <= RADIX_DIGITS_MAX)?;
+        let end = Some(after_digits(2)).filter(|end| *end <= RADIX_DIGITS_MAX)?;
         return Some((end, BigUint::parse_bytes(&plain(end).as_bytes()[2..], radix)?.to_string()));
     }
-    let mut end = behind_digits(0);
+    let mut end = after_digits(0);
     if bytes.get(end) == Some(&b'.') {
-        end = if is_digit(end + 1) { behind_digits(end + 1) } else { end + 1 };
+        end = if is_digit(end + 1) { after_digits(end + 1) } else { end + 1 };
     }
     if matches!(bytes.get(end), Some(b'e' | b'E')) {
         let exponent = end + 1 + usize::from(matches!(bytes.get(end + 1), Some(b'+' | b'-')));
-        end = if is_digit(exponent) { behind_digits(exponent) } else { end };
+        end = if is_digit(exponent) { after_digits(exponent) } else { end };
     }
     Some((end, plain(end)))
 }

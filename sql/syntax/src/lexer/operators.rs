@@ -1,5 +1,4 @@
-//! What an operator is: the longest run of characters that operators are made of, cut where
-//! PostgreSQL cuts it.
+//! Lexes operators: the longest run of operator characters, split where PostgreSQL splits it.
 //!
 //! `a->-1` is `a -> -1`, for an operator of several characters ends in a plus or a minus only if it
 //! also has one of the characters that no operator of the standard has; a comment ends it too. The
@@ -9,16 +8,16 @@ use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
 use crate::dialect::PartitaDialect;
 use crate::operator::{OWN, is_part};
-use crate::position::Places;
+use crate::position::OffsetMap;
 
 /// Makes one token of each operator, from one token on. Where a comment begins that was taken for a
-/// part of an operator, the tokens end; its place is answered.
+/// part of an operator, the tokens end; its position is returned.
 pub(crate) fn normalise(
     tokens: &mut Vec<TokenWithSpan>,
     first: usize,
     text: &str,
 ) -> Option<Location> {
-    let mut positions = Places::new(text);
+    let mut positions = OffsetMap::new(text);
     let mut at = first;
     while at < tokens.len() {
         let end = at + run_length(&tokens[at..]);
@@ -34,7 +33,7 @@ pub(crate) fn normalise(
         if comment.is_some() {
             tokens.truncate(at);
             tokens.extend(operators);
-            return comment.map(|column| behind(start, column));
+            return comment.map(|column| advanced(start, column));
         }
         tokens.splice(at..end, operators);
         at += count;
@@ -61,7 +60,7 @@ fn is_final(token: &Token) -> bool {
     )
 }
 
-/// Cuts a run of characters into operators.
+/// Splits a run of characters into operators.
 fn operators(mut run: &str, mut start: Location) -> Vec<TokenWithSpan> {
     let mut found = Vec::new();
     while !run.is_empty() {
@@ -71,7 +70,7 @@ fn operators(mut run: &str, mut start: Location) -> Vec<TokenWithSpan> {
         } else {
             run.trim_end_matches(['+', '-']).len().max(1)
         };
-        let end = behind(start, length);
+        let end = advanced(start, length);
         found.push(TokenWithSpan { token: token(&run[..length]), span: Span::new(start, end) });
         (run, start) = (&run[length..], end);
     }
@@ -86,7 +85,7 @@ fn token(operator: &str) -> Token {
     }
 }
 
-fn behind(start: Location, columns: usize) -> Location {
+fn advanced(start: Location, columns: usize) -> Location {
     Location::new(start.line, start.column + columns as u64)
 }
 
@@ -94,7 +93,7 @@ fn behind(start: Location, columns: usize) -> Location {
 mod tests {
     use super::*;
 
-    fn cut(run: &str) -> Vec<String> {
+    fn split(run: &str) -> Vec<String> {
         operators(run, Location::new(1, 1))
             .into_iter()
             .map(|token| token.token.to_string())
@@ -103,10 +102,10 @@ mod tests {
 
     #[test]
     fn operators_end_in_a_sign_only_beside_characters_of_their_own() {
-        assert_eq!(cut("->-"), ["->", "-"]);
-        assert_eq!(cut("=+-"), ["=", "+", "-"]);
-        assert_eq!(cut("!=-"), ["!=-"]);
-        assert_eq!(cut("==="), ["==="]);
+        assert_eq!(split("->-"), ["->", "-"]);
+        assert_eq!(split("=+-"), ["=", "+", "-"]);
+        assert_eq!(split("!=-"), ["!=-"]);
+        assert_eq!(split("==="), ["==="]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `U&'…'` and `U&"…"`, and the clause UESCAPE behind them.
+//! `U&'…'` and `U&"…"`, and the clause UESCAPE after them.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -43,7 +43,8 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result
 /// The text of `U&'…'` or `U&"…"`, whose three tokens stand side by side, and whether it is a name.
 fn escaped(tokens: &[TokenWithSpan], at: usize) -> Option<(String, bool)> {
     let [u, ampersand, text] = tokens.get(at..at + 3)? else { return None };
-    let is_u = matches!(&u.token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("u"));
+    let is_u = matches!(&u.token, Token::Word(word)
+        if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("u"));
     let side_by_side = u.span.end == ampersand.span.start && ampersand.span.end == text.span.start;
     match &text.token {
         _ if !is_u || !side_by_side || ampersand.token != Token::Ampersand => None,
@@ -61,7 +62,10 @@ fn escape_clause(
 ) -> Result<Option<(char, usize)>, Report> {
     let mut significant =
         (start..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)));
-    let is_word = |at: usize| matches!(&tokens[at].token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("uescape"));
+    let is_word = |at: usize| {
+        matches!(&tokens[at].token, Token::Word(word)
+            if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("uescape"))
+    };
     if !significant.next().is_some_and(is_word) {
         return Ok(None);
     }
@@ -88,7 +92,7 @@ fn escape_clause(
     }
 }
 
-/// The text, or what is wrong with it behind how many characters.
+/// The text, or an error with the number of characters that precede it.
 fn decoded(text: &str, escape: char) -> Result<String, (Report, u32)> {
     let position = |rest: &str| {
         u32::try_from(text[..text.len() - rest.len()].chars().count()).unwrap_or(u32::MAX)

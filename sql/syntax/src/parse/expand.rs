@@ -49,7 +49,7 @@ pub(crate) fn expand(tree: &mut impl VisitMut) -> Result<(), Report> {
 }
 
 /// A column that a clause adds.
-struct Added {
+struct AddedColumn {
     name: String,
     /// For the rows of the first part, over its columns as `l`.
     start: String,
@@ -120,7 +120,7 @@ fn expand_query(cte: &mut Cte, clauses: &str) -> Result<(), Report> {
         leave_out(&mut cte.query.body, &added);
     }
     if !cte.alias.columns.is_empty() {
-        let column = |column: &Added| TableAliasColumnDef {
+        let column = |column: &AddedColumn| TableAliasColumnDef {
             name: Ident::with_quote('"', &column.name),
             data_type: None,
         };
@@ -129,8 +129,8 @@ fn expand_query(cte: &mut Cte, clauses: &str) -> Result<(), Report> {
     Ok(())
 }
 
-/// Takes the added columns out of the `r.*` of the recursive part, where they stand behind it.
-fn leave_out(body: &mut SetExpr, added: &[Added]) {
+/// Takes the added columns out of the `r.*` of the recursive part, where they follow it.
+fn leave_out(body: &mut SetExpr, added: &[AddedColumn]) {
     let SetExpr::SetOperation { right, .. } = body else { return };
     let SetExpr::Select(step) = right.as_mut() else { return };
     let mut names = added.iter().map(|column| Ident::with_quote('"', &column.name));
@@ -142,9 +142,9 @@ fn leave_out(body: &mut SetExpr, added: &[Added]) {
     }
 }
 
-/// The columns of one clause, which is cut into its parts; `names` are the query's own, if they are
-/// known.
-fn added_columns(fields: &[&str], names: Option<&[String]>) -> Result<Vec<Added>, Report> {
+/// The columns of one clause, which is split into its parts; `names` are the query's own, if they
+/// are known.
+fn added_columns(fields: &[&str], names: Option<&[String]>) -> Result<Vec<AddedColumn>, Report> {
     let wrong = |message: String| Err(Report::new(SqlState::SYNTAX_ERROR, message));
     let (added, columns, kind) = match fields {
         ["cycle", mark, found, otherwise, path, columns @ ..] => {
@@ -153,21 +153,23 @@ fn added_columns(fields: &[&str], names: Option<&[String]>) -> Result<Vec<Added>
             let step = format!(
                 "CASE WHEN {on_right} = ANY (r.{positions}) THEN {found} ELSE {otherwise} END"
             );
-            let mark = Added { name: (*mark).to_owned(), start: (*otherwise).to_owned(), step };
+            let mark =
+                AddedColumn { name: (*mark).to_owned(), start: (*otherwise).to_owned(), step };
             let step = format!("array_append(r.{positions}, {on_right})");
-            let path = Added { name: (*path).to_owned(), start: format!("ARRAY[{on_left}]"), step };
+            let path =
+                AddedColumn { name: (*path).to_owned(), start: format!("ARRAY[{on_left}]"), step };
             (vec![mark, path], columns, "cycle")
         }
         ["depth", sequence, columns @ ..] => {
             let step = format!("array_append(r.{}, {})", quoted(sequence), row("r", "", columns));
             let start = format!("ARRAY[{}]", row("l", "", columns));
-            (vec![Added { name: (*sequence).to_owned(), start, step }], columns, "search")
+            (vec![AddedColumn { name: (*sequence).to_owned(), start, step }], columns, "search")
         }
         [_, sequence, columns @ ..] => {
             let deeper = format!("(r.{}).f1 + 1, ", quoted(sequence));
             let (start, step) =
                 (row("l", "CAST(0 AS bigint), ", columns), row("r", &deeper, columns));
-            (vec![Added { name: (*sequence).to_owned(), start, step }], columns, "search")
+            (vec![AddedColumn { name: (*sequence).to_owned(), start, step }], columns, "search")
         }
         _ => return Err(not_recursive()),
     };

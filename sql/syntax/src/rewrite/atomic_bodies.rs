@@ -1,17 +1,20 @@
 //! `BEGIN ATOMIC … END`, the body of a function in the words of the standard: it becomes the text
-//! of a body, `AS '…'`, before the statements of the whole text are told apart by their semicolons.
+//! of a body, `AS '…'`, before the statements of the whole text are split at their semicolons.
 
 use sqlparser::ast::DollarQuotedString;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 
-use crate::position::Places;
+use crate::position::OffsetMap;
 use crate::tokens::is_keyword;
 
 /// Takes all of them together.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) {
-    let is_atomic = |token: &TokenWithSpan| matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("atomic"));
-    let mut positions = Places::new(source);
+    let is_atomic = |token: &TokenWithSpan| {
+        matches!(&token.token, Token::Word(word)
+            if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("atomic"))
+    };
+    let mut positions = OffsetMap::new(source);
     let mut at = 0;
     while let Some(atomic) = tokens[at..].iter().position(is_atomic).map(|position| at + position) {
         at = atomic + 1;

@@ -1,5 +1,5 @@
 //! Targets of ON CONFLICT that `sqlparser` does not read: expressions, operator classes, and a
-//! condition behind the list.
+//! condition after the list.
 //!
 //! `ON CONFLICT (lower(a), b) WHERE c DO …` becomes `ON CONFLICT ("…") DO …`, where the quoted name
 //! carries the texts.
@@ -24,18 +24,18 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
             && is_keyword(&tokens[three[1]], Keyword::CONFLICT)
             && tokens[three[2]].token == Token::LParen
     });
-    let brackets: Vec<usize> = found.map(|three| three[2]).collect();
-    brackets.into_iter().rev().for_each(|open| carry_in_name(tokens, open));
+    let parentheses: Vec<usize> = found.map(|three| three[2]).collect();
+    parentheses.into_iter().rev().for_each(|open| carry_in_name(tokens, open));
 }
 
-/// Rewrites the target whose bracket opens at a place.
+/// Rewrites the target whose parenthesis opens at a position.
 fn carry_in_name(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     let Some(close) = closing(tokens, open) else { return };
     let end = (close + 1..tokens.len())
         .find(|at| is_keyword(&tokens[*at], Keyword::DO))
         .unwrap_or(tokens.len());
-    let behind = tokens[close + 1..end].iter().find(|t| !matches!(t.token, Token::Whitespace(_)));
-    let has_condition = behind.is_some_and(|token| is_keyword(token, Keyword::WHERE));
+    let after = tokens[close + 1..end].iter().find(|t| !matches!(t.token, Token::Whitespace(_)));
+    let has_condition = after.is_some_and(|token| is_keyword(token, Keyword::WHERE));
     let is_plain = |token: &TokenWithSpan| {
         matches!(token.token, Token::Word(_) | Token::Comma | Token::Whitespace(_))
     };
@@ -57,8 +57,8 @@ fn carry_in_name(tokens: &mut Vec<TokenWithSpan>, open: usize) {
         text.extend(tokens[at + 1..end].iter().map(written));
     }
     let span = tokens[open].span;
-    let blank = Token::Whitespace(sqlparser::tokenizer::Whitespace::Space);
-    let target = [Token::LParen, Token::make_word(&text, Some('"')), Token::RParen, blank];
+    let space = Token::Whitespace(sqlparser::tokenizer::Whitespace::Space);
+    let target = [Token::LParen, Token::make_word(&text, Some('"')), Token::RParen, space];
     tokens.splice(open..end, target.into_iter().map(|token| TokenWithSpan { token, span }));
 }
 

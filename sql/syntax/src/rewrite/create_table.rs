@@ -1,15 +1,15 @@
 //! Forms of CREATE TABLE that `sqlparser` does not read: they are put into ones that it knows.
 //!
-//! - `CREATE TABLE t (a, b) AS …`: the columns get a type that nobody reads.
-//! - `… AS query WITH NO DATA`: the query gets brackets where `unnest` would take the WITH for its
-//!   own.
+//! - `CREATE TABLE t (a, b) AS …`: the columns get a type that is never read.
+//! - `… AS query WITH NO DATA`: the query gets parentheses where `unnest` would take the WITH for
+//!   its own.
 //! - `CREATE TABLE t (LIKE u INCLUDING ALL, …)`: a column of the name [`LIKE_COLUMN`], whose type
 //!   is the table's name and whose modifiers are the options.
 //! - `CREATE TABLE t OF c (a WITH OPTIONS …, …)`: a column of the name [`TYPE_COLUMN`] and of the
-//!   type; the others get a type that nobody reads.
+//!   type; the others get a type that is never read.
 //! - `SELECT … INTO t FROM …`: CREATE TABLE t AS SELECT ….
-//! - `UNIQUE NULLS NOT DISTINCT` behind a column.
-//! - NOT VALID behind a constraint.
+//! - `UNIQUE NULLS NOT DISTINCT` after a column.
+//! - NOT VALID after a constraint.
 
 use sqlparser::ast::helpers::stmt_create_table::CreateTableBuilder;
 use sqlparser::ast::{DataType, Expr, ObjectName, SelectInto, SetExpr, Statement};
@@ -63,8 +63,8 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     if let Some(word) = significant.iter().position(is_outer_as) {
         return with_query(tokens, &significant, word);
     }
-    // Before anything that may have a column of this name; behind PARTITION it names a table, and
-    // behind these words it is one's name.
+    // Before anything that may have a column of this name; after PARTITION it names a table, and
+    // after these words it is one's name.
     let ends = |at: &usize| tokens[*at].token == Token::LParen;
     let no_type = |of: usize| {
         [Keyword::PARTITION, Keyword::TABLE, Keyword::EXISTS]
@@ -99,7 +99,7 @@ fn with_query(tokens: &mut Vec<TokenWithSpan>, significant: &[usize], word: usiz
     let (head, query) = significant.split_at(word);
     let is = |at: &usize, keyword| is_keyword(&tokens[*at], keyword);
     let mut added: Vec<(usize, Token)> = Vec::new();
-    // The columns' names stand right behind the table's; other brackets are those of clauses.
+    // The columns' names stand right after the table's; other parentheses are those of clauses.
     let is_clause = |words: &[usize]| {
         is(&words[1], Keyword::WITH)
             || is(&words[0], Keyword::PARTITION) && is(&words[1], Keyword::BY)
@@ -127,8 +127,8 @@ fn with_query(tokens: &mut Vec<TokenWithSpan>, significant: &[usize], word: usiz
     }
 }
 
-/// NOT VALID behind a constraint of a new table means nothing: there are no rows. It becomes
-/// blanks.
+/// NOT VALID after a constraint of a new table means nothing: there are no rows. It becomes
+/// whitespace.
 fn without_not_valid(tokens: &mut [TokenWithSpan], significant: &[usize]) {
     let mut depth = 0_usize;
     for (position, at) in significant.iter().enumerate() {
@@ -138,7 +138,10 @@ fn without_not_valid(tokens: &mut [TokenWithSpan], significant: &[usize]) {
             _ => {}
         }
         let next = significant.get(position + 1).copied();
-        let is_valid = |token: &TokenWithSpan| matches!(&token.token, Token::Word(w) if w.value.eq_ignore_ascii_case("valid"));
+        let is_valid = |token: &TokenWithSpan| {
+            matches!(&token.token, Token::Word(w)
+                if w.value.eq_ignore_ascii_case("valid"))
+        };
         if let Some(next) = next.filter(|next| {
             depth == 1 && is_keyword(&tokens[*at], Keyword::NOT) && is_valid(&tokens[*next])
         }) {
@@ -181,7 +184,7 @@ fn typed(tokens: &mut Vec<TokenWithSpan>, of: usize) {
     *tokens = out;
 }
 
-/// The bracket behind `PARTITION OF t`, where there is one: columns follow, without their types.
+/// The parenthesis after `PARTITION OF t`, where there is one: columns follow, without their types.
 fn columns_of_partition(tokens: &[TokenWithSpan], significant: &[usize]) -> Option<usize> {
     let is = |at: usize, keyword| {
         significant.get(at).is_some_and(|at| is_keyword(&tokens[*at], keyword))
@@ -195,7 +198,7 @@ fn columns_of_partition(tokens: &[TokenWithSpan], significant: &[usize]) -> Opti
     significant.get(at).copied().filter(|at| tokens[*at].token == Token::LParen)
 }
 
-/// What follows in the brackets: names of columns get a type, so that the parser takes their
+/// What follows in the parentheses: names of columns get a type, so that the parser takes their
 /// options.
 fn column_options(out: &mut Vec<TokenWithSpan>, rest: Vec<TokenWithSpan>) {
     let mut rest = rest.into_iter().peekable();
@@ -306,7 +309,7 @@ pub(crate) fn into_table(statement: Statement) -> Statement {
         [Expr::Identifier(name)] => ObjectName::from(vec![name.clone()]),
         [Expr::CompoundIdentifier(parts)] => ObjectName::from(parts.clone()),
         _ => {
-            // Binding tells what is wrong.
+            // Binding reports the error.
             if let Some(position) = first_into(&mut query.body) {
                 *position = Some(into);
             }

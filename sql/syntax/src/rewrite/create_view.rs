@@ -14,17 +14,22 @@ pub const WITHOUT_DATA: &str = "\u{1}without_data";
 
 /// Rewrites the tokens of a CREATE VIEW that has the clause.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
-    if significant_places(tokens).iter().take(6).any(|at| is_keyword(&tokens[*at], Keyword::VIEW)) {
+    if significant_positions(tokens)
+        .iter()
+        .take(6)
+        .any(|at| is_keyword(&tokens[*at], Keyword::VIEW))
+    {
         give_values(tokens);
     }
     recursive(tokens);
-    let significant = significant_places(tokens);
+    let significant = significant_positions(tokens);
     let is = |at: usize, keyword| {
         significant.get(at).is_some_and(|at| is_keyword(&tokens[*at], keyword))
     };
     let named = |at: usize, word: &str| {
         let token = significant.get(at).map(|at| &tokens[*at].token);
-        matches!(token, Some(Token::Word(found)) if found.quote_style.is_none() && found.value.eq_ignore_ascii_case(word))
+        matches!(token, Some(Token::Word(found))
+            if found.quote_style.is_none() && found.value.eq_ignore_ascii_case(word))
     };
     let end = significant.len();
     let creates = is(0, Keyword::CREATE) && (1..=4).any(|at| is(at, Keyword::VIEW));
@@ -55,12 +60,12 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     let span = tokens[significant[begin]].span;
     let value = Token::SingleQuotedString(if local { "local" } else { "cascaded" }.to_owned());
     let option = [Token::make_word(CHECK_OPTION, None), Token::Eq, value];
-    let blank = || Token::Whitespace(Whitespace::Space);
+    let space = || Token::Whitespace(Whitespace::Space);
     let (at, added): (usize, Vec<Token>) = if has_options {
         (significant[begin - 1], std::iter::once(Token::Comma).chain(option).collect())
     } else {
-        let list = [Token::make_keyword("WITH"), blank(), Token::LParen].into_iter().chain(option);
-        (significant[begin], list.chain([Token::RParen, blank()]).collect())
+        let list = [Token::make_keyword("WITH"), space(), Token::LParen].into_iter().chain(option);
+        (significant[begin], list.chain([Token::RParen, space()]).collect())
     };
     tokens.splice(at..at, added.into_iter().map(|token| TokenWithSpan { token, span }));
 }
@@ -68,7 +73,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
 /// `CREATE RECURSIVE VIEW v (a) AS query` is `CREATE VIEW v (a) AS WITH RECURSIVE v (a) AS (query)
 /// SELECT a FROM v`.
 fn recursive(tokens: &mut Vec<TokenWithSpan>) {
-    let positions = significant_places(tokens);
+    let positions = significant_positions(tokens);
     let Some(word) =
         positions.iter().take(5).position(|at| is_keyword(&tokens[*at], Keyword::RECURSIVE))
     else {
@@ -91,34 +96,34 @@ fn recursive(tokens: &mut Vec<TokenWithSpan>) {
         .iter()
         .map(|token| token.token.clone())
         .filter(|token| !matches!(token, Token::LParen | Token::RParen));
-    let blank = || Token::Whitespace(Whitespace::Space);
+    let space = || Token::Whitespace(Whitespace::Space);
     let head = [
-        blank(),
+        space(),
         Token::make_keyword("WITH"),
-        blank(),
+        space(),
         Token::make_keyword("RECURSIVE"),
-        blank(),
+        space(),
         name.clone(),
     ];
     let head = head.into_iter().chain(list.iter().map(|token| token.token.clone()));
     let head: Vec<Token> =
-        head.chain([blank(), Token::make_keyword("AS"), blank(), Token::LParen]).collect();
+        head.chain([space(), Token::make_keyword("AS"), space(), Token::LParen]).collect();
     let tail =
-        [Token::RParen, blank(), Token::make_keyword("SELECT"), blank()].into_iter().chain(columns);
-    let tail = tail.chain([blank(), Token::make_keyword("FROM"), blank(), name]);
+        [Token::RParen, space(), Token::make_keyword("SELECT"), space()].into_iter().chain(columns);
+    let tail = tail.chain([space(), Token::make_keyword("FROM"), space(), name]);
     tokens.extend(tail.map(|token| TokenWithSpan { token, span }));
     let after = positions[begin] + 1;
     tokens.splice(after..after, head.into_iter().map(|token| TokenWithSpan { token, span }));
     tokens.remove(positions[word]);
 }
 
-fn significant_places(tokens: &[TokenWithSpan]) -> Vec<usize> {
+fn significant_positions(tokens: &[TokenWithSpan]) -> Vec<usize> {
     (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect()
 }
 
 /// An option without a value is true: `sqlparser` wants to read one.
 fn give_values(tokens: &mut Vec<TokenWithSpan>) {
-    let positions = significant_places(tokens);
+    let positions = significant_positions(tokens);
     let keyword = |wanted| positions.iter().position(|at| is_keyword(&tokens[*at], wanted));
     let (Some(with), Some(end)) = (keyword(Keyword::WITH), keyword(Keyword::AS)) else { return };
     let token = |at: usize| positions.get(at).map(|at| &tokens[*at].token);
@@ -164,9 +169,9 @@ fn with_data(tokens: &mut Vec<TokenWithSpan>, significant: &[usize]) {
     let (at, added): (usize, Vec<Token>) = if has_options {
         (significant[begin - 1], std::iter::once(Token::Comma).chain(option).collect())
     } else {
-        let blank = || Token::Whitespace(Whitespace::Space);
-        let list = [Token::make_keyword("WITH"), blank(), Token::LParen].into_iter().chain(option);
-        (significant[begin], list.chain([Token::RParen, blank()]).collect())
+        let space = || Token::Whitespace(Whitespace::Space);
+        let list = [Token::make_keyword("WITH"), space(), Token::LParen].into_iter().chain(option);
+        (significant[begin], list.chain([Token::RParen, space()]).collect())
     };
     tokens.splice(at..at, added.into_iter().map(|token| TokenWithSpan { token, span }));
 }

@@ -1,5 +1,5 @@
 //! `ON DELETE SET NULL (a, b)` in a FOREIGN KEY constraint, which `sqlparser` does not read: the
-//! column list moves to the place where the parser reads the name of an index, which PostgreSQL
+//! column list moves to the position where the parser reads the name of an index, which PostgreSQL
 //! does not have.
 
 use sqlparser::ast::ForeignKeyConstraint;

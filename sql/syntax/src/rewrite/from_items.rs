@@ -1,4 +1,4 @@
-//! FROM items that the parser does not know, said in ones that it does.
+//! Rewrites FROM items that the parser does not know to forms that it does.
 //!
 //! | written | parsed |
 //! | --- | --- |
@@ -15,10 +15,10 @@ use crate::tokens::significant;
 /// The function that stands for ROWS FROM: its arguments are the functions.
 pub const ROWS_FROM: &str = "\u{1}rows from";
 
-/// Where how many tokens give way to which.
+/// A position, the number of tokens to remove there, and their replacement.
 pub(crate) type Edit = (usize, usize, Vec<Token>);
 
-/// What is known within one pair of brackets. Places count the tokens that are no blanks.
+/// The state within one pair of parentheses. Positions count the tokens other than whitespace.
 #[derive(Default)]
 struct Level {
     /// A statement has begun here, whose FROM is a clause.
@@ -31,9 +31,9 @@ struct Level {
     is_rows_from: bool,
     is_natural: bool,
     /// The joins that wait for ON or USING: where the right side begins, and whether it needs
-    /// brackets.
+    /// parentheses.
     open_joins: Vec<(usize, bool)>,
-    /// The place of a bracket whose end is also that of one that was put in.
+    /// The position of a parenthesis whose end also closes an inserted one.
     closes_twice: Option<usize>,
 }
 
@@ -99,13 +99,7 @@ fn edits(tokens: &[&Token]) -> Vec<Edit> {
                 functions_at = Some(at + 2);
             }
             (_, K::AS) if level.is_rows_from && opens(at + 1) => {
-                let query = vec![
-                    Token::LParen,
-                    Token::make_keyword("SELECT"),
-                    Token::Mul,
-                    Token::make_keyword("FROM"),
-                ];
-                edits.extend(level.item.map(|item| (item, 0, query)));
+                edits.extend(level.item.map(|item| (item, 0, subquery_start())));
                 level.closes_twice = Some(at + 1);
             }
             (_, K::CAST | K::EXTRACT | K::OVERLAY | K::POSITION | K::SUBSTRING | K::TRIM)
@@ -116,31 +110,45 @@ fn edits(tokens: &[&Token]) -> Vec<Edit> {
             }
             (_, K::TABLESAMPLE) if level.in_from => edits
                 .extend(crate::rewrite::table_sample::edits(tokens, at + 1).into_iter().flatten()),
-            (_, K::CROSS | K::NATURAL) => level.is_natural = level.in_from,
-            (_, K::JOIN) if level.in_from => {
-                level.item = Some(at + 1);
-                level.open_joins.iter_mut().for_each(|(_, needs_brackets)| {
-                    *needs_brackets |= level.is_merge || level.is_natural
+            (_, word) => level.read_join_word(word, keyword(at + 1), at, &mut edits),
+        }
+    }
+    edits
+}
+
+/// The tokens of `(SELECT * FROM`.
+fn subquery_start() -> Vec<Token> {
+    vec![Token::LParen, Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")]
+}
+
+impl Level {
+    /// Tracks joins and the source of MERGE, and parenthesises a right side that needs it.
+    fn read_join_word(&mut self, word: K, next: K, at: usize, edits: &mut Vec<Edit>) {
+        match word {
+            K::CROSS | K::NATURAL => self.is_natural = self.in_from,
+            K::JOIN if self.in_from => {
+                self.item = Some(at + 1);
+                self.open_joins.iter_mut().for_each(|(_, needs_parentheses)| {
+                    *needs_parentheses |= self.is_merge || self.is_natural
                 });
-                if !std::mem::take(&mut level.is_natural) {
-                    level.open_joins.push((at + 1, false));
+                if !std::mem::take(&mut self.is_natural) {
+                    self.open_joins.push((at + 1, false));
                 }
             }
-            (_, K::MERGE) if keyword(at + 1) == K::INTO => level.is_merge = true,
-            (_, K::USING) if level.is_merge && !level.in_from => {
-                (level.in_from, level.item) = (true, Some(at + 1));
-                level.open_joins.push((at + 1, false));
+            K::MERGE if next == K::INTO => self.is_merge = true,
+            K::USING if self.is_merge && !self.in_from => {
+                (self.in_from, self.item) = (true, Some(at + 1));
+                self.open_joins.push((at + 1, false));
             }
-            (_, word @ (K::ON | K::USING)) => match level.open_joins.pop() {
+            K::ON | K::USING => match self.open_joins.pop() {
                 Some((right, true)) => {
                     edits.extend([(right, 0, vec![Token::LParen]), (at, 0, vec![Token::RParen])])
                 }
                 // That of DELETE.
-                None if word == K::USING => level.item = Some(at + 1),
+                None if word == K::USING => self.item = Some(at + 1),
                 _ => {}
             },
             _ => {}
         }
     }
-    edits
 }

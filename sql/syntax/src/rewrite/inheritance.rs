@@ -10,8 +10,9 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::ident::ONLY;
 use crate::tokens::{is_keyword, parenthesized};
 
-/// What a table's name stands behind, beside lists of tables.
-const NAMED_BEHIND: [Keyword; 4] = [Keyword::JOIN, Keyword::UPDATE, Keyword::INTO, Keyword::TABLE];
+/// The keywords that precede a table's name, outside lists of tables.
+const BEFORE_TABLE_NAME: [Keyword; 4] =
+    [Keyword::JOIN, Keyword::UPDATE, Keyword::INTO, Keyword::TABLE];
 
 /// Puts ONLY into the names, and takes the stars away.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
@@ -35,9 +36,9 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
         if is_keyword(&tokens[significant[at]], Keyword::ONLY) {
             name += 1;
             // ONLY (t) is the same.
-            let bracketed =
+            let parenthesised =
                 significant.get(name).is_some_and(|at| tokens[*at].token == Token::LParen);
-            if bracketed
+            if parenthesised
                 && let Some(close) =
                     significant[name..].iter().find(|at| tokens[**at].token == Token::RParen)
             {
@@ -50,20 +51,20 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
                 edits.push((significant[at], Edit::Only));
             }
         }
-        if let Some(star) = star_behind(tokens, &significant, name) {
+        if let Some(star) = star_after(tokens, &significant, name) {
             edits.push((star, Edit::Remove));
         }
     }
     edits.sort_by_key(|(at, _)| *at);
     for (at, edit) in edits.into_iter().rev() {
-        let behind =
+        let after =
             tokens[at + 1..].iter().find(|token| !matches!(token.token, Token::Whitespace(_)));
-        let span = behind.map_or(tokens[at].span, |token| token.span);
+        let span = after.map_or(tokens[at].span, |token| token.span);
         let new = match edit {
             Edit::Remove => Vec::new(),
             Edit::Only => vec![Token::make_word(ONLY, Some('"')), Token::Period],
         };
-        // Blanks between the parts of a name are none of it.
+        // Whitespace between the parts of a name does not belong to it.
         let end = if matches!(edit, Edit::Only) {
             at + 1
                 + tokens[at + 1..]
@@ -84,7 +85,7 @@ enum Edit {
     Only,
 }
 
-/// What is known of an open bracket, or of the statement around all of them.
+/// What is known of an open parenthesis, or of the statement around all of them.
 #[derive(Clone, Copy, Default)]
 struct Level {
     /// A statement stands in it, or tables that are joined: FROM is none of a function's arguments.
@@ -96,7 +97,7 @@ struct Level {
     has_using: bool,
 }
 
-/// What begins a query in brackets.
+/// What begins a query in parentheses.
 const QUERIES: [Keyword; 8] = [
     Keyword::SELECT,
     Keyword::WITH,
@@ -109,7 +110,7 @@ const QUERIES: [Keyword; 8] = [
 ];
 
 /// What ends a list of tables.
-const BEHIND_LIST: [Keyword; 16] = [
+const LIST_TERMINATORS: [Keyword; 16] = [
     Keyword::WHERE,
     Keyword::SELECT,
     Keyword::VALUES,
@@ -128,7 +129,8 @@ const BEHIND_LIST: [Keyword; 16] = [
     Keyword::RETURNING,
 ];
 
-/// The places (among the significant tokens) at which a table is named, be it with ONLY before it.
+/// The positions (among the significant tokens) at which a table is named, be it with ONLY before
+/// it.
 fn names(tokens: &[TokenWithSpan], significant: &[usize]) -> Vec<usize> {
     let mut found = Vec::new();
     let whole = Level { is_query: true, ..Level::default() };
@@ -146,7 +148,7 @@ fn names(tokens: &[TokenWithSpan], significant: &[usize]) -> Vec<usize> {
             }
             Token::Comma if level.in_list => found.push(position + 1),
             Token::Word(_) => {
-                let (level, names_table) = behind_word(tokens, significant, position, level);
+                let (level, names_table) = read_word(tokens, significant, position, level);
                 found.extend(names_table.then_some(position + 1));
                 if let Some(last) = open.last_mut() {
                     *last = level;
@@ -159,7 +161,7 @@ fn names(tokens: &[TokenWithSpan], significant: &[usize]) -> Vec<usize> {
     found
 }
 
-/// What stands in the bracket that opens at a place.
+/// What stands in the parenthesis that opens at a position.
 fn opened(
     tokens: &[TokenWithSpan],
     significant: &[usize],
@@ -170,7 +172,7 @@ fn opened(
     if next.is_some_and(|next| QUERIES.iter().any(|word| is_keyword(next, *word))) {
         return Level { is_query: true, ..Level::default() };
     }
-    // Brackets around joined tables; behind a word they hold arguments or columns.
+    // Parentheses around joined tables; after a word they hold arguments or columns.
     let before = position.checked_sub(1).map(|before| &tokens[significant[before]]);
     let joins = before.is_some_and(|before| {
         matches!(before.token, Token::Comma | Token::LParen)
@@ -181,8 +183,8 @@ fn opened(
     Level { is_query: is_list, in_list: is_list, has_using: false }
 }
 
-/// What a word makes of the bracket that it stands in, and whether a table is named behind it.
-fn behind_word(
+/// Updates the enclosing parenthesis' state for a word; returns whether a table name follows.
+fn read_word(
     tokens: &[TokenWithSpan],
     significant: &[usize],
     position: usize,
@@ -204,15 +206,14 @@ fn behind_word(
         && !position.checked_sub(1).is_some_and(|before| is_at(before, Keyword::DISTINCT));
     let is_first = position == 0 && (is(Keyword::TRUNCATE) || is(Keyword::LOCK));
     let begins_list = is_from || is_first || is(Keyword::USING) && has_using;
-    let behind_only =
-        (is(Keyword::ON) || is(Keyword::EXISTS)) && is_at(position + 1, Keyword::ONLY);
-    let names_table = begins_list || behind_only || NAMED_BEHIND.into_iter().any(is);
-    let in_list = begins_list || level.in_list && !BEHIND_LIST.into_iter().any(is);
+    let after_only = (is(Keyword::ON) || is(Keyword::EXISTS)) && is_at(position + 1, Keyword::ONLY);
+    let names_table = begins_list || after_only || BEFORE_TABLE_NAME.into_iter().any(is);
+    let in_list = begins_list || level.in_list && !LIST_TERMINATORS.into_iter().any(is);
     (Level { is_query, in_list, has_using }, names_table)
 }
 
-/// The star behind the name that begins at a place.
-fn star_behind(tokens: &[TokenWithSpan], significant: &[usize], name: usize) -> Option<usize> {
+/// The star after the name that begins at a position.
+fn star_after(tokens: &[TokenWithSpan], significant: &[usize], name: usize) -> Option<usize> {
     let token = |position: usize| significant.get(position).map(|at| &tokens[*at].token);
     let mut at = name;
     matches!(token(at), Some(Token::Word(_))).then_some(())?;

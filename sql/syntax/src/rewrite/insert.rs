@@ -12,9 +12,9 @@ use crate::tokens::{is_keyword, significant};
 pub(crate) fn begins_query(tokens: &[TokenWithSpan]) -> bool {
     let mut next = significant(tokens).map(|(_, token)| &token.token);
     match (next.next(), next.next()) {
-        (Some(Token::Word(word)), behind) => match word.keyword {
+        (Some(Token::Word(word)), after) => match word.keyword {
             Keyword::SELECT | Keyword::WITH | Keyword::TABLE => true,
-            Keyword::VALUES => behind == Some(&Token::LParen),
+            Keyword::VALUES => after == Some(&Token::LParen),
             _ => false,
         },
         _ => false,
@@ -62,12 +62,12 @@ impl Overriding {
     }
 }
 
-/// The one column of an INSERT that names none, where the parser would take the bracket around a
-/// query for the beginning of a list of columns.
+/// The one column of an INSERT that names none, where the parser would take the parenthesis around
+/// a query for the beginning of a list of columns.
 pub(crate) const NO_LIST: &str = "\u{1}no list";
 
-/// Puts [`NO_LIST`] before the source of an INSERT that begins with a bracket.
-pub(crate) fn bracketed_source(tokens: &mut Vec<TokenWithSpan>) {
+/// Puts [`NO_LIST`] before the source of an INSERT that begins with a parenthesis.
+pub(crate) fn parenthesised_source(tokens: &mut Vec<TokenWithSpan>) {
     let is_target = |token: &TokenWithSpan| match &token.token {
         Token::Word(word) => !matches!(
             word.keyword,
@@ -80,18 +80,18 @@ pub(crate) fn bracketed_source(tokens: &mut Vec<TokenWithSpan>) {
         .filter(|at| is_keyword(&tokens[*at], Keyword::INSERT))
         .collect::<Vec<_>>()
     {
-        let mut behind = significant(&tokens[insert + 1..])
+        let mut after = significant(&tokens[insert + 1..])
             .map(|(position, token)| (insert + 1 + position, token));
-        let into = behind.next().filter(|(_, token)| is_keyword(token, Keyword::INTO));
-        let Some((at, _)) = into.and_then(|_| behind.find(|(_, token)| !is_target(token))) else {
+        let into = after.next().filter(|(_, token)| is_keyword(token, Keyword::INTO));
+        let Some((at, _)) = into.and_then(|_| after.find(|(_, token)| !is_target(token))) else {
             continue;
         };
-        let is_bracket = |next: Option<(usize, &TokenWithSpan)>| {
+        let is_parenthesis = |next: Option<(usize, &TokenWithSpan)>| {
             next.is_some_and(|(_, next)| next.token == Token::LParen)
         };
-        drop(behind);
-        if is_bracket(Some((at, &tokens[at])))
-            && (is_bracket(significant(&tokens[at + 1..]).next())
+        drop(after);
+        if is_parenthesis(Some((at, &tokens[at])))
+            && (is_parenthesis(significant(&tokens[at + 1..]).next())
                 || begins_query(&tokens[at + 1..]))
         {
             let span = tokens[at].span;
@@ -148,7 +148,7 @@ pub(crate) fn overriding(tokens: &mut Vec<TokenWithSpan>) {
             None => {
                 let mut clause =
                     vec![Token::make_keyword("PARTITION"), Token::LParen, name, Token::RParen];
-                // Behind a table without columns or another name, the parser would take the clause
+                // After a table without columns or another name, the parser would take the clause
                 // for a name.
                 let before: Vec<&Token> =
                     positions[..at].iter().rev().take(2).map(|at| &tokens[*at].token).collect();

@@ -1,6 +1,6 @@
 //! FOR UPDATE and its relatives, as `sqlparser` does not know them all: the clause is given the one
 //! form that it parses, `FOR UPDATE OF …`, with the strength as the first part of the name and the
-//! tables as the others; LIMIT and OFFSET that stand behind it are put before it.
+//! tables as the others; LIMIT and OFFSET that follow it are put before it.
 
 use sqlparser::ast::{LockClause, NonBlock, ObjectName};
 use sqlparser::keywords::Keyword;
@@ -28,7 +28,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
                 let length = replacement.len();
                 tokens.splice(found..end, replacement);
                 let end = found + length;
-                match limit_behind(tokens, end) {
+                match limit_after(tokens, end) {
                     Some(limit_end) => {
                         tokens[found..limit_end].rotate_left(length);
                         limit_end
@@ -66,7 +66,7 @@ fn keyword(token: &Token) -> Keyword {
     }
 }
 
-/// The next token that is no blank, and its place.
+/// The next token that is not whitespace, and its position.
 fn next(tokens: &[TokenWithSpan], from: usize) -> Option<(usize, &Token)> {
     tokens[from..]
         .iter()
@@ -138,8 +138,8 @@ fn clause(tokens: &[TokenWithSpan], start: usize) -> Option<(usize, Vec<TokenWit
     Some((at, out))
 }
 
-/// Where a LIMIT, OFFSET or FETCH ends that stands behind the clause.
-fn limit_behind(tokens: &[TokenWithSpan], end: usize) -> Option<usize> {
+/// Where a LIMIT, OFFSET or FETCH ends that follows the clause.
+fn limit_after(tokens: &[TokenWithSpan], end: usize) -> Option<usize> {
     let (begin, first) = next(tokens, end)?;
     if !matches!(keyword(first), Keyword::LIMIT | Keyword::OFFSET | Keyword::FETCH) {
         return None;
@@ -178,7 +178,7 @@ impl RowLockStrength {
     /// All, the weakest first.
     pub const ALL: [Self; 4] = [Self::KeyShare, Self::Share, Self::NoKeyUpdate, Self::Update];
 
-    /// As the clause words it, behind FOR.
+    /// As the clause words it, after FOR.
     pub const fn clause(self) -> &'static str {
         match self {
             Self::KeyShare => "KEY SHARE",
@@ -222,7 +222,10 @@ mod tests {
 
     #[test]
     fn a_limit_goes_before_the_clause() {
-        let expected = r#"( select 1 from t order by a limit 1 offset 2 FOR UPDATE OF "UPDATE" skip locked ) x"#;
+        let expected = concat!(
+            "( select 1 from t order by a limit 1 offset 2 ",
+            r#"FOR UPDATE OF "UPDATE" skip locked ) x"#
+        );
         assert_eq!(
             rewritten("(select 1 from t order by a for update skip locked limit 1 offset 2) x"),
             expected

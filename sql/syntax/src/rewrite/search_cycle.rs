@@ -1,7 +1,7 @@
 //! `SEARCH … SET …` and `CYCLE … SET … USING …` of recursive WITH queries.
 //!
-//! The parser does not know them: their tokens become a name behind the query, in a place that the
-//! parser has for other dialects. `parse::expand` reads that name and rewrites the query.
+//! The parser does not know them: their tokens become a name after the query, in a position that
+//! the parser has for other dialects. `parse::expand` reads that name and rewrites the query.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -34,7 +34,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// Reads tokens that are no blanks.
+/// Reads tokens that are not whitespace.
 struct Reader<'t> {
     tokens: &'t [TokenWithSpan],
     at: usize,
@@ -52,7 +52,8 @@ impl Reader<'_> {
     fn accepts(&mut self, words: &[&str]) -> bool {
         let before = self.at;
         let found = words.iter().all(|wanted| {
-            matches!(self.next(), Some(Token::Word(word)) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(wanted))
+            matches!(self.next(), Some(Token::Word(word))
+                if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(wanted))
         });
         if !found {
             self.at = before;

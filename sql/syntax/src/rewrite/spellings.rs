@@ -1,5 +1,5 @@
-//! Clauses that say nothing new here, and the rarer words for what the parser knows under others.
-//! They are left out or said in those.
+//! Alternative spellings: drops clauses that have no effect here, and replaces rare keywords with
+//! the synonyms that the parser knows.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -62,18 +62,18 @@ fn rewrite_of(word: &str) -> Option<Rewrite> {
         .map(|(_, rewrite)| *rewrite)
 }
 
-/// The tokens from one on, without blanks between them.
+/// The tokens from one on, without whitespace between them.
 struct Words<'a> {
     tokens: &'a mut Vec<TokenWithSpan>,
     positions: Vec<usize>,
 }
 
 impl<'a> Words<'a> {
-    /// The first few behind a place.
+    /// The first few after a position.
     fn from(tokens: &'a mut Vec<TokenWithSpan>, at: usize) -> Self {
         const AHEAD: usize = 6;
         let positions =
-            significant(&tokens[at..]).map(|(behind, _)| at + behind).take(AHEAD).collect();
+            significant(&tokens[at..]).map(|(after, _)| at + after).take(AHEAD).collect();
         Self { tokens, positions }
     }
 
@@ -96,21 +96,22 @@ impl<'a> Words<'a> {
         words.iter().enumerate().all(|(at, word)| self.is(at, word))
     }
 
-    /// Puts other tokens in the place of those from one to another.
+    /// Replaces a range of tokens with others.
     fn replace(&mut self, from: usize, to: usize, new: impl IntoIterator<Item = Token>) {
         let (from, to) = (self.positions[from], self.positions[to]);
         let span = self.tokens[from].span;
         self.tokens.splice(from..=to, new.into_iter().map(|token| TokenWithSpan { token, span }));
     }
 
-    /// Where the bracket closes that opens at a place among the tokens.
+    /// Where the parenthesis closes that opens at a position among the tokens.
     fn closing(&self, open: usize) -> Option<usize> {
         closing(self.tokens, open)
     }
 }
 
 fn is_word(token: Option<&Token>, word: &str) -> bool {
-    matches!(token, Some(Token::Word(found)) if found.quote_style.is_none() && found.value.eq_ignore_ascii_case(word))
+    matches!(token, Some(Token::Word(found))
+        if found.quote_style.is_none() && found.value.eq_ignore_ascii_case(word))
 }
 
 fn closing(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
@@ -168,7 +169,7 @@ fn creates_relation(tokens: &[TokenWithSpan]) -> bool {
         })
 }
 
-/// Where and how a relation is stored, as far as there is one way alone.
+/// Where and how a relation is stored, as far as there is only one choice.
 fn storage_clauses(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
     let positions: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
     let token = |at: usize| positions.get(at).map(|position| &tokens[*position].token);
@@ -335,9 +336,9 @@ fn computed_fetch(words: &mut Words<'_>) {
         return;
     }
     let Some(close) = words.closing(words.positions[2]) else { return };
-    let behind: Vec<usize> =
+    let after: Vec<usize> =
         significant(&words.tokens[close + 1..]).map(|(at, _)| close + 1 + at).take(2).collect();
-    let [rows, only] = behind.as_slice() else { return };
+    let [rows, only] = after.as_slice() else { return };
     let is = |at: usize, word: &str| is_word(Some(&words.tokens[at].token), word);
     if (is(*rows, "row") || is(*rows, "rows")) && is(*only, "only") {
         words.tokens.drain(*rows..=*only);
@@ -360,7 +361,7 @@ fn all_groups(words: &mut Words<'_>) {
 }
 
 /// The members of GROUPING SETS within GROUPING SETS are the outer one's. A member that only begins
-/// with a bracket, as `(a + b) * 2`, is put in brackets.
+/// with a parenthesis, as `(a + b) * 2`, is put in parentheses.
 fn grouping_members(words: &mut Words<'_>) {
     let open = if words.is(0, "grouping") { 2 } else { 1 };
     if words.token(open) != Some(&Token::LParen) || open == 2 && !words.is(1, "sets") {

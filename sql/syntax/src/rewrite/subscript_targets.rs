@@ -1,19 +1,19 @@
 //! Parts of columns as targets: `UPDATE … SET a[1].f = x`, `INSERT INTO t (a[1:2], c.f)`. The
-//! parser knows columns and names as targets only, so subscripts and what stands behind them are
+//! parser knows columns and names as targets only, so subscripts and what follows them are
 //! put into one more name, which begins with a mark that no name has; the binder reads them from
 //! there.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
-use crate::position::Places;
+use crate::position::OffsetMap;
 use crate::rewrite::insert::begins_query;
 use crate::tokens::significant;
 
 /// The first character of a name that holds subscripts.
 pub(crate) const SUBSCRIPT_MARK: char = '\u{1}';
 
-/// A list of targets, by the depth of brackets at which its commas stand.
+/// A list of targets, by the depth of parentheses at which its commas stand.
 enum List {
     /// The assignments of a SET.
     Assignments(usize),
@@ -33,7 +33,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) {
     if !tokens.iter().any(|token| token.token == Token::LBracket) {
         return;
     }
-    let mut positions = Places::new(source);
+    let mut positions = OffsetMap::new(source);
     let (mut depth, mut lists, mut expects_target) = (0_usize, Vec::<List>::new(), false);
     // The word before, and the INSERT or UPDATE whose targets are still to come.
     let (mut before, mut verb) = (Keyword::NoKeyword, Keyword::NoKeyword);
@@ -67,12 +67,8 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) {
             }
             Token::Comma => expects_target = lists.last().is_some_and(|list| list.depth() == depth),
             Token::Word(_) if expects_target => {
-                hide_subscripts(
-                    tokens,
-                    at + 1,
-                    matches!(lists.last(), Some(List::Assignments(_))),
-                    &mut positions,
-                );
+                let is_assignment = matches!(lists.last(), Some(List::Assignments(_)));
+                hide_subscripts(tokens, at + 1, is_assignment, &mut positions);
                 expects_target = false;
             }
             Token::Word(_) => match keyword {
@@ -118,10 +114,9 @@ fn hide_subscripts(
     tokens: &mut Vec<TokenWithSpan>,
     start: usize,
     is_assignment: bool,
-    positions: &mut Places<'_>,
+    positions: &mut OffsetMap<'_>,
 ) {
-    let (mut depth, mut end, mut has_subscripts, mut behind_period) =
-        (0_usize, start, false, false);
+    let (mut depth, mut end, mut has_subscripts, mut after_period) = (0_usize, start, false, false);
     for (at, token) in tokens.iter().enumerate().skip(start) {
         match &token.token {
             Token::LBracket => {
@@ -131,8 +126,8 @@ fn hide_subscripts(
             Token::RBracket => depth = depth.saturating_sub(1),
             Token::Whitespace(_) => {}
             _ if depth > 0 => {}
-            Token::Period => behind_period = true,
-            Token::Word(_) if behind_period => behind_period = false,
+            Token::Period => after_period = true,
+            Token::Word(_) if after_period => after_period = false,
             Token::Eq if is_assignment => {
                 end = at;
                 break;

@@ -24,7 +24,10 @@ pub struct Sample<'a> {
 /// What rewrites the clause whose method begins at `begin`; nothing for one that is misspelt, or
 /// rewritten already.
 pub(crate) fn edits(tokens: &[&Token], begin: usize) -> Option<Vec<Edit>> {
-    let is = |at: usize, keyword: K| matches!(tokens.get(at), Some(Token::Word(word)) if word.keyword == keyword);
+    let is = |at: usize, keyword: K| {
+        matches!(tokens.get(at), Some(Token::Word(word))
+            if word.keyword == keyword)
+    };
     let name = |at: usize| match tokens.get(at) {
         Some(Token::Word(word)) if word.quote_style.is_some() => Some(word.value.clone()),
         Some(Token::Word(word)) => Some(word.value.to_ascii_lowercase()),
@@ -54,13 +57,13 @@ pub(crate) fn edits(tokens: &[&Token], begin: usize) -> Option<Vec<Edit>> {
         edits.push((end, 3, vec![Token::Comma]));
         end = closing(tokens, end + 2)?;
     }
-    let behind =
+    let after =
         ["WHERE", "TRUE"].map(Token::make_keyword).into_iter().filter(|_| is(end + 1, K::OFFSET));
-    edits.push((end, 1, [Token::RParen, Token::RParen].into_iter().chain(behind).collect()));
+    edits.push((end, 1, [Token::RParen, Token::RParen].into_iter().chain(after).collect()));
     Some(edits)
 }
 
-/// The place of the bracket that closes one at `opening`.
+/// The position of the square bracket that closes the one at `opening`.
 fn closing(tokens: &[&Token], opening: usize) -> Option<usize> {
     let mut depth = 0;
     let length = tokens.get(opening..)?.iter().position(|token| {

@@ -32,7 +32,7 @@ pub struct CreateAggregate {
     pub unknown: Vec<String>,
 }
 
-/// What stands behind CREATE AGGREGATE.
+/// What follows CREATE AGGREGATE.
 pub(crate) fn parse(
     parser: &mut Parser<'_>,
     or_replace: bool,
@@ -161,7 +161,8 @@ fn valued_setting(
         "finalfunc" => create.last = Some(parser.parse_object_name(false)?),
         "stype" | "stype1" => create.state = Some(parser.parse_data_type()?),
         "basetype" => {
-            let is_text = matches!(&parser.peek_token_ref().token, Token::SingleQuotedString(text) if text.eq_ignore_ascii_case("any"));
+            let is_text = matches!(&parser.peek_token_ref().token, Token::SingleQuotedString(text)
+                if text.eq_ignore_ascii_case("any"));
             if is_text || accepts(parser, "any") {
                 if is_text {
                     parser.next_token();

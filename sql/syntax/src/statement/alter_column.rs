@@ -10,7 +10,7 @@ use crate::statement::alter_table::{Parsed, TableAction, is_ahead, plain, takes}
 use crate::statement::storage_hints::{column_storage, foreign_options};
 use crate::tokens::plain_name;
 
-/// What stands behind ALTER [COLUMN].
+/// What follows ALTER [COLUMN].
 pub(super) fn column_action(parser: &mut Parser<'_>) -> Parsed<TableAction> {
     let _ = parser.parse_keyword(Keyword::COLUMN);
     // Those of an index have numbers.

@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn actions_stand_beside_each_other() {
+    fn several_actions_are_combined() {
         assert_eq!(
             words(
                 "alter table t add column a int, alter column b drop identity, inherit p, set \
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn some_stand_alone() {
+    fn some_actions_cannot_be_combined() {
         for text in [
             "alter table t rename a to b, add c int",
             "alter table t add c int, rename a to b",

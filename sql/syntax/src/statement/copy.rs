@@ -1,5 +1,4 @@
-//! What stands behind the source or target of a COPY: its options and its condition, taken out of
-//! the tokens.
+//! Parses the options and the condition of COPY, and removes them from the statement's tokens.
 //!
 //! PostgreSQL has two lists of options, `(FORMAT csv, HEADER)` and the older `CSV HEADER`; both
 //! become the same here. What options mean is for whoever carries the COPY out.
@@ -9,7 +8,7 @@ use common::sqlstate::SqlState;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::position::{Places, position_of};
+use crate::position::{OffsetMap, position_of};
 use crate::tokens::{Cursor, is_keyword, significant};
 
 /// The end of a COPY.
@@ -78,7 +77,7 @@ pub(crate) fn take(
     Ok(Some(clauses))
 }
 
-/// Behind `COPY … FROM STDIN`.
+/// After `COPY … FROM STDIN`.
 fn end_of_target(tokens: &[TokenWithSpan]) -> Option<usize> {
     let mut depth = 0usize;
     let mut all = significant(tokens);
@@ -106,7 +105,7 @@ fn condition(cursor: &mut Cursor<'_>) -> Result<CopyCondition, Report> {
     cursor.word("WHERE")?;
     let first = cursor.next()?.span.start;
     let end = significant(cursor.tokens).last().map_or(first, |(_, token)| token.span.end);
-    let mut positions = Places::new(cursor.source);
+    let mut positions = OffsetMap::new(cursor.source);
     let (from, to) = (positions.offset(first), positions.offset(end));
     cursor.at = cursor.tokens.len();
     let text = cursor.source.get(from..to).unwrap_or_default().to_owned();
@@ -189,7 +188,7 @@ fn any_old_option(cursor: &mut Cursor<'_>) -> Result<CopyOption, Report> {
     }
 }
 
-/// `DELIMITER AS ','`, behind its name.
+/// `DELIMITER AS ','`, after its name.
 fn old_option(cursor: &mut Cursor<'_>, name: &str) -> Result<CopyOption, Report> {
     let position = cursor.position();
     cursor.take_word("AS");

@@ -87,7 +87,8 @@ fn name(parser: &mut Parser<'_>) -> Parsed<String> {
 }
 
 fn accepts(parser: &mut Parser<'_>, word: &str) -> bool {
-    let found = matches!(&parser.peek_token().token, Token::Word(w) if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(word));
+    let found = matches!(&parser.peek_token().token, Token::Word(w)
+        if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(word));
     if found {
         parser.next_token();
     }

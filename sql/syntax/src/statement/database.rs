@@ -163,7 +163,10 @@ fn alter(parser: &mut Parser<'_>, source: &str) -> Parsed<DatabaseStatement> {
         };
     }
     if parser.peek_keyword(Keyword::SET) || parser.peek_keyword(Keyword::RESET) {
-        let word = |n: usize, word: &str| matches!(&parser.peek_nth_token_ref(n).token, Token::Word(w) if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(word));
+        let word = |n: usize, word: &str| {
+            matches!(&parser.peek_nth_token_ref(n).token, Token::Word(w)
+                if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(word))
+        };
         if word(2, "FROM") && word(3, "CURRENT") {
             parser.next_token();
             let setting = self::name(parser)?;
@@ -233,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn options_stand_in_any_order() {
+    fn options_may_come_in_any_order() {
         let DatabaseStatement::Create { name, options } = parsed(
             "CREATE DATABASE \"A b\" WITH encoding 'utf8' CONNECTION LIMIT = -1 template Default",
         ) else {

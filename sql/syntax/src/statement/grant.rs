@@ -90,12 +90,12 @@ pub struct DefaultPrivilegesStatement {
 
 type Parsed<T> = Result<T, ParserError>;
 
-/// Takes CASCADE or RESTRICT, if it is there; whether it is the former.
+/// Takes CASCADE or RESTRICT, if it is there; whether it is CASCADE.
 pub(crate) fn cascades(parser: &mut Parser<'_>) -> bool {
     parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT]) == Some(Keyword::CASCADE)
 }
 
-/// What stands behind GRANT or REVOKE.
+/// What follows GRANT or REVOKE.
 pub(crate) fn grant(parser: &mut Parser<'_>, is_grant: bool) -> Parsed<RoleStatement> {
     let grant_option =
         !is_grant && parser.parse_keywords(&[Keyword::GRANT, Keyword::OPTION, Keyword::FOR]);
@@ -185,7 +185,7 @@ fn relations(parser: &mut Parser<'_>) -> Parsed<Vec<ObjectName>> {
     parser.parse_comma_separated(|parser| parser.parse_object_name(false))
 }
 
-/// Whether a word is there with a name behind it: a table may be called as kinds of objects are.
+/// Whether a word is there with a name after it: a table may be called as kinds of objects are.
 fn kind(parser: &mut Parser<'_>, word: &str) -> bool {
     matches!(parser.peek_nth_token_ref(1).token, Token::Word(_) | Token::Number(..))
         && accepts(parser, word)
@@ -271,7 +271,7 @@ fn many(parser: &mut Parser<'_>) -> Parsed<ManyObjects> {
     })
 }
 
-/// What stands behind ALTER DEFAULT PRIVILEGES.
+/// What follows ALTER DEFAULT PRIVILEGES.
 pub(crate) fn default_privileges(parser: &mut Parser<'_>) -> Parsed<RoleStatement> {
     let (mut roles, mut schemas) = (Vec::new(), Vec::new());
     loop {

@@ -154,7 +154,8 @@ fn cluster(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
         return Ok(MaintenanceStatement::Cluster { table: None, index: None });
     }
     // The old form names the index first.
-    if matches!(&parser.peek_nth_token_ref(1).token, Token::Word(word) if word.keyword == Keyword::ON)
+    if matches!(&parser.peek_nth_token_ref(1).token, Token::Word(word)
+        if word.keyword == Keyword::ON)
     {
         let index = Some(name(parser)?);
         parser.next_token();

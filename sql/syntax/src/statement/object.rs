@@ -148,7 +148,7 @@ pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
     }
 }
 
-/// The schema, and the statements behind it.
+/// The schema, and the statements after it.
 fn schema_with_elements(parser: &mut Parser<'_>) -> ObjectStatement {
     let mut texts: Vec<String> = Vec::new();
     let mut depth = 0_usize;
@@ -162,7 +162,9 @@ fn schema_with_elements(parser: &mut Parser<'_>) -> ObjectStatement {
             _ => {}
         }
         let begins = depth == 0
-            && matches!(token, Token::Word(word) if word.quote_style.is_none() && matches!(word.keyword, Keyword::CREATE | Keyword::GRANT));
+            && matches!(token, Token::Word(word)
+                if word.quote_style.is_none()
+                    && matches!(word.keyword, Keyword::CREATE | Keyword::GRANT));
         match texts.last_mut() {
             Some(text) if !begins => text.push_str(&format!(" {}", written(&next))),
             _ => texts.push(written(&next)),
@@ -171,7 +173,7 @@ fn schema_with_elements(parser: &mut Parser<'_>) -> ObjectStatement {
     ObjectStatement::SchemaWithElements { schema: texts.remove(0), elements: texts }
 }
 
-/// What stands behind REFRESH.
+/// What follows REFRESH.
 fn refresh(parser: &mut Parser<'_>) -> Parsed<ObjectStatement> {
     parser.expect_keywords(&[Keyword::MATERIALIZED, Keyword::VIEW])?;
     accepts(parser, "CONCURRENTLY");

@@ -41,7 +41,7 @@ pub struct CreateOperator {
 #[derive(Clone, PartialEq, Debug)]
 pub struct OperatorSignature {
     pub name: OperatorName,
-    /// One alone is a mistake that the statement is told of.
+    /// One alone is a mistake that the statement reports.
     pub operands: Vec<Option<DataType>>,
 }
 
@@ -88,7 +88,7 @@ pub enum CastContextSyntax {
 
 type Parsed<T> = Result<T, ParserError>;
 
-/// What stands behind CREATE OPERATOR.
+/// What follows CREATE OPERATOR.
 pub(crate) fn create_operator(parser: &mut Parser<'_>) -> Parsed<OperatorStatement> {
     let mut create = CreateOperator {
         name: operator_name(parser)?,
@@ -172,7 +172,7 @@ pub(crate) fn signature(parser: &mut Parser<'_>) -> Parsed<OperatorSignature> {
     Ok(OperatorSignature { name, operands })
 }
 
-/// What stands behind DROP OPERATOR.
+/// What follows DROP OPERATOR.
 pub(crate) fn drop_operators(parser: &mut Parser<'_>) -> Parsed<OperatorStatement> {
     let if_exists = parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     let operators = parser.parse_comma_separated(signature)?;
@@ -181,7 +181,7 @@ pub(crate) fn drop_operators(parser: &mut Parser<'_>) -> Parsed<OperatorStatemen
     Ok(OperatorStatement::Drop { if_exists, operators, cascade })
 }
 
-/// What stands behind ALTER OPERATOR.
+/// What follows ALTER OPERATOR.
 pub(crate) fn alter_operator(parser: &mut Parser<'_>) -> Parsed<OperatorStatement> {
     let operator = signature(parser)?;
     let change = if accepts(parser, "owner") {
@@ -214,7 +214,7 @@ fn changed_attribute(parser: &mut Parser<'_>) -> Parsed<(String, Option<ObjectNa
     Ok((name, Some(ObjectName::from(vec![Ident::new(value)]))))
 }
 
-/// What stands behind COMMENT ON OPERATOR.
+/// What follows COMMENT ON OPERATOR.
 pub(crate) fn comment_on_operator(parser: &mut Parser<'_>) -> Parsed<OperatorStatement> {
     let operator = signature(parser)?;
     Ok(OperatorStatement::Comment { operator, text: comment(parser)? })
@@ -234,7 +234,7 @@ fn cast_types(parser: &mut Parser<'_>) -> Parsed<CastTypes> {
     Ok(CastTypes { from, to })
 }
 
-/// What stands behind CREATE CAST.
+/// What follows CREATE CAST.
 pub(crate) fn create_cast(parser: &mut Parser<'_>) -> Parsed<CastStatement> {
     let types = cast_types(parser)?;
     let method = if parser.parse_keywords(&[Keyword::WITHOUT, Keyword::FUNCTION]) {
@@ -260,7 +260,7 @@ pub(crate) fn create_cast(parser: &mut Parser<'_>) -> Parsed<CastStatement> {
     Ok(CastStatement::Create { types, method, context })
 }
 
-/// What stands behind DROP CAST.
+/// What follows DROP CAST.
 pub(crate) fn drop_cast(parser: &mut Parser<'_>) -> Parsed<CastStatement> {
     let if_exists = parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     let types = cast_types(parser)?;
@@ -269,7 +269,7 @@ pub(crate) fn drop_cast(parser: &mut Parser<'_>) -> Parsed<CastStatement> {
     Ok(CastStatement::Drop { types, if_exists })
 }
 
-/// What stands behind COMMENT ON CAST.
+/// What follows COMMENT ON CAST.
 pub(crate) fn comment_on_cast(parser: &mut Parser<'_>) -> Parsed<CastStatement> {
     let types = cast_types(parser)?;
     Ok(CastStatement::Comment { types, text: comment(parser)? })

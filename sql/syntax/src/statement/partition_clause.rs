@@ -1,4 +1,4 @@
-//! The clause by which Partita's CREATE TABLE and CREATE INDEX say how a relation is cut:
+//! The clause by which Partita's CREATE TABLE and CREATE INDEX say how a relation is partitioned:
 //!
 //! ```sql
 //! PARTITION BY HASH (a, b)
@@ -27,7 +27,7 @@ use crate::position::{near, position_of};
 use crate::rewrite;
 use crate::tokens::{Cursor, is_keyword, parenthesized, significant};
 
-/// How the clause says that a relation is cut.
+/// How the clause says that a relation is partitioned.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionClause {
     pub method: Method,
@@ -155,7 +155,7 @@ fn keyword(token: &TokenWithSpan) -> Option<Keyword> {
     }
 }
 
-/// The place of PARTITION BY outside of all parentheses.
+/// The position of PARTITION BY outside of all parentheses.
 fn find_clause(tokens: &[TokenWithSpan]) -> Option<usize> {
     let mut depth = 0usize;
     let mut previous: Option<usize> = None;

@@ -46,7 +46,7 @@ pub enum RoleOption {
     InRoles(Vec<RoleName>),
     Members(Vec<RoleName>),
     Admins(Vec<RoleName>),
-    /// Accepted, and told to mean nothing.
+    /// Accepted, with a notice that it has no effect.
     SystemId,
 }
 
@@ -218,7 +218,8 @@ fn owned_by(parser: &mut Parser<'_>) -> Parsed<()> {
 }
 
 fn is_role_word(parser: &Parser<'_>) -> bool {
-    matches!(&parser.peek_token_ref().token, Token::Word(word) if matches!(word.value.to_ascii_uppercase().as_str(), "ROLE" | "USER" | "GROUP"))
+    matches!(&parser.peek_token_ref().token, Token::Word(word)
+        if matches!(word.value.to_ascii_uppercase().as_str(), "ROLE" | "USER" | "GROUP"))
 }
 
 /// ROLE, USER or GROUP.
@@ -291,7 +292,7 @@ fn new_role_name(parser: &mut Parser<'_>) -> Parsed<String> {
     }
 }
 
-/// A word that means a role, in the place of a role's own name.
+/// A word that means a role, in place of a role's own name.
 fn no_own_name(token: &TokenWithSpan) -> ParserError {
     let word = token.token.to_string().to_ascii_uppercase();
     refusal(SqlState::RESERVED_NAME, &format!("{word} cannot be used as a role name here"), token)
@@ -448,7 +449,7 @@ fn number(parser: &mut Parser<'_>) -> Parsed<i32> {
     }
 }
 
-/// What stands behind ALTER, up to OWNER TO and the role.
+/// What follows ALTER, up to OWNER TO and the role.
 fn change_owner(parser: &mut Parser<'_>) -> Parsed<RoleStatement> {
     let word = parser.next_token().token.to_string().to_ascii_uppercase();
     let name_of = |ident: &Ident| ident_name(ident);

@@ -91,7 +91,7 @@ pub enum ReturnsSyntax {
     Table(Vec<ArgumentSyntax>),
 }
 
-/// What stands behind the arguments, in any order.
+/// What follows the arguments, in any order.
 #[derive(Clone, PartialEq, Debug)]
 pub enum RoutineOption {
     Language(String),
@@ -360,7 +360,7 @@ pub(crate) fn argument(parser: &mut Parser<'_>) -> Parsed<ArgumentSyntax> {
     Ok(ArgumentSyntax { mode: mode.unwrap_or(ArgumentWord::In), name, ty, default })
 }
 
-/// The word that tells where an argument goes; it may stand before the name or behind it.
+/// The keyword for an argument's mode; it may come before or after the name.
 fn argument_word(parser: &mut Parser<'_>) -> Option<ArgumentWord> {
     if accepts(parser, "in") {
         return Some(if accepts(parser, "out") { ArgumentWord::InOut } else { ArgumentWord::In });

@@ -44,7 +44,11 @@ pub enum StatisticsStatement {
 
 /// Whether the tokens begin such a statement.
 pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
-    let is = |token: Option<&TokenWithSpan>, words: &[&str]| matches!(token.map(|t| &t.token), Some(Token::Word(word)) if word.quote_style.is_none() && words.iter().any(|w| word.value.eq_ignore_ascii_case(w)));
+    let is = |token: Option<&TokenWithSpan>, words: &[&str]| {
+        matches!(token.map(|t| &t.token), Some(Token::Word(word))
+            if word.quote_style.is_none()
+                && words.iter().any(|w| word.value.eq_ignore_ascii_case(w)))
+    };
     let mut words = significant(tokens).map(|(_, token)| token);
     let (first, second) = (words.next(), words.next());
     is(first, &["create", "alter", "drop"]) && is(second, &["statistics"])
@@ -80,7 +84,8 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<StatisticsStatement> {
 fn create(parser: &mut Parser<'_>) -> Parsed<StatisticsStatement> {
     let if_not_exists = parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let next = parser.peek_token();
-    if matches!(&next.token, Token::Word(word) if word.keyword == Keyword::ON && word.quote_style.is_none())
+    if matches!(&next.token, Token::Word(word)
+        if word.keyword == Keyword::ON && word.quote_style.is_none())
     {
         return parser.expected("a name", next);
     }

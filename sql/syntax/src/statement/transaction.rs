@@ -28,7 +28,8 @@ pub(crate) fn two_phase(tokens: &[TokenWithSpan]) -> Option<TwoPhase> {
     if is_keyword(first, Keyword::PREPARE) && is_keyword(second, Keyword::TRANSACTION) {
         return Some(TwoPhase::Prepare);
     }
-    let is_prepared = matches!(&second.token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("prepared"));
+    let is_prepared = matches!(&second.token, Token::Word(word)
+        if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("prepared"));
     ((commits || is_keyword(first, Keyword::ROLLBACK)) && is_prepared)
         .then(|| TwoPhase::End { commits, name: name.clone() })
 }

@@ -1,8 +1,8 @@
-//! Where a query or a change leaves PostgreSQL's grammar (`grammar.txt`).
+//! Finds where a query or DML statement departs from PostgreSQL's grammar (`grammar.txt`).
 //!
-//! The parser takes much that other databases have, and tells of a fault where it gave up its last
-//! try. PostgreSQL tells of the first token with which no statement goes on. That token is found
-//! here, before the parser sees any: each rule answers all places where it can end from a given
+//! The parser takes much that other databases have, and reports an error where it gave up its last
+//! try. PostgreSQL reports the first token with which no statement goes on. That token is found
+//! here, before the parser sees any: each rule returns all positions where it can end from a given
 //! one, once, and the furthest token that any has taken is remembered. No tree is made.
 
 use std::collections::HashMap;
@@ -177,7 +177,7 @@ impl Grammar {
         Self { words: words.collect(), ..grammar }
     }
 
-    /// Reads up to a closing bracket, and that.
+    /// Reads up to a closing parenthesis, and that.
     fn choice(&mut self, words: &mut impl Iterator<Item = &'static str>) -> Part {
         let whole = |parts: Vec<Part>, form: fn(_) -> Form| {
             <[Part; 1]>::try_from(parts).map_or_else(|parts| form(parts).into(), |[only]| only)
@@ -218,7 +218,7 @@ impl Grammar {
         }
     }
 
-    /// A token of these kinds, which is no bracket.
+    /// A token of these kinds, which is no parenthesis.
     fn all<'w>(&self, kinds: impl IntoIterator<Item = &'w str>) -> Terminals {
         kinds
             .into_iter()
@@ -275,22 +275,22 @@ impl Grammar {
     }
 }
 
-/// One statement being read. A place is a number of tokens.
+/// One statement being read. A position is a number of tokens.
 #[derive(Default)]
 struct Run {
     symbols: Vec<Terminals>,
     /// A stack of what the parts answer.
     positions: Vec<usize>,
-    /// Where in `answers` the ends of a rule from a place are.
+    /// Where in `answers` the ends of a rule from a position are.
     known: HashMap<(usize, usize), Range<usize>>,
     answers: Vec<usize>,
-    /// The furthest place that anything has come to.
+    /// The furthest position that anything has come to.
     taken: usize,
     steps: usize,
 }
 
 impl Run {
-    /// Pushes the places where a part ends that begins at one; `None`: that is too much work.
+    /// Pushes the positions where a part ends that begins at one; `None`: that is too much work.
     fn ends(&mut self, part: &Part, at: usize, depth: usize) -> Option<()> {
         if !self.symbols.get(at).is_some_and(|symbol| symbol.meets(&part.first)) {
             self.positions.extend(part.may_be_empty.then_some(at));
@@ -326,7 +326,7 @@ impl Run {
             }
             Form::Repetition(part) => {
                 self.positions.push(at);
-                // Each round takes a token, so that what it adds is behind its beginning.
+                // Each round takes a token, so that what it adds is after its beginning.
                 let mut from = base;
                 while let Some(&at) = self.positions.get(from) {
                     self.ends(part, at, depth)?;
@@ -339,7 +339,7 @@ impl Run {
         (self.steps < STEPS_MAX).then_some(())
     }
 
-    /// Sorts the top of the stack, and leaves each place there once.
+    /// Sorts the top of the stack, and leaves each position there once.
     fn sort_from(&mut self, base: usize) {
         if !self.positions[base..].is_sorted_by(|a, b| a < b) {
             let mut top = self.positions.split_off(base);

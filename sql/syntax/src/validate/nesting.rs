@@ -1,9 +1,8 @@
-//! How deep the expressions of a text nest when it has no brackets: `1+1+1` is a tree of two
-//! levels.
+//! Measures the nesting depth of expressions without parentheses: `1+1+1` is a tree of two levels.
 //!
 //! Whoever works on a tree of expressions goes down it, so its depth must have an end. That of
-//! brackets is for the parser to count; chains of operators are counted here. AND, OR and UNION do
-//! not nest, however many there are.
+//! parentheses is for the parser to count; chains of operators are counted here. AND, OR and UNION
+//! do not nest, however many there are.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -12,7 +11,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::tokens::significant;
 
-/// Operators that may stand on the way from a statement to one of its constants.
+/// Operators that may lie on the path from a statement to one of its constants.
 const OPERATORS_MAX: usize = 2_000;
 
 /// Words and signs in the name of a type that stands by itself.
@@ -20,7 +19,7 @@ const TYPE_TOKENS_MAX: usize = 200;
 
 /// 54001 for a text with longer chains.
 pub(crate) fn refuse_long_chains(tokens: &[TokenWithSpan]) -> Result<(), Report> {
-    // One count for each open bracket, the innermost apart.
+    // One count for each open parenthesis, the innermost apart.
     let (mut around, mut chain, mut depth) = (Vec::new(), 0_usize, 0_usize);
     let (mut before, mut dimensions) = (&Token::EOF, 0);
     for (_, token) in significant(tokens) {

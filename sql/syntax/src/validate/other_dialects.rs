@@ -2,8 +2,8 @@
 //! error, and so it is here. In queries and changes [`crate::validate::grammar`] has found it
 //! before, unless they are very long or stand in another statement.
 //!
-//! The parser's tree tells that such a clause is there, not always where. The place is then looked
-//! for in the text, at the clause's word or behind what stands before it.
+//! The parser's tree shows that such a clause is there, not always where. The position is then
+//! looked for in the text, at the clause's word or after what stands before it.
 
 use std::ops::ControlFlow;
 
@@ -19,15 +19,15 @@ use crate::lexer::tokenize;
 use crate::position::{at_end, near};
 
 /// Where the syntax error is.
-enum Place {
+enum ErrorLocation {
     /// At the first word of the kind.
     Word(String),
     At(Location),
-    /// At the n-th token behind a place.
-    Behind(Location, usize),
+    /// At the n-th token after a position.
+    After(Location, usize),
 }
 
-impl Place {
+impl ErrorLocation {
     fn word(word: &str) -> Self {
         Self::Word(word.to_owned())
     }
@@ -43,9 +43,9 @@ pub(crate) fn refuse(tree: &impl Visit, begins: Location, source: &str) -> Resul
     };
     let mut own = tokens.iter().filter(is_own);
     let found = match &position {
-        Place::Word(word) => own.find(|token| token.to_string().eq_ignore_ascii_case(word)),
-        Place::At(position) => own.find(|token| token.span.start >= *position),
-        Place::Behind(position, count) => {
+        ErrorLocation::Word(word) => own.find(|token| token.to_string().eq_ignore_ascii_case(word)),
+        ErrorLocation::At(position) => own.find(|token| token.span.start >= *position),
+        ErrorLocation::After(position, count) => {
             own.filter(|token| token.span.start >= *position).nth(*count)
         }
     };
@@ -58,43 +58,46 @@ pub(crate) fn refuse(tree: &impl Visit, begins: Location, source: &str) -> Resul
 struct Refusal;
 
 impl Visitor for Refusal {
-    type Break = Place;
+    type Break = ErrorLocation;
 
-    fn pre_visit_statement(&mut self, statement: &Statement) -> ControlFlow<Place> {
+    fn pre_visit_statement(&mut self, statement: &Statement) -> ControlFlow<ErrorLocation> {
         match of_statement(statement) {
             Some(position) => ControlFlow::Break(position),
             None => ControlFlow::Continue(()),
         }
     }
 
-    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Place> {
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<ErrorLocation> {
         match &query.fetch {
-            Some(fetch) if fetch.percent => ControlFlow::Break(Place::word("percent")),
+            Some(fetch) if fetch.percent => ControlFlow::Break(ErrorLocation::word("percent")),
             _ => ControlFlow::Continue(()),
         }
     }
 
-    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<Place> {
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<ErrorLocation> {
         for item in &select.projection {
             if let SelectItem::Wildcard(options) = item
                 && options.opt_alias.is_some()
             {
-                return ControlFlow::Break(Place::Behind(options.wildcard_token.0.span.end, 0));
+                return ControlFlow::Break(ErrorLocation::After(
+                    options.wildcard_token.0.span.end,
+                    0,
+                ));
             }
             if let SelectItem::ExprWithAlias { alias, .. } = item
                 && alias.quote_style == Some('\'')
             {
-                return ControlFlow::Break(Place::Word(alias.to_string()));
+                return ControlFlow::Break(ErrorLocation::Word(alias.to_string()));
             }
         }
         select.from.iter().try_for_each(joins)
     }
 
-    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Place> {
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<ErrorLocation> {
         match factor {
             TableFactor::NestedJoin { table_with_joins, .. } => joins(table_with_joins),
             TableFactor::Table { with_hints, .. } if !with_hints.is_empty() => {
-                ControlFlow::Break(Place::word("with"))
+                ControlFlow::Break(ErrorLocation::word("with"))
             }
             TableFactor::Table { name, alias, .. } => {
                 let mut names = name
@@ -105,23 +108,23 @@ impl Visitor for Refusal {
                 names
                     .find(|name| name.quote_style == Some('\''))
                     .map_or(ControlFlow::Continue(()), |name| {
-                        ControlFlow::Break(Place::Word(name.to_string()))
+                        ControlFlow::Break(ErrorLocation::Word(name.to_string()))
                     })
             }
             _ => ControlFlow::Continue(()),
         }
     }
 
-    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Place> {
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<ErrorLocation> {
         let position = match expr {
             Expr::Function(function) => of_call(function),
-            Expr::Named { expr, .. } => Some(Place::Behind(expr.span().end, 0)),
+            Expr::Named { expr, .. } => Some(ErrorLocation::After(expr.span().end, 0)),
             Expr::TypedString(typed)
                 if matches!(typed.value.value, sqlparser::ast::Value::Number(..)) =>
             {
-                Some(Place::At(typed.value.span.start))
+                Some(ErrorLocation::At(typed.value.span.start))
             }
-            Expr::TypedString(typed) if typed.uses_odbc_syntax => Some(Place::word("{")),
+            Expr::TypedString(typed) if typed.uses_odbc_syntax => Some(ErrorLocation::word("{")),
             _ => None,
         };
         position.map_or(ControlFlow::Continue(()), ControlFlow::Break)
@@ -129,7 +132,7 @@ impl Visitor for Refusal {
 }
 
 /// A join says on what.
-fn joins(item: &TableWithJoins) -> ControlFlow<Place> {
+fn joins(item: &TableWithJoins) -> ControlFlow<ErrorLocation> {
     use JoinOperator::{FullOuter, Inner, Join, Left, LeftOuter, Right, RightOuter};
     for join in &item.joins {
         let (Join(on) | Inner(on) | Left(on) | LeftOuter(on) | Right(on) | RightOuter(on)
@@ -138,15 +141,15 @@ fn joins(item: &TableWithJoins) -> ControlFlow<Place> {
             continue;
         };
         if matches!(on, JoinConstraint::None) {
-            return ControlFlow::Break(Place::Behind(join.relation.span().end, 0));
+            return ControlFlow::Break(ErrorLocation::After(join.relation.span().end, 0));
         }
     }
     ControlFlow::Continue(())
 }
 
-fn of_call(function: &Function) -> Option<Place> {
+fn of_call(function: &Function) -> Option<ErrorLocation> {
     if function.null_treatment.is_some() {
-        return Some(Place::word("nulls"));
+        return Some(ErrorLocation::word("nulls"));
     }
     let [name] = function.name.0.as_slice() else { return None };
     let name = name.as_ident().filter(|name| name.quote_style.is_none())?;
@@ -154,35 +157,36 @@ fn of_call(function: &Function) -> Option<Place> {
     let end = name.span.end;
     match name.value.to_ascii_lowercase().as_str() {
         "current_date" | "current_user" | "session_user" | "current_role" | "current_catalog"
-        | "user" => Some(Place::Behind(end, 0)),
+        | "user" => Some(ErrorLocation::After(end, 0)),
         "current_timestamp" | "current_time" | "localtime" | "localtimestamp"
             if list.args.is_empty() =>
         {
-            Some(Place::Behind(end, 1))
+            Some(ErrorLocation::After(end, 1))
         }
         "coalesce" | "greatest" | "least" | "nullif" | "grouping" if list.args.is_empty() => {
-            Some(Place::Behind(end, 1))
+            Some(ErrorLocation::After(end, 1))
         }
-        "timestamp" | "time" => Some(Place::Behind(end, 1)),
+        "timestamp" | "time" => Some(ErrorLocation::After(end, 1)),
         _ => None,
     }
 }
 
-fn of_statement(statement: &Statement) -> Option<Place> {
-    let refused = |is_there: bool, word: &str| is_there.then(|| Place::word(word));
+fn of_statement(statement: &Statement) -> Option<ErrorLocation> {
+    let refused = |is_there: bool, word: &str| is_there.then(|| ErrorLocation::word(word));
     match statement {
         Statement::Insert(insert) => of_insert(insert),
         Statement::Update(update) => refused(update.or.is_some(), "or")
             .or(refused(!update.order_by.is_empty(), "order"))
             .or(refused(update.limit.is_some(), "limit")),
         Statement::Delete(delete) => {
-            let before_from = delete.tables.first().map(|table| Place::At(table.span().start));
+            let before_from =
+                delete.tables.first().map(|table| ErrorLocation::At(table.span().start));
             before_from
                 .or(refused(!delete.order_by.is_empty(), "order"))
                 .or(refused(delete.limit.is_some(), "limit"))
         }
         Statement::Merge(merge) if merge.clauses.is_empty() => {
-            Some(Place::Behind(merge.on.span().end, 0))
+            Some(ErrorLocation::After(merge.on.span().end, 0))
         }
         Statement::Merge(merge) => refused(merge.output.is_some(), "returning"),
         Statement::Truncate(truncate) => refused(truncate.if_exists, "exists")
@@ -205,7 +209,7 @@ fn of_statement(statement: &Statement) -> Option<Place> {
     }
 }
 
-fn of_insert(insert: &Insert) -> Option<Place> {
+fn of_insert(insert: &Insert) -> Option<ErrorLocation> {
     let words = [
         (insert.or.is_some(), "or"),
         (insert.ignore, "ignore"),
@@ -214,12 +218,12 @@ fn of_insert(insert: &Insert) -> Option<Place> {
         (insert.replace_into, "replace"),
     ];
     if let Some((_, word)) = words.into_iter().find(|(is_there, _)| *is_there) {
-        return Some(Place::word(word));
+        return Some(ErrorLocation::word(word));
     }
-    (!insert.into).then(|| Place::At(insert.table.span().start))
+    (!insert.into).then(|| ErrorLocation::At(insert.table.span().start))
 }
 
-fn of_table(create: &CreateTable) -> Option<Place> {
+fn of_table(create: &CreateTable) -> Option<ErrorLocation> {
     let words = [
         (create.transient, "transient"),
         (create.without_rowid, "rowid"),
@@ -227,36 +231,36 @@ fn of_table(create: &CreateTable) -> Option<Place> {
         (create.clone.is_some(), "clone"),
     ];
     if let Some((_, word)) = words.into_iter().find(|(is_there, _)| *is_there) {
-        return Some(Place::word(word));
+        return Some(ErrorLocation::word(word));
     }
     for option in create.columns.iter().flat_map(|column| &column.options) {
         match &option.option {
             ColumnOption::DialectSpecific(tokens) => {
-                return tokens.first().map(|token| Place::Word(token.to_string()));
+                return tokens.first().map(|token| ErrorLocation::Word(token.to_string()));
             }
-            ColumnOption::Comment(_) => return Some(Place::word("comment")),
+            ColumnOption::Comment(_) => return Some(ErrorLocation::word("comment")),
             _ => {}
         }
     }
     create.constraints.iter().find_map(|constraint| match constraint {
         TableConstraint::Unique(unique) => {
-            unique.index_name.as_ref().map(|name| Place::At(name.span.start))
+            unique.index_name.as_ref().map(|name| ErrorLocation::At(name.span.start))
         }
         _ => None,
     })
 }
 
-fn of_index(create: &CreateIndex) -> Option<Place> {
+fn of_index(create: &CreateIndex) -> Option<ErrorLocation> {
     match create.index_options.first() {
-        Some(IndexOption::Using(_)) => return Some(Place::word("using")),
-        Some(IndexOption::Comment(_)) => return Some(Place::word("comment")),
+        Some(IndexOption::Using(_)) => return Some(ErrorLocation::word("using")),
+        Some(IndexOption::Comment(_)) => return Some(ErrorLocation::word("comment")),
         None => {}
     }
-    // What is neither a column nor a call stands in brackets.
+    // What is neither a column nor a call stands in parentheses.
     create.columns.iter().find_map(|column| match &column.column.expr {
         Expr::BinaryOp { left: inner, .. }
         | Expr::Cast { kind: CastKind::DoubleColon, expr: inner, .. } => {
-            Some(Place::Behind(inner.span().end, 0))
+            Some(ErrorLocation::After(inner.span().end, 0))
         }
         _ => None,
     })
@@ -265,7 +269,11 @@ fn of_index(create: &CreateIndex) -> Option<Place> {
 /// Refuses what the parser passes over in a table's definition: `a int AUTO_INCREMENT`,
 /// `CHECK (…) NOT ENFORCED`.
 pub(crate) fn refuse_tokens(tokens: &[TokenWithSpan], source: &str) -> Result<(), Report> {
-    let is = |token: &TokenWithSpan, words: &[&str]| matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && words.iter().any(|w| word.value.eq_ignore_ascii_case(w)));
+    let is = |token: &TokenWithSpan, words: &[&str]| {
+        matches!(&token.token, Token::Word(word)
+            if word.quote_style.is_none()
+                && words.iter().any(|w| word.value.eq_ignore_ascii_case(w)))
+    };
     let mut significant = tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_)));
     let mut head = significant.clone().take(4);
     if !head.next().is_some_and(|first| is(first, &["create", "alter"]))

@@ -11,7 +11,7 @@ use crate::ident::{ident_name, is_bare_function};
 use crate::position::position_of;
 use crate::tokens::is_reserved;
 
-/// Finds a reserved keyword in the place of a name.
+/// Finds a reserved keyword in place of a name.
 struct Reserved;
 
 fn first_reserved<'a>(names: impl IntoIterator<Item = &'a Ident>) -> ControlFlow<Ident> {
@@ -53,7 +53,7 @@ impl Visitor for Reserved {
     }
 }
 
-/// A reserved keyword in the place of a relation's or a column's name is a syntax error.
+/// A reserved keyword in place of a relation's or a column's name is a syntax error.
 pub(crate) fn refuse_reserved_names(tree: &impl Visit, source: &str) -> Result<(), Report> {
     let ControlFlow::Break(ident) = tree.visit(&mut Reserved) else { return Ok(()) };
     let report =
