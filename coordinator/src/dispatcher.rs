@@ -1,4 +1,4 @@
-//! From a bound statement to the crate that runs it.
+//! The dispatcher, which passes a bound statement to the crate that runs it.
 //!
 //! [`execute`] is what every statement goes through, whether a client or a function sends it: it
 //! binds the statement again if the schema has changed, opens a transaction where one is needed,
@@ -134,7 +134,7 @@ pub(crate) async fn execute(
 ) -> Result<StatementResult, Report> {
     session.take_over_settings();
     session.refuse_in_failed_block(&prepared.statement)?;
-    // A TRUNCATE that was cut off leaves it set.
+    // A TRUNCATE that was cancelled leaves it set.
     session.statement.ignores_row_events = false;
     let current = refreshed(session, prepared)?;
     if session.temporary_schema.is_some()

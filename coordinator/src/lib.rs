@@ -10,7 +10,7 @@
 //! - [`dispatcher`]: the steps that every statement goes through, and the choice of the crate that
 //!   runs it.
 //! - `statement_cache`: parsed and bound statements by text, shared by all sessions.
-//! - `own_session`: sessions of the server's own. In them `salting` salts keys, and `old_indexes`
+//! - `own_session`: internal sessions. In them `salting` salts keys, and `old_indexes`
 //!   fills the GIN indexes of earlier releases.
 //! - `utility`: SET, SHOW, PREPARE, DISCARD, LISTEN and the other statements that are neither
 //!   queries nor DML.

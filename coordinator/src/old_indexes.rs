@@ -39,7 +39,12 @@ pub(crate) async fn fill(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
                 if coordinator.is_caretaker()
                     && let Err(error) = fill_one(&dispatcher, &database.name, index).await
                 {
-                    tracing::warn!(index = index.name, database = database.name, %error, "a GIN index could not be given its entries");
+                    tracing::warn!(
+                        index = index.name,
+                        database = database.name,
+                        %error,
+                        "a GIN index could not be given its entries"
+                    );
                 }
             }
             pause = (2 * pause).min(PAUSE_MAX);

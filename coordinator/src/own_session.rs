@@ -1,5 +1,5 @@
-//! Sessions of the server's own, for background work that changes the schema. `pg_stat_activity`
-//! shows them, and `pg_terminate_backend` ends their work.
+//! Internal sessions, for background work that changes the schema. `pg_stat_activity` shows them,
+//! and `pg_terminate_backend` ends their work.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Salts keys in sessions of the server's own: for `partita.salt_key`, and by itself for the tables
-//! with `auto_salt`.
+//! Salts keys in internal sessions: for `partita.salt_key`, and automatically for the tables with
+//! `auto_salt`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -134,12 +134,15 @@ impl Watch {
 
 /// A key that should be salted, and over how many partitions.
 fn hot_key(state: &CatalogState, load: &Load, table: &Table) -> Option<(Oid, Bytes, Option<i32>)> {
-    let (cut, map) = (&table.partitioning, state.partition_map(table.storage)?);
+    let (partitioning, map) = (&table.partitioning, state.partition_map(table.storage)?);
     let hot = load
-        .hot_keys(cut, &map)
+        .hot_keys(partitioning, &map)
         .into_iter()
         .find(|hot| hot.kind == Kind::Key && hot.writes >= WRITES_MIN && hot.share >= SHARE_MIN)?;
-    let count =
-        cut.key.salt_choices(hot.value, &*state.bounds(table.storage)?).len().min(PARTITIONS_MAX);
+    let count = partitioning
+        .key
+        .salt_choices(hot.value, &*state.bounds(table.storage)?)
+        .len()
+        .min(PARTITIONS_MAX);
     (count > 1).then(|| (table.oid, Bytes::copy_from_slice(hot.value), i32::try_from(count).ok()))
 }

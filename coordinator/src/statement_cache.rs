@@ -4,7 +4,7 @@
 //! binding once. The key holds what binding depends on besides the text and the catalog: the
 //! database, the role, the search path, declared parameter types, and the settings that constants
 //! are read with. An entry holds no catalog state. When it is first asked for after a change of the
-//! catalog, its [`Dependencies`] tell whether it still holds.
+//! catalog, its [`Dependencies`] determine whether it still holds.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;
@@ -329,11 +329,11 @@ fn names_a_moment(text: &str) -> bool {
     let is_part = |c: char| c.is_alphanumeric() || c == '_';
     MOMENTS.iter().any(|moment| {
         text.match_indices(moment).any(|(at, _)| {
-            let behind = &text[at + moment.len()..];
+            let after = &text[at + moment.len()..];
             // `now()` is a function.
             !text[..at].ends_with(is_part)
-                && !behind.starts_with(is_part)
-                && !behind.trim_start().starts_with('(')
+                && !after.starts_with(is_part)
+                && !after.trim_start().starts_with('(')
         })
     })
 }

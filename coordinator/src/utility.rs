@@ -185,36 +185,13 @@ fn apply_set(
     match set {
         Set::SingleAssignment { scope, variable, values, .. } => {
             let local = matches!(scope, Some(ContextModifier::Local));
-            if local && !session.transaction.is_begun() {
-                session.notices.push(Report::new(
-                    SqlState::NO_ACTIVE_SQL_TRANSACTION,
-                    "SET LOCAL can only be used in transaction blocks",
-                ));
-                return Ok(StatementResult::Command("SET".into()));
-            }
-            let name = setting_name(variable);
-            let Some(text) = assigned_text(&name, values) else {
-                match session.set_roles_by_name(local, &name, None) {
-                    Some(done) => done?,
-                    None => session.change_settings(local, |settings| settings.reset(&name))?,
-                }
-                return Ok(StatementResult::Command("SET".into()));
-            };
-            if let Some(done) = session.set_roles_by_name(local, &name, Some(&text)) {
-                done?;
-                return Ok(StatementResult::Command("SET".into()));
-            }
-            match transaction_control::set_mode_by_name(session, &name, &text) {
-                Some(result) => result?,
-                None => session.change_settings(local, |settings| settings.set(&name, &text))?,
+            if !warned_of_local(session, local) {
+                let name = setting_name(variable);
+                assign(session, local, &name, assigned_text(&name, values).as_deref())?;
             }
         }
         Set::SetTimeZone { local, value } => {
-            if *local && !session.transaction.is_begun() {
-                session.notices.push(Report::new(
-                    SqlState::NO_ACTIVE_SQL_TRANSACTION,
-                    "SET LOCAL can only be used in transaction blocks",
-                ));
+            if warned_of_local(session, *local) {
                 return Ok(StatementResult::Command("SET".into()));
             }
             let text = value_text(value);
@@ -266,6 +243,25 @@ fn apply_set(
     Ok(StatementResult::Command("SET".into()))
 }
 
+/// Gives a setting a value; `None` is its default.
+fn assign(
+    session: &mut SessionState,
+    local: bool,
+    name: &str,
+    text: Option<&str>,
+) -> Result<(), Report> {
+    if let Some(done) = session.set_roles_by_name(local, name, text) {
+        return done;
+    }
+    let Some(text) = text else {
+        return session.change_settings(local, |settings| settings.reset(name));
+    };
+    match transaction_control::set_mode_by_name(session, name, text) {
+        Some(result) => result,
+        None => session.change_settings(local, |settings| settings.set(name, text)),
+    }
+}
+
 /// Whether SET LOCAL has no transaction that it could be local to.
 fn warned_of_local(session: &mut SessionState, local: bool) -> bool {
     let is_outside = local && !session.transaction.is_begun();
@@ -303,7 +299,7 @@ fn show(
     })
 }
 
-/// A channel's name is cut off as all identifiers are.
+/// A channel's name is truncated like any identifier.
 fn channel_name(ident: &Ident) -> String {
     let mut name = folded(ident);
     name.truncate(name.floor_char_boundary(IDENTIFIER_BYTES_MAX));

@@ -109,9 +109,9 @@ impl Reader<'_> {
         if !index.is_asynchronous() {
             return Ok(true);
         }
-        // Entries are made at the commit: a transaction's own writes are not in the index yet.
-        // Nor are those of others that a serializable transaction's commit must see.
-        // Closed timestamps do not cover them, so a follower cannot tell how many it lacks.
+        // Entries are made at the commit: a transaction's own writes are not in the index yet. Nor
+        // are those of others that a serializable transaction's commit must see. Closed timestamps
+        // do not cover them, so a follower cannot determine how many it lacks.
         if self.read.own.is_some() || self.reads.is_some() || self.read.may_follow {
             return Ok(false);
         }

@@ -74,7 +74,7 @@ fn collect(plan: &Arc<dyn ExecutionPlan>, routes: &mut Vec<Route>) {
     }
 }
 
-/// What stands behind each operator.
+/// The text that follows each operator.
 enum Counts<'a> {
     None,
     Measured,
@@ -266,37 +266,8 @@ fn rarer_operator(plan: &Arc<dyn ExecutionPlan>) -> String {
     if let Some(calls) = plan.downcast_ref::<CallsExec>() {
         return format!("Project, row by row: {}", outputs(calls.outputs()));
     }
-    if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
-        let on = join
-            .on()
-            .iter()
-            .map(|(l, r)| format!("{} = {}", text(l), text(r)))
-            .collect::<Vec<_>>()
-            .join(" AND ");
-        let filter = written_condition(join.filter())
-            .map(|f| format!(" AND {}", text(f)))
-            .unwrap_or_default();
-        return format!("HashJoin ({}): {on}{filter}", join.join_type().to_string().to_lowercase());
-    }
-    if let Some(join) = plan.downcast_ref::<SortMergeJoinExec>() {
-        let on = join
-            .on()
-            .iter()
-            .map(|(l, r)| format!("{} = {}", text(l), text(r)))
-            .collect::<Vec<_>>()
-            .join(" AND ");
-        let filter = written_condition(join.filter().as_ref())
-            .map(|f| format!(" AND {}", text(f)))
-            .unwrap_or_default();
-        return format!(
-            "MergeJoin ({}): {on}{filter}",
-            join.join_type().to_string().to_lowercase()
-        );
-    }
-    if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
-        let filter =
-            written_condition(join.filter()).map(|f| format!(": {}", text(f))).unwrap_or_default();
-        return format!("NestedLoopJoin ({}){filter}", join.join_type().to_string().to_lowercase());
+    if let Some(join) = join_text(plan) {
+        return join;
     }
     if let Some(repartition) = plan.downcast_ref::<RepartitionExec>() {
         return match repartition.partitioning() {
@@ -339,6 +310,49 @@ fn rarer_operator(plan: &Arc<dyn ExecutionPlan>) -> String {
     } else {
         format!("{operator}:{}", rest.split(' ').map(name).collect::<Vec<_>>().join(" "))
     }
+}
+
+/// `None` for an operator that is no hash, merge or nested loop join.
+fn join_text(plan: &Arc<dyn ExecutionPlan>) -> Option<String> {
+    if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+        let on = join
+            .on()
+            .iter()
+            .map(|(l, r)| format!("{} = {}", text(l), text(r)))
+            .collect::<Vec<_>>()
+            .join(" AND ");
+        let filter = written_condition(join.filter())
+            .map(|f| format!(" AND {}", text(f)))
+            .unwrap_or_default();
+        return Some(format!(
+            "HashJoin ({}): {on}{filter}",
+            join.join_type().to_string().to_lowercase()
+        ));
+    }
+    if let Some(join) = plan.downcast_ref::<SortMergeJoinExec>() {
+        let on = join
+            .on()
+            .iter()
+            .map(|(l, r)| format!("{} = {}", text(l), text(r)))
+            .collect::<Vec<_>>()
+            .join(" AND ");
+        let filter = written_condition(join.filter().as_ref())
+            .map(|f| format!(" AND {}", text(f)))
+            .unwrap_or_default();
+        return Some(format!(
+            "MergeJoin ({}): {on}{filter}",
+            join.join_type().to_string().to_lowercase()
+        ));
+    }
+    if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
+        let filter =
+            written_condition(join.filter()).map(|f| format!(": {}", text(f))).unwrap_or_default();
+        return Some(format!(
+            "NestedLoopJoin ({}){filter}",
+            join.join_type().to_string().to_lowercase()
+        ));
+    }
+    None
 }
 
 fn aggregate_text(node: &AggregateExec) -> String {

@@ -30,7 +30,7 @@ use types::text::trigrams::{self, Trigram};
 use types::text_search::document::Document;
 use types::text_search::query::{Connective, Node, Operand, Query};
 
-/// So many bytes of a lexeme stand in its token.
+/// The number of a lexeme's bytes that its token holds.
 const LEXEME_PREFIX: usize = 4;
 
 /// What a condition asks of a value.
@@ -106,7 +106,7 @@ pub fn searched_type(table: &Table, column: &IndexColumn) -> Option<SqlType> {
     (if ty.is_array { has_plain_elements } else { has_parts }).then_some(ty)
 }
 
-/// Adds the tokens of a value of a [`searched_type`], in the index's column at this place.
+/// Adds the tokens of a value of a [`searched_type`], in the index's column at this position.
 pub fn add_tokens(
     column: usize,
     ty: SqlType,

@@ -1,4 +1,4 @@
-//! A coordinator's way from a bound plan to batches.
+//! The planner: turns a bound plan into batches on a coordinator.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -230,10 +230,10 @@ fn tables(plan: &LogicalPlan) -> BTreeSet<Oid> {
 /// Whether an optimised plan means the same at another time: optimising computes functions such as
 /// now().
 pub fn is_cacheable(plan: &LogicalPlan) -> bool {
-    !plan_has_part(
-        plan,
-        |part| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Stable),
-    )
+    !plan_has_part(plan, |part| match part {
+        Expr::ScalarFunction(call) => call.func.signature().volatility == Volatility::Stable,
+        _ => false,
+    })
 }
 
 /// The rules that run, in order. When an upgrade of DataFusion changes a list, check that each new

@@ -38,10 +38,10 @@ pub enum AccessPath {
     Copy { owner: GroupId, is_known: bool },
 }
 
-/// A stored column's place among the wanted ones.
+/// A stored column's position among the wanted ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScanColumn {
-    /// Place in the stored row.
+    /// Position in the stored row.
     Stored(usize),
     RowKey,
     RowVersion,
@@ -51,7 +51,7 @@ pub enum ScanColumn {
 /// A column by which the rows of several pieces are merged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergeColumn {
-    /// Place among the output columns.
+    /// Position among the output columns.
     #[serde(rename = "place")]
     pub position: usize,
     pub descending: bool,

@@ -75,7 +75,7 @@ impl Statistics {
                 .collect();
         let is_large = sized.iter().any(|(rows, _)| *rows >= joins.large_rows);
         let sample = |(rows, table): (u64, Arc<Table>)| async move {
-            // An estimate would tell of rows that a policy hides.
+            // An estimate would reveal rows that a policy hides.
             let is_wanted =
                 (is_large || is_explained) && !catalog.row_security(table.oid).is_enabled;
             (

@@ -75,7 +75,7 @@ pub fn decode(code: &[u8]) -> Result<Expr, Report> {
     functions::with_own_operators(stored).map_err(|e| malformed(&e))
 }
 
-/// The places in the stored row that an expression reads.
+/// The positions in the stored row that an expression reads.
 pub fn positions(expr: &Expr) -> BTreeSet<usize> {
     expr.column_refs().into_iter().filter_map(|column| column.name.parse().ok()).collect()
 }
@@ -186,7 +186,7 @@ impl IndexedValues {
         })
     }
 
-    /// The places in the stored row that are read.
+    /// The positions in the stored row that are read.
     pub fn positions(&self) -> impl Iterator<Item = usize> {
         self.sources.iter().chain(&self.predicate).flat_map(|source| match source {
             Source::Stored(position) => std::slice::from_ref(position).iter().copied(),

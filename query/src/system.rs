@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::context::StatementContext;
 
-/// Somebody wants only the rows that have one of some values in a column.
+/// A request for only the rows that have one of some values in a column.
 #[derive(Clone, Debug)]
 pub struct Sought<'a> {
     pub column: usize,

@@ -23,14 +23,14 @@ const FIRST_WAIT: Duration = Duration::from_millis(250);
 const TABLES_MAX: usize = 16_384;
 
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct CachedSize {
     rows: Option<u64>,
     asked: Instant,
 }
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct TableSizes(Mutex<HashMap<RelationId, Known>>);
+pub struct TableSizes(Mutex<HashMap<RelationId, CachedSize>>);
 
 impl TableSizes {
     /// The rows of a key space, if anybody has asked for them before.
@@ -56,7 +56,10 @@ impl TableSizes {
             if all.len() >= TABLES_MAX {
                 all.clear();
             }
-            all.insert(storage, Known { rows: before.and_then(|known| known.rows), asked: now });
+            all.insert(
+                storage,
+                CachedSize { rows: before.and_then(|known| known.rows), asked: now },
+            );
             before
         };
         let mut groups: BTreeMap<GroupId, Vec<(RelationId, PartitionId)>> = BTreeMap::new();

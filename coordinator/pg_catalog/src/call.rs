@@ -1,35 +1,34 @@
-//! Functions that the catalog answers, by name. The table of names, argument types and results is
-//! in `functions::library::system::catalog_information`.
+//! Catalog information functions, dispatched by name. The table of names, argument types and
+//! results is in `functions::library::system::catalog_information`.
 //!
 //! An object that does not exist answers NULL unless PostgreSQL makes it an error. Kinds of objects
 //! that do not exist here (rules, statistics) answer NULL to whatever is asked of them.
 
+mod definitions;
 mod descriptions;
 mod identities;
+mod partitions;
 mod privileges;
+mod sequences;
 mod server;
 mod size;
 mod transactions;
 
 use std::sync::Arc;
 
-use catalog::objects::privileges::{ObjectClass, Privileges};
-use catalog::objects::{Check, Enforcement, ForeignKey, Table, UniqueConstraint};
+use catalog::objects::Table;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
-use common::user_types::DomainCheck;
-use executor::read_only;
 use schema::built_in::objects::{self, ListedIndex};
-use schema::built_in::{self, pg_type};
-use schema::names;
-use schema::privileges::{check_sequence as check_sequence_privileges, row_security};
+use schema::built_in::pg_type;
+use schema::privileges::row_security;
 use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
-use crate::{definition_text, partition_constraint, roles, routine_text, rows, view_text};
+use crate::{definition_text, partition_constraint, roles, rows};
 
 /// Answers a function.
 pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result<Datum, Report> {
@@ -44,61 +43,30 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
         return answer;
     }
     match name {
-        functions::CURSOR_ROW_KEY | functions::CURSOR_ROW_TABLE => {
-            let wants_key = name == functions::CURSOR_ROW_KEY;
-            let relation = Oid(args.oid(1)?);
-            let name = objects::by_oid(&system.catalog, relation)
-                .map(|(name, _)| name)
-                .unwrap_or_default();
-            let (key, table) =
-                system.cursors.row_key(&system.catalog, args.text(0)?, relation, &name)?;
-            Ok(if wants_key { Datum::Bytea(key.into()) } else { Datum::Oid(table.0) })
-        }
+        functions::CURSOR_ROW_KEY | functions::CURSOR_ROW_TABLE => cursor_row(system, name, &args),
         "partita.verify_index" => crate::hot_spots::verify_index(system, Oid(args.oid(0)?)),
         "acldefault" => privileges::defaults(system, args.text(0)?, Oid(args.oid(1)?)),
         "makeaclitem" => privileges::item(system, &args),
         "aclexplode" => privileges::explode(system, args.value(0)),
         "pg_get_userbyid" => Ok(Datum::Text(user(system, args.oid(0)?))),
-        "format_type" => {
-            let oid = Oid(args.oid(0)?);
-            Ok(text(
-                system
-                    .user_type_name(oid)
-                    .or_else(|| pg_type::by_oid(oid).map(|ty| quote_ident(ty.name))),
-            ))
-        }
+        "format_type" => Ok(text(format_type(system, Oid(args.oid(0)?)))),
         "oidvectortypes" => Ok(type_names(system, args.value(0))),
-        "pg_get_expr" => stored_expression(system, &args),
-        "nextval" | "setval" if system.read_only => Err(read_only::refused(&format!("{name}()"))),
-        "nextval" | "currval" | "setval" => {
-            check_sequence(system, name, Oid(args.oid(0)?))?;
-            sequence_call(system, name, &args)
+        "pg_get_expr" => definitions::stored_expression(system, &args),
+        "nextval" | "currval" | "setval" | "lastval" | "pg_sequence_last_value" => {
+            sequences::call(system, name, &args)
         }
-        "lastval" => {
-            let reader = system.sequence_reader()?;
-            if let Some(sequence) = reader.last_used() {
-                check_sequence(system, "currval", sequence)?;
-            }
-            reader.last().map(Datum::Int8)
-        }
-        "pg_sequence_last_value" => {
-            let sequence = Oid(args.oid(0)?);
-            check_sequence(system, name, sequence)?;
-            let standing = system.sequence_reader()?.standing_now(sequence)?;
-            Ok(if standing.is_called { Datum::Int8(standing.last) } else { Datum::Null })
-        }
-        "pg_get_indexdef" => index_definition(system, &args),
+        "pg_get_indexdef" => definitions::index_definition(system, &args),
         "obj_description" => object_comment(system, &args),
         "col_description" => Ok(comment(system, args.oid(0)?, args.int4(1)?)),
-        "pg_get_viewdef" => view_definition(system, &args),
+        "pg_get_viewdef" => definitions::view_definition(system, &args),
         _ if name.contains("pg_partition_") => {
-            Ok(about_partitions(system, name, Oid(args.oid(0)?)))
+            Ok(partitions::call(system, name, Oid(args.oid(0)?)))
         }
-        "pg_get_constraintdef" => constraint_definition(system, &args),
-        "pg_get_triggerdef" => trigger_definition(system, &args),
-        "pg_get_serial_sequence" => serial_sequence(system, &args),
+        "pg_get_constraintdef" => definitions::constraint_definition(system, &args),
+        "pg_get_triggerdef" => definitions::trigger_definition(system, &args),
+        "pg_get_serial_sequence" => sequences::serial_sequence(system, &args),
         _ if name.starts_with("pg_get_function") => {
-            Ok(text(about_function(system, name, Oid(args.oid(0)?))))
+            Ok(text(definitions::about_function(system, name, Oid(args.oid(0)?))))
         }
         "pg_describe_object" => Ok(text(descriptions::describe(
             system,
@@ -106,7 +74,7 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
             Oid(args.oid(1)?),
             args.int4(2)?,
         ))),
-        "pg_sequence_parameters" => sequence_parameters(system, Oid(args.oid(0)?)),
+        "pg_sequence_parameters" => sequences::sequence_parameters(system, Oid(args.oid(0)?)),
         _ if name.starts_with("pg_ts_") => {
             Ok(rows::pg_catalog::extensions::is_visible(system, Oid(args.oid(0)?))
                 .map_or(Datum::Null, Datum::Bool))
@@ -123,8 +91,21 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
         }
         "shobj_description" => Ok(server::shared_comment(system, Oid(args.oid(0)?), args.text(1)?)),
         _ if is_about_absent_objects(name) => Ok(Datum::Null),
-        _ => relation_fact(system, name, &args),
+        _ => relation_property(system, name, &args),
     }
+}
+
+/// The key or the table of a cursor's current row, for WHERE CURRENT OF.
+fn cursor_row(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Result<Datum, Report> {
+    let wants_key = name == functions::CURSOR_ROW_KEY;
+    let relation = Oid(args.oid(1)?);
+    let name = objects::by_oid(&system.catalog, relation).map(|(name, _)| name).unwrap_or_default();
+    let (key, table) = system.cursors.row_key(&system.catalog, args.text(0)?, relation, &name)?;
+    Ok(if wants_key { Datum::Bytea(key.into()) } else { Datum::Oid(table.0) })
+}
+
+fn format_type(system: &SystemContext, oid: Oid) -> Option<String> {
+    system.user_type_name(oid).or_else(|| pg_type::by_oid(oid).map(|ty| quote_ident(ty.name)))
 }
 
 fn type_names(system: &SystemContext, types: &Datum) -> Datum {
@@ -187,7 +168,7 @@ fn other_object(
 }
 
 /// How large a relation is, where it lies, and what may be done with it.
-fn relation_fact(
+fn relation_property(
     system: &SystemContext,
     name: &str,
     args: &Arguments<'_>,
@@ -223,58 +204,6 @@ fn relation_fact(
             Ok(exists(system, args)?.map_or(Datum::Null, |table| Datum::Bool(is_active(table))))
         }
         _ => Err(Report::unsupported(format!("function {name}()"))),
-    }
-}
-
-/// 42501 unless the user may do that with the sequence.
-fn check_sequence(system: &SystemContext, name: &str, sequence: Oid) -> Result<(), Report> {
-    let any_of = match name {
-        "nextval" => Privileges::USAGE.and(Privileges::UPDATE),
-        "currval" | "pg_sequence_last_value" => Privileges::USAGE.and(Privileges::SELECT),
-        _ => Privileges::UPDATE,
-    };
-    let of_identity =
-        |owner: catalog::objects::SequenceOwner| name == "nextval" && owner.is_identity;
-    // Whether there is such a sequence is told by who uses it.
-    let is_free =
-        system.catalog.sequence(sequence).is_none_or(|found| found.owner.is_some_and(of_identity));
-    if is_free {
-        return Ok(());
-    }
-    check_sequence_privileges(&system.catalog, system.settings.role, sequence, any_of)
-}
-
-fn sequence_call(
-    system: &SystemContext,
-    name: &str,
-    args: &Arguments<'_>,
-) -> Result<Datum, Report> {
-    let (reader, sequence) = (system.sequence_reader()?, Oid(args.oid(0)?));
-    match name {
-        "nextval" => reader.next_now(sequence),
-        "currval" => reader.current(sequence),
-        _ => reader.set_now(sequence, args.int8(1)?, args.is_true(2)),
-    }
-    .map(Datum::Int8)
-}
-
-/// A part of a function's definition, or all of it.
-fn about_function(system: &SystemContext, name: &str, oid: Oid) -> Option<String> {
-    let of_user = system.catalog.routine(oid);
-    match (name, of_user) {
-        ("pg_get_function_arguments", Some(routine)) => {
-            Some(routine_text::arguments(system, routine, true))
-        }
-        ("pg_get_function_identity_arguments", Some(routine)) => {
-            Some(routine_text::arguments(system, routine, false))
-        }
-        ("pg_get_function_arguments" | "pg_get_function_identity_arguments", None) => {
-            built_in::functions::arguments(oid)
-        }
-        ("pg_get_function_result", Some(routine)) => routine_text::result(system, routine),
-        ("pg_get_function_result", None) => built_in::functions::result(oid),
-        ("pg_get_functiondef", Some(routine)) => Some(routine_text::definition(system, routine)),
-        _ => None,
     }
 }
 
@@ -373,239 +302,15 @@ fn named_relation(system: &SystemContext, name: &str) -> Result<Oid, Report> {
     system.relation_by_name(name)?.ok_or_else(missing)
 }
 
-/// An expression of a relation, which the catalog shows as SQL text.
-fn stored_expression(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
-    let Datum::Text(stored) = args.value(0) else { return Ok(args.value(0).clone()) };
-    Ok(Datum::Text(match system.catalog.table(Oid(args.oid(1)?)) {
-        Some(table) => {
-            definition_text::of_table(system, &table, stored, None, args.is_true(2)).text
-        }
-        None => definition_text::with_names(system, stored),
-    }))
-}
-
-fn index_definition(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
-    let Some(index) = index(system, args.oid(0)?) else { return Ok(Datum::Null) };
-    let number = if args.len() > 1 { args.int4(1)? } else { 0 };
-    if number == 0 {
-        let qualify = !args.is_true(2) || system.is_relation_visible(index.table.oid) != Some(true);
-        return Ok(Datum::Text(definition_text::index(system, &index, qualify, args.is_true(2))));
-    }
-    // PostgreSQL answers an empty text for a column that the index has not.
-    Ok(Datum::Text(
-        definition_text::index_column(system, &index, number, args.is_true(2)).unwrap_or_default(),
-    ))
-}
-
 fn comment(system: &SystemContext, object: u32, column: i32) -> Datum {
     let found =
         i16::try_from(column).ok().and_then(|attnum| system.catalog.comment(Oid(object), attnum));
     text(found.map(|comment| comment.text.clone()))
 }
 
-fn view_definition(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
-    let Some(oid) = exists(system, args)? else { return Ok(Datum::Null) };
-    // Instead of the flag there may be the column at which lines end.
-    let pretty = matches!(args.value(1), Datum::Bool(true) | Datum::Int4(_));
-    if let Some(materialized) =
-        system.catalog.table(oid).and_then(|table| table.materialized.clone())
-    {
-        let columns = system
-            .catalog
-            .table(oid)
-            .map(|table| view_text::column_names(&table))
-            .unwrap_or_default();
-        return Ok(Datum::Text(view_text::definition(
-            system,
-            &materialized.query,
-            &columns,
-            pretty,
-        )));
-    }
-    Ok(text(system.catalog.view(oid).map(|view| view_text::of_view(system, &view, pretty))))
-}
-
-/// A constraint by oid.
-enum Constraint<'a> {
-    Check(&'a Table, &'a Check),
-    Unique(&'a Table, &'a UniqueConstraint),
-    Foreign(&'a Table, &'a ForeignKey),
-}
-
-fn constraint(system: &SystemContext, oid: Oid) -> Option<Constraint<'_>> {
-    system.catalog.tables_mentioning(oid).find_map(|table| {
-        let check =
-            table.checks.iter().find(|c| c.oid == oid).map(|check| Constraint::Check(table, check));
-        let foreign = || {
-            table
-                .foreign_keys
-                .iter()
-                .find(|key| key.oid == oid)
-                .map(|key| Constraint::Foreign(table, key))
-        };
-        check
-            .or_else(|| {
-                table.uniques.iter().find(|u| u.oid == oid).map(|u| Constraint::Unique(table, u))
-            })
-            .or_else(foreign)
-    })
-}
-
 fn type_name(system: &SystemContext, oid: Oid) -> String {
     let own = || SqlType::from_oid(oid).map(SqlType::display_name);
     system.user_type_name(oid).or_else(own).unwrap_or_else(|| "???".to_owned())
-}
-
-/// A domain's condition, with the type of the values that it is of.
-fn domain_check(system: &SystemContext, oid: Oid) -> Option<(SqlType, &DomainCheck)> {
-    let mut domains = system.catalog.all_user_types().filter_map(|ty| ty.domain());
-    domains.find_map(|domain| {
-        Some((domain.base, domain.checks.iter().find(|check| check.oid == oid)?))
-    })
-}
-
-fn constraint_definition(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
-    Ok(match constraint(system, Oid(args.oid(0)?)) {
-        Some(Constraint::Check(table, check)) => {
-            let mut condition =
-                definition_text::table_check(system, table, &check.expression, args.is_true(1));
-            condition.push_str(if check.no_inherit { " NO INHERIT" } else { "" });
-            Datum::Text(if check.not_valid { format!("{condition} NOT VALID") } else { condition })
-        }
-        Some(Constraint::Unique(table, unique)) => {
-            let index = if let Enforcement::Index(oid) = unique.enforced_by {
-                system.catalog.index(oid)
-            } else {
-                None
-            };
-            let mut text = match index.as_deref().filter(|_| unique.is_exclusion()) {
-                Some(index) => definition_text::exclusion(
-                    system,
-                    table,
-                    index,
-                    &unique.operators,
-                    args.is_true(1),
-                ),
-                None => definition_text::unique(
-                    table,
-                    unique.is_primary,
-                    &unique.columns,
-                    index.as_deref(),
-                ),
-            };
-            if let Some(timing) = table.timing_of(unique) {
-                text.push_str(if timing.initially_deferred {
-                    " DEFERRABLE INITIALLY DEFERRED"
-                } else {
-                    " DEFERRABLE"
-                });
-            }
-            Datum::Text(text)
-        }
-        Some(Constraint::Foreign(table, key)) => {
-            text(definition_text::foreign_key(system, table, key))
-        }
-        None => {
-            let found = domain_check(system, Oid(args.oid(0)?));
-            text(found.map(|(ty, check)| {
-                definition_text::domain_check(system, ty, &check.expression, args.is_true(1))
-            }))
-        }
-    })
-}
-
-fn about_partitions(system: &SystemContext, name: &str, table: Oid) -> Datum {
-    match name {
-        "pg_partition_tree" => partition_tree(system, table),
-        "pg_partition_root" => partition_ancestors(system, table).pop().unwrap_or(Datum::Null),
-        _ => Datum::Array(partition_ancestors(system, table).into()),
-    }
-}
-
-/// A partition and the tables that it is in; of one that is in none, and has no partitions,
-/// nothing.
-fn partition_ancestors(system: &SystemContext, table: Oid) -> Vec<Datum> {
-    let mut found = Vec::new();
-    let mut next = system
-        .catalog
-        .table(table)
-        .filter(|table| table.partition_bound.is_some() || table.partition_key.is_some());
-    while let Some(table) = next {
-        found.push(Datum::Oid(table.oid.0));
-        next = table
-            .partition_bound
-            .as_ref()
-            .and_then(|_| system.catalog.table(*table.parents.first()?));
-    }
-    found
-}
-
-/// For a table and all its partitions, level by level: itself, its table, whether it has rows of
-/// its own, how deep it is.
-fn partition_tree(system: &SystemContext, root: Oid) -> Datum {
-    let mut found = Vec::new();
-    let mut level: Vec<_> = system.catalog.table(root).into_iter().collect();
-    level.retain(|table| table.partition_bound.is_some() || table.partition_key.is_some());
-    for depth in 0.. {
-        for table in &level {
-            let parent = table.partition_bound.as_ref().and_then(|_| table.parents.first());
-            let parent = parent.map_or(Datum::Null, |parent| Datum::Oid(parent.0));
-            found.extend([
-                Datum::Oid(table.oid.0),
-                parent,
-                Datum::Bool(table.partition_key.is_none()),
-                Datum::Int4(depth),
-            ]);
-        }
-        level =
-            level.iter().flat_map(|table| system.catalog.children(table.oid)).cloned().collect();
-        if level.is_empty() {
-            break;
-        }
-    }
-    Datum::Array(found.into())
-}
-
-fn trigger_definition(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
-    let wanted = Oid(args.oid(0)?);
-    let found = definition_text::TriggerOwner::all(&system.catalog).find_map(|owner| {
-        owner.triggers.iter().find(|trigger| trigger.oid == wanted).map(|trigger| (owner, trigger))
-    });
-    Ok(text(found.map(|(owner, trigger)| {
-        definition_text::trigger(system, &owner, trigger, args.is_true(1))
-    })))
-}
-
-/// The sequence that goes with a column, qualified.
-fn serial_sequence(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
-    let (name, column) = (args.text(0)?, args.text(1)?);
-    let oid = named_relation(system, name)?;
-    let known = match system.catalog.table(oid) {
-        Some(table) => table.column_named(column).is_some(),
-        None => {
-            system
-                .catalog
-                .view(oid)
-                .is_some_and(|view| view.columns.iter().any(|(name, _)| name == column))
-                || built_in::lookup::column_names(&system.catalog, oid)
-                    .iter()
-                    .any(|(_, name)| name == column)
-        }
-    };
-    if known {
-        let attnum =
-            system.catalog.table(oid).and_then(|t| t.column_named(column).map(|c| c.attnum));
-        let owned = system.catalog.sequences_of(oid).find(|s| s.owner.map(|o| o.attnum) == attnum);
-        let schema = |schema: Oid| {
-            objects::schema_name(&system.catalog, schema).unwrap_or_default().to_owned()
-        };
-        return Ok(text(owned.map(|s| names::qualified(&schema(s.schema), &s.name))));
-    }
-    let relation = objects::by_oid(&system.catalog, oid).map(|(name, _)| name).unwrap_or_default();
-    Err(Report::new(
-        SqlState::UNDEFINED_COLUMN,
-        format!("column \"{column}\" of relation \"{relation}\" does not exist"),
-    ))
 }
 
 fn filenode(system: &SystemContext, oid: Oid) -> Result<Datum, Report> {
@@ -615,32 +320,6 @@ fn filenode(system: &SystemContext, oid: Oid) -> Result<Datum, Report> {
         .map(|t| t.storage)
         .or_else(|| system.catalog.index(oid).map(|i| i.storage));
     Ok(storage.map_or(Datum::Null, |storage| Datum::Oid(storage.0)))
-}
-
-/// Start, least and greatest value, step, whether it begins again, values taken at once, and type.
-fn sequence_parameters(system: &SystemContext, oid: Oid) -> Result<Datum, Report> {
-    let missing = || {
-        Report::new(
-            SqlState::UNDEFINED_TABLE,
-            format!("relation with OID {} does not exist", oid.0),
-        )
-    };
-    let sequence = system.catalog.sequence(oid).ok_or_else(missing)?;
-    check_sequence_privileges(
-        &system.catalog,
-        system.settings.role,
-        oid,
-        ObjectClass::Sequence.all(),
-    )?;
-    let number = Datum::Int8;
-    let (start, min, max) = (number(sequence.start), number(sequence.min), number(sequence.max));
-    let rest = [
-        number(sequence.increment),
-        Datum::Bool(sequence.cycle),
-        number(sequence.cache),
-        Datum::Oid(sequence.ty.oid().0),
-    ];
-    Ok(Datum::Array([start, min, max].into_iter().chain(rest).collect()))
 }
 
 fn index_column_property(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {

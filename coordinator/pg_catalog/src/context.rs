@@ -58,7 +58,7 @@ pub(crate) struct SystemContext {
     /// Whether it holds anything in a group.
     pub(super) has_locked: bool,
     pub(super) has_schema_changes: bool,
-    /// Who opens sessions of the server's own; none in a test.
+    /// Opens internal sessions; none in a test.
     pub(super) statements: Option<Arc<dyn StatementRunner>>,
     /// What `pg_export_snapshot` exports.
     pub(super) exporter: Option<Exporter>,
@@ -158,7 +158,7 @@ impl SystemContext {
     }
 
     /// What must be asked of the workers before a plan is optimised: the sizes of partitions, if
-    /// the plan has a function that tells them. Kernels cannot wait.
+    /// the plan has a function that reports them. Kernels cannot wait.
     pub(crate) async fn prepare(plan: &LogicalPlan, statement: &StatementContext) {
         let Some(context) = Self::of(statement) else { return };
         let Some(coordinator) = &context.coordinator else { return };

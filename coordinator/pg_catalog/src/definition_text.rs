@@ -188,8 +188,8 @@ pub(super) fn trigger_call(system: &SystemContext, trigger: &Trigger) -> String 
     format!("{}({})", name.unwrap_or_default(), arguments.join(", "))
 }
 
-/// An expression of a table as PostgreSQL writes it; as it was written, when that cannot be told.
-/// `ty`: what a constant without a type is read as.
+/// An expression of a table as PostgreSQL writes it; as it was written, when that cannot be
+/// determined. `ty`: what a constant without a type is read as.
 pub(super) fn expression(
     system: &SystemContext,
     rows: Rows<'_>,

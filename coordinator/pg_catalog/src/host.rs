@@ -1,4 +1,4 @@
-//! This crate as the crates below it see it.
+//! This crate's implementation of the interfaces that the crates below it call.
 
 use std::sync::Arc;
 

@@ -70,11 +70,11 @@ fn wrong_kind(state: &CatalogState, oid: Oid, kind: &str) -> Report {
 fn stored_table(state: &CatalogState, oid: Oid) -> Result<(Arc<Table>, Arc<PartitionMap>), Report> {
     let table = state.table(oid).ok_or_else(|| wrong_kind(state, oid, "a table"))?;
     let map = state.partition_map(table.storage).filter(|_| !table.is_declaratively_partitioned());
-    let divided = || {
+    let no_map = || {
         wrong_kind(state, oid, "a table with rows of its own")
             .with_hint("Name one of its partitions.")
     };
-    Ok((table, map.ok_or_else(divided)?))
+    Ok((table, map.ok_or_else(no_map)?))
 }
 
 fn must_own(system: &SystemContext, table: &Table) -> Result<(), Report> {
@@ -103,16 +103,16 @@ async fn salt(
                        locked something";
         return Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
     }
-    let cut = &table.partitioning;
-    let encoded = partition_value::parse(cut, key, &system.settings.format)?;
-    if cut.key.decode(&encoded).0.len() > cut.columns.len() {
+    let partitioning = &table.partitioning;
+    let encoded = partition_value::parse(partitioning, key, &system.settings.format)?;
+    if partitioning.key.decode(&encoded).0.len() > partitioning.columns.len() {
         return Err(Report::new(
             SqlState::INVALID_PARAMETER_VALUE,
             "a salted key has a value for each partition column, and no more",
         ));
     }
-    let value =
-        Bytes::from(encoded).slice(if cut.key.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 }..);
+    let value = Bytes::from(encoded)
+        .slice(if partitioning.key.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 }..);
     let (session, runner) = system
         .connected
         .as_ref()
@@ -122,7 +122,7 @@ async fn salt(
     let change = SaltChange {
         database: session.database.clone(),
         table: oid,
-        key: cut.key.columns.clone(),
+        key: partitioning.key.columns.clone(),
         value,
         partitions,
         caller: Some(session.pid),
@@ -196,7 +196,7 @@ async fn routing_map(
         .map_err(|error| Report::internal(error.to_string()))
 }
 
-/// The rows of `partita.verify_index`, one value behind the other.
+/// The rows of `partita.verify_index` as a flat list of values.
 pub(crate) fn verify_index(system: &SystemContext, oid: Oid) -> Result<Datum, Report> {
     let state = &system.catalog;
     let Some((index, table)) =

@@ -41,7 +41,7 @@ pub(super) fn definition(system: &SystemContext, table: &Arc<Table>) -> Option<S
             level.others = others.filter(|bound| *bound != PartitionBound::Default).collect();
             level.others.sort_by(compare);
         }
-        // The function that tells a hash is shown as it is.
+        // The function that tests a hash is shown as it is.
         conditions.extend(level.hash());
         conditions.extend(
             level

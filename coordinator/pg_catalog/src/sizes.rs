@@ -1,4 +1,4 @@
-//! How big partitions are, asked of their owners.
+//! Partition sizes, requested from their owners.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use rpc::worker_api::{IndexLag, PartitionSize};
 /// unknown.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
-/// The functions that tell sizes of relations.
+/// The functions that report sizes of relations.
 const SIZE_FUNCTIONS: &[&str] =
     &["pg_relation_size", "pg_table_size", "pg_indexes_size", "pg_total_relation_size"];
 
@@ -27,7 +27,7 @@ pub(super) enum Asked {
     Databases,
 }
 
-/// Whether a plan calls a function that tells a size.
+/// Whether a plan calls a function that reports a size.
 pub(super) fn are_asked_for(plan: &LogicalPlan) -> Option<Asked> {
     let mut found = None;
     let walked = plan.apply_with_subqueries(|node| {
@@ -77,7 +77,7 @@ impl Sizes {
         Self(join_all(answers).await.into_iter().flatten().flatten().collect())
     }
 
-    /// The size of a partition, if its owner told it.
+    /// The size of a partition, if its owner reported it.
     pub(super) fn partition(&self, id: PartitionId) -> Option<PartitionSize> {
         self.0.get(&id).copied()
     }

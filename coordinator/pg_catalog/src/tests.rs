@@ -257,9 +257,9 @@ fn the_lists_name_each_object_once() {
     assert_eq!((names.len(), oids.len()), (relations.len(), relations.len()));
     // Ranges of users' types have names of their own.
     for row in common::types::SCALARS {
-        let facts = pg_type::by_oid(Oid(row.1)).unwrap();
+        let pg_type = pg_type::by_oid(Oid(row.1)).unwrap();
         assert_eq!(
-            (facts.name, facts.array.0, facts.len),
+            (pg_type.name, pg_type.array.0, pg_type.len),
             (row.3, row.2, row.5),
             "pg_type and SCALARS differ"
         );

@@ -3,7 +3,7 @@
 //! - `terms`: what conditions say of single columns, and of the expressions that indexes compute.
 //! - `structures`: a table's key and its indexes in one form, and when a partial index has all
 //!   wanted rows.
-//! - `paths`: the ways to read, with their order and a guess at their cost.
+//! - `paths`: the access paths, with their order and a guess at their cost.
 //! - `values`, `ranges`: for each execution, from the values that are compared to ranges of keys.
 //! - `probes`: the same question for system relations, whose rows are in memory.
 

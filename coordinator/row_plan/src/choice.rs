@@ -1,4 +1,4 @@
-//! Which of a statement's plans runs, and whether any does.
+//! Plan choice: which of a statement's row plans runs, if any.
 //!
 //! The plans take turns with a budget of rows that grows from round to round, and the first that
 //! ends within it has answered. So a plan that was thought best and is not, for these parameters

@@ -2,7 +2,7 @@
 //!
 //! A pipeline is shown as a tree whose root is its last step. The numbers are those of an attempt
 //! that has run: EXPLAIN tries the plan, which costs little and has no effect, since nothing else
-//! tells whether this plan would be the one that answers.
+//! shows whether this plan would be the one that answers.
 
 mod expressions;
 
@@ -13,7 +13,7 @@ use query::explain::route_text;
 
 use self::expressions::Writer;
 use crate::expression::Expression;
-use crate::run::{Execution, Traced};
+use crate::run::{Execution, StageTrace};
 use crate::slots::{Slot, SlotName};
 use crate::steps::{Apply, ApplyKind, Path, Read, RowPlan, SortKey, Stage, Step, SystemRead};
 
@@ -60,14 +60,18 @@ impl Node {
 }
 
 struct Explainer<'a> {
-    trace: &'a [Traced],
+    trace: &'a [StageTrace],
     execution: &'a Execution<'a>,
     writer: Writer<'a>,
     routes: Vec<Route>,
 }
 
 /// The route, and then the operators.
-pub(crate) fn lines(plan: &RowPlan, trace: &[Traced], execution: &Execution<'_>) -> Vec<String> {
+pub(crate) fn lines(
+    plan: &RowPlan,
+    trace: &[StageTrace],
+    execution: &Execution<'_>,
+) -> Vec<String> {
     let writer = Writer {
         slots: &plan.slots,
         names_tables: plan.tables.len() + plan.system_reads > 1,
@@ -222,7 +226,7 @@ impl Explainer<'_> {
                 .execution
                 .reader
                 .catalog
-                .partition_map(structure.cut_by)
+                .partition_map(structure.partitioned_by)
                 .map_or(0, |map| map.partitions.len());
             let groups = touched.iter().map(|(group, _)| group).collect::<BTreeSet<_>>().len();
             let kind = match touched.len() {

@@ -47,7 +47,7 @@ pub(crate) enum Kind {
 
 #[derive(Debug)]
 pub(crate) struct Computed {
-    /// Over the slots, and behind them the parameters.
+    /// Over the slots, followed by the parameters.
     physical: Arc<dyn PhysicalExpr>,
     direct: Option<Direct>,
     /// Of the slots.
@@ -205,10 +205,10 @@ impl Computed {
 
 /// Whether an expression reads the clock, the settings or the catalog.
 pub(crate) fn reads_session(expr: &Expr) -> bool {
-    has_part(
-        expr,
-        |part| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable),
-    )
+    has_part(expr, |part| match part {
+        Expr::ScalarFunction(call) => call.func.signature().volatility != Volatility::Immutable,
+        _ => false,
+    })
 }
 
 /// Whether an expression may compute values of any size.

@@ -48,7 +48,7 @@ struct Lowering<'a> {
     /// The innermost last.
     scopes: Vec<Scope>,
     work_tables: Vec<(String, Vec<Slot>)>,
-    /// The names of the tables so far, which EXPLAIN tells apart by numbers.
+    /// The names of the tables so far, which EXPLAIN distinguishes by numbers.
     tables: Vec<String>,
     depth: usize,
     operators: usize,

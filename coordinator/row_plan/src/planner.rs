@@ -18,7 +18,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, SortExpr};
 use datafusion::physical_expr::aggregate::AggregateExprBuilder;
 use datafusion::physical_expr::{PhysicalExpr, expressions};
 
-use crate::access::paths::{Sorted, Wanted};
+use crate::access::paths::{Requirements, Sorted};
 use crate::expression::{Expression, Kind};
 use crate::lower::lower;
 use crate::relation::{Query, Relation, Symbols};
@@ -62,12 +62,12 @@ struct Planner<'a> {
 
 /// A pipeline that is being made.
 #[derive(Default)]
-struct Line {
+struct PipelineBuilder {
     stages: Pipeline,
     available: SlotSet,
 }
 
-impl Line {
+impl PipelineBuilder {
     /// One whose seeds are the rows of this.
     fn within(&self) -> Self {
         Self { stages: Vec::new(), available: self.available.clone() }
@@ -94,14 +94,14 @@ pub(crate) fn plan(
         calls: 0,
         stages: 0,
     };
-    let mut root = planner.branch(&query, Line::default())?;
+    let mut root = planner.branch(&query, PipelineBuilder::default())?;
     liveness::prune_branch(&mut root, options);
     let Planner { mut variations, tables, system_reads, calls, stages, .. } = planner;
     variations.sort_by(|(_, left), (_, right)| left.total_cmp(right));
     let fields =
         bound.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
     let (schema, stored) =
-        (Arc::new(Schema::new(fields.collect::<Vec<_>>())), stored_places(&root, options));
+        (Arc::new(Schema::new(fields.collect::<Vec<_>>())), stored_positions(&root, options));
     let plan = RowPlan {
         root,
         slots: symbols.slots,
@@ -127,7 +127,7 @@ pub(crate) fn only_read(body: &[Stage]) -> Option<(&Stage, &Read, Option<&Limit>
     }
 }
 
-fn stored_places(root: &Branch, options: &Options) -> Option<Arc<[usize]>> {
+fn stored_positions(root: &Branch, options: &Options) -> Option<Arc<[usize]>> {
     let (_, read, _) = only_read(&root.body).filter(|(_, read, _)| read.covered.is_none())?;
     let position = |(output, ty): (&Expression, &SqlType)| {
         let Kind::Slot(slot) = output.kind else { return None };
@@ -145,12 +145,18 @@ fn stored_places(root: &Branch, options: &Options) -> Option<Arc<[usize]>> {
 }
 
 impl Planner<'_> {
-    fn push(&mut self, line: &mut Line, step: Step) {
+    fn push(&mut self, line: &mut PipelineBuilder, step: Step) {
         line.stages.push(Stage { step, live: Vec::new(), number: self.stages });
         self.stages += 1;
     }
 
-    fn apply(&mut self, line: &mut Line, kind: ApplyKind, body: Line, gives: &SlotSet) {
+    fn apply(
+        &mut self,
+        line: &mut PipelineBuilder,
+        kind: ApplyKind,
+        body: PipelineBuilder,
+        gives: &SlotSet,
+    ) {
         line.available.extend(gives);
         self.push(
             line,
@@ -164,7 +170,7 @@ impl Planner<'_> {
     }
 
     /// Computes the subqueries of an expression that have no values yet.
-    fn prepare(&mut self, line: &mut Line, expr: &Expr) -> Result<()> {
+    fn prepare(&mut self, line: &mut PipelineBuilder, expr: &Expr) -> Result<()> {
         let symbols = self.symbols;
         for slot in slots_in(expr) {
             let Some(subquery) =
@@ -173,7 +179,7 @@ impl Planner<'_> {
                 continue;
             };
             let mut body = line.within();
-            self.relation(&subquery.query.relation, &mut body, Wanted::default())?;
+            self.relation(&subquery.query.relation, &mut body, Requirements::default())?;
             let kind = match subquery.query.outputs.first() {
                 Some(value) => ApplyKind::Value(slot, self.value(&mut body, value)?),
                 None => ApplyKind::Exists(slot),
@@ -183,23 +189,23 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn value(&mut self, line: &mut Line, expr: &Expr) -> Result<Expression> {
+    fn value(&mut self, line: &mut PipelineBuilder, expr: &Expr) -> Result<Expression> {
         self.prepare(line, expr)?;
         Expression::value(expr, &self.symbols.slots, self.props)
     }
 
-    fn condition(&mut self, line: &mut Line, expr: &Expr) -> Result<Expression> {
+    fn condition(&mut self, line: &mut PipelineBuilder, expr: &Expr) -> Result<Expression> {
         self.prepare(line, expr)?;
         Expression::condition(expr, &self.symbols.slots, self.props)
     }
 
-    fn values(&mut self, line: &mut Line, exprs: &[Expr]) -> Result<Vec<Expression>> {
+    fn values(&mut self, line: &mut PipelineBuilder, exprs: &[Expr]) -> Result<Vec<Expression>> {
         exprs.iter().map(|expr| self.value(line, expr)).collect()
     }
 
     fn named(
         &mut self,
-        line: &mut Line,
+        line: &mut PipelineBuilder,
         values: &[(Slot, Expr)],
     ) -> Result<Vec<(Slot, Expression)>> {
         let compiled = values
@@ -210,7 +216,7 @@ impl Planner<'_> {
         Ok(compiled)
     }
 
-    fn sort_keys(&mut self, line: &mut Line, keys: &[SortExpr]) -> Result<Vec<SortKey>> {
+    fn sort_keys(&mut self, line: &mut PipelineBuilder, keys: &[SortExpr]) -> Result<Vec<SortKey>> {
         keys.iter()
             .map(|key| {
                 Ok(SortKey {
@@ -222,17 +228,17 @@ impl Planner<'_> {
             .collect()
     }
 
-    fn branch(&mut self, query: &Query, mut line: Line) -> Result<Branch> {
-        self.relation(&query.relation, &mut line, Wanted::default())?;
+    fn branch(&mut self, query: &Query, mut line: PipelineBuilder) -> Result<Branch> {
+        self.relation(&query.relation, &mut line, Requirements::default())?;
         Ok(Branch { outputs: self.values(&mut line, &query.outputs)?, body: line.stages })
     }
 
-    /// Fills a pipeline that is empty, and tells how much of the wanted order its rows have.
+    /// Fills a pipeline that is empty, and returns how much of the wanted order its rows have.
     fn relation(
         &mut self,
         relation: &Relation,
-        line: &mut Line,
-        wanted: Wanted<'_>,
+        line: &mut PipelineBuilder,
+        wanted: Requirements<'_>,
     ) -> Result<Sorted> {
         let step = match relation {
             Relation::Join(block) => return self.block(block, line, wanted),
@@ -244,14 +250,19 @@ impl Planner<'_> {
             }
             Relation::Sort { input, keys } => {
                 let is_limited = wanted.is_limited && wanted.order.is_empty();
-                if self.relation(input, line, Wanted { order: keys, is_limited })? == Sorted::Wholly
+                if self.relation(input, line, Requirements { order: keys, is_limited })?
+                    == Sorted::Wholly
                 {
                     return Ok(Sorted::No);
                 }
                 Step::Sort(self.sort_keys(line, keys)?)
             }
             Relation::Limit { input, skip, fetch } => {
-                self.relation(input, line, Wanted { order: &[], is_limited: fetch.is_some() })?;
+                self.relation(
+                    input,
+                    line,
+                    Requirements { order: &[], is_limited: fetch.is_some() },
+                )?;
                 let mut count = |count: &Option<Expr>| {
                     count.as_ref().map(|count| self.value(line, count)).transpose()
                 };
@@ -260,7 +271,7 @@ impl Planner<'_> {
             }
             Relation::Aggregate { input, keys, calls } => {
                 let outer = line.available.clone();
-                self.relation(input, line, Wanted::default())?;
+                self.relation(input, line, Requirements::default())?;
                 let calls: Vec<Call> = calls
                     .iter()
                     .map(|(slot, call)| self.call(line, *slot, call))
@@ -273,7 +284,7 @@ impl Planner<'_> {
                 Step::Aggregate { keys, calls }
             }
             Relation::Number { input, partition, order, slot } => {
-                self.relation(input, line, Wanted::default())?;
+                self.relation(input, line, Requirements::default())?;
                 let keys: Vec<SortExpr> = partition
                     .iter()
                     .map(|key| key.clone().sort(true, false))
@@ -293,7 +304,7 @@ impl Planner<'_> {
     }
 
     /// The step of a relation that gives slots of its own and nothing else.
-    fn leaf(&mut self, relation: &Relation, line: &mut Line) -> Result<Step> {
+    fn leaf(&mut self, relation: &Relation, line: &mut PipelineBuilder) -> Result<Step> {
         let (step, slots) = match relation {
             Relation::Union { branches, slots } => {
                 let branches = branches
@@ -335,7 +346,12 @@ impl Planner<'_> {
         Ok(step)
     }
 
-    fn call(&mut self, line: &mut Line, slot: Slot, call: &AggregateFunction) -> Result<Call> {
+    fn call(
+        &mut self,
+        line: &mut PipelineBuilder,
+        slot: Slot,
+        call: &AggregateFunction,
+    ) -> Result<Call> {
         let field = |(at, arg): (usize, &Expr)| {
             Ok(Field::new(at.to_string(), arg.get_type(&self.symbols.slots)?, true))
         };

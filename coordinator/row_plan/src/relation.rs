@@ -82,7 +82,7 @@ pub(crate) struct Block {
     pub(crate) conditions: Vec<Expr>,
 }
 
-/// A factor of a block. It may name the slots of others, and then comes behind them.
+/// A factor of a block. It may name the slots of others, and then comes after them.
 #[derive(Clone, Debug)]
 pub(crate) enum Item {
     Table(TableItem),
@@ -110,7 +110,7 @@ pub(crate) enum Item {
 pub(crate) struct TableItem {
     pub(crate) table: Arc<Table>,
     pub(crate) first: Slot,
-    /// For each visible column its place in the stored row.
+    /// For each visible column its position in the stored row.
     pub(crate) positions: Vec<usize>,
 }
 
@@ -131,7 +131,7 @@ impl TableItem {
         self.first..=self.xmin_slot()
     }
 
-    /// The slot of a place in the stored row, if that is visible.
+    /// The slot of a position in the stored row, if that is visible.
     pub(crate) fn slot_at(&self, position: usize) -> Option<Slot> {
         self.positions.iter().position(|other| *other == position).map(|at| self.first + at)
     }

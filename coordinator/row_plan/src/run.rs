@@ -66,7 +66,7 @@ pub struct Execution<'a> {
 /// The rows of a plan.
 pub enum Output {
     Batch(RecordBatch),
-    /// Stored rows of these types, and the places of the result's columns in them.
+    /// Stored rows of these types, and the positions of the result's columns in them.
     Stored {
         types: Arc<[SqlType]>,
         missing: Arc<[Datum]>,
@@ -109,7 +109,7 @@ impl From<common::row::RowError> for Stop {
 
 /// What a stage has done, for EXPLAIN.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Traced {
+pub(crate) struct StageTrace {
     /// `None`: no row has come to it.
     pub(crate) rows: Option<usize>,
     /// Of each of its paths.
@@ -118,9 +118,9 @@ pub(crate) struct Traced {
 
 /// How many rows the read that stops early gives for each seed, and the seeds for which it may have
 /// more.
-struct Early {
+struct EarlyStop {
     rows: usize,
-    cut: Vec<u32>,
+    truncated: Vec<u32>,
 }
 
 pub(crate) struct Run<'a> {
@@ -136,7 +136,7 @@ pub(crate) struct Run<'a> {
     scalars: Vec<Option<ScalarValue>>,
     /// An index that is not fresh, or that has too many entries for one lookup.
     pub(crate) refused_index: Option<Oid>,
-    pub(crate) trace: Option<Vec<Traced>>,
+    pub(crate) trace: Option<Vec<StageTrace>>,
 }
 
 impl<'a> Run<'a> {
@@ -151,7 +151,7 @@ impl<'a> Run<'a> {
             has_effects: false,
             scalars: Vec::new(),
             refused_index: None,
-            trace: execution.explains.then(|| vec![Traced::default(); plan.stages]),
+            trace: execution.explains.then(|| vec![StageTrace::default(); plan.stages]),
         }
     }
 
@@ -192,7 +192,7 @@ impl<'a> Run<'a> {
         &'s mut self,
         stages: &'s Pipeline,
         seeds: &'s Frame,
-        mut early: Option<&'s mut Early>,
+        mut early: Option<&'s mut EarlyStop>,
     ) -> BoxFuture<'s, Result<Frame, Stop>> {
         Box::pin(async move {
             let mut frame = Frame::unit(seeds.len());

@@ -82,7 +82,7 @@ pub(crate) fn substituted(expr: &Expr, values: &[(Slot, Expr)]) -> Result<Expr> 
     Ok(expr.clone().transform_up(replace)?.data)
 }
 
-/// The place of the parameter that an expression is.
+/// The position of the parameter that an expression is.
 pub(crate) fn parameter_of(expr: &Expr) -> Option<usize> {
     let Expr::Placeholder(placeholder) = expr else { return None };
     placeholder.id.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)

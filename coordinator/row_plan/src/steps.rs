@@ -30,7 +30,7 @@ pub(crate) struct RowPlan {
     pub(crate) root: Branch,
     pub(crate) slots: Slots,
     pub(crate) schema: SchemaRef,
-    /// For a result that is nothing but columns of one read: their places in the stored row.
+    /// For a result that is nothing but columns of one read: their positions in the stored row.
     pub(crate) stored: Option<Arc<[usize]>>,
     /// The table of each read, and whether all of it is read.
     pub(crate) tables: Vec<(RelationId, bool)>,
@@ -53,7 +53,7 @@ pub(crate) struct Branch {
 #[derive(Debug)]
 pub(crate) struct Stage {
     pub(crate) step: Step,
-    /// The slots that are used behind it, in order.
+    /// The slots that are used after it, in order.
     pub(crate) live: Vec<Slot>,
     /// Unique in the plan.
     pub(crate) number: usize,
@@ -109,8 +109,8 @@ pub(crate) struct Read {
     /// The rows of all of them, each once.
     pub(crate) paths: Vec<Path>,
     pub(crate) order: Order,
-    /// The limit around its pipeline tells how many rows it reads. No more than one row of each
-    /// seed comes to it.
+    /// The limit around its pipeline determines how many rows it reads. No more than one row of
+    /// each seed comes to it.
     pub(crate) stops_early: bool,
     /// The conditions that it uses, for EXPLAIN.
     pub(crate) conditions: Vec<Expr>,
@@ -144,7 +144,7 @@ pub(crate) enum InEntry {
     TableKey(usize),
 }
 
-/// Some ranges of one structure. Tests name their values by places in `operands`.
+/// Some ranges of one structure. Tests name their values by position in `operands`.
 #[derive(Debug)]
 pub(crate) struct Path {
     pub(crate) structure: Arc<Structure>,
@@ -219,6 +219,6 @@ pub(crate) struct Recursion {
     pub(crate) step: Branch,
     pub(crate) uses: Vec<Slot>,
     pub(crate) slots: Vec<Slot>,
-    /// The second half of the columns tells equal rows.
+    /// The second half of the columns identifies equal rows.
     pub(crate) is_distinct: bool,
 }

@@ -90,7 +90,7 @@ pub(super) async fn admit(
 }
 
 /// Counts the sessions of all coordinators. The new one is listed already, so that two logins at
-/// once cannot both take the last place.
+/// once cannot both take the last slot.
 async fn check_connection_limits(
     coordinator: &Coordinator,
     login: &Login,
@@ -182,8 +182,8 @@ fn stored_settings(state: &CatalogState, role: &Role, database: Oid) -> Vec<(Str
     .concat()
 }
 
-/// `-c name=value`, `-cname=value` and `--name=value`, separated by blanks; a backslash takes the
-/// next character as it is.
+/// `-c name=value`, `-cname=value` and `--name=value`, separated by whitespace; a backslash takes
+/// the next character as it is.
 fn options(text: &str) -> Vec<(String, String)> {
     let (mut words, mut word, mut escaped) = (Vec::new(), String::new(), false);
     for c in text.chars() {

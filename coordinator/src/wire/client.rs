@@ -1,4 +1,4 @@
-//! The loop of one client: a message comes, is carried out, and the next one comes.
+//! The message loop of one client: receives and handles one message at a time.
 
 use std::collections::HashMap;
 use std::io;
@@ -30,7 +30,7 @@ pub(super) struct Client {
     pub(super) portals: HashMap<String, Portal>,
     /// The portal whose error has failed the open block. It has gone, but keeps its name.
     pub(super) failed_portal: Option<String>,
-    /// What the client was told of the settings that it is told of.
+    /// The values of reported settings that the client last received.
     reported: Vec<(&'static str, String)>,
     /// Under `partita.report_routes`: the version of the routes that was reported last.
     routes: Option<(CatalogVersion, u64)>,
@@ -181,10 +181,7 @@ impl Client {
                 message = self.connection.receive() => return message,
                 () = self.session.connected.connection.cancelled() => break shut_down(),
                 () = coordinator.notifications.coming(pid), if listens => {}
-                () = &mut too_long => break match in_block {
-                    true => Report::new(SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, "terminating connection due to idle-in-transaction timeout"),
-                    false => Report::new(SqlState::IDLE_SESSION_TIMEOUT, "terminating connection due to idle-session timeout"),
-                },
+                () = &mut too_long => break idle_timeout(in_block),
             }
             self.put_notifications();
             self.connection.flush_soon();
@@ -206,14 +203,14 @@ impl Client {
         }
     }
 
-    /// Tells a failure of an extended statement; the rest up to Sync is passed over.
+    /// Reports a failure of an extended statement; messages up to Sync are skipped.
     fn or_skip(&mut self, result: Result<(), Failure>) -> Result<(), ConnectionError> {
         match result {
             Ok(()) => Ok(()),
             Err(Failure::Connection(error)) => Err(error),
             Err(Failure::Statement(report)) => {
                 self.failed(&report)?;
-                // Drivers wait for the error behind a Flush, which is passed over like the rest.
+                // Drivers send a Flush, which is skipped like the rest, and wait for the error.
                 self.connection.flush_soon();
                 self.skipping = true;
                 Ok(())
@@ -221,12 +218,12 @@ impl Client {
         }
     }
 
-    /// A statement failed: the client is told, and an open block takes nothing more. `Err` if that
-    /// ends the session.
+    /// A statement failed: the client receives the error, and an open block accepts nothing more.
+    /// `Err` if that ends the session.
     pub(super) fn failed(&mut self, report: &Report) -> Result<(), ConnectionError> {
         self.session.statement_failed();
         self.session.coordinator.count_error(report.sqlstate);
-        self.connection.cut_unfinished();
+        self.connection.discard_unfinished();
         self.put_notices();
         let is_terminated = report.sqlstate == SqlState::ADMIN_SHUTDOWN
             && self.session.connected.connection.is_cancelled();
@@ -327,7 +324,7 @@ impl Client {
         }
     }
 
-    /// Tells the end of a statement. An encoding that it has set holds from the next message on.
+    /// Reports the end of a statement. An encoding that it has set holds from the next message on.
     pub(super) fn complete(&mut self, tag: Option<String>) {
         self.rows = tag.as_ref().and_then(|tag| tag.rsplit(' ').next()?.parse().ok()).unwrap_or(0);
         self.connection.set_encoding(self.session.settings.client_encoding());
@@ -338,8 +335,8 @@ impl Client {
         });
     }
 
-    /// Tells the client and the socket of the settings that have changed, by whatever means: SET,
-    /// `set_config`, the end of a transaction.
+    /// Reports changed settings to the client and applies them to the socket, whatever changed
+    /// them: SET, `set_config`, the end of a transaction.
     fn publish_settings(&mut self) {
         self.publish_routes();
         let settings = &self.session.settings;
@@ -362,7 +359,7 @@ impl Client {
         self.publish_routes();
     }
 
-    /// Tells a partition-aware client that partitions or leaders may have changed.
+    /// Notifies a partition-aware client that partitions or leaders may have changed.
     fn publish_routes(&mut self) {
         let Some(reported) = &mut self.routes else { return };
         let now = (
@@ -376,5 +373,19 @@ impl Client {
                 ["partita.routes_version", &format!("{}.{}", now.0, now.1)],
             );
         }
+    }
+}
+
+/// The error that ends a session that was idle for too long.
+fn idle_timeout(in_block: bool) -> Report {
+    match in_block {
+        true => Report::new(
+            SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
+            "terminating connection due to idle-in-transaction timeout",
+        ),
+        false => Report::new(
+            SqlState::IDLE_SESSION_TIMEOUT,
+            "terminating connection due to idle-session timeout",
+        ),
     }
 }

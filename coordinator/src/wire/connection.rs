@@ -42,7 +42,7 @@ const FAREWELL_WAIT: Duration = Duration::from_secs(5);
 pub(super) enum ConnectionError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The client is told, and the connection ends.
+    /// The error is sent to the client, and the connection ends.
     #[error("{0}")]
     Fatal(Box<Report>),
 }
@@ -71,7 +71,7 @@ pub(super) fn is_wanted(severity: Severity, client_min_messages: &str) -> bool {
     severity >= least
 }
 
-/// A place in a connection's output.
+/// A position in a connection's output.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OutputMark {
     flushes: u64,
@@ -141,7 +141,7 @@ impl Connection {
 
     /// Accepts an SSLRequest, and shakes hands.
     pub(super) async fn start_tls(&mut self, tls: &Tls) -> Result<Handshake, ConnectionError> {
-        // These bytes came in the clear, perhaps from somebody else, and would later pass for
+        // These bytes came in the clear, perhaps from a third party, and would later pass for
         // encrypted ones.
         if !self.input.is_empty() {
             return Err(ConnectionError::violation("received unencrypted data after SSL request"));
@@ -167,7 +167,11 @@ impl Connection {
         if std::mem::replace(&mut self.keepalive, keepalive) != keepalive
             && let Err(error) = self.socket.set_keepalive(keepalive)
         {
-            tracing::warn!(client = self.client_name(), %error, "the system refuses a session's TCP keepalive settings");
+            tracing::warn!(
+                client = self.client_name(),
+                %error,
+                "the system refuses a session's TCP keepalive settings"
+            );
         }
     }
 
@@ -191,7 +195,7 @@ impl Connection {
         }
     }
 
-    /// The first packet of a connection, which has no kind: its bytes behind the length.
+    /// The first packet of a connection, which has no kind: its bytes after the length.
     pub(super) async fn receive_startup(&mut self) -> Result<Option<BytesMut>, ConnectionError> {
         loop {
             if let Some(length) =
@@ -328,7 +332,7 @@ impl Connection {
         self.encoding
     }
 
-    /// Adds a message of our own making: `body` appends its body.
+    /// Adds a message that is encoded here: `body` appends its body.
     pub(super) fn put_raw(&mut self, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
         let start = self.output.len();
         self.unfinished = Some(start);
@@ -351,8 +355,8 @@ impl Connection {
         result.inspect_err(|_| self.output.truncate(start))
     }
 
-    /// Takes back a message whose body a panic has cut short.
-    pub(super) fn cut_unfinished(&mut self) {
+    /// Discards a message whose body a panic left incomplete.
+    pub(super) fn discard_unfinished(&mut self) {
         if let Some(start) = self.unfinished.take() {
             self.output.truncate(start);
         }

@@ -30,7 +30,7 @@ use crate::wire::rows::ValueWriter;
 /// What is read from a file or written to one at a time.
 const FILE_CHUNK_BYTES: usize = 256 << 10;
 
-/// Overall format, number of columns and their formats, as the messages that begin a COPY tell
+/// Overall format, number of columns and their formats, as the messages that begin a COPY report
 /// them.
 fn shape(format: CopyFormat, columns: usize) -> (i8, i16, Vec<i16>) {
     let code = i8::from(format == CopyFormat::Binary);
@@ -174,9 +174,12 @@ impl Client {
         let message = tokio::select! {
             biased;
             message = self.connection.receive() => message?,
-            () = self.session.connected.connection.cancelled() => return Err(ConnectionError::Fatal(Box::new(shut_down())).into()),
+            () = self.session.connected.connection.cancelled() => {
+                    return Err(ConnectionError::Fatal(Box::new(shut_down())).into());
+                }
             () = cancelled.cancelled() => {
-                return Err(Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request").into());
+                let text = "canceling statement due to user request";
+                    return Err(Report::new(SqlState::QUERY_CANCELED, text).into());
             }
         };
         match message.ok_or_else(|| std::io::Error::from(std::io::ErrorKind::UnexpectedEof))? {

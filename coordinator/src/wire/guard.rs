@@ -27,7 +27,7 @@ use crate::wire::connection::{Connection, ConnectionError};
 use crate::wire::socket::Hangup;
 
 /// A statement that writes is given this long to end by itself. One that has begun to commit is
-/// waited for: its client must be told what became of it.
+/// waited for: its client must learn the outcome.
 const WRITE_GRACE: Duration = Duration::from_millis(50);
 /// How long a worker that does not answer may delay the end of a statement.
 const CANCEL_WAITS_TIME_MAX: Duration = Duration::from_millis(150);
@@ -230,7 +230,9 @@ impl Guard {
             biased;
             result = &mut work => self.outcome(result),
             // It is large, and seldom needed.
-            () = tokio::task::unconstrained(Box::pin(self.wind_down())) => Err(self.failure(report)),
+            () = tokio::task::unconstrained(Box::pin(self.wind_down())) => {
+                Err(self.failure(report))
+            }
         }
     }
 
@@ -273,7 +275,7 @@ impl Guard {
         Arc::clone(&self.limits) as Arc<dyn Signal>
     }
 
-    /// What the client is told of a step that has ended.
+    /// The outcome of a finished step, as it is reported to the client.
     fn outcome<T>(&self, result: Result<Result<T, Report>, Interrupted>) -> Result<T, Failure> {
         let error = match result.unwrap_or_else(|interrupted| Err(interrupted.into())) {
             // The statement itself may have ended its session.
@@ -281,8 +283,8 @@ impl Guard {
             Ok(value) => return Ok(value),
             Err(error) => error,
         };
-        // An interrupted task can make others fail in any way; but the error of a commit tells what
-        // became of it.
+        // An interrupted task can make others fail in any way; but the error of a commit reports
+        // its outcome.
         let may_be_interrupt =
             error.sqlstate == SqlState::QUERY_CANCELED || !self.limits.phase.has_begun();
         match self.limits.reached() {
@@ -317,7 +319,7 @@ pub(super) async fn without_panic(
     })
 }
 
-/// What a client is told when its connection is ended from this side.
+/// The error that a client receives when the server ends its connection.
 pub(super) fn shut_down() -> Report {
     Report::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
 }

@@ -92,7 +92,8 @@ pub(super) struct Attempt<'a> {
 impl Policy {
     /// Whether a rule asks for client certificates.
     pub fn needs_client_certificates(&self) -> bool {
-        matches!(self, Self::Rules(rules) if rules.iter().any(|rule| rule.requirement.certificate != Certificate::Optional))
+        matches!(self, Self::Rules(rules)
+            if rules.iter().any(|rule| rule.requirement.certificate != Certificate::Optional))
     }
 
     /// `None` when no rule matches.

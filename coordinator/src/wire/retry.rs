@@ -2,9 +2,9 @@
 //!
 //! A group that changes its leader loses its locks, and the transactions that held them fail with a
 //! `retryable` 40001. Nothing of such a transaction has committed or ever will, so a statement that
-//! was all of it can be run again and takes effect once. It is not run again if it has left
-//! something behind ([`txn::effects`]), or if a part of its answer has been sent; what is only in
-//! the output buffer is taken back.
+//! was all of it can be run again and takes effect once. It is not run again if it has had a
+//! lasting effect ([`txn::effects`]), or if a part of its answer has been sent; what is only in the
+//! output buffer is taken back.
 
 use common::ids::CatalogVersion;
 use std::sync::Arc;
@@ -152,7 +152,8 @@ impl Client {
             {
                 result = self.commit_implicit_block().await;
             }
-            let may_repeat = matches!(&result, Err(Failure::Statement(report)) if is_failover(report))
+            let may_repeat = matches!(&result, Err(Failure::Statement(report))
+                    if is_failover(report))
                 && attempts < ATTEMPTS_MAX
                 && self.effects() == effects
                 && self.connection.is_unsent_since(output);

@@ -2,7 +2,7 @@
 //! messages out, no I/O.
 //!
 //! ```text
-//! client   n,,n=,r=CLIENT                       the header says whether it binds the exchange to the TLS channel
+//! client   n,,n=,r=CLIENT    the header says whether it binds the exchange to the TLS channel
 //! server   r=CLIENTSERVER,s=salt,i=iterations
 //! client   c=base64(header ++ channel),r=CLIENTSERVER,p=proof
 //! server   v=signature
@@ -61,8 +61,8 @@ impl Exchange {
         match (flag, channel) {
             ("p=tls-server-end-point", Some(_)) | ("n", None) => {}
             ("y", None) if end_point.is_none() => {}
-            // The client could bind, and believes that the server cannot: somebody has removed the
-            // mechanism from the offer.
+            // The client could bind, and believes that the server cannot: an intermediary has
+            // removed the mechanism from the offer.
             ("y", None) => {
                 let report = Report::new(
                     SqlState::INVALID_AUTHORIZATION_SPECIFICATION,

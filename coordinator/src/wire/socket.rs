@@ -35,7 +35,7 @@ pub(super) struct Socket {
     pub(super) is_encrypted: bool,
 }
 
-/// Tells any thread whether the client has closed its end. It does not keep the socket open.
+/// Lets any thread check whether the client has closed its end. It does not keep the socket open.
 #[derive(Clone, Debug)]
 pub(super) struct Hangup {
     stream: Weak<Mutex<Stream>>,

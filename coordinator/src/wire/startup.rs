@@ -95,7 +95,7 @@ async fn decline(connection: &mut Connection) -> std::io::Result<()> {
 }
 
 /// Reads the startup packet. A client that asks for a later minor version, or for extensions, is
-/// told what there is.
+/// sent what the server supports.
 fn negotiate(
     connection: &mut Connection,
     version: u32,

@@ -57,8 +57,8 @@ impl Drop for Entry {
 /// Slows the guessing of passwords.
 ///
 /// A delay alone would not: a client could open many connections, and take silence for failure. So
-/// every outcome, success too, needs a place in the queue of its address and role, and a failure
-/// keeps its place for the delay even if its client leaves.
+/// every outcome, success too, needs a slot in the queue of its address and role, and a failure
+/// keeps its slot for the delay even if its client leaves.
 pub(super) struct Throttle {
     queues: Vec<Arc<Semaphore>>,
     hasher: RandomState,

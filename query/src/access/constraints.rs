@@ -1,4 +1,4 @@
-//! From filters to what they say of single columns.
+//! Constraints on single columns, derived from filters.
 
 use std::collections::HashMap;
 

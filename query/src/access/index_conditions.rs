@@ -28,7 +28,7 @@ use crate::stored_expression;
 #[derive(Debug, Default)]
 pub struct IndexConditions {
     constraints: Constraints,
-    /// The columns that stand for expressions, by index and place in it.
+    /// The columns that stand for expressions, by index and position in it.
     names: HashMap<(Oid, usize), String>,
     /// Partial indexes that may lack rows of the query.
     unusable: HashSet<Oid>,

@@ -1,4 +1,4 @@
-//! Which partitions a query can leave out: those in whose bounds no row fulfils its conditions.
+//! Partition pruning: a query skips the partitions in whose bounds no row fulfils its conditions.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(crate) fn is_left_out(
         let Some(parent) = partition.parents.first().and_then(|parent| state.table(*parent)) else {
             return false;
         };
-        let Some(known) = Known::new(&parent, conditions) else { return false };
+        let Some(known) = KeyConstraints::new(&parent, conditions) else { return false };
         if !known.may_be_in(state, &bound) {
             return true;
         }
@@ -43,7 +43,7 @@ pub(crate) fn members(
     let mut found = vec![Arc::clone(table)];
     let mut at = 0;
     while let Some(parent) = found.get(at).cloned() {
-        let known = Known::new(&parent, conditions);
+        let known = KeyConstraints::new(&parent, conditions);
         for child in state.children(parent.oid) {
             let is_wanted = match (&known, &child.partition_bound) {
                 (Some(known), Some(bound)) => known.may_be_in(state, bound),
@@ -60,15 +60,15 @@ pub(crate) fn members(
     found
 }
 
-/// What conditions say of the key by which a table's rows are dealt out.
-struct Known<'a> {
+/// What conditions say of a table's partition key.
+struct KeyConstraints<'a> {
     table: &'a Arc<Table>,
     columns: Vec<Option<&'a Constraint>>,
     /// The keys that they leave, if these are few.
     keys: Option<Vec<RowKey>>,
 }
 
-impl<'a> Known<'a> {
+impl<'a> KeyConstraints<'a> {
     /// `None` for a table without such a key.
     fn new(table: &'a Arc<Table>, conditions: &'a Constraints) -> Option<Self> {
         let key = table.partition_key.as_ref()?;

@@ -1,4 +1,4 @@
-//! Which structure a scan reads, and which parts of it.
+//! Access path selection: which structure a scan reads, and which parts of it.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub enum RouteKind {
     Scatter,
 }
 
-/// What EXPLAIN tells of a scan.
+/// What EXPLAIN shows of a scan.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Route {
     pub kind: RouteKind,
@@ -69,8 +69,8 @@ pub struct Access {
     pub is_one_hash: bool,
 }
 
-/// Ways to read a table under constraints, the best one first; the table's own order is always
-/// among them.
+/// The access paths of a table under constraints, the best one first; the table's own order is
+/// always among them.
 pub fn choose(
     state: &CatalogState,
     table: &Table,
@@ -82,19 +82,19 @@ pub fn choose(
     if by_key.route.kind == RouteKind::Point || by_key.route.read == 0 {
         return Ok(vec![by_key]);
     }
-    let mut ways = Vec::new();
+    let mut candidates = Vec::new();
     for index in state
         .indexes_of(table)
         .filter(|i| i.state == IndexState::Ready && i.is_searchable() && conditions.is_usable(i))
     {
-        ways.extend(by_index(state, table, index, conditions)?);
+        candidates.extend(by_index(state, table, index, conditions)?);
     }
     // A global index that reads one partition beats a local one that reads all; more bound columns
     // beat fewer.
-    ways.sort_by_key(|(bound, access)| (std::cmp::Reverse(*bound), access.route.read));
-    let mut ways: Vec<Access> = ways.into_iter().map(|(_, access)| access).collect();
-    ways.push(by_key);
-    Ok(ways)
+    candidates.sort_by_key(|(bound, access)| (std::cmp::Reverse(*bound), access.route.read));
+    let mut candidates: Vec<Access> = candidates.into_iter().map(|(_, access)| access).collect();
+    candidates.push(by_key);
+    Ok(candidates)
 }
 
 fn column_constraints(

@@ -6,7 +6,7 @@ use telemetry::tally::{self, Use};
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use async_trait::async_trait;
-use catalog::objects::{PartitionMap, Partitioning, Table};
+use catalog::objects::{Index, PartitionMap, Partitioning, Table};
 use common::error::Report;
 use common::ids::Oid;
 use common::row::{ROW_KEY, ROW_VERSION, ROW_XMIN};
@@ -43,7 +43,7 @@ pub struct PartitaTable {
     oid: Oid,
     name: String,
     schema: SchemaRef,
-    /// For each column of the schema but the hidden ones: its place in the stored row, and its
+    /// For each column of the schema but the hidden ones: its position in the stored row, and its
     /// type.
     columns: Vec<(usize, SqlType)>,
 }
@@ -169,22 +169,22 @@ impl TableProvider for PartitaTable {
             let bounds = Bounds::new(
                 map.partitions.iter().skip(1).map(|partition| partition.lower.clone()).collect(),
             );
-            let way = paths::by_table_key(&retired, (&map, &bounds), conditions.constraints())
+            let access = paths::by_table_key(&retired, (&map, &bounds), conditions.constraints())
                 .map_err(raise)?;
-            return plan(&statement, (&retired, &map), way, columns, schema, limit);
+            return plan(&statement, (&retired, &map), access, columns, schema, limit);
         }
-        for way in paths::choose(&statement.catalog, &table, &conditions).map_err(raise)? {
-            if is_usable(&way, &table, &statement).await? {
-                let cut = if let Structure::GlobalIndex(index) = &way.structure {
+        for access in paths::choose(&statement.catalog, &table, &conditions).map_err(raise)? {
+            if is_usable(&access, &table, &statement).await? {
+                let storage = if let Structure::GlobalIndex(index) = &access.structure {
                     index.storage
                 } else {
                     table.storage
                 };
                 let map = statement
                     .catalog
-                    .partition_map(cut)
+                    .partition_map(storage)
                     .ok_or_else(|| DataFusionError::Internal("a relation without a map".into()))?;
-                return plan(&statement, (&table, &map), way, columns, schema, limit);
+                return plan(&statement, (&table, &map), access, columns, schema, limit);
             }
         }
         Err(DataFusionError::Internal("no way to read the table".into()))
@@ -225,12 +225,12 @@ pub fn repartitioned(table: &str) -> Report {
 }
 
 /// Whether an access may answer the statement.
-async fn is_usable(way: &Access, table: &Table, statement: &StatementContext) -> Result<bool> {
-    let (Structure::LocalIndex(index) | Structure::GlobalIndex(index)) = &way.structure else {
+async fn is_usable(access: &Access, table: &Table, statement: &StatementContext) -> Result<bool> {
+    let (Structure::LocalIndex(index) | Structure::GlobalIndex(index)) = &access.structure else {
         return Ok(true);
     };
     let (reader, groups) =
-        (statement.reader(), way.groups.iter().map(|pieces| (pieces.group, None)).collect());
+        (statement.reader(), access.groups.iter().map(|pieces| (pieces.group, None)).collect());
     if statement.avoided_indexes.contains(&index.oid) || reader.is_older_than(index, table) {
         return Ok(false);
     }
@@ -240,14 +240,14 @@ async fn is_usable(way: &Access, table: &Table, statement: &StatementContext) ->
 fn plan(
     statement: &Arc<StatementContext>,
     (table, map): (&Arc<Table>, &PartitionMap),
-    way: Access,
+    path: Access,
     columns: Vec<ScanColumn>,
     schema: SchemaRef,
     limit: Option<usize>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
-    count_scan(statement, table, &way);
-    let route = Arc::new(way.route);
-    let (slots, targets, streams) = streams(&way.groups, map);
+    count_scan(statement, table, &path);
+    let route = Arc::new(path.route);
+    let (slots, targets, streams) = streams(&path.groups, map);
     if streams.is_empty() {
         return Ok(Arc::new(EmptyExec::new(schema)));
     }
@@ -265,12 +265,12 @@ fn plan(
         merge: Vec::new(),
         limit,
     };
-    match way.structure {
+    match path.structure {
         Structure::Table => {
             let columns = key_order(&table.partitioning, table, &spec);
             let leaf = match table.partitioning.key.hash_columns {
                 0 => in_key_order(spec, schema, columns),
-                _ if way.is_one_hash => in_key_order(spec, schema, columns),
+                _ if path.is_one_hash => in_key_order(spec, schema, columns),
                 _ => {
                     let buckets =
                         BucketOrder { columns, buckets: table.partitioning.key.hash_buckets };
@@ -295,22 +295,9 @@ fn plan(
             Ok(Arc::new(ScatterExec::new(Arc::new(leaf), positions, layout, vec![route])))
         }
         Structure::GlobalIndex(index) => {
-            let included = index.include.iter().filter_map(|a| table.column(*a)).map(|c| c.ty);
-            let entry_types: Vec<SqlType> =
-                std::iter::once(Scalar::Bytea.into()).chain(included).collect();
-            let entries = ScanSpec {
-                storage: index.storage,
-                missing: vec![common::datum::Datum::Null; entry_types.len()],
-                row_types: entry_types,
-                columns: vec![ScanColumn::Stored(0)],
-                limit: None,
-                ..spec.clone()
-            };
-            let entry_schema =
-                Arc::new(Schema::new(vec![Field::new("key", DataType::Binary, true)]));
-            let leaf = ScanExec::new(Arc::new(entries), entry_schema);
+            let leaf = entry_scan(table, &index, &spec);
             let input = Arc::new(ScatterExec::new(Arc::new(leaf), positions, None, vec![route]));
-            let repeats = way.ranges > 1 || statement.freshness != IndexFreshness::Strong;
+            let repeats = path.ranges > 1 || statement.freshness != IndexFreshness::Strong;
             Ok(Arc::new(IndexLookupExec::new(
                 input,
                 Arc::clone(table),
@@ -322,10 +309,26 @@ fn plan(
     }
 }
 
+/// The scan of a global index's entries for the keys of their rows.
+fn entry_scan(table: &Table, index: &Index, spec: &ScanSpec) -> ScanExec {
+    let included = index.include.iter().filter_map(|a| table.column(*a)).map(|c| c.ty);
+    let entry_types: Vec<SqlType> = std::iter::once(Scalar::Bytea.into()).chain(included).collect();
+    let entries = ScanSpec {
+        storage: index.storage,
+        missing: vec![common::datum::Datum::Null; entry_types.len()],
+        row_types: entry_types,
+        columns: vec![ScanColumn::Stored(0)],
+        limit: None,
+        ..spec.clone()
+    };
+    let entry_schema = Arc::new(Schema::new(vec![Field::new("key", DataType::Binary, true)]));
+    ScanExec::new(Arc::new(entries), entry_schema)
+}
+
 /// The groups count the rows.
-fn count_scan(statement: &StatementContext, table: &Table, way: &Access) {
+fn count_scan(statement: &StatementContext, table: &Table, access: &Access) {
     let (pieces, bounds) = (
-        || way.groups.iter().flat_map(|group| &group.pieces),
+        || access.groups.iter().flat_map(|group| &group.pieces),
         statement.catalog.bounds(table.storage),
     );
     let is_whole = |piece: &crate::scan::ScanPiece| {
@@ -334,7 +337,7 @@ fn count_scan(statement: &StatementContext, table: &Table, way: &Access) {
             .map(|bounds| bounds.range(bounds.route(&piece.lo)))
             .is_some_and(|own| own.lo == piece.lo && own.hi == piece.hi)
     };
-    let kind = match &way.structure {
+    let kind = match &access.structure {
         Structure::LocalIndex(index) | Structure::GlobalIndex(index) => Use::Index(index.oid.0),
         Structure::Table if pieces().all(is_whole) => Use::Scan,
         Structure::Table => Use::Key,

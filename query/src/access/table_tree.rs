@@ -87,7 +87,7 @@ impl TableTree {
         state: &dyn Session,
         table: &Table,
         read: &[usize],
-        asked: &Asked<'_>,
+        asked: &ScanRequest<'_>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let provider = PartitaTable::new(table);
         let own = provider.schema();
@@ -99,14 +99,14 @@ impl TableTree {
         if positions.len() == read.len() {
             return Ok(scan);
         }
-        let mut behind = 0;
+        let mut appended = 0;
         let outputs = read.iter().map(|at| {
             let name = self.schema.field(*at).name();
             let expr: Arc<dyn PhysicalExpr> = if name == TABLE_OID {
                 Arc::new(Literal::new(ScalarValue::UInt32(Some(table.oid.0))))
             } else {
-                behind += 1;
-                Arc::new(Column::new(name, behind - 1))
+                appended += 1;
+                Arc::new(Column::new(name, appended - 1))
             };
             (expr, name.clone())
         });
@@ -116,7 +116,7 @@ impl TableTree {
 }
 
 /// What a query wants of each of the tables.
-struct Asked<'a> {
+struct ScanRequest<'a> {
     /// Those that the tables can answer: none is about [`TABLE_OID`].
     filters: &'a [Expr],
     limit: Option<usize>,
@@ -191,7 +191,7 @@ impl TableProvider for TableTree {
         let of_table =
             |filter: &&Expr| filter.column_refs().iter().any(|column| column.name == TABLE_OID);
         let below: Vec<Expr> = filters.iter().filter(|filter| !of_table(filter)).cloned().collect();
-        let asked = Asked { filters: &below, limit: limit.filter(|_| filters.is_empty()) };
+        let asked = ScanRequest { filters: &below, limit: limit.filter(|_| filters.is_empty()) };
         let schema = Arc::new(self.schema.project(&read)?);
         let predicate = match conjunction(exact.into_iter().cloned()) {
             Some(condition) => {

@@ -1,5 +1,5 @@
 //! Where a join by keys runs, and by which method. It runs at the workers, in the first of these
-//! ways that applies:
+//! cases that applies:
 //!
 //! | inputs | streams |
 //! | --- | --- |
@@ -30,20 +30,20 @@ use crate::access::paths::Route;
 use crate::distributed::codec::needs_coordinator;
 use crate::distributed::exchange::ExchangeExec;
 use crate::distributed::layout::Layout;
-use crate::distributed::scatter::{Beside, ScatterExec};
+use crate::distributed::scatter::{FragmentPair, ScatterExec};
 use crate::distributed::{reference, shares};
 use crate::exec::scan::ScanExec;
-use crate::optimizer::equivalences::{VaryingExec, tells_too_much};
+use crate::optimizer::equivalences::{VaryingExec, claims_false_constants};
 use crate::scan::ScanSpec;
 use crate::statistics::estimates::Estimator;
 
 type Plan = Arc<dyn ExecutionPlan>;
-type Placed = Option<(Beside, Option<Layout>)>;
+type Placed = Option<(FragmentPair, Option<Layout>)>;
 
 /// No larger input is held whole by each stream, or built by one thread for all.
 const WHOLE_ROWS_MAX: f64 = 500_000.0;
 
-/// What runs in the place of a join; `None` if it stays as it is.
+/// The plan that replaces a join; `None` if it stays as it is.
 pub(super) fn placed(join: &HashJoinExec, estimator: &mut Estimator<'_>) -> Result<Option<Plan>> {
     // What a NULL in one stream says of all rows is not known in another.
     if join.null_aware {
@@ -109,7 +109,7 @@ fn at_workers(
         return Ok(None);
     };
     let node: Plan = Arc::new(join.builder().build()?);
-    if tells_too_much(&node) || needs_coordinator(&node)? {
+    if claims_false_constants(&node) || needs_coordinator(&node)? {
         return Ok(None);
     }
     if left
@@ -161,7 +161,7 @@ fn at_workers(
         })
     };
     let ((left_keys, right_keys), positions): ((Vec<_>, Vec<_>), _) =
-        (join.on().iter().filter(|keys| is_hashed(keys)).cloned().unzip(), left.places_with(right));
+        (join.on().iter().filter(|keys| is_hashed(keys)).cloned().unzip(), left.slots_with(right));
     if left_keys.is_empty() {
         return Ok(None);
     }
@@ -169,7 +169,7 @@ fn at_workers(
         .zip(ExchangeExec::new(right, right_keys, positions.1.len(), known_at)?);
     let routes = [left.routes(), right.routes()].concat();
     Ok(sides.map(|(left, right)| {
-        (Beside { left: Arc::new(left), right: Arc::new(right), positions, routes }, None)
+        (FragmentPair { left: Arc::new(left), right: Arc::new(right), positions, routes }, None)
     }))
 }
 
@@ -179,11 +179,11 @@ fn with_copy(
     large: &ScatterExec,
     (copy, copied): (Plan, Vec<Arc<Route>>),
     is_left: bool,
-) -> (Beside, Option<Layout>) {
+) -> (FragmentPair, Option<Layout>) {
     let (own, positions) = (Arc::clone(large.fragment()), large.positions());
     match is_left {
         true => (
-            Beside {
+            FragmentPair {
                 left: copy,
                 right: own,
                 positions,
@@ -192,7 +192,7 @@ fn with_copy(
             joined_layout(join, None, large.layout()),
         ),
         false => (
-            Beside {
+            FragmentPair {
                 left: own,
                 right: copy,
                 positions,
@@ -245,7 +245,7 @@ fn sorted(plan: Plan, keys: impl Iterator<Item = Arc<dyn PhysicalExpr>>) -> Plan
     }
 }
 
-/// A join's left side, whose scans tell no order: see [`crate::optimizer::equivalences`].
+/// A join's left side, whose scans report no order: see [`crate::optimizer::equivalences`].
 fn without_order(fragment: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let unordered = fragment.transform_up(|node| {
         match node.downcast_ref::<ScanExec>().filter(|scan| scan.order().is_some()) {
@@ -259,7 +259,7 @@ fn without_order(fragment: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPl
     Ok(unordered?.data)
 }
 
-/// Where the partition columns are behind a join, on a side whose rows all stay what they are.
+/// Where the partition columns are after a join, on a side whose rows all stay what they are.
 fn joined_layout(
     join: &HashJoinExec,
     left: Option<&Layout>,

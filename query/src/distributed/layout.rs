@@ -1,10 +1,10 @@
 //! How the streams of a scatter follow the partitions of a table.
 //!
-//! A table's partitions are dealt to streams in one way, whatever a statement reads of them: a
-//! partition's place on its group decides its stream. Two hash tables with the same partition-key
-//! types, the same ranges and the same groups (`Layout::is_joined_with`) so keep equal
-//! partition-column values in the same stream, and joins and groups by these columns need nothing
-//! from another stream.
+//! A table's partitions are assigned to streams in one way, whatever a statement reads of them: a
+//! partition's position on its group decides its stream. Two hash tables with the same
+//! partition-key types, the same ranges and the same groups (`Layout::is_joined_with`) so keep
+//! equal partition-column values in the same stream, and joins and groups by these columns need
+//! nothing from another stream.
 
 use crate::distributed::exchange::ExchangeExec;
 use datafusion::physical_expr::PhysicalExpr;
@@ -36,14 +36,14 @@ pub type Slot = (GroupId, usize);
 /// What a scatter's streams have to do with partition columns.
 #[derive(Clone, Debug)]
 pub struct Layout {
-    cut: Arc<Cut>,
+    distribution: Arc<Distribution>,
     /// The output columns that hold the partition columns' values.
     pub columns: Vec<usize>,
 }
 
-/// How a table is cut.
+/// How a table is partitioned.
 #[derive(PartialEq, Debug)]
-struct Cut {
+struct Distribution {
     key: Vec<KeyColumn>,
     buckets: u32,
     partitions: Vec<(Bytes, GroupId)>,
@@ -69,7 +69,11 @@ impl Layout {
         let key = partitioning.key.columns[..partitioning.key.hash_columns].to_vec();
         let partitions = map.partitions.iter().map(|p| (p.lower.clone(), p.group)).collect();
         Some(Self {
-            cut: Arc::new(Cut { key, buckets: partitioning.key.hash_buckets, partitions }),
+            distribution: Arc::new(Distribution {
+                key,
+                buckets: partitioning.key.hash_buckets,
+                partitions,
+            }),
             columns,
         })
     }
@@ -83,10 +87,11 @@ impl Layout {
         let is_key = |(own, theirs): (&usize, &usize)| {
             on.iter().any(|(left, right)| is(left, *own) && is(right, *theirs))
         };
-        self.columns.iter().zip(&other.columns).all(is_key) && self.cut == other.cut
+        self.columns.iter().zip(&other.columns).all(is_key)
+            && self.distribution == other.distribution
     }
 
-    /// Where the partition columns are behind an operator.
+    /// Where the partition columns are after an operator.
     pub(crate) fn above(&self, plan: &Arc<dyn ExecutionPlan>) -> Option<Self> {
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let exprs = projection.expr();
@@ -113,7 +118,7 @@ impl Layout {
     /// any more.
     pub fn moved(&self, to: impl Fn(usize) -> Option<usize>) -> Option<Self> {
         let columns = self.columns.iter().map(|at| to(*at)).collect::<Option<Vec<usize>>>()?;
-        Some(Self { cut: Arc::clone(&self.cut), columns })
+        Some(Self { distribution: Arc::clone(&self.distribution), columns })
     }
 }
 
@@ -131,16 +136,16 @@ pub fn streams(
         positions.insert(partition.id, *count);
         *count += 1;
     }
-    let mut dealt: BTreeMap<Slot, Vec<ScanPiece>> = BTreeMap::new();
+    let mut assigned: BTreeMap<Slot, Vec<ScanPiece>> = BTreeMap::new();
     for GroupPieces { group, pieces } in groups {
         let count = counts.get(group).copied().unwrap_or(1).min(cores).clamp(1, STREAMS_MAX);
         for piece in pieces {
             let position = positions.get(&piece.partition.id).copied().unwrap_or(0);
-            dealt.entry((*group, position % count)).or_default().push(piece.clone());
+            assigned.entry((*group, position % count)).or_default().push(piece.clone());
         }
     }
     let (mut slots, mut targets, mut streams) = (Vec::new(), Vec::new(), Vec::new());
-    for (slot, mut pieces) in dealt {
+    for (slot, mut pieces) in assigned {
         pieces.sort_by(|a, b| a.lo.cmp(&b.lo));
         targets.push(Target::new(slot.0, pieces.iter().map(|p| p.partition)));
         slots.push(slot);

@@ -78,7 +78,7 @@ impl LocalPlan for LocalFragment {
 }
 
 /// Two fragments in the same streams.
-pub struct Beside {
+pub struct FragmentPair {
     pub left: Arc<dyn ExecutionPlan>,
     pub right: Arc<dyn ExecutionPlan>,
     pub positions: (Arc<[Slot]>, Arc<[Target]>),
@@ -172,7 +172,7 @@ impl ScatterExec {
     }
 
     /// The streams of either of two scatters, and who runs them.
-    pub(super) fn places_with(&self, other: &Self) -> (Arc<[Slot]>, Arc<[Target]>) {
+    pub(super) fn slots_with(&self, other: &Self) -> (Arc<[Slot]>, Arc<[Target]>) {
         let mut slots: Vec<Slot> = self.slots.iter().chain(other.slots.iter()).copied().collect();
         slots.sort_unstable();
         slots.dedup();
@@ -191,12 +191,12 @@ impl ScatterExec {
     }
 
     /// Both fragments in those streams.
-    pub fn beside(&self, other: &Self) -> Result<Beside> {
-        let (slots, targets) = self.places_with(other);
+    pub fn beside(&self, other: &Self) -> Result<FragmentPair> {
+        let (slots, targets) = self.slots_with(other);
         let left = in_slots(&self.fragment, &self.slots, &slots)?;
         let right = in_slots(&other.fragment, &other.slots, &slots)?;
         let routes = self.routes.iter().chain(&other.routes).cloned().collect();
-        Ok(Beside { left, right, positions: (slots, targets), routes })
+        Ok(FragmentPair { left, right, positions: (slots, targets), routes })
     }
 
     /// What runs beside the data.
@@ -209,7 +209,7 @@ impl ScatterExec {
         self.layout.as_ref()
     }
 
-    /// What EXPLAIN tells, for each table.
+    /// What EXPLAIN shows, for each table.
     pub fn routes(&self) -> &[Arc<Route>] {
         &self.routes
     }
@@ -236,8 +236,8 @@ impl ScatterExec {
     }
 }
 
-/// Notes what the scans of one stream of a fragment read. A scan that is cut otherwise than the
-/// fragment is noted whole.
+/// Notes what the scans of one stream of a fragment read. A scan that is partitioned differently
+/// from the fragment is noted whole.
 fn note_reads(
     fragment: &Arc<dyn ExecutionPlan>,
     stream: usize,
@@ -377,11 +377,11 @@ impl ExecutionPlan for ScatterExec {
         let Some(wanted) = LexOrdering::new(order.iter().cloned()) else {
             return Ok(SortOrderPushdownResult::Unsupported);
         };
-        let ways: [fn(&ScanExec) -> Option<ScanExec>; 3] =
+        let variants: [fn(&ScanExec) -> Option<ScanExec>; 3] =
             [ScanExec::reversed, ScanExec::merged, |scan| {
                 scan.merged().and_then(|scan| scan.reversed())
             }];
-        for fragment in ways.iter().filter_map(|way| with_scan(&self.fragment, way)) {
+        for fragment in variants.iter().filter_map(|variant| with_scan(&self.fragment, variant)) {
             if fragment.properties().eq_properties.ordering_satisfy(wanted.clone())? {
                 return Ok(SortOrderPushdownResult::Exact {
                     inner: Arc::new(self.with_fragment(fragment, self.layout.clone())),

@@ -98,7 +98,7 @@ pub(super) fn read(
         let run = Run::join((share.exchange, output), &share);
         let make = || async {
             let (began, waiting, readers) = (Instant::now(), Arc::clone(&run), share.readers);
-            let rows = divided(open()?, &share).await?;
+            let rows = split_among_readers(open()?, &share).await?;
             let time = KEPT_TIME + began.elapsed();
             common::tasks::spawn("exchange", async move {
                 tokio::time::timeout(time, waiting.arrivals.acquire_many(readers)).await.is_ok()
@@ -113,7 +113,7 @@ pub(super) fn read(
     Ok(stream::once(batches).try_flatten().boxed())
 }
 
-async fn divided(mut batches: BatchStream, share: &Share) -> Answer<Spools> {
+async fn split_among_readers(mut batches: BatchStream, share: &Share) -> Answer<Spools> {
     let (mut spools, mut gathered) = (Spools::new(share.readers as usize), Vec::new());
     let (mut rows, mut bytes, rows_max) = (0, 0, BATCH_ROWS * share.readers as usize / 2);
     loop {

@@ -135,7 +135,10 @@ impl Dependent {
 
 /// The plan with outer columns as constants.
 fn with_values(plan: LogicalPlan, values: &HashMap<&Column, &ScalarValue>) -> Result<LogicalPlan> {
-    let is_known = |expr: &Expr| matches!(expr, Expr::OuterReferenceColumn(_, column) if values.contains_key(column));
+    let is_known = |expr: &Expr| match expr {
+        Expr::OuterReferenceColumn(_, column) => values.contains_key(column),
+        _ => false,
+    };
     let without = |subquery: Subquery| Subquery {
         outer_ref_columns: subquery
             .outer_ref_columns
@@ -288,7 +291,7 @@ impl ExecutionPlan for ApplyExec {
         let memory = MemoryConsumer::new("the kept answers of a subquery")
             .with_can_spill(true)
             .register(context.memory_pool());
-        let running = Running {
+        let running = ApplyState {
             dependent: Arc::clone(&self.dependent),
             kind: self.kind,
             guard: self.guard.clone(),
@@ -340,7 +343,7 @@ impl Answer {
 }
 
 /// One output partition at work.
-struct Running {
+struct ApplyState {
     dependent: Arc<Dependent>,
     kind: ApplyKind,
     guard: Option<Arc<dyn PhysicalExpr>>,
@@ -350,7 +353,7 @@ struct Running {
     memory: MemoryReservation,
 }
 
-impl Running {
+impl ApplyState {
     /// The answer for each row; `memory` grows by those that are new.
     async fn answer(
         &mut self,

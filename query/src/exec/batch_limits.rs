@@ -2,8 +2,8 @@
 //!
 //! DataFusion's operators fill batches of 8,192 rows whatever these take, and read that number
 //! once, when they start. So each operator that may meet wide rows is replaced by a
-//! [`LimitedExec`], which runs a copy of it over inputs that it has prepared, and cuts what comes
-//! out into slices:
+//! [`LimitedExec`], which runs a copy of it over inputs that it has prepared, and splits its output
+//! into slices:
 //!
 //! | operator | how its batches stay small |
 //! | --- | --- |
@@ -64,7 +64,7 @@ use widening::Widening;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Puts a [`LimitedExec`] in the place of each operator that needs one.
+/// Replaces each operator that needs one with a [`LimitedExec`].
 #[derive(Debug)]
 pub(crate) struct LimitBatches;
 

@@ -68,7 +68,7 @@ impl PhysicalOptimizerRule for KeepCallOrder {
             let input = Arc::clone(projection.input());
             let is_sorted = calls > 0 && input.exists(|below| Ok(below.is::<SortExec>()))?;
             let order = input.output_ordering().filter(|_| is_sorted).cloned();
-            // Of calls in streams side by side none would be the last, which `currval` tells of.
+            // Of calls in streams side by side none would be the last, which `currval` reports.
             let is_parallel = calls > 0 && input.output_partitioning().partition_count() > 1;
             if calls < 2 && order.is_none() && !is_parallel {
                 return Ok(Transformed::no(node));

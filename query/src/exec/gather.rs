@@ -24,7 +24,7 @@ use futures::StreamExt;
 /// Batches that a stream makes before they are asked for.
 const BATCHES_AHEAD: usize = 4;
 
-/// The streams of a plan, to be read one behind the other. All of them are at work from the
+/// The streams of a plan, to be read one after the other. All of them are at work from the
 /// beginning.
 pub(crate) fn streams(
     plan: &Arc<dyn ExecutionPlan>,
@@ -55,7 +55,7 @@ pub(crate) fn streams(
     (0..count).map(stream).collect()
 }
 
-/// Gives the rows of its input's streams, one stream behind the other.
+/// Gives the rows of its input's streams, one stream after the other.
 #[derive(Debug)]
 pub(crate) struct GatherExec {
     input: Arc<dyn ExecutionPlan>,
@@ -118,8 +118,8 @@ impl ExecutionPlan for GatherExec {
     }
 }
 
-/// Where the streams of a UNION ALL become one, they do so in their order: aggregates that tell the
-/// order of rows see it.
+/// Where the streams of a UNION ALL become one, they do so in their order: aggregates that depend
+/// on the order of rows see it.
 #[derive(Debug)]
 pub(crate) struct GatherUnions;
 

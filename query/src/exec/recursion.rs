@@ -2,7 +2,7 @@
 //!
 //! Those rows, the *working table*, travel with the task, so that any number of scans find them,
 //! those in the dependent plan of an apply too. The rows of a UNION without ALL have twice their
-//! columns: the values, and then the keys that tell equal ones, as `1.0` and `1.00` are.
+//! columns: the values, and then the keys that identify equal ones, as `1.0` and `1.00` are.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -107,7 +107,7 @@ fn with_schema(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
     )?)
 }
 
-/// Puts [`RecursionExec`] in the place of DataFusion's operator.
+/// Replaces DataFusion's operator with [`RecursionExec`].
 #[derive(Debug)]
 pub(crate) struct OwnRecursion;
 
@@ -198,7 +198,7 @@ impl ExecutionPlan for RecursionExec {
         let table = Arc::default();
         tables.0.insert(self.name.clone(), Arc::clone(&table));
         let config = around.session_config().clone().with_extension(Arc::new(tables));
-        let running = Running {
+        let running = RecursionState {
             recursion: self.clone(),
             task: Arc::new(
                 TaskContext::default()
@@ -213,13 +213,13 @@ impl ExecutionPlan for RecursionExec {
         };
         Ok(Box::pin(RecordBatchStreamAdapter::new(
             self.schema(),
-            futures::stream::try_unfold(running, Running::next),
+            futures::stream::try_unfold(running, RecursionState::next),
         )))
     }
 }
 
 /// A recursion at work.
-struct Running {
+struct RecursionState {
     recursion: RecursionExec,
     task: Arc<TaskContext>,
     /// Of the term that runs.
@@ -232,7 +232,7 @@ struct Running {
     memory: MemoryReservation,
 }
 
-impl Running {
+impl RecursionState {
     async fn next(mut self) -> Result<Option<(RecordBatch, Self)>> {
         loop {
             match self.rows.try_next().await? {

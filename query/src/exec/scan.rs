@@ -110,10 +110,10 @@ impl ScanExec {
     pub fn merged(&self) -> Option<Self> {
         let buckets =
             self.buckets.as_ref().filter(|_| self.spec.merge.is_empty() && self.order.is_none())?;
-        let cut = |pieces: &Vec<ScanPiece>| {
-            pieces.iter().flat_map(|piece| buckets.cut(piece)).collect::<Vec<_>>()
+        let split = |pieces: &Vec<ScanPiece>| {
+            pieces.iter().flat_map(|piece| buckets.split(piece)).collect::<Vec<_>>()
         };
-        let streams: Vec<_> = self.spec.streams.iter().map(cut).collect();
+        let streams: Vec<_> = self.spec.streams.iter().map(split).collect();
         if streams.iter().any(|pieces| pieces.len() > MERGED_MAX) {
             return None;
         }
@@ -131,7 +131,7 @@ impl ScanExec {
 
 impl BucketOrder {
     /// A piece as the parts of it that are in one bucket each.
-    fn cut(&self, piece: &ScanPiece) -> Vec<ScanPiece> {
+    fn split(&self, piece: &ScanPiece) -> Vec<ScanPiece> {
         let whole = KeyRange { lo: piece.lo.clone(), hi: piece.hi.clone() };
         let parts = bucket_ranges(self.buckets)
             .map(|range| range.intersect(&whole))

@@ -1,7 +1,7 @@
 //! Expressions and column names as people write them.
 //!
 //! Columns of plans have names that are unique ([`PLAN_NAME_SEPARATOR`]), functions have names that
-//! tell their signature, and comparisons go through keys. None of that is shown.
+//! encode their signature, and comparisons go through keys. None of that is shown.
 
 use common::columns::cell;
 use common::datum::Datum;

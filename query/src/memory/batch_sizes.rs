@@ -1,4 +1,4 @@
-//! The size of a batch's rows in bytes, and batches cut to a size.
+//! The size of a batch's rows in bytes, and batches split to a size.
 //!
 //! Sizes are those of the rows themselves, not of the buffers that they share with other slices.
 

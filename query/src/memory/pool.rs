@@ -44,17 +44,17 @@ pub(crate) fn watching_growth<T>(work: impl FnOnce() -> T) -> (T, bool) {
 #[derive(Debug)]
 pub(super) struct StatementPool {
     limit: usize,
-    used: Mutex<Used>,
+    used: Mutex<MemoryUsage>,
 }
 
 #[derive(Debug, Default)]
-struct Used {
+struct MemoryUsage {
     total: usize,
     /// The part of the total that can spill.
     spillable: usize,
 }
 
-impl Used {
+impl MemoryUsage {
     fn add(&mut self, reservation: &MemoryReservation, bytes: usize) {
         self.total += bytes;
         if reservation.consumer().can_spill() {
@@ -71,13 +71,13 @@ impl StatementPool {
     }
 
     /// Caches give memory back without the lock.
-    fn offer_rest(&self, used: MutexGuard<'_, Used>) {
+    fn offer_rest(&self, used: MutexGuard<'_, MemoryUsage>) {
         let rest = (self.limit / 4 * 3).saturating_sub(2 * used.total);
         drop(used);
         SPARE.offer(rest);
     }
 
-    fn grants(&self, used: &Used, reservation: &MemoryReservation, bytes: usize) -> bool {
+    fn grants(&self, used: &MemoryUsage, reservation: &MemoryReservation, bytes: usize) -> bool {
         if used.total.saturating_add(bytes) > self.limit {
             return false;
         }

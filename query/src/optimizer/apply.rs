@@ -115,7 +115,7 @@ impl Apply {
         LogicalPlan::Extension(Extension { node: Arc::new(self) })
     }
 
-    /// The columns of the input that the dependent plan names, with their places.
+    /// The columns of the input that the dependent plan names, with their positions.
     pub(crate) fn outer_columns(&self) -> Result<Vec<(Column, usize)>> {
         let mut columns = BTreeSet::new();
         visit_outer(&self.dependent, &mut |column| {

@@ -34,7 +34,7 @@ impl OptimizerRule for PlaceApplies {
     ) -> Result<Transformed<LogicalPlan>> {
         let placed = match &plan {
             LogicalPlan::Projection(projection) => without_unread(projection)?,
-            LogicalPlan::Sort(sort) => behind_first_rows(sort)?,
+            LogicalPlan::Sort(sort) => after_first_rows(sort)?,
             _ => None,
         };
         Ok(placed.map_or_else(|| Transformed::no(plan), Transformed::yes))
@@ -88,7 +88,7 @@ fn without_unread(projection: &Projection) -> Result<Option<LogicalPlan>> {
 
 /// A sort that keeps its first rows stands once more below the applies, if they have no part in its
 /// keys.
-fn behind_first_rows(sort: &Sort) -> Result<Option<LogicalPlan>> {
+fn after_first_rows(sort: &Sort) -> Result<Option<LogicalPlan>> {
     let (Some(fetch), LogicalPlan::Projection(projection)) = (sort.fetch, sort.input.as_ref())
     else {
         return Ok(None);

@@ -14,7 +14,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, Projection, Subquery};
 
-/// The subquery, with columns of correlated conditions that can be told apart by their names.
+/// The subquery, with columns of correlated conditions that can be distinguished by their names.
 /// `fresh` gives a prefix that no other name has.
 pub(crate) fn distinguish(subquery: Subquery, fresh: impl FnOnce() -> String) -> Result<Subquery> {
     let mut columns: BTreeSet<Column> = subquery.subquery.schema().columns().into_iter().collect();

@@ -1,11 +1,15 @@
-//! Which correlated subqueries DataFusion may turn into joins; all others become [`Apply`]s.
+//! Decorrelation: DataFusion turns some correlated subqueries into joins; the others become
+//! [`Apply`]s.
 //!
-//! DataFusion's rules pull a subquery's correlated conditions up through everything that stands
-//! above them. That keeps the meaning for filters, projections, inner joins, and for one aggregate
-//! without groups when each condition is `inner column = outer expression`. It does not for outer
-//! joins, windows, limits and set operations, so only subqueries of those shapes are left to it
-//! ([`Shape`]); and where it gives one up after all, [`ApplyTheRest`] makes an apply of it. So is a
-//! subquery without correlation of which DataFusion would not see that it may be NULL.
+//! DataFusion's rules pull a subquery's correlated conditions up through everything above them.
+//! That keeps the meaning for filters, projections, inner joins, and for one aggregate without
+//! groups when each condition is `inner column = outer expression`. It does not for outer joins,
+//! windows, limits and set operations, so only subqueries of those shapes are left to it
+//! ([`Shape`]); and where it gives one up after all, [`ApplyTheRest`] makes an apply of it.
+//! So is a subquery without correlation of which DataFusion would not see that it may be NULL.
+
+mod shape;
+mod tolerant;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,7 +29,9 @@ use functions::effects::{
     fails_readily, has_part, has_subquery, hides_null, is_volatile_plan, plan_has_part, subquery_of,
 };
 
-use crate::optimizer::apply::{Apply, ApplyKind, visit_outer};
+use self::shape::Shape;
+pub(crate) use self::tolerant::Tolerant;
+use crate::optimizer::apply::{Apply, ApplyKind};
 use crate::optimizer::correlated_names::distinguish;
 
 /// Makes applies of what DataFusion must not turn into joins.
@@ -71,67 +77,6 @@ impl OptimizerRule for ApplyTheRest {
     }
 }
 
-/// A rule of DataFusion's whose failure leaves the plan as it is.
-#[derive(Debug)]
-pub(crate) struct Tolerant<R>(pub(crate) R);
-
-impl<R: OptimizerRule> OptimizerRule for Tolerant<R> {
-    fn name(&self) -> &str {
-        self.0.name()
-    }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        self.0.apply_order()
-    }
-
-    fn rewrite(
-        &self,
-        plan: LogicalPlan,
-        config: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
-        let is_candidate = match &plan {
-            LogicalPlan::Filter(_) | LogicalPlan::Projection(_) => {
-                node_has_subquery(&plan)? && !plan.expressions().iter().any(|expr| {
-                    has_part(expr, |part| {
-                        lacks_key(part)
-                            || matches!(part, Expr::ScalarSubquery(inner) if loses_constant(inner))
-                    })
-                })
-            }
-            LogicalPlan::Join(join) => {
-                matches!(join.right.as_ref(), LogicalPlan::Subquery(inner) if !loses_constant(inner))
-            }
-            _ => false,
-        };
-        if !is_candidate {
-            return Ok(Transformed::no(plan));
-        }
-        let before = plan.clone();
-        Ok(self.0.rewrite(plan, config).unwrap_or_else(|_| Transformed::no(before)))
-    }
-}
-
-/// The join that knows of NULLs on the right of NOT IN needs a key from the left. The rule that
-/// makes it goes into subqueries by itself.
-fn lacks_key(part: &Expr) -> bool {
-    let is_keyless = |part: &Expr| matches!(part, Expr::InSubquery(within) if within.negated && !within.expr.any_column_refs());
-    is_keyless(part)
-        || subquery_of(part).is_some_and(|inner| plan_has_part(&inner.subquery, is_keyless))
-}
-
-/// Whether a constant stands beside a correlated aggregate: a join would make NULL of it where
-/// there are no rows.
-fn loses_constant(subquery: &Subquery) -> bool {
-    let (mut plan, mut has_constant) = (subquery.subquery.as_ref(), false);
-    while let LogicalPlan::Projection(projection) = plan {
-        has_constant |= !projection.expr.iter().all(Expr::any_column_refs);
-        plan = &projection.input;
-    }
-    has_constant
-        && matches!(plan, LogicalPlan::Aggregate(_))
-        && !subquery.outer_ref_columns.is_empty()
-}
-
 /// Whether a node's own expressions hold subqueries.
 fn node_has_subquery(node: &LogicalPlan) -> Result<bool> {
     let mut found = false;
@@ -142,7 +87,7 @@ fn node_has_subquery(node: &LogicalPlan) -> Result<bool> {
     Ok(found)
 }
 
-/// Whether a plan holds a subquery, in an expression or behind LATERAL.
+/// Whether a plan holds a subquery, in an expression or after LATERAL.
 fn plan_has_subquery(plan: &LogicalPlan) -> Result<bool> {
     Ok(plan.exists(|node| Ok(matches!(node, LogicalPlan::Subquery(_))))?
         || plan_has_part(plan, |part| subquery_of(part).is_some()))
@@ -274,25 +219,7 @@ impl Applier {
                     done(Expr::BinaryExpr(BinaryExpr { left, op, right: Box::new(right) }))
                 }
                 Expr::ScalarSubquery(subquery) => {
-                    let subquery = self.inside(subquery)?;
-                    let is_correlated = !subquery.outer_ref_columns.is_empty();
-                    let trusted = is_correlated
-                        && (in_filter || in_projection)
-                        && self.trusts
-                        && Shape::Aggregate.fits(&subquery, input.schema())?;
-                    // One that stays is run before any row has asked for it. In a filter that is
-                    // worth it: its value goes to the scans.
-                    let may_have_more =
-                        !is_correlated && !in_filter && may_have_rows(&subquery.subquery);
-                    let is_needless =
-                        may_have_more || self.guard.is_some() && may_fail(&subquery.subquery);
-                    if !is_needless && trusted {
-                        return done(Expr::ScalarSubquery(self.distinguished(subquery)?));
-                    }
-                    if !is_needless && !needs_more(&Expr::ScalarSubquery(subquery.clone())) {
-                        return done(Expr::ScalarSubquery(subquery));
-                    }
-                    done(self.apply(input, subquery.subquery, ApplyKind::Value)?)
+                    done(self.scalar(subquery, input, in_filter, in_projection)?)
                 }
                 Expr::Exists(Exists { subquery, negated }) => {
                     let subquery = self.inside(subquery)?;
@@ -307,38 +234,69 @@ impl Applier {
                     let found = self.apply(input, subquery.subquery, ApplyKind::Exists)?;
                     done(if negated { Expr::Not(Box::new(found)) } else { found })
                 }
-                Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
-                    // A join's condition can hold no subquery.
-                    let expr = Box::new(self.expression(*expr, input, false, false)?);
-                    let subquery = self.inside(subquery)?;
-                    // A value of the query around would become a condition for the rows of both
-                    // sides, and its NULL one that holds for none.
-                    let is_own = !expr.contains_outer();
-                    let trusted = is_own
-                        && in_filter
-                        && self.trusts
-                        && Shape::Rows.fits(&subquery, input.schema())?;
-                    if trusted {
-                        return done(Expr::InSubquery(InSubquery {
-                            expr,
-                            subquery: self.distinguished(subquery)?,
-                            negated,
-                        }));
-                    }
-                    // The binder leaves IN as it is only where NULL means the same as FALSE.
-                    let column =
-                        Expr::Column(Column::from(subquery.subquery.schema().qualified_field(0)));
-                    let equal = to_outer(*expr, input.schema())?.eq(column);
-                    let condition = if negated { Expr::IsNotFalse(Box::new(equal)) } else { equal };
-                    let matching =
-                        LogicalPlan::Filter(Filter::try_new(condition, subquery.subquery)?);
-                    let found = self.apply(input, Arc::new(matching), ApplyKind::Exists)?;
-                    done(if negated { Expr::Not(Box::new(found)) } else { found })
-                }
+                Expr::InSubquery(within) => done(self.in_subquery(within, input, in_filter)?),
                 other => Ok(Transformed::no(other)),
             }
         })?;
         Ok(rewritten.data)
+    }
+
+    /// A scalar subquery: left to DataFusion, or applied.
+    fn scalar(
+        &mut self,
+        subquery: Subquery,
+        input: &mut Arc<LogicalPlan>,
+        in_filter: bool,
+        in_projection: bool,
+    ) -> Result<Expr> {
+        let subquery = self.inside(subquery)?;
+        let is_correlated = !subquery.outer_ref_columns.is_empty();
+        let trusted = is_correlated
+            && (in_filter || in_projection)
+            && self.trusts
+            && Shape::Aggregate.fits(&subquery, input.schema())?;
+        // One that stays is run before any row has asked for it. In a filter that is
+        // worth it: its value goes to the scans.
+        let may_have_more = !is_correlated && !in_filter && may_have_rows(&subquery.subquery);
+        let is_needless = may_have_more || self.guard.is_some() && may_fail(&subquery.subquery);
+        if !is_needless && trusted {
+            return Ok(Expr::ScalarSubquery(self.distinguished(subquery)?));
+        }
+        if !is_needless && !needs_more(&Expr::ScalarSubquery(subquery.clone())) {
+            return Ok(Expr::ScalarSubquery(subquery));
+        }
+        self.apply(input, subquery.subquery, ApplyKind::Value)
+    }
+
+    /// IN with a subquery: left to DataFusion, or applied as EXISTS.
+    fn in_subquery(
+        &mut self,
+        InSubquery { expr, subquery, negated }: InSubquery,
+        input: &mut Arc<LogicalPlan>,
+        in_filter: bool,
+    ) -> Result<Expr> {
+        // A join's condition can hold no subquery.
+        let expr = Box::new(self.expression(*expr, input, false, false)?);
+        let subquery = self.inside(subquery)?;
+        // A value of the query around would become a condition for the rows of both
+        // sides, and its NULL one that holds for none.
+        let is_own = !expr.contains_outer();
+        let trusted =
+            is_own && in_filter && self.trusts && Shape::Rows.fits(&subquery, input.schema())?;
+        if trusted {
+            return Ok(Expr::InSubquery(InSubquery {
+                expr,
+                subquery: self.distinguished(subquery)?,
+                negated,
+            }));
+        }
+        // The binder leaves IN as it is only where NULL means the same as FALSE.
+        let column = Expr::Column(Column::from(subquery.subquery.schema().qualified_field(0)));
+        let equal = to_outer(*expr, input.schema())?.eq(column);
+        let condition = if negated { Expr::IsNotFalse(Box::new(equal)) } else { equal };
+        let matching = LogicalPlan::Filter(Filter::try_new(condition, subquery.subquery)?);
+        let found = self.apply(input, Arc::new(matching), ApplyKind::Exists)?;
+        Ok(if negated { Expr::Not(Box::new(found)) } else { found })
     }
 
     /// The subqueries of a branch are asked for the rows that take it alone.
@@ -626,126 +584,4 @@ fn to_outer(expr: Expr, schema: &DFSchema) -> Result<Expr> {
         other => Ok(Transformed::no(other)),
     })?;
     Ok(outer.data)
-}
-
-/// Subqueries that DataFusion's rules turn into joins of the same meaning.
-#[derive(Clone, Copy, PartialEq)]
-enum Shape {
-    /// Any rows, of which only the existence counts, or each of which is joined.
-    Rows,
-    /// One aggregate without groups.
-    Aggregate,
-}
-
-impl Shape {
-    fn fits(self, subquery: &Subquery, around: &DFSchema) -> Result<bool> {
-        // Without correlation there is nothing to pull up, whatever the subqueries in its own
-        // expressions name.
-        let is_dependent =
-            |node: &LogicalPlan| Ok(node.contains_outer_reference() || Apply::of(node).is_some());
-        if self == Self::Rows
-            && subquery.outer_ref_columns.is_empty()
-            && !subquery.subquery.exists(is_dependent)?
-        {
-            return Ok(true);
-        }
-        // All outer references mean the query right around.
-        let mut near = true;
-        visit_outer(&subquery.subquery, &mut |column| near &= around.has_column(column))?;
-        if !near || !subquery.outer_ref_columns.is_empty() && is_volatile_plan(&subquery.subquery) {
-            return Ok(false);
-        }
-        match self {
-            Self::Rows => path(&subquery.subquery, false, around),
-            Self::Aggregate => aggregate(&subquery.subquery, around),
-        }
-    }
-}
-
-fn names_outer(expr: &Expr, around: &DFSchema) -> bool {
-    let named = |part: &Expr| match part {
-        Expr::OuterReferenceColumn(_, column) => around.has_column(column),
-        _ => subquery_of(part).is_some_and(|s| plan_names_outer(&s.subquery, around)),
-    };
-    expr.exists(|part| Ok(named(part))).unwrap_or(true)
-}
-
-fn plan_names_outer(plan: &LogicalPlan, around: &DFSchema) -> bool {
-    let mut found = false;
-    visit_outer(plan, &mut |column| found |= around.has_column(column)).is_err() || found
-}
-
-fn aggregate(plan: &LogicalPlan, around: &DFSchema) -> Result<bool> {
-    match plan {
-        LogicalPlan::Projection(projection)
-            if !projection.expr.iter().any(|e| names_outer(e, around)) =>
-        {
-            aggregate(&projection.input, around)
-        }
-        LogicalPlan::Aggregate(node) => {
-            let plain = node.group_expr.is_empty()
-                && !node
-                    .aggr_expr
-                    .iter()
-                    .any(|e| names_outer(e, around) || has_part(e, needs_own_rows));
-            Ok(plain && path(&node.input, true, around)?)
-        }
-        _ => Ok(false),
-    }
-}
-
-/// In a join, an aggregate is computed for groups that nobody asks for as well, and is NULL for no
-/// rows unless it is `count`.
-fn needs_own_rows(part: &Expr) -> bool {
-    fails_readily(part)
-        || matches!(part, Expr::AggregateFunction(call) if call.func.name().starts_with("regr_count"))
-}
-
-/// Whether all outer references stand in filters below nothing but filters, projections and inner
-/// joins.
-fn path(plan: &LogicalPlan, equalities_only: bool, around: &DFSchema) -> Result<bool> {
-    match plan {
-        LogicalPlan::Filter(filter) => {
-            for condition in split_conjunction_owned(filter.predicate.clone()) {
-                if !names_outer(&condition, around) {
-                    continue;
-                }
-                let in_subquery = has_subquery(&condition);
-                if in_subquery || (equalities_only && !is_equality(&condition)) {
-                    return Ok(false);
-                }
-            }
-            path(&filter.input, equalities_only, around)
-        }
-        LogicalPlan::Projection(projection) => {
-            // In a join it is computed for rows that the correlated conditions leave out.
-            let is_guarded = projection.expr.iter().any(|e| has_part(e, fails_readily))
-                && plan_names_outer(&projection.input, around);
-            Ok(!is_guarded
-                && !projection.expr.iter().any(|e| names_outer(e, around))
-                && path(&projection.input, equalities_only, around)?)
-        }
-        LogicalPlan::Join(join) if join.join_type == JoinType::Inner => {
-            let mut own = join.on.iter().flat_map(|(l, r)| [l, r]).chain(&join.filter);
-            // Having met a correlated condition, DataFusion takes each further limit for one above
-            // it, and drops it.
-            let loses_limit = plan_names_outer(&join.left, around)
-                && join.right.exists(|node| Ok(matches!(node, LogicalPlan::Limit(_))))?;
-            Ok(!own.any(|e| names_outer(e, around))
-                && !loses_limit
-                && path(&join.left, equalities_only, around)?
-                && path(&join.right, equalities_only, around)?)
-        }
-        other => Ok(!plan_names_outer(other, around)),
-    }
-}
-
-/// `inner column = outer expression`.
-fn is_equality(condition: &Expr) -> bool {
-    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else {
-        return false;
-    };
-    let is_pair =
-        |inner: &Expr, outer: &Expr| matches!(inner, Expr::Column(_)) && !outer.any_column_refs();
-    is_pair(left, right) || is_pair(right, left)
 }

@@ -1,8 +1,8 @@
 //! What DataFusion believes of an operator's columns (constant, equal, unique, in order), and must
 //! not.
 //!
-//! By these beliefs it leaves out sorts, and ends windows and groups early. A [`VaryingExec`]
-//! stands where one would be wrong, and tells nothing:
+//! By these beliefs it leaves out sorts, and ends windows and groups early. A [`VaryingExec`] is
+//! inserted where one would be wrong, and reports no properties:
 //!
 //! - a constant on the left side of a join is NULL where that side is missing; grouping sets keep
 //!   neither constants, nor equalities, nor orders;
@@ -38,7 +38,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
 };
 
-/// The rule; it stands before the one that places sorts.
+/// The rule; it runs before the one that places sorts.
 #[derive(Debug)]
 pub(crate) struct ForgetEquivalences;
 
@@ -54,7 +54,10 @@ impl PhysicalOptimizerRule for ForgetEquivalences {
                     Arc::new(VaryingExec::new(node)) as Arc<dyn ExecutionPlan>
                 ));
             }
-            if !orders_by_belief(&node)? && !joins_ordered_rows(&node)? && !tells_too_much(&node) {
+            if !orders_by_belief(&node)?
+                && !joins_ordered_rows(&node)?
+                && !claims_false_constants(&node)
+            {
                 return Ok(Transformed::no(node));
             }
             let mut children: Vec<Arc<dyn ExecutionPlan>> =
@@ -128,9 +131,9 @@ fn has_running_extreme(node: &Arc<dyn ExecutionPlan>) -> bool {
     })
 }
 
-/// Whether an operator takes constants below it for its own, and gives NULLs in their place: a join
-/// whose left side may be missing, or grouping sets.
-pub(crate) fn tells_too_much(node: &Arc<dyn ExecutionPlan>) -> bool {
+/// Whether an operator takes constants below it for its own, and gives NULLs instead: a join whose
+/// left side may be missing, or grouping sets.
+pub(crate) fn claims_false_constants(node: &Arc<dyn ExecutionPlan>) -> bool {
     let has_constants = || {
         node.children()
             .first()

@@ -1,10 +1,11 @@
-//! How far down a condition goes: as far as DataFusion moves it, where that keeps its meaning.
+//! Filter pushdown: a condition goes down as far as DataFusion moves it, where that keeps its
+//! meaning.
 //!
 //! DataFusion moves a condition through any operator whose new columns it does not name. That is
 //! wrong for one that names no column at all, below an aggregate that makes a row of none, and for
-//! a volatile one, which is asked once for each row of the place where it was written. Conditions
-//! over the input of an [`Apply`] go below it, so that the dependent plan runs for the rows alone
-//! that are wanted.
+//! a volatile one, which is evaluated once for each row at the point where it was written.
+//! Conditions over the input of an [`Apply`] go below it, so that the dependent plan runs for the
+//! rows alone that are wanted.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use functions::effects::{has_part, needs_guard};
 
 use crate::optimizer::apply::Apply;
 
-/// The rule, in the place of DataFusion's.
+/// The rule, which replaces DataFusion's.
 #[derive(Debug)]
 pub(crate) struct PlaceFilters;
 

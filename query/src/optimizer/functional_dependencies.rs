@@ -1,9 +1,9 @@
 //! Functional dependencies, which no rule is to rely on.
 //!
-//! DataFusion notes that the keys of groups decide their other columns, and goes on saying so
-//! behind operators that repeat rows with other values: sets in a select list, lateral joins. Its
-//! rules would then leave out a DISTINCT, or keys of ORDER BY and GROUP BY. Each rebuilt operator
-//! notes them anew, so they are taken away before each rule that reads them.
+//! DataFusion notes that the keys of groups decide their other columns, and goes on saying so above
+//! operators that repeat rows with other values: sets in a select list, lateral joins. Its rules
+//! would then leave out a DISTINCT, or keys of ORDER BY and GROUP BY. Each rebuilt operator notes
+//! them again, so they are taken away before each rule that reads them.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Which parts of a join's condition become its keys, and when.
 //!
-//! A join says for all of its keys at once whether NULL equals NULL, and when DataFusion orders
-//! joins anew it gives them all what the uppermost says. So IS NOT DISTINCT FROM stays a condition
-//! until the joins have their places.
+//! A join says for all of its keys at once whether NULL equals NULL, and when DataFusion reorders
+//! joins it gives them all what the uppermost says. So IS NOT DISTINCT FROM stays a condition until
+//! the joins are ordered.
 
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
@@ -10,7 +10,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerContext, OptimizerRule};
 
-/// Makes keys of equalities, in the place of DataFusion's rule.
+/// Makes keys of equalities, instead of DataFusion's rule.
 #[derive(Debug)]
 pub(crate) struct KeysOfEqualities;
 
@@ -30,7 +30,8 @@ impl OptimizerRule for KeysOfEqualities {
     ) -> Result<Transformed<LogicalPlan>> {
         let LogicalPlan::Join(before) = &plan else { return Ok(Transformed::no(plan)) };
         let keyed = ExtractEquijoinPredicate::new().rewrite(plan.clone(), config)?;
-        let is_alike = matches!(&keyed.data, LogicalPlan::Join(after) if after.null_equality == before.null_equality);
+        let is_alike = matches!(&keyed.data, LogicalPlan::Join(after)
+            if after.null_equality == before.null_equality);
         Ok(if is_alike { keyed } else { Transformed::no(plan) })
     }
 }

@@ -60,7 +60,9 @@ fn ordered(plan: Plan, estimator: &mut Estimator<'_>) -> Result<Plan> {
         for input in &mut region.inputs {
             input.plan = ordered(Arc::clone(&input.plan), estimator)?;
         }
-        return region.plan(&plan.schema(), &|inputs| best[inputs].map_or(inputs, |way| way.left));
+        return region.plan(&plan.schema(), &|inputs| {
+            best[inputs].map_or(inputs, |candidate| candidate.left)
+        });
     }
     Ok(plan.map_children(|child| ordered(child, estimator).map(Transformed::yes))?.data)
 }
@@ -105,14 +107,14 @@ impl Search<'_> {
             let lefts = std::iter::successors(Some((inputs - 1) & inputs), |left| {
                 Some((left - 1) & inputs).filter(|left| *left > 0)
             });
-            let way = |left: Inputs| {
+            let candidate = |left: Inputs| {
                 let sides = best[left]
                     .zip(best[inputs ^ left])
                     .filter(|_| self.region.may_join(left, inputs ^ left))?;
                 Some(self.joined((left, inputs ^ left), sides, rows))
             };
             best[inputs] =
-                lefts.filter_map(way).min_by(|one, other| one.cost.total_cmp(&other.cost));
+                lefts.filter_map(candidate).min_by(|one, other| one.cost.total_cmp(&other.cost));
         }
         Ok(best)
     }

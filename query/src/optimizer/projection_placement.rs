@@ -1,4 +1,4 @@
-//! Moves projections down once more, when limits have their places.
+//! Moves projections down once more, after limits have been placed.
 //!
 //! By then a filter may choose its own output columns. DataFusion's rule would move a projection
 //! below it as if it gave all of them, and take other ones.
@@ -13,7 +13,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::{ProjectionExec, remove_unnecessary_projections};
 
-/// The rule, in the place of the second run of DataFusion's.
+/// The rule, which replaces the second run of DataFusion's.
 #[derive(Debug)]
 pub(crate) struct PlaceProjections;
 

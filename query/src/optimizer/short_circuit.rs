@@ -1,4 +1,4 @@
-//! `b <> 0 AND a / b > 1` divides by no zero.
+//! Short-circuit evaluation of AND and OR: `b <> 0 AND a / b > 1` never divides by zero.
 //!
 //! DataFusion computes both operands of AND and OR for a whole batch. So, as the last step before a
 //! plan becomes operators, an operand that [`needs_guard`] is kept from the rows that those before
@@ -110,8 +110,8 @@ fn in_turn(conditions: Vec<Expr>, any: bool) -> Expr {
     ))
 }
 
-/// Any expression. To tell NULL from the truth values, operands are asked twice, unless one is
-/// volatile.
+/// Any expression. To distinguish NULL from the truth values, operands are evaluated twice, unless
+/// one is volatile.
 fn value(expr: Expr, nesting_left: usize) -> Result<Expr> {
     let Some(nesting_left) = nesting_left.checked_sub(1) else { return Ok(expr) };
     let guarded = expr.transform_down(|part| {
@@ -141,9 +141,9 @@ fn each_once(operands: &[Expr], op: Operator) -> Result<Expr> {
     }
     let (first, second) = operands.split_at(operands.len().div_ceil(2));
     let (deciding, second) = (op == Operator::Or, each_once(second, op)?);
-    let behind_null = binary_expr(second.clone(), op, lit(ScalarValue::Boolean(None)));
+    let after_null = binary_expr(second.clone(), op, lit(ScalarValue::Boolean(None)));
     case(each_once(first, op)?)
         .when(lit(deciding), lit(deciding))
         .when(lit(!deciding), second)
-        .otherwise(behind_null)
+        .otherwise(after_null)
 }

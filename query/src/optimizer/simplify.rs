@@ -1,10 +1,10 @@
 //! Constants are computed, and conditions brought into the forms that pruning and joins look for.
 //!
-//! This stands in the place of DataFusion's simplifier, some of whose rules change the meaning:
-//! they merge IN lists without regard to NULL, and make AND and OR of a CASE, which then asks a
-//! volatile condition twice. Every rule here holds in three-valued logic, and none repeats an
-//! operand. A constant that fails stays as it is, for [`check_constants`] or for the first row that
-//! comes to it.
+//! This replaces DataFusion's simplifier, some of whose rules change the meaning: they merge IN
+//! lists without regard to NULL, and make AND and OR of a CASE, which then evaluates a volatile
+//! condition twice. Every rule here holds in three-valued logic, and none repeats an operand. A
+//! constant that fails stays as it is, for [`check_constants`] or for the first row that comes to
+//! it.
 
 use std::sync::Arc;
 
@@ -87,8 +87,8 @@ pub fn computed(expr: &Expr, props: &ExecutionProps) -> Result<Expr> {
     into_scalar(value).map(lit)
 }
 
-/// The error of a constant that is left in an optimised plan: PostgreSQL tells it whether there are
-/// rows or not.
+/// The error of a constant that is left in an optimised plan: PostgreSQL reports it whether there
+/// are rows or not.
 pub(crate) fn check_constants(plan: &LogicalPlan, props: &ExecutionProps) -> Result<()> {
     let check = |part: &Expr| {
         if is_constant(part)? {
@@ -152,7 +152,7 @@ impl Simplifier {
                 }
                 Expr::InList(list) => self.listed(list),
                 Expr::Case(case) if case.expr.is_none() => self.chosen(case)?,
-                // A constant that fails is told all the same.
+                // A constant that fails is reported all the same.
                 Expr::ScalarFunction(ref call)
                     if is_null_call(call) && !part.exists(is_constant)? =>
                 {

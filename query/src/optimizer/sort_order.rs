@@ -3,7 +3,7 @@
 //! It leaves out a sort that no operator asks for, though OFFSET, UNION ALL or a window without an
 //! order show it.
 //!
-//! A constant column is in any order, and no sort is made for it. But a join does not tell of
+//! A constant column is in any order, and no sort is made for it. But a join does not report
 //! constants on its right side, so that the merge above it would find its input without order, and
 //! the plan be refused.
 
@@ -19,7 +19,7 @@ use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 
-/// Asks for the order of each ORDER BY, as PostgreSQL carries out each. It stands before the rule
+/// Asks for the order of each ORDER BY, as PostgreSQL carries out each. It runs before the rule
 /// that places sorts.
 #[derive(Debug)]
 pub(crate) struct KeepWrittenSorts;
@@ -63,7 +63,7 @@ impl PhysicalOptimizerRule for KeepWrittenSorts {
     }
 }
 
-/// Sorts what an operator needs in order and is not known to get so. It stands behind the one that
+/// Sorts what an operator needs in order and is not known to get so. It runs after the one that
 /// places sorts.
 #[derive(Debug)]
 pub(crate) struct SortWhereOrderIsLost;

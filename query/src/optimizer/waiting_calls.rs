@@ -1,4 +1,5 @@
-//! `CASE WHEN is_due THEN pg_try_advisory_lock(id) END` locks what is due, and nothing else.
+//! Conditional evaluation of functions that wait: `CASE WHEN is_due THEN pg_try_advisory_lock(id)
+//! END` locks only the rows that are due.
 //!
 //! DataFusion calls the functions that wait (locks, sleeps, signals to sessions) for all rows,
 //! before the expression around them. So the conditions before such a call become columns, one

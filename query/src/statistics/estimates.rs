@@ -1,4 +1,4 @@
-//! How many rows an operator gives.
+//! Cardinality estimates: how many rows an operator returns.
 //!
 //! A table's sample passes through its filters and projections. The distinct values of a column are
 //! those of the unfiltered table, and the keys of a join are taken to be independent of the filters
@@ -33,7 +33,7 @@ use crate::scan::ScanColumn;
 type Plan = Arc<dyn ExecutionPlan>;
 type Expr = Arc<dyn PhysicalExpr>;
 
-/// The share of rows for which a condition holds that no sample tells of.
+/// The share of rows for which a condition holds that no sample covers.
 pub(crate) const UNKNOWN_SHARE: f64 = 0.25;
 /// A sample seldom has two rows of one parent if children are stored together. So a join follows a
 /// foreign key unless the keys seem this many times more than the smaller table's rows.

@@ -24,7 +24,7 @@ struct Identity {
 }
 
 impl Identity {
-    /// Of what stands by itself, or is told by what it belongs to.
+    /// For an object that stands alone, or is identified by the object that it belongs to.
     fn bare(kind: &str, identity: String) -> Self {
         Self { kind: kind.to_owned(), schema: None, name: None, identity }
     }
@@ -319,8 +319,7 @@ pub(super) fn address(system: &SystemContext, args: &Arguments<'_>) -> Result<Da
             "name list length must be exactly 1",
         )),
     };
-    let quoted =
-        |parts: &[String]| parts.iter().map(|part| quote_ident(part)).collect::<Vec<_>>().join(".");
+
     let found = |class: Scalar, text: &str, what: &str, state: SqlState| {
         let missing =
             || Report::new(state, format!("{what} \"{}\" does not exist", path.join(".")));
@@ -341,70 +340,24 @@ pub(super) fn address(system: &SystemContext, args: &Arguments<'_>) -> Result<Da
             ("pg_class", oid, 0)
         }
         "table column" | "view column" | "materialized view column" => {
-            let (column, table) =
-                path.split_last().ok_or_else(|| Report::internal("a column has a name"))?;
-            let missing = || {
-                Report::new(
-                    SqlState::UNDEFINED_TABLE,
-                    format!("relation \"{}\" does not exist", table.join(".")),
-                )
-            };
-            let oid = system
-                .object_by_name(Scalar::Regclass, &quoted(table))?
-                .map(Oid)
-                .ok_or_else(missing)?;
-            let listed = objects::listed(&system.catalog, oid);
-            let columns = listed.as_ref().map(objects::columns).unwrap_or_default();
-            let name = table.last().cloned().unwrap_or_default();
-            let missing = || {
-                Report::new(
-                    SqlState::UNDEFINED_COLUMN,
-                    format!("column \"{column}\" of relation \"{name}\" does not exist"),
-                )
-            };
-            (
-                "pg_class",
-                oid,
-                columns.iter().find(|known| known.name == column).ok_or_else(missing)?.attnum,
-            )
+            let (table, attnum) = column_address(system, &path)?;
+            ("pg_class", table, attnum)
         }
         "schema" => {
-            let name = exactly_one()?;
-            (
-                "pg_namespace",
-                found(
-                    Scalar::Regnamespace,
-                    &quote_ident(&name),
-                    "schema",
-                    SqlState::INVALID_SCHEMA_NAME,
-                )?,
-                0,
-            )
+            let name = quote_ident(&exactly_one()?);
+            let oid = found(Scalar::Regnamespace, &name, "schema", SqlState::INVALID_SCHEMA_NAME)?;
+            ("pg_namespace", oid, 0)
         }
         "role" => {
-            let name = exactly_one()?;
-            (
-                "pg_authid",
-                found(Scalar::Regrole, &quote_ident(&name), "role", SqlState::UNDEFINED_OBJECT)?,
-                0,
-            )
+            let name = quote_ident(&exactly_one()?);
+            ("pg_authid", found(Scalar::Regrole, &name, "role", SqlState::UNDEFINED_OBJECT)?, 0)
         }
-        "type" | "domain" => (
-            "pg_type",
-            found(Scalar::Regtype, &exactly_one()?, "type", SqlState::UNDEFINED_OBJECT)?,
-            0,
-        ),
+        "type" | "domain" => {
+            let name = exactly_one()?;
+            ("pg_type", found(Scalar::Regtype, &name, "type", SqlState::UNDEFINED_OBJECT)?, 0)
+        }
         "function" | "procedure" | "aggregate" | "routine" => {
-            let text = format!("{}({})", quoted(&path), arguments.join(","));
-            let missing = || {
-                let name = format!("{}({})", path.join("."), arguments.join(", "));
-                Report::new(SqlState::UNDEFINED_FUNCTION, format!("{kind} {name} does not exist"))
-            };
-            (
-                "pg_proc",
-                system.object_by_name(Scalar::Regprocedure, &text)?.map(Oid).ok_or_else(missing)?,
-                0,
-            )
+            ("pg_proc", routine_address(system, &kind, &path, &arguments)?, 0)
         }
         _ => {
             return Err(Report::new(
@@ -419,6 +372,48 @@ pub(super) fn address(system: &SystemContext, args: &Arguments<'_>) -> Result<Da
             .into_iter()
             .collect(),
     ))
+}
+
+/// The relation and the number of the column that a path names.
+fn column_address(system: &SystemContext, path: &[String]) -> Result<(Oid, i16), Report> {
+    let (column, table) =
+        path.split_last().ok_or_else(|| Report::internal("a column has a name"))?;
+    let missing = || {
+        Report::new(
+            SqlState::UNDEFINED_TABLE,
+            format!("relation \"{}\" does not exist", table.join(".")),
+        )
+    };
+    let oid =
+        system.object_by_name(Scalar::Regclass, &quoted(table))?.map(Oid).ok_or_else(missing)?;
+    let listed = objects::listed(&system.catalog, oid);
+    let columns = listed.as_ref().map(objects::columns).unwrap_or_default();
+    let name = table.last().cloned().unwrap_or_default();
+    let missing = || {
+        Report::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{column}\" of relation \"{name}\" does not exist"),
+        )
+    };
+    Ok((oid, columns.iter().find(|known| known.name == column).ok_or_else(missing)?.attnum))
+}
+
+fn routine_address(
+    system: &SystemContext,
+    kind: &str,
+    path: &[String],
+    arguments: &[String],
+) -> Result<Oid, Report> {
+    let text = format!("{}({})", quoted(path), arguments.join(","));
+    let missing = || {
+        let name = format!("{}({})", path.join("."), arguments.join(", "));
+        Report::new(SqlState::UNDEFINED_FUNCTION, format!("{kind} {name} does not exist"))
+    };
+    system.object_by_name(Scalar::Regprocedure, &text)?.map(Oid).ok_or_else(missing)
+}
+
+fn quoted(path: &[String]) -> String {
+    path.iter().map(|part| quote_ident(part)).collect::<Vec<_>>().join(".")
 }
 
 fn texts(value: &Datum) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! Whether a role may do something: `has_table_privilege` and its relatives, and access lists as
+//! Privilege inquiry functions: `has_table_privilege` and its relatives, and access lists as
 //! values.
 
 use std::sync::Arc;
@@ -73,6 +73,21 @@ pub(super) fn has_privilege(
     Ok(answer.map_or(Datum::Null, Datum::Bool))
 }
 
+/// The result of a lookup: a name that was not found is an error.
+fn or_missing(
+    found: Option<Oid>,
+    object: &Datum,
+    what: &str,
+    code: SqlState,
+) -> Result<Option<Oid>, Report> {
+    match (found, object) {
+        (None, Datum::Text(name)) => {
+            Err(Report::new(code, format!("{what} \"{name}\" does not exist")))
+        }
+        _ => Ok(found),
+    }
+}
+
 /// An object that is no relation; `None` for an oid of nothing.
 fn other(
     system: &SystemContext,
@@ -82,14 +97,8 @@ fn other(
     let state = &system.catalog;
     let by_oid =
         |class: ObjectClass, is_there: bool| Ok(is_there.then(|| (class, Oid(oid_of(object)))));
-    let found = |class: ObjectClass, found: Option<Oid>, what: &str, code: SqlState| match (
-        found, object,
-    ) {
-        (Some(oid), _) => Ok(Some((class, oid))),
-        (None, Datum::Text(name)) => {
-            Err(Report::new(code, format!("{what} \"{name}\" does not exist")))
-        }
-        (None, _) => Ok(None),
+    let found = |class: ObjectClass, oid: Option<Oid>, what: &str, code: SqlState| {
+        Ok(or_missing(oid, object, what, code)?.map(|oid| (class, oid)))
     };
     let missing = SqlState::UNDEFINED_OBJECT;
     match (kind, object) {
@@ -244,7 +253,7 @@ fn role(system: &SystemContext, user: &Datum) -> Result<Option<Oid>, Report> {
                 format!("role \"{name}\" does not exist"),
             )),
         },
-        // Nobody is a member of who is not there, and everybody's rights count for him.
+        // A role that does not exist has no members, and has the privileges of PUBLIC.
         other => Ok(Some(Oid(oid_of(other)))),
     }
 }
@@ -314,8 +323,8 @@ pub(super) fn item(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum
     }
 }
 
-/// `aclexplode`: for each privilege grantor, grantee, its name, and whether it may be passed on,
-/// one behind the other.
+/// `aclexplode`: for each privilege grantor, grantee, its name, and whether it may be passed on, as
+/// a flat list.
 pub(super) fn explode(system: &SystemContext, items: &Datum) -> Result<Datum, Report> {
     let Datum::Array(items) = items else { return Ok(Datum::Null) };
     let mut parts = Vec::new();

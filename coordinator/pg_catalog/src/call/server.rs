@@ -183,8 +183,7 @@ pub(super) fn keywords() -> Datum {
     Datum::Array(types::text::keywords::keywords().flat_map(row).collect())
 }
 
-/// `pg_get_catalog_foreign_keys`, of the catalogs that are here: the rows' values, one behind the
-/// other.
+/// `pg_get_catalog_foreign_keys`, of the catalogs that are here: the rows' values as a flat list.
 pub(super) fn catalog_foreign_keys(system: &SystemContext) -> Datum {
     let table = |name: &str| {
         system

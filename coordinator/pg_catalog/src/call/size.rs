@@ -1,5 +1,5 @@
-//! The functions that tell sizes, from what the workers were asked before the statement's plan:
-//! bytes of keys and rows, not of files.
+//! The size functions, from what the workers were asked before the statement's plan: bytes of keys
+//! and rows, not of files.
 //!
 //! A local index lives in its table's partitions and is not counted by the workers: the size of it
 //! alone is NULL, and the sums leave it out.

@@ -1,7 +1,7 @@
 //! The numbers of transactions, and how these ended.
 //!
-//! A number is the time at which the transaction began, with a part of its session's number behind
-//! it: two that began together differ, and one that began later has the greater number.
+//! A number is the time at which the transaction began, followed by a part of its session's number:
+//! two that began together differ, and one that began later has the greater number.
 
 use common::datum::Datum;
 use common::error::Report;

@@ -15,7 +15,7 @@ use types::format_settings::FormatSettings;
 
 use crate::rows::Reading;
 
-/// Beside all of the information schema. The others are small, or tell what goes on.
+/// Beside all of the information schema. The others are small, or report current activity.
 const OF_PG_CATALOG: &[&str] = &[
     "pg_aggregate",
     "pg_attrdef",

@@ -2,6 +2,8 @@
 //! and each file has one family of them.
 
 pub(crate) mod activity;
+mod attributes;
+mod comments;
 pub(crate) mod constraints;
 pub(crate) mod databases;
 pub(crate) mod dependencies;
@@ -26,8 +28,8 @@ pub(crate) fn source(name: &str) -> RowSource {
     RowSource::Computed(match name {
         "pg_namespace" => relations::pg_namespace,
         "pg_class" => relations::pg_class,
-        "pg_attribute" => relations::pg_attribute,
-        "pg_attrdef" => relations::pg_attrdef,
+        "pg_attribute" => attributes::pg_attribute,
+        "pg_attrdef" => attributes::pg_attrdef,
         "pg_inherits" => relations::pg_inherits,
         "pg_partitioned_table" => relations::pg_partitioned_table,
         "pg_tables" => relations::pg_tables,
@@ -36,11 +38,7 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_indexes" => relations::pg_indexes,
         "pg_statistic_ext" => statistics::pg_statistic_ext,
         "pg_rewrite" => relations::pg_rewrite,
-        "pg_stat_all_indexes" | "pg_stat_user_indexes" => {
-            return RowSource::Asked(usage::pg_stat_user_indexes);
-        }
         "pg_statio_all_indexes" | "pg_statio_user_indexes" => relations::pg_statio_user_indexes,
-        "pg_stat_statements" => return RowSource::Asked(usage::pg_stat_statements),
         "pg_am" => relations::pg_am,
         "pg_index" => constraints::pg_index,
         "pg_constraint" => constraints::pg_constraint,
@@ -70,29 +68,34 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_init_privs" => relations::pg_init_privs,
         "pg_database" => databases::pg_database,
         "pg_shdescription" => databases::pg_shdescription,
-        "pg_stat_database" => return RowSource::Asked(databases::pg_stat_database),
         "pg_tablespace" => roles::pg_tablespace,
         "pg_settings" => activity::pg_settings,
         "pg_cursors" => activity::pg_cursors,
         "pg_prepared_statements" => activity::pg_prepared_statements,
-        "pg_stat_progress_create_index" => {
-            return RowSource::Asked(activity::pg_stat_progress_create_index);
-        }
-        "pg_stat_activity" => return RowSource::Asked(activity::pg_stat_activity),
-        "pg_stat_ssl" => return RowSource::Asked(activity::pg_stat_ssl),
-        "pg_stat_gssapi" => return RowSource::Asked(activity::pg_stat_gssapi),
         "pg_stat_archiver" => activity::pg_stat_archiver,
         "pg_stat_bgwriter" | "pg_stat_wal" => activity::uncounted,
-        "pg_locks" => return RowSource::Asked(locks::pg_locks),
         "pg_timezone_abbrevs" => activity::pg_timezone_abbrevs,
         "pg_timezone_names" => activity::pg_timezone_names,
-        "pg_description" => relations::pg_description,
+        "pg_description" => comments::pg_description,
         "pg_sequence" => sequences::pg_sequence,
-        "pg_sequences" => return RowSource::Asked(sequences::pg_sequences),
-        "pg_stat_all_tables" | "pg_stat_user_tables" => {
-            return RowSource::Asked(usage::pg_stat_user_tables);
-        }
         "pg_statio_all_tables" | "pg_statio_user_tables" => relations::pg_statio_user_tables,
+        _ => return of_cluster(name),
+    })
+}
+
+/// The relations whose rows are requested from other nodes.
+fn of_cluster(name: &str) -> RowSource {
+    RowSource::Asked(match name {
+        "pg_stat_all_indexes" | "pg_stat_user_indexes" => usage::pg_stat_user_indexes,
+        "pg_stat_statements" => usage::pg_stat_statements,
+        "pg_stat_database" => databases::pg_stat_database,
+        "pg_stat_progress_create_index" => activity::pg_stat_progress_create_index,
+        "pg_stat_activity" => activity::pg_stat_activity,
+        "pg_stat_ssl" => activity::pg_stat_ssl,
+        "pg_stat_gssapi" => activity::pg_stat_gssapi,
+        "pg_locks" => locks::pg_locks,
+        "pg_sequences" => sequences::pg_sequences,
+        "pg_stat_all_tables" | "pg_stat_user_tables" => usage::pg_stat_user_tables,
         _ => return of_extensions(name),
     })
 }

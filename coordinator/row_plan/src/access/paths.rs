@@ -1,8 +1,8 @@
-//! The ways to read a table, given which slots have values already.
+//! The access paths of a table, given which slots already have values.
 //!
-//! Costs are guesses that rank the ways, and know nothing of the data but what keys promise: a
+//! Costs are guesses that rank the paths, and know nothing of the data but what keys promise: a
 //! unique key has one row, and more columns are better than fewer. Where a guess is wrong, the next
-//! way takes over while the statement runs ([`crate::choice`]).
+//! path takes over while the statement runs ([`crate::choice`]).
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ const BUCKETS_MAX: u32 = 1_024;
 
 /// What is wanted of rows besides that they match.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct Requirements<'a> {
     pub(crate) order: &'a [SortExpr],
     /// The first rows will do.
     pub(crate) is_limited: bool,
@@ -86,7 +86,7 @@ pub(crate) struct AccessPath<'t> {
     setup: f64,
 }
 
-/// How a table is read: the rows of all ways, each once.
+/// How a table is read: the rows of all paths, each once.
 #[derive(Clone)]
 pub(crate) struct Access<'t> {
     pub(crate) paths: Vec<AccessPath<'t>>,
@@ -113,7 +113,7 @@ impl<'t> Access<'t> {
         self.terms().any(|term| !term.needs.is_empty())
     }
 
-    /// The same for somebody who wants all its rows, in any order.
+    /// The same for a caller that wants all its rows, in any order.
     pub(crate) fn whole(&self) -> Self {
         Self { order: Order::default(), stops_early: false, ..self.clone() }
     }
@@ -194,7 +194,7 @@ impl<'a> TablePaths<'a> {
     pub(crate) fn accesses(
         &self,
         available: &SlotSet,
-        wanted: Wanted<'_>,
+        wanted: Requirements<'_>,
         may_fail: bool,
     ) -> Vec<Access<'_>> {
         let terms = usable(&self.terms, available);
@@ -270,8 +270,10 @@ impl<'a> TablePaths<'a> {
         if structure.is_asynchronous() {
             exact.clear();
         }
-        let (table, count) =
-            (&self.structures[0], self.catalog.partition_map(structure.cut_by)?.partitions.len());
+        let (table, count) = (
+            &self.structures[0],
+            self.catalog.partition_map(structure.partitioned_by)?.partitions.len(),
+        );
         let prunes = |bounds: &Bounds<&Term>| {
             !bounds.is_empty() && bounds.equal.len() >= table.key.hash_columns
         };
@@ -293,8 +295,15 @@ impl<'a> TablePaths<'a> {
         Some(AccessPath { structure, alternatives, partitions, guards, exact, rows, setup })
     }
 
-    fn access<'t>(&self, path: AccessPath<'t>, terms: &[&Term], wanted: Wanted<'_>) -> Access<'t> {
-        let is_unique = matches!(path.alternatives.as_slice(), [bounds] if is_unique(path.structure, bounds) && bounds.equal.iter().all(|term| term.test.is_single()));
+    fn access<'t>(
+        &self,
+        path: AccessPath<'t>,
+        terms: &[&Term],
+        wanted: Requirements<'_>,
+    ) -> Access<'t> {
+        let is_unique = matches!(path.alternatives.as_slice(), [bounds]
+            if is_unique(path.structure, bounds)
+                && bounds.equal.iter().all(|term| term.test.is_single()));
         let order = self.order(&path, terms, wanted.order);
         let stops_early = wanted.is_limited && order.sorted != Sorted::No;
         let left_over = self.local.iter().filter(|position| !path.exact.contains(position)).count();
@@ -340,7 +349,7 @@ impl<'a> TablePaths<'a> {
         })
     }
 
-    /// How much of an order a way gives. Columns that have one value have no part in it.
+    /// How much of an order a path gives. Columns that have one value have no part in it.
     fn order(&self, path: &AccessPath<'_>, terms: &[&Term], keys: &[SortExpr]) -> Order {
         let structure = path.structure;
         let is_fixed = |at: usize| {
@@ -472,7 +481,10 @@ fn rows(structure: &Structure, bounds: &Bounds<&Term>) -> f64 {
 
 fn share_of_range(terms: &[&Term]) -> f64 {
     let has = |ops: &[Operator]| {
-        terms.iter().any(|term| matches!(&term.test, Test::Compare(op, _) | Test::InZone(op, _) if ops.contains(op)))
+        terms.iter().any(|term| match &term.test {
+            Test::Compare(op, _) | Test::InZone(op, _) => ops.contains(op),
+            _ => false,
+        })
     };
     let (lower, upper) = (
         has(&[Operator::Gt, Operator::GtEq, Operator::Eq]),

@@ -1,4 +1,5 @@
-//! What conditions say of a system relation: the values that its oids and names may have.
+//! Probes of a system relation, derived from conditions: the values that its oids and names may
+//! have.
 //!
 //! A probe finds at least the rows for which its condition holds, and the condition is asked again
 //! of these.

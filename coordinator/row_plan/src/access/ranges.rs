@@ -28,14 +28,14 @@ const TOKENS_MAX: usize = 8;
 /// Why there are no ranges.
 pub(crate) enum NoRanges {
     TooMany,
-    /// A value has no place among the keys.
+    /// A value has no position among the keys.
     Unsuited,
 }
 
 /// The keys of one structure, for the values of one row.
 pub(crate) struct Ranges<'a> {
     pub(crate) key: &'a KeySchema,
-    /// The values that tests name by their places.
+    /// The values that tests name by position.
     pub(crate) values: &'a [Cow<'a, Datum>],
     pub(crate) zone: TimeZone,
     pub(crate) count_max: usize,

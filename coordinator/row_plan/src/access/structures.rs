@@ -27,7 +27,7 @@ pub(crate) struct Structure {
     /// `None`: the table itself.
     pub(crate) index: Option<Arc<Index>>,
     /// Whose partitions it lies in.
-    pub(crate) cut_by: RelationId,
+    pub(crate) partitioned_by: RelationId,
     /// An index that is not unique goes on with the table's key, unless a hash value stands before
     /// that.
     pub(crate) key: KeySchema,
@@ -39,8 +39,8 @@ pub(crate) struct Structure {
     pub(crate) routing: Option<usize>,
     /// What holds for the rows of a partial index.
     pub(crate) predicate: Vec<Expr>,
-    /// Of an inverted index, which is a structure for each of its columns: the column's place, its
-    /// value and its type.
+    /// Of an inverted index, which is a structure for each of its columns: the column's position,
+    /// its value and its type.
     pub(crate) searched: Option<(usize, Expr, SqlType)>,
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn structures(
     let (table, partitioning) = (&item.table, &item.table.partitioning);
     let own = Structure {
         index: None,
-        cut_by: table.storage,
+        partitioned_by: table.storage,
         key: partitioning.key.clone(),
         subjects: partitioning.key_columns.iter().map(|attnum| item.column(*attnum)).collect(),
         unique: Some(partitioning.key_columns.len()),
@@ -65,7 +65,7 @@ pub(crate) fn structures(
     for index in catalog.indexes_of(table).filter(|index| {
         index.state == IndexState::Ready && (index.is_searchable() || is_inverted(index))
     }) {
-        let (cut_by, mut key, routing) = match &index.scope {
+        let (partitioned_by, mut key, routing) = match &index.scope {
             IndexScope::Local => (table.storage, index.key.clone(), None),
             IndexScope::Global { partitioning, .. } => {
                 (index.storage, partitioning.key.clone(), Some(partitioning.columns.len()))
@@ -91,7 +91,7 @@ pub(crate) fn structures(
             let (index, predicate) = (Some(Arc::clone(index)), predicate.clone());
             Arc::new(Structure {
                 index,
-                cut_by,
+                partitioned_by,
                 key,
                 subjects,
                 unique,

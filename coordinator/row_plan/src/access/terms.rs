@@ -97,7 +97,7 @@ pub(crate) struct Term {
     /// The type that its values are read as.
     pub(crate) value_type: SqlType,
     pub(crate) needs: SlotSet,
-    /// The place of the condition that it comes from.
+    /// The index of the condition that it comes from.
     pub(crate) condition: usize,
     /// It says all that the condition does.
     pub(crate) is_exact: bool,
@@ -197,7 +197,7 @@ impl Subject {
             && self.ty.scalar.range_kind().is_none_or(RangeKind::is_own_key)
     }
 
-    /// Its blanks count, which keys leave out.
+    /// Its trailing spaces count, and keys leave them out.
     fn is_padded(&self) -> bool {
         self.ty.scalar == Scalar::Bpchar && self.is_bare()
     }
@@ -351,7 +351,7 @@ impl Subjects<'_> {
                 let ([operand, value, more @ ..], [ty, ..]) = (call.args, call.arg_types) else {
                     return None;
                 };
-                let has_same_blanks = |subject: &Subject| {
+                let has_same_padding = |subject: &Subject| {
                     (subject.ty.scalar == Scalar::Bpchar) == (ty.scalar == Scalar::Bpchar)
                 };
                 let has = |search, whole, part: &Expr| {
@@ -360,7 +360,10 @@ impl Subjects<'_> {
                         Test::Has(search, part.clone()),
                     ))
                 };
-                let is_positive = |threshold: &Expr| matches!(threshold.as_literal(), Some(ScalarValue::Float64(Some(value))) if *value > 0.0);
+                let is_positive = |threshold: &Expr| match threshold.as_literal() {
+                    Some(ScalarValue::Float64(Some(value))) => *value > 0.0,
+                    _ => false,
+                };
                 match call.name {
                     "trigrams_reach" if more.first().is_some_and(is_positive) => {
                         has(Search::Similar, operand, value)
@@ -380,7 +383,7 @@ impl Subjects<'_> {
                     "?" | "?|" => has(Search::AnyKey, operand, value),
                     "?&" => has(Search::AllKeys, operand, value),
                     "any =" => Some((
-                        unzoned(operand).filter(has_same_blanks)?,
+                        unzoned(operand).filter(has_same_padding)?,
                         Test::AnyOf(value.clone()),
                     )),
                     "~~" | "like_rows" => self.like(operand, value),
@@ -442,7 +445,11 @@ fn as_list(alternatives: Vec<Vec<Term>>) -> Result<Term, Vec<Vec<Term>>> {
     let is_alike = |term: &Term| {
         term.subject.expr == first.subject.expr && term.value_type == first.value_type
     };
-    if !alternatives.iter().all(|terms| matches!(terms.as_slice(), [term] if is_alike(term) && matches!(term.test, Test::OneOf(_)))) {
+    let is_list = |terms: &[Term]| match terms {
+        [term] => is_alike(term) && matches!(term.test, Test::OneOf(_)),
+        _ => false,
+    };
+    if !alternatives.iter().all(|terms| is_list(terms)) {
         return Err(alternatives);
     }
     let terms = || alternatives.iter().flatten();

@@ -1,7 +1,8 @@
-//! Where a condition goes: into a block, and from there as far into a derived item as it keeps its
-//! meaning.
+//! Condition placement. A condition goes into a block, and from there as far into a derived item as
+//! it keeps its meaning.
 //!
-//! No condition passes a limit, and so none passes the fence around rows that a policy hides.
+//! No condition passes a limit, and so none passes the security barrier around rows that a policy
+//! hides.
 
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::split_conjunction;

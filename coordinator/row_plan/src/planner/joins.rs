@@ -9,8 +9,8 @@ use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use functions::effects::needs_guard;
 
-use super::{Line, Planner, Variation};
-use crate::access::paths::{Access, Sorted, TABLE_ROWS, TablePaths, Wanted};
+use super::{PipelineBuilder, Planner, Variation};
+use crate::access::paths::{Access, Requirements, Sorted, TABLE_ROWS, TablePaths};
 use crate::access::probes::Probes;
 use crate::relation::{Block, Item, Relation, Usage};
 use crate::slots::{SlotSet, not_covered};
@@ -33,7 +33,7 @@ struct Entry<'a> {
     makes: SlotSet,
     paths: Option<TablePaths<'a>>,
     probes: Option<Probes<'a>>,
-    /// For a semi join: the condition that does in its place.
+    /// For a semi join: the condition that replaces it.
     instead: Option<usize>,
     /// Of an item that is no table.
     rows: f64,
@@ -49,7 +49,7 @@ impl Entry<'_> {
     }
 }
 
-/// An item takes its place.
+/// The addition of one item to the join order.
 #[derive(Clone)]
 struct Move<'t> {
     entry: usize,
@@ -71,11 +71,11 @@ struct Sequence<'t> {
 struct Search<'t> {
     entries: &'t [Entry<'t>],
     conditions: &'t Conditions<'t>,
-    wanted: Wanted<'t>,
+    wanted: Requirements<'t>,
 }
 
 impl<'t> Search<'t> {
-    /// The items that have no place yet.
+    /// The items that are not in the order yet.
     fn open(&self, sequence: &Sequence<'t>) -> Vec<usize> {
         let is_placed = |at: usize| sequence.moves.iter().any(|placed| placed.entry == at);
         let is_replaced = |entry: &Entry<'_>| {
@@ -97,7 +97,7 @@ impl<'t> Search<'t> {
         } else {
             ready.retain(|at| !is_left(at));
         }
-        let wanted = if sequence.is_single { self.wanted } else { Wanted::default() };
+        let wanted = if sequence.is_single { self.wanted } else { Requirements::default() };
         let of_entry = |entry: usize| match &self.entries[entry].paths {
             Some(paths) => {
                 let accesses =
@@ -131,7 +131,7 @@ impl<'t> Search<'t> {
         sequence
     }
 
-    /// The sequence to its end, if all items find a place.
+    /// The sequence to its end, if all items can be added.
     fn completed(&self, mut sequence: Sequence<'t>) -> Option<Sequence<'t>> {
         while !self.open(&sequence).is_empty() {
             let next = self
@@ -179,7 +179,7 @@ impl<'t> Search<'t> {
 }
 
 /// A block's pipeline while its items are added.
-struct Joined<'a> {
+struct JoinState<'a> {
     conditions: &'a Conditions<'a>,
     /// For each condition: whether it holds by now.
     holds: Vec<bool>,
@@ -245,7 +245,7 @@ impl<'a> Planner<'a> {
                 let entries = self.entries(block, &conditions, false)?;
                 let rows = |entry: &Entry<'_>| {
                     let best = entry.paths.as_ref().and_then(|paths| {
-                        paths.accesses(outer, Wanted::default(), false).into_iter().next()
+                        paths.accesses(outer, Requirements::default(), false).into_iter().next()
                     });
                     best.map_or_else(|| entry.guess(outer).0, |access| access.rows)
                 };
@@ -275,8 +275,8 @@ impl<'a> Planner<'a> {
     pub(super) fn block(
         &mut self,
         block: &Block,
-        line: &mut Line,
-        wanted: Wanted<'_>,
+        line: &mut PipelineBuilder,
+        wanted: Requirements<'_>,
     ) -> Result<Sorted> {
         if let ([Item::Derived(relation)], []) =
             (block.items.as_slice(), block.conditions.as_slice())
@@ -307,7 +307,7 @@ impl<'a> Planner<'a> {
             .filter(|variation| variation.block == name)
             .and_then(|variation| sequences.get(variation.choice));
         let mut joined =
-            Joined { conditions: &conditions, holds: vec![false; conditions.exprs.len()] };
+            JoinState { conditions: &conditions, holds: vec![false; conditions.exprs.len()] };
         // `None` while there is one row at most.
         let mut sorted = None;
         self.filter(line, &mut joined)?;
@@ -330,7 +330,7 @@ impl<'a> Planner<'a> {
 
     /// Asks the conditions that can be asked by now: first those that cannot fail, last those with
     /// subqueries.
-    fn filter(&mut self, line: &mut Line, joined: &mut Joined<'_>) -> Result<()> {
+    fn filter(&mut self, line: &mut PipelineBuilder, joined: &mut JoinState<'_>) -> Result<()> {
         let (mut safe, mut others) = (Vec::new(), Vec::new());
         for (at, expr) in joined.conditions.exprs.iter().enumerate() {
             if !joined.holds[at] && joined.conditions.needs[at].is_subset(&line.available) {
@@ -353,10 +353,10 @@ impl<'a> Planner<'a> {
     /// Adds an item; answers whether by a hash join.
     fn join(
         &mut self,
-        line: &mut Line,
+        line: &mut PipelineBuilder,
         entry: &Entry<'_>,
         access: Option<&Access<'_>>,
-        joined: &mut Joined<'_>,
+        joined: &mut JoinState<'_>,
     ) -> Result<bool> {
         let is_independent = !entry.guess(&line.available).1
             && access.is_none_or(|access| !access.is_correlated() && !access.is_unique);
@@ -368,7 +368,7 @@ impl<'a> Planner<'a> {
             self.item(line, entry, access, joined)?;
             return Ok(false);
         }
-        let mut body = Line::default();
+        let mut body = PipelineBuilder::default();
         self.item(&mut body, entry, access.map(Access::whole).as_ref(), joined)?;
         self.filter(&mut body, joined)?;
         let keys = ties
@@ -382,9 +382,9 @@ impl<'a> Planner<'a> {
     /// The sides of the equalities between the rows so far and an item, which then count as asked.
     fn ties<'c>(
         &self,
-        line: &Line,
+        line: &PipelineBuilder,
         entry: &Entry<'_>,
-        joined: &mut Joined<'c>,
+        joined: &mut JoinState<'c>,
     ) -> Vec<(&'c Expr, &'c Expr)> {
         let is_within = |expr: &Expr, slots: &SlotSet| {
             Some(self.symbols.needs(expr))
@@ -409,10 +409,10 @@ impl<'a> Planner<'a> {
 
     fn item(
         &mut self,
-        line: &mut Line,
+        line: &mut PipelineBuilder,
         entry: &Entry<'_>,
         access: Option<&Access<'_>>,
-        joined: &mut Joined<'_>,
+        joined: &mut JoinState<'_>,
     ) -> Result<()> {
         let (relation, kind) = match (entry.item, access) {
             (Item::Table(table), Some(access)) => {
@@ -437,7 +437,7 @@ impl<'a> Planner<'a> {
             (Item::Left(relation), _) => (relation, ApplyKind::Left),
         };
         let mut body = line.within();
-        self.relation(relation, &mut body, Wanted::default())?;
+        self.relation(relation, &mut body, Requirements::default())?;
         if line.stages.is_empty() && matches!(kind, ApplyKind::Inner) {
             *line = body;
             line.available.extend(&entry.makes);

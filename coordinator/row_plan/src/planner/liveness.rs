@@ -1,5 +1,5 @@
-//! Which slots are used behind each step. Reads decode no others, and values and subqueries that
-//! nobody uses are not computed.
+//! Liveness analysis: which slots are used after each step. Reads decode no others, and values and
+//! subqueries that nobody uses are not computed.
 
 use super::Options;
 use crate::access::structures::is_lossless;
@@ -37,7 +37,7 @@ fn prune(pipeline: &mut Pipeline, mut live: SlotSet, options: &Options) -> SlotS
     live
 }
 
-/// Turns the slots that are live behind a step into those before it; answers whether the step is
+/// Turns the slots that are live after a step into those before it; returns whether the step is
 /// needed.
 fn step(step: &mut Step, live: &mut SlotSet, options: &Options) -> bool {
     match step {

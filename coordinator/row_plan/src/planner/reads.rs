@@ -8,7 +8,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::Expr;
 use functions::resolve::constant;
 
-use super::{Line, Planner};
+use super::{PipelineBuilder, Planner};
 use crate::access::paths::{Access, AccessPath, Bounds};
 use crate::access::probes::{Equality, Probes};
 use crate::access::terms::Term;
@@ -19,7 +19,7 @@ use crate::steps::{Operand, Path, Read, Step, SystemRead};
 impl Planner<'_> {
     pub(super) fn read(
         &mut self,
-        line: &mut Line,
+        line: &mut PipelineBuilder,
         item: &TableItem,
         access: &Access<'_>,
         conditions: &[&Expr],
@@ -59,7 +59,7 @@ impl Planner<'_> {
 
     pub(super) fn system_read(
         &mut self,
-        line: &mut Line,
+        line: &mut PipelineBuilder,
         item: &SystemItem,
         probes: &Probes<'_>,
     ) -> Result<()> {
@@ -84,7 +84,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn path(&mut self, line: &mut Line, path: &AccessPath<'_>) -> Result<Path> {
+    fn path(&mut self, line: &mut PipelineBuilder, path: &AccessPath<'_>) -> Result<Path> {
         let mut operands = Vec::new();
         let mut tests = |terms: &[&Term]| {
             let mut position = |value: &Expr, ty| {
@@ -123,7 +123,12 @@ impl Planner<'_> {
         })
     }
 
-    fn operand(&mut self, line: &mut Line, mut value: &Expr, ty: SqlType) -> Result<Operand> {
+    fn operand(
+        &mut self,
+        line: &mut PipelineBuilder,
+        mut value: &Expr,
+        ty: SqlType,
+    ) -> Result<Operand> {
         // An integer is fitted to the column as it is.
         while let Expr::Cast(cast) = value
             && matches!(

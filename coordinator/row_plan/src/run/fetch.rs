@@ -36,12 +36,12 @@ pub(super) type Lookup = Vec<(GroupId, Span)>;
 pub(super) struct Found {
     pub(super) hits: Vec<Hit>,
     /// There may be more.
-    pub(super) is_cut: bool,
+    pub(super) is_truncated: bool,
 }
 
 /// What is asked of all groups alike.
 #[derive(Clone, Copy)]
-struct Asked {
+struct ReadOptions {
     relation: RelationId,
     source: ReadSource,
     order: ReadOrder,
@@ -75,7 +75,7 @@ impl Run<'_> {
         };
         let order =
             ReadOrder { ignored: u8::try_from(ignored).unwrap_or(0), reverse: read.order.reverse };
-        let asked = Asked { relation: structure.cut_by, source, order, limit };
+        let asked = ReadOptions { relation: structure.partitioned_by, source, order, limit };
         if let Some(index) = structure.index.as_ref().filter(|index| index.is_asynchronous()) {
             let mut groups: BTreeMap<GroupId, Vec<Span>> = BTreeMap::new();
             lookups
@@ -108,8 +108,9 @@ impl Run<'_> {
             times,
             found.iter().map(|found| found.hits.len()).sum(),
         );
-        for found in
-            found.iter_mut().filter(|found| found.is_cut && read.order.sorted == Sorted::Partly)
+        for found in found
+            .iter_mut()
+            .filter(|found| found.is_truncated && read.order.sorted == Sorted::Partly)
         {
             drop_last_ties(&mut found.hits, &structure.key, read.order.columns, order);
         }
@@ -142,7 +143,7 @@ impl Run<'_> {
             if tokens.is_empty() {
                 return Ok(());
             }
-            let asked = Asked {
+            let asked = ReadOptions {
                 relation,
                 source: ReadSource::Entries(index),
                 order: ReadOrder::default(),
@@ -150,7 +151,7 @@ impl Run<'_> {
             };
             let found = self.call_groups(asked, tokens.values().cloned().collect()).await?;
             let mut whole: Vec<_> =
-                tokens.into_iter().zip(found).filter(|(_, found)| !found.is_cut).collect();
+                tokens.into_iter().zip(found).filter(|(_, found)| !found.is_truncated).collect();
             // The rarest is the last to be assigned.
             whole.sort_by_key(|(_, found)| std::cmp::Reverse(found.hits.len()));
             whole.into_iter().for_each(|(((at, _), spans), _)| lookups[at] = spans);
@@ -158,8 +159,8 @@ impl Run<'_> {
         }
     }
 
-    /// Puts the rows in the place of a global index's entries. Those of an asynchronous index may
-    /// be gone.
+    /// Replaces a global index's entries with their rows. Those of an asynchronous index may be
+    /// gone.
     async fn follow(&mut self, table: RelationId, found: &mut [Found]) -> Result<(), Stop> {
         let catalog = self.execution.reader.catalog;
         let (map, bounds) =
@@ -184,7 +185,7 @@ impl Run<'_> {
             found.iter().flat_map(|found| &found.hits).map(lookup).collect::<Result<_, Stop>>()?;
         // A row and its entry count as one.
         self.rows_left += lookups.len();
-        let asked = Asked {
+        let asked = ReadOptions {
             relation: table,
             source: ReadSource::Relation,
             order: ReadOrder::default(),
@@ -199,7 +200,7 @@ impl Run<'_> {
 
     async fn call_groups(
         &mut self,
-        asked: Asked,
+        asked: ReadOptions,
         lookups: Vec<Lookup>,
     ) -> Result<Vec<Found>, Stop> {
         tally::touch(lookups.iter().flatten().map(|(_, span)| span.partition.id.0));
@@ -213,10 +214,10 @@ impl Run<'_> {
             _ => self.read_spans(asked, lookups).boxed().await?,
         };
         for found in &mut found {
-            found.is_cut = asked.limit.is_some_and(|limit| found.hits.len() >= limit);
+            found.is_truncated = asked.limit.is_some_and(|limit| found.hits.len() >= limit);
         }
         for (lookup, found) in noted.into_iter().flatten().zip(&found) {
-            self.note(asked, lookup, found.hits.last().filter(|_| found.is_cut));
+            self.note(asked, lookup, found.hits.last().filter(|_| found.is_truncated));
         }
         self.spend(found.iter().map(|found| found.hits.len()).sum())?;
         Ok(found)
@@ -233,7 +234,12 @@ impl Run<'_> {
         }
     }
 
-    async fn get(&mut self, asked: Asked, group: GroupId, span: &Span) -> Result<Found, Stop> {
+    async fn get(
+        &mut self,
+        asked: ReadOptions,
+        group: GroupId,
+        span: &Span,
+    ) -> Result<Found, Stop> {
         self.begin_calls(1)?;
         let reader = &self.execution.reader;
         let request = GetRequest {
@@ -259,10 +265,14 @@ impl Run<'_> {
                 value: row.row,
             })
             .collect();
-        Ok(Found { hits, is_cut: false })
+        Ok(Found { hits, is_truncated: false })
     }
 
-    async fn read_spans(&mut self, asked: Asked, lookups: Vec<Lookup>) -> Result<Vec<Found>, Stop> {
+    async fn read_spans(
+        &mut self,
+        asked: ReadOptions,
+        lookups: Vec<Lookup>,
+    ) -> Result<Vec<Found>, Stop> {
         let mut found: Vec<Found> = lookups.iter().map(|_| Found::default()).collect();
         // For each group the lookups that it has a part in, and those parts.
         let mut parts: Vec<(GroupId, Vec<usize>, Vec<Vec<Span>>)> = Vec::new();
@@ -281,7 +291,7 @@ impl Run<'_> {
             spans[positions.len() - 1].push(span);
         }
         self.begin_calls(parts.len())?;
-        let (Asked { relation, source, order, limit }, reader, groups) =
+        let (ReadOptions { relation, source, order, limit }, reader, groups) =
             (asked, &self.execution.reader, parts.len());
         let (rows_max, bytes_max, scatter) =
             (position(self.rows_left), position(self.bytes_left()), &Scatter::new(groups));
@@ -321,9 +331,9 @@ impl Run<'_> {
         Ok(found)
     }
 
-    /// Tells a serializable transaction what it has read: of a lookup that was cut, the keys up to
-    /// the last one.
-    fn note(&self, asked: Asked, lookup: Lookup, last: Option<&Hit>) {
+    /// Records what a serializable transaction has read: of a truncated lookup, the keys up to the
+    /// last one.
+    fn note(&self, asked: ReadOptions, lookup: Lookup, last: Option<&Hit>) {
         let Some(reads) = self.execution.reader.reads else { return };
         for (group, Span { partition, lo, end }) in lookup {
             let edge = last.map(|last| {

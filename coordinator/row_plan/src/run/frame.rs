@@ -41,7 +41,7 @@ pub(super) struct Rows<'f> {
     pub(super) seeds: &'f Frame,
 }
 
-/// A place among rows. No frame has more than a budget allows, or than a statement's text holds.
+/// A row's position. No frame has more than a budget allows, or than a statement's text holds.
 pub(super) fn position(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }
@@ -122,7 +122,7 @@ impl Run<'_> {
         })
     }
 
-    /// The same with the columns that are used behind a stage.
+    /// The same with the columns that are used after a stage.
     pub(super) fn kept(
         &mut self,
         stage: &Stage,

@@ -12,7 +12,7 @@ use datafusion::common::ScalarValue;
 
 use super::frame::{Frame, Rows, position};
 use super::joins::encoded;
-use super::{Early, Run, Stop};
+use super::{EarlyStop, Run, Stop};
 use crate::access::paths::Sorted;
 use crate::expression::{Expression, Kind};
 use crate::slots::Slot;
@@ -130,16 +130,16 @@ impl Run<'_> {
                 return self.select(&frame, rows, |_| true);
             }
         };
-        let mut early = Early {
+        let mut early = EarlyStop {
             rows: if is_exact { wanted } else { wanted.saturating_add(wanted / 4 + 1) },
-            cut: Vec::new(),
+            truncated: Vec::new(),
         };
-        // The seeds that have too few rows so far, with their places among all.
+        // The seeds that have too few rows so far, with their positions among all.
         let (mut frames, mut open) =
             (Vec::new(), Frame { columns: seeds.columns.clone(), ..Frame::unit(seeds.len()) });
         loop {
             let frame = self.pipeline(&limit.body, &open, Some(&mut early)).await?;
-            let mut short = std::mem::take(&mut early.cut);
+            let mut short = std::mem::take(&mut early.truncated);
             short.retain(|seed| frame.rows_of(*seed).len() < wanted);
             let done = (0..position(open.len())).filter(|seed| short.binary_search(seed).is_err());
             let mut rows =

@@ -19,7 +19,7 @@ use rpc::reads::{Hit, Span, SpanEnd};
 
 use super::fetch::{Found, Lookup};
 use super::frame::{Frame, Rows, position};
-use super::{Early, Run, Stop};
+use super::{EarlyStop, Run, Stop};
 use crate::access::ranges::{NoRanges, Ranges};
 use crate::slots::Slot;
 use crate::steps::{InEntry, Operand, Path, Read, Stage};
@@ -74,7 +74,7 @@ impl<'a> Run<'a> {
         stage: &Stage,
         read: &Read,
         rows: Rows<'_>,
-        early: Option<&mut Early>,
+        early: Option<&mut EarlyStop>,
     ) -> Result<Frame, Stop> {
         let answers =
             self.answers(stage, read, rows, early.as_ref().map(|early| early.rows)).await?;
@@ -91,12 +91,12 @@ impl<'a> Run<'a> {
         }
         self.spend(hits.len().saturating_sub(paid + rows.frame.len()))?;
         if let Some(early) = early {
-            early.cut.extend(
+            early.truncated.extend(
                 rows.frame
                     .origins
                     .iter()
                     .enumerate()
-                    .filter(|(row, _)| answers[0].of(*row).is_cut)
+                    .filter(|(row, _)| answers[0].of(*row).is_truncated)
                     .map(|(_, origin)| origin),
             );
         }
@@ -133,7 +133,7 @@ impl<'a> Run<'a> {
             .collect();
         if answers
             .iter()
-            .any(|answers| answers.of(0).is_cut && Some(answers.of(0).hits.len()) < limit)
+            .any(|answers| answers.of(0).is_truncated && Some(answers.of(0).hits.len()) < limit)
         {
             return Err(Stop::Unsuited);
         }
@@ -154,7 +154,7 @@ impl<'a> Run<'a> {
             let (mut lookups, of_row) = self.lookups(read, path, rows, &mut needs_all)?;
             if let Some(index) = path.structure.index.as_ref().filter(|_| needs_all) {
                 Box::pin(self.keep_rarest_tokens(
-                    path.structure.cut_by,
+                    path.structure.partitioned_by,
                     index.storage,
                     &mut lookups,
                 ))
@@ -187,10 +187,10 @@ impl<'a> Run<'a> {
         {
             return Err(Stop::Unsuited);
         }
-        let cut = reader
+        let partitions = reader
             .catalog
-            .partition_map(path.structure.cut_by)
-            .zip(reader.catalog.bounds(path.structure.cut_by))
+            .partition_map(path.structure.partitioned_by)
+            .zip(reader.catalog.bounds(path.structure.partitioned_by))
             .ok_or(Stop::Unsuited)?;
         for guard in &path.guards {
             if self.holding(guard, Rows { frame: &Frame::unit(1), seeds: &unit })?.is_empty() {
@@ -212,7 +212,10 @@ impl<'a> Run<'a> {
             });
         }
         if !path.is_correlated {
-            return Ok((vec![self.lookup(read, path, &values, &cut, needs_all)?], Vec::new()));
+            return Ok((
+                vec![self.lookup(read, path, &values, &partitions, needs_all)?],
+                Vec::new(),
+            ));
         }
         let (mut known, mut of_row) =
             (HashMap::<Lookup, usize>::new(), Vec::with_capacity(rows.frame.len()));
@@ -220,7 +223,8 @@ impl<'a> Run<'a> {
             for (at, column, ty) in &columns {
                 values[*at] = Cow::Owned(cell(column, row, *ty)?);
             }
-            let (lookup, next) = (self.lookup(read, path, &values, &cut, needs_all)?, known.len());
+            let (lookup, next) =
+                (self.lookup(read, path, &values, &partitions, needs_all)?, known.len());
             if rows.frame.len() == 1 {
                 return Ok((vec![lookup], Vec::new()));
             }
@@ -339,7 +343,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// The places of the table's partitions in which a local index is read.
+/// The indexes of the table's partitions in which a local index is read.
 fn wanted_partitions(
     path: &Path,
     ranges: Ranges<'_>,

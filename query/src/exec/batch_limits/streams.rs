@@ -146,10 +146,10 @@ impl Coalescing {
 
 /// An input that several runs of an operator read, each a segment of it.
 #[derive(Clone)]
-pub(super) struct Segments(Arc<Mutex<Option<Rest>>>);
+pub(super) struct Segments(Arc<Mutex<Option<Remainder>>>);
 
 /// What no segment has given yet.
-pub(super) struct Rest {
+pub(super) struct Remainder {
     /// The rows before which the last segment ended.
     pub(super) first: Option<RecordBatch>,
     input: SendableRecordBatchStream,
@@ -157,12 +157,12 @@ pub(super) struct Rest {
 
 impl Segments {
     pub(super) fn new(input: SendableRecordBatchStream) -> Self {
-        Self(Arc::new(Mutex::new(Some(Rest { first: None, input }))))
+        Self(Arc::new(Mutex::new(Some(Remainder { first: None, input }))))
     }
 
     /// What is left after the last segment. `None` when that reached the end of the input, or was
     /// not read to its own end.
-    pub(super) fn rest(&self) -> Option<Rest> {
+    pub(super) fn rest(&self) -> Option<Remainder> {
         self.0.lock().take()
     }
 
@@ -170,7 +170,7 @@ impl Segments {
     /// first row of `rest.first`.
     pub(super) fn segment(
         &self,
-        rest: Rest,
+        rest: Remainder,
         end_in: impl FnMut(&RecordBatch) -> Result<Option<usize>> + Send + 'static,
     ) -> SendableRecordBatchStream {
         let schema = rest.input.schema();

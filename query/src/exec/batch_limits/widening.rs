@@ -164,7 +164,7 @@ impl Widening {
         if !is_varying_call(&part) {
             return Ok(Transformed::no(part));
         }
-        Ok(Transformed::yes(Arc::new(Counted {
+        Ok(Transformed::yes(Arc::new(MeasuredCall {
             call: part,
             bytes: Arc::clone(&self.computed_bytes),
         })))
@@ -201,32 +201,32 @@ impl Widening {
 
 /// A call that adds the size of its results to a counter.
 #[derive(Debug)]
-struct Counted {
+struct MeasuredCall {
     call: Expression,
     bytes: Arc<AtomicUsize>,
 }
 
-impl PartialEq for Counted {
+impl PartialEq for MeasuredCall {
     fn eq(&self, other: &Self) -> bool {
         self.call.as_ref() == other.call.as_ref()
     }
 }
 
-impl Eq for Counted {}
+impl Eq for MeasuredCall {}
 
-impl Hash for Counted {
+impl Hash for MeasuredCall {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.call.hash(state);
     }
 }
 
-impl fmt::Display for Counted {
+impl fmt::Display for MeasuredCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.call, f)
     }
 }
 
-impl PhysicalExpr for Counted {
+impl PhysicalExpr for MeasuredCall {
     fn evaluate(&self, batch: &RecordBatch) -> Result<ColumnarValue> {
         let values = self.call.evaluate(batch)?;
         let bytes = match &values {

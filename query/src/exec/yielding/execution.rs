@@ -47,7 +47,7 @@ pub(crate) fn start(
 ) -> Answer<BatchStream> {
     let _set_before = set_join_set_tracer(&InheritSignal);
     let signal = Arc::new(PlanSignal::default());
-    let mut running = Running {
+    let mut running = PlanStream {
         signal: Arc::clone(&signal),
         polled,
         has_grown_large: false,
@@ -84,7 +84,7 @@ enum State {
     Ended,
 }
 
-struct Running {
+struct PlanStream {
     signal: Arc<PlanSignal>,
     polled: Polled,
     /// An operator has got a large state while the plan was polled in place.
@@ -92,7 +92,7 @@ struct Running {
     state: State,
 }
 
-impl Running {
+impl PlanStream {
     fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Answer<Next>> {
         match std::mem::replace(&mut self.state, State::Ended) {
             State::InPlace(task)
@@ -131,7 +131,7 @@ impl Running {
     }
 }
 
-impl Stream for Running {
+impl Stream for PlanStream {
     type Item = Answer<RecordBatch>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Next> {
@@ -145,7 +145,7 @@ impl Stream for Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for PlanStream {
     fn drop(&mut self) {
         self.signal.is_raised.store(true, Ordering::Relaxed);
         if let State::InTask(task) = &self.state {

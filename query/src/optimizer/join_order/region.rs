@@ -49,7 +49,7 @@ pub(super) struct Semi {
 #[derive(Default)]
 pub(super) struct Region {
     pub(super) inputs: Vec<Input>,
-    /// Each column with the place of its input.
+    /// Each column with the index of its input.
     columns: Vec<(usize, FieldRef)>,
     /// Pairs of equal keys, each of one input.
     keys: Vec<[(usize, Expr); 2]>,

@@ -15,7 +15,7 @@ use super::relations::relations;
 use crate::definition_text;
 use crate::rows::{NULL, Reading, Row, text, yes_or_no};
 
-/// The most bytes of a text, as PostgreSQL tells it.
+/// The maximum bytes of a text, as PostgreSQL reports it.
 const TEXT_BYTES_MAX: i32 = 1 << 30;
 
 pub(crate) fn columns(reading: &Reading<'_>) -> Vec<Row> {
@@ -167,7 +167,7 @@ pub(crate) fn udt_name(ty: SqlType) -> String {
     if ty.scalar.is_made() {
         return format!("{}{}", if ty.is_array { "_" } else { "" }, ty.scalar.internal_name());
     }
-    pg_type::by_oid(ty.oid()).map_or_else(String::new, |facts| facts.name.to_owned())
+    pg_type::by_oid(ty.oid()).map_or_else(String::new, |pg_type| pg_type.name.to_owned())
 }
 
 /// A collation that is another than the database's; columns of type name have one.
@@ -223,7 +223,7 @@ pub(crate) fn dimensions(ty: SqlType) -> [Datum; 7] {
     }
 }
 
-/// The element types of columns that are arrays; the modifier of an element is not told, as in
+/// The element types of columns that are arrays; the modifier of an element is not reported, as in
 /// PostgreSQL.
 pub(crate) fn element_types(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();

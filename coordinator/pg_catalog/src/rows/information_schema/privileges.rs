@@ -12,8 +12,8 @@ use super::relations::relations;
 use crate::roles::role_name;
 use crate::rows::{Reading, Row, text, yes_or_no};
 
-/// A privilege that somebody has.
-struct Given {
+/// A privilege granted to a role.
+struct Grant {
     grantor: Oid,
     grantee: Oid,
     privilege: Privileges,
@@ -21,7 +21,7 @@ struct Given {
     is_grantable: bool,
 }
 
-impl Given {
+impl Grant {
     /// Grantor and grantee by name.
     fn names(&self, reading: &Reading<'_>) -> [Datum; 2] {
         let name = |oid: Oid| {
@@ -35,17 +35,17 @@ impl Given {
     }
 
     /// What the privilege is, and whether it may be passed on.
-    fn facts(&self) -> [Datum; 2] {
+    fn grant_columns(&self) -> [Datum; 2] {
         [text(self.word), yes_or_no(self.is_grantable)]
     }
 }
 
-/// Which roles a view tells of.
+/// Which roles a view shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Seen {
-    /// Everybody, and whose rights the user has.
+enum VisibleRoles {
+    /// PUBLIC, and the roles whose privileges the user has.
     All,
-    /// Whose rights the user has.
+    /// The roles whose privileges the user has.
     Roles,
 }
 
@@ -54,13 +54,13 @@ fn user(reading: &Reading<'_>) -> Oid {
 }
 
 /// What a list gives, as far as the user may know of it.
-fn given(reading: &Reading<'_>, acl: &Acl, owner: Oid, seen: Seen) -> Vec<Given> {
+fn grant(reading: &Reading<'_>, acl: &Acl, owner: Oid, seen: VisibleRoles) -> Vec<Grant> {
     let user = user(reading);
     let is_own = |role: Oid| role != PUBLIC && reading.catalog.has_privileges_of(user, role);
     let is_seen = |grantor: Oid, grantee: Oid| {
         is_own(grantee)
             || is_own(grantor) && grantee != PUBLIC
-            || seen == Seen::All && grantee == PUBLIC
+            || seen == VisibleRoles::All && grantee == PUBLIC
     };
     let mut all = Vec::new();
     for item in acl.0.iter().filter(|item| is_seen(item.grantor, item.grantee)) {
@@ -68,7 +68,7 @@ fn given(reading: &Reading<'_>, acl: &Acl, owner: Oid, seen: Seen) -> Vec<Given>
             let is_owner =
                 item.grantee != PUBLIC && reading.catalog.has_privileges_of(item.grantee, owner);
             let is_grantable = is_owner || item.grantable.has(privilege);
-            all.push(Given {
+            all.push(Grant {
                 grantor: item.grantor,
                 grantee: item.grantee,
                 privilege,
@@ -80,15 +80,15 @@ fn given(reading: &Reading<'_>, acl: &Acl, owner: Oid, seen: Seen) -> Vec<Given>
     all
 }
 
-fn tables(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
+fn tables(reading: &Reading<'_>, seen: VisibleRoles) -> Vec<Row> {
     let mut rows = Vec::new();
     for listed in relations(reading).filter(|listed| !matches!(listed, Listed::Composite(..))) {
         let acl = privileges::acl(reading.catalog, ObjectClass::Table, listed.oid());
-        for given in given(reading, &acl, reading.catalog.owner(listed.oid()), seen) {
-            let mut row: Row = given.names(reading).into();
+        for grant in grant(reading, &acl, reading.catalog.owner(listed.oid()), seen) {
+            let mut row: Row = grant.names(reading).into();
             row.extend([reading.database(), reading.schema(listed.schema()), text(listed.name())]);
-            row.extend(given.facts());
-            row.push(yes_or_no(given.privilege == Privileges::SELECT));
+            row.extend(grant.grant_columns());
+            row.push(yes_or_no(grant.privilege == Privileges::SELECT));
             rows.push(row);
         }
     }
@@ -96,18 +96,18 @@ fn tables(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
 }
 
 pub(crate) fn table_privileges(reading: &Reading<'_>) -> Vec<Row> {
-    tables(reading, Seen::All)
+    tables(reading, VisibleRoles::All)
 }
 
 pub(crate) fn role_table_grants(reading: &Reading<'_>) -> Vec<Row> {
-    tables(reading, Seen::Roles)
+    tables(reading, VisibleRoles::Roles)
 }
 
-fn columns(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
+fn columns(reading: &Reading<'_>, seen: VisibleRoles) -> Vec<Row> {
     let mut rows = Vec::new();
     for listed in relations(reading).filter(|listed| !matches!(listed, Listed::Composite(..))) {
         let owner = reading.catalog.owner(listed.oid());
-        let of_table = given(
+        let of_table = grant(
             reading,
             &privileges::acl(reading.catalog, ObjectClass::Table, listed.oid()),
             owner,
@@ -116,25 +116,29 @@ fn columns(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
         let privileges = reading.catalog.privileges(listed.oid());
         for column in objects::columns(&listed) {
             let own = privileges.and_then(|privileges| privileges.columns.get(&column.attnum));
-            let own = own.map(|acl| given(reading, acl, owner, seen)).unwrap_or_default();
-            let mut told = BTreeSet::new();
-            for given in of_table
+            let own = own.map(|acl| grant(reading, acl, owner, seen)).unwrap_or_default();
+            let mut reported = BTreeSet::new();
+            for grant in of_table
                 .iter()
-                .filter(|given| ObjectClass::Column.all().has(given.privilege))
+                .filter(|grant| ObjectClass::Column.all().has(grant.privilege))
                 .chain(&own)
             {
-                if !told.insert((given.grantor, given.grantee, given.privilege, given.is_grantable))
-                {
+                if !reported.insert((
+                    grant.grantor,
+                    grant.grantee,
+                    grant.privilege,
+                    grant.is_grantable,
+                )) {
                     continue;
                 }
-                let mut row: Row = given.names(reading).into();
+                let mut row: Row = grant.names(reading).into();
                 row.extend([
                     reading.database(),
                     reading.schema(listed.schema()),
                     text(listed.name()),
                     text(column.name),
                 ]);
-                row.extend(given.facts());
+                row.extend(grant.grant_columns());
                 rows.push(row);
             }
         }
@@ -143,26 +147,26 @@ fn columns(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
 }
 
 pub(crate) fn column_privileges(reading: &Reading<'_>) -> Vec<Row> {
-    columns(reading, Seen::All)
+    columns(reading, VisibleRoles::All)
 }
 
 pub(crate) fn role_column_grants(reading: &Reading<'_>) -> Vec<Row> {
-    columns(reading, Seen::Roles)
+    columns(reading, VisibleRoles::Roles)
 }
 
-fn routines(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
+fn routines(reading: &Reading<'_>, seen: VisibleRoles) -> Vec<Row> {
     let mut rows = Vec::new();
     for routine in reading.catalog.routines() {
         let acl = privileges::acl(reading.catalog, ObjectClass::Routine, routine.oid);
-        for given in given(reading, &acl, reading.catalog.owner(routine.oid), seen) {
-            let mut row: Row = given.names(reading).into();
+        for grant in grant(reading, &acl, reading.catalog.owner(routine.oid), seen) {
+            let mut row: Row = grant.names(reading).into();
             row.extend([
                 reading.database(),
                 reading.schema(routine.schema),
                 text(format!("{}_{}", routine.name, routine.oid)),
             ]);
             row.extend([reading.database(), reading.schema(routine.schema), text(&routine.name)]);
-            row.extend(given.facts());
+            row.extend(grant.grant_columns());
             rows.push(row);
         }
     }
@@ -170,22 +174,22 @@ fn routines(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
 }
 
 pub(crate) fn routine_privileges(reading: &Reading<'_>) -> Vec<Row> {
-    routines(reading, Seen::All)
+    routines(reading, VisibleRoles::All)
 }
 
 pub(crate) fn role_routine_grants(reading: &Reading<'_>) -> Vec<Row> {
-    routines(reading, Seen::Roles)
+    routines(reading, VisibleRoles::Roles)
 }
 
-fn usage(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
+fn usage(reading: &Reading<'_>, seen: VisibleRoles) -> Vec<Row> {
     let mut rows = Vec::new();
     let mut add = |class: ObjectClass, oid: Oid, schema: Oid, name: &str, kind: &str| {
         let acl = privileges::acl(reading.catalog, class, oid);
-        let all = given(reading, &acl, reading.catalog.owner(oid), seen);
-        for given in all.iter().filter(|given| given.privilege == Privileges::USAGE) {
-            let mut row: Row = given.names(reading).into();
+        let all = grant(reading, &acl, reading.catalog.owner(oid), seen);
+        for grant in all.iter().filter(|grant| grant.privilege == Privileges::USAGE) {
+            let mut row: Row = grant.names(reading).into();
             row.extend([reading.database(), reading.schema(schema), text(name), text(kind)]);
-            row.extend(given.facts());
+            row.extend(grant.grant_columns());
             rows.push(row);
         }
     };
@@ -199,11 +203,11 @@ fn usage(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
 }
 
 pub(crate) fn usage_privileges(reading: &Reading<'_>) -> Vec<Row> {
-    usage(reading, Seen::All)
+    usage(reading, VisibleRoles::All)
 }
 
 pub(crate) fn role_usage_grants(reading: &Reading<'_>) -> Vec<Row> {
-    usage(reading, Seen::Roles)
+    usage(reading, VisibleRoles::Roles)
 }
 
 /// The types of rows.
@@ -211,14 +215,14 @@ pub(crate) fn udt_privileges(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for ty in reading.catalog.all_user_types().filter(|ty| ty.rows().is_some()) {
         let acl = privileges::acl(reading.catalog, ObjectClass::Type, ty.oid);
-        for given in given(reading, &acl, reading.catalog.owner(ty.oid), Seen::All) {
-            let mut row: Row = given.names(reading).into();
+        for grant in grant(reading, &acl, reading.catalog.owner(ty.oid), VisibleRoles::All) {
+            let mut row: Row = grant.names(reading).into();
             row.extend([
                 reading.database(),
                 reading.schema(ty.schema),
                 text(&ty.name),
                 text("TYPE USAGE"),
-                yes_or_no(given.is_grantable),
+                yes_or_no(grant.is_grantable),
             ]);
             rows.push(row);
         }

@@ -48,7 +48,10 @@ pub(crate) fn relations<'a>(reading: &Reading<'a>) -> impl Iterator<Item = Liste
         owner(reading, listed).is_none_or(|owner| owner.session == session)
     };
     let all = reading.relations().into_iter();
-    let is_materialized = |listed: &Listed<'_>| matches!(listed, Listed::Table(table) if table.materialized.is_some());
+    let is_materialized = |listed: &Listed<'_>| match listed {
+        Listed::Table(table) => table.materialized.is_some(),
+        _ => false,
+    };
     let shown = all.filter(move |listed| {
         !matches!(listed, Listed::Index(_) | Listed::Sequence(_)) && !is_materialized(listed)
     });
@@ -57,13 +60,13 @@ pub(crate) fn relations<'a>(reading: &Reading<'a>) -> impl Iterator<Item = Liste
     })
 }
 
-/// Whether the user has the rights of an object's owner.
+/// Whether the user has the privileges of an object's owner.
 pub(crate) fn is_own(reading: &Reading<'_>, object: Oid) -> bool {
     reading.catalog.has_privileges_of(reading.system.settings.role, reading.catalog.owner(object))
 }
 
-/// Whether the user may change a relation in some way, or reference it: what is told of its
-/// constraints goes by that.
+/// Whether the user may change a relation in some way, or reference it: this determines whether its
+/// constraints are shown.
 pub(crate) fn is_changed(reading: &Reading<'_>, relation: Oid) -> bool {
     let but_read = |class: ObjectClass| class.all().without(Privileges::SELECT);
     is_open(reading, relation, but_read(ObjectClass::Table), but_read(ObjectClass::Column))

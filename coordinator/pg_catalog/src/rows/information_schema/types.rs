@@ -151,7 +151,7 @@ fn routines_of<'a>(reading: &'a Reading<'_>) -> impl Iterator<Item = &'a Arc<Rou
     of_standard.filter(move |routine| is_own(reading, routine.oid) || is_open(routine.oid))
 }
 
-/// Catalog, schema and the name that tells functions of one name apart.
+/// Catalog, schema and the name that distinguishes overloaded functions.
 fn specific(reading: &Reading<'_>, routine: &Routine) -> [Datum; 3] {
     [
         reading.database(),

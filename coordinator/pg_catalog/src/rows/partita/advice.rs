@@ -83,13 +83,16 @@ fn of_table(reading: Reading<'_>, shape: &Shape, table: &Table) -> Option<Advice
     let leads = |attnum: Option<i16>| {
         attnum.is_some_and(|attnum| given.contains(&attnum) || bounded.contains(&attnum))
     };
-    let routes = |cut: &catalog::objects::Partitioning| match cut.method {
-        PartitionMethod::Hash => cut.columns.iter().all(|attnum| given.contains(attnum)),
-        PartitionMethod::Range => leads(cut.columns.first().copied()),
+    let routes = |scheme: &catalog::objects::Partitioning| match scheme.method {
+        PartitionMethod::Hash => scheme.columns.iter().all(|attnum| given.contains(attnum)),
+        PartitionMethod::Range => leads(scheme.columns.first().copied()),
     };
     let indexes: Vec<&Arc<Index>> =
         reading.catalog.indexes_of(table).filter(|index| index.has_entries()).collect();
-    let is_routed = |index: &&Arc<Index>| matches!(&index.scope, IndexScope::Global { partitioning, .. } if routes(partitioning));
+    let is_routed = |index: &&Arc<Index>| match &index.scope {
+        IndexScope::Global { partitioning, .. } => routes(partitioning),
+        _ => false,
+    };
     if routes(&table.partitioning) || indexes.iter().any(is_routed) {
         return None;
     }

@@ -57,14 +57,15 @@ pub(crate) fn partitions(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
 
 fn partition_rows(
     relation: Oid,
-    cut: &Partitioning,
+    partitioning: &Partitioning,
     map: &PartitionMap,
     (sizes, rates): &(Sizes, HashMap<PartitionId, [f64; 2]>),
     leaders: &Survey,
     format: &FormatSettings,
 ) -> Vec<Row> {
     let mut rows = Vec::new();
-    let mut bounds = map.partitions.iter().map(|p| bound(cut, &p.lower, format)).chain([NULL]);
+    let mut bounds =
+        map.partitions.iter().map(|p| bound(partitioning, &p.lower, format)).chain([NULL]);
     let mut lower = bounds.next().unwrap_or(NULL);
     for (partition, upper) in map.partitions.iter().zip(bounds) {
         let size = sizes.partition(partition.id);
@@ -90,23 +91,23 @@ fn partition_rows(
     rows
 }
 
-/// A bound as SQL: `('2024-02-01', 7)`, with the hash value before it where the relation is cut by
-/// hash; NULL where the range is open.
-pub(super) fn bound(cut: &Partitioning, key: &[u8], format: &FormatSettings) -> Datum {
+/// A bound as SQL: `('2024-02-01', 7)`, with the hash value before it where the relation is
+/// partitioned by hash; NULL where the range is open.
+pub(super) fn bound(partitioning: &Partitioning, key: &[u8], format: &FormatSettings) -> Datum {
     if key.is_empty() {
         return NULL;
     }
     let mut parts = Vec::new();
-    if cut.method == PartitionMethod::Hash
+    if partitioning.method == PartitionMethod::Hash
         && let Some(prefix) = key.first_chunk::<HASH_PREFIX_LEN>()
     {
         parts.push(format!("hash {}", u16::from_be_bytes(*prefix)));
     }
-    let (values, _) = cut.key.decode(key);
+    let (values, _) = partitioning.key.decode(key);
     if !values.is_empty() {
         let shown: Vec<String> = values
             .iter()
-            .zip(&cut.key.columns)
+            .zip(&partitioning.key.columns)
             .map(|(value, column)| literal(value, column.ty, format))
             .collect();
         parts.push(format!("({})", shown.join(", ")));
@@ -202,14 +203,14 @@ pub(crate) fn open_schema_changes(reading: &Reading<'_>) -> Vec<Row> {
     let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
     let state = coordinator.cache.current();
     state
-        .shadows()
+        .pending_changes()
         .map(|(id, shadow)| {
             vec![big(id.0), text(&shadow.node), Datum::Bool(shadow.prepared.is_some())]
         })
         .collect()
 }
 
-/// How far each asynchronous index is behind each partition of its table.
+/// How far each asynchronous index lags behind each partition of its table.
 pub(crate) fn index_lag(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };

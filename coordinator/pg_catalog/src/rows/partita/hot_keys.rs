@@ -30,14 +30,14 @@ pub(crate) fn hot_keys(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
                 .indexes_of(&table)
                 .find(|index| index.storage == map.relation)
                 .map(AsRef::as_ref);
-            let cut =
+            let scheme =
                 if let Some(Index { scope: IndexScope::Global { partitioning, .. }, .. }) = index {
                     partitioning
                 } else {
                     &table.partitioning
                 };
-            let spot = Spot { reading, table: &table, index, cut, map: &map };
-            rows.extend(load.hot_keys(cut, &map).iter().map(|hot| spot.row(hot)));
+            let spot = Spot { reading, table: &table, index, partitioning: scheme, map: &map };
+            rows.extend(load.hot_keys(scheme, &map).iter().map(|hot| spot.row(hot)));
         }
         rows
     }
@@ -49,13 +49,17 @@ struct Spot<'a> {
     reading: Reading<'a>,
     table: &'a Table,
     index: Option<&'a Index>,
-    cut: &'a Partitioning,
+    partitioning: &'a Partitioning,
     map: &'a PartitionMap,
 }
 
 impl Spot<'_> {
     fn row(&self, hot: &HotKey<'_>) -> Row {
-        let key = partition_value::show(self.cut, hot.value, &self.reading.system.settings.format);
+        let key = partition_value::show(
+            self.partitioning,
+            hot.value,
+            &self.reading.system.settings.format,
+        );
         let kind = match hot.kind {
             Kind::Key => "key",
             Kind::Row => "row",
@@ -86,7 +90,7 @@ impl Spot<'_> {
         let name = self.reading.qualified(table.schema, &table.name);
         let spread = state
             .bounds(table.storage)
-            .map_or(0, |bounds| self.cut.key.salt_choices(hot.value, &bounds).len());
+            .map_or(0, |bounds| self.partitioning.key.salt_choices(hot.value, &bounds).len());
         let visible = |attnums: &[i16]| {
             let columns = attnums
                 .iter()
@@ -111,7 +115,7 @@ impl Spot<'_> {
                 format!("ALTER TABLE {name} SET (reference = false, {partitions})")
             }
             (Kind::Key, None, Some(key))
-                if self.cut.method == PartitionMethod::Hash && spread > 1 =>
+                if self.partitioning.method == PartitionMethod::Hash && spread > 1 =>
             {
                 format!(
                     "SELECT partita.salt_key({}, {}, {})",
@@ -120,12 +124,12 @@ impl Spot<'_> {
                     spread.min(SALT_PARTITIONS)
                 )
             }
-            _ if visible(&self.cut.key_columns).is_empty() => {
+            _ if visible(&self.partitioning.key_columns).is_empty() => {
                 format!("ALTER TABLE {name} SET ({partitions})")
             }
             _ => format!(
                 "ALTER TABLE {name} PARTITION BY HASH ({}) WITH ({partitions})",
-                visible(&self.cut.key_columns)
+                visible(&self.partitioning.key_columns)
             ),
         }
     }

@@ -74,7 +74,7 @@ pub(crate) fn steps(reading: &Reading<'_>) -> Vec<Row> {
             let name = partitioned.map_or("a dropped relation", |(name, _)| name);
             let shown = |key| match partitioned
                 .filter(|_| shows_keys)
-                .map(|(_, cut)| bound(cut, key, &reading.system.settings.format))
+                .map(|(_, partitioning)| bound(partitioning, key, &reading.system.settings.format))
             {
                 Some(Datum::Text(bound)) => format!("{name} at {bound}"),
                 _ => name.to_owned(),

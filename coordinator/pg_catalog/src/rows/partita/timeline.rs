@@ -62,7 +62,7 @@ fn of_relation(reading: Reading<'_>, cells: &[LoadCell]) -> Option<Vec<Row>> {
     let table = state
         .table_of_storage(storage)
         .filter(|table| !table.is_mirror() && may_see_keys(state, settings.role, table.oid))?;
-    let (relation, cut) = match state
+    let (relation, scheme) = match state
         .indexes_of(&table)
         .find(|index| index.storage == storage)
         .map(|index| (index.oid, &index.scope))
@@ -73,8 +73,8 @@ fn of_relation(reading: Reading<'_>, cells: &[LoadCell]) -> Option<Vec<Row>> {
     let mut keys: Vec<_> = cells.iter().flat_map(|cell| [&cell.first, &cell.last]).collect();
     keys.sort_unstable();
     keys.dedup();
-    let prefix = if cut.key.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 };
-    let show = |key: &[u8]| partition_value::show(cut, key.get(prefix..)?, &settings.format);
+    let prefix = if scheme.key.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 };
+    let show = |key: &[u8]| partition_value::show(scheme, key.get(prefix..)?, &settings.format);
     let shown: Vec<Datum> = keys.iter().map(|key| show(key).map_or(NULL, Datum::Text)).collect();
     let row = |cell: &LoadCell| {
         let [first, last] =

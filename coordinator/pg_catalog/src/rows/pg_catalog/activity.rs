@@ -215,7 +215,7 @@ fn is_open(reading: &Reading<'_>, session: &SessionInfo) -> bool {
         || reading.catalog.has_privileges_of(role, READ_ALL_STATS)
 }
 
-/// What is told of a session to those that it does not concern.
+/// What a session shows to roles that may not see its details.
 fn redact(mut row: Row) -> Row {
     const CLIENT_ADDRESS: usize = 7;
     const STATE: usize = 16;
@@ -254,7 +254,7 @@ pub(crate) fn pg_timezone_names(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 /// The index builds of all coordinators. As in PostgreSQL, the details are for those who have the
-/// rights of the session's role.
+/// privileges of the session's role.
 pub(crate) fn pg_stat_progress_create_index(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };

@@ -14,7 +14,7 @@ use super::roles::PG_DEFAULT;
 use crate::roles::said_acl;
 use crate::rows::{NONE, NULL, Reading, Row, big, oid, text};
 
-/// What of the rights to connect PostgreSQL has put down for the templates.
+/// The privileges to connect that PostgreSQL records for the templates.
 const TEMPLATE_PRIVILEGES: [&str; 2] = ["=c/postgres", "postgres=CTc/postgres"];
 
 pub(crate) fn pg_database(reading: &Reading<'_>) -> Vec<Row> {

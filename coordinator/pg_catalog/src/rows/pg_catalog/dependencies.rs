@@ -1,5 +1,5 @@
-//! What depends on what. pg_dump orders a dump by these rows, so each object must list all that its
-//! definition needs.
+//! Dependencies between objects: `pg_depend`. pg_dump orders a dump by these rows, so each object
+//! must list all that its definition needs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,8 +26,7 @@ use crate::rows::{Reading, Row, oid, text};
 pub(crate) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
     let class =
         |name: &str| definitions::named("pg_catalog", name).map_or(Oid(0), |relation| relation.oid);
-    let (relation, constraint) = (class("pg_class"), class("pg_constraint"));
-    let (namespace, default) = (class("pg_namespace"), class("pg_attrdef"));
+    let (relation, namespace) = (class("pg_class"), class("pg_namespace"));
     let row = dependency;
     let mut rows = Vec::new();
     let mut shows = |view: Oid, query: &ViewQuery| {
@@ -56,6 +55,29 @@ pub(crate) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
         rows.push(row((relation, own.oid), extension, "e"));
     }
     rows.push(row((namespace, Oid(9900)), extension, "e"));
+    rows.extend(of_tables(reading, class));
+    for ((of, object), on, kind) in types::dependencies(reading) {
+        rows.push(row((class(of), object), (class("pg_type"), on, 0), kind));
+    }
+    let of_extensions = extensions::dependencies(reading).into_iter();
+    rows.extend(of_extensions.map(|((of, object), (within, on), kind)| {
+        row((class(of), object), (class(within), on, 0), kind)
+    }));
+    rows.extend(of_sequences(reading, relation, namespace));
+    rows.extend(of_definitions(reading, class));
+    rows.extend(of_columns_and_triggers(reading, class));
+    rows.extend(of_row_types(reading, class));
+    rows.extend(of_routines(reading, class));
+    rows.extend(on_primary_keys(reading, class));
+    rows
+}
+
+/// Tables, with their indexes, constraints and defaults.
+fn of_tables(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
+    let (relation, constraint) = (class("pg_class"), class("pg_constraint"));
+    let (namespace, default) = (class("pg_namespace"), class("pg_attrdef"));
+    let row = dependency;
+    let mut rows = Vec::new();
     for table in reading.catalog.tables() {
         rows.push(row((relation, table.oid), (namespace, table.schema, 0), "n"));
         let kind = if table.partition_bound.is_some() { "a" } else { "n" };
@@ -116,19 +138,6 @@ pub(crate) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
             ));
         }
     }
-    for ((of, object), on, kind) in types::dependencies(reading) {
-        rows.push(row((class(of), object), (class("pg_type"), on, 0), kind));
-    }
-    let of_extensions = extensions::dependencies(reading).into_iter();
-    rows.extend(of_extensions.map(|((of, object), (within, on), kind)| {
-        row((class(of), object), (class(within), on, 0), kind)
-    }));
-    rows.extend(of_sequences(reading, relation, namespace));
-    rows.extend(of_definitions(reading, class));
-    rows.extend(of_columns_and_triggers(reading, class));
-    rows.extend(of_row_types(reading, class));
-    rows.extend(of_routines(reading, class));
-    rows.extend(on_primary_keys(reading, class));
     rows
 }
 
@@ -329,33 +338,8 @@ fn of_definitions(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row
                 .map(|named| dependency((class(of), object), (class("pg_class"), named, 0), "n")),
         );
     };
-    let of_table = |table: &Arc<Table>, add: &mut dyn FnMut(&str, Oid, &str)| {
-        for column in table
-            .visible_columns()
-            .filter(|column| !column.generated.is_some_and(Generated::is_identity))
-        {
-            column.default.iter().for_each(|text| {
-                add("pg_attrdef", objects::default_oid(table.oid, column.attnum), text)
-            });
-        }
-        table.checks.iter().for_each(|check| add("pg_constraint", check.oid, &check.expression));
-        for trigger in &table.triggers {
-            trigger.condition.iter().for_each(|text| add("pg_trigger", trigger.oid, text));
-        }
-        for index in reading.catalog.indexes_of(table) {
-            let parts = index
-                .columns
-                .iter()
-                .filter_map(|column| column.expression.as_ref())
-                .chain(&index.predicate);
-            parts.for_each(|part| add("pg_class", index.oid, &part.text));
-        }
-        table
-            .materialized
-            .iter()
-            .for_each(|view| add("pg_rewrite", objects::rule_oid(table.oid), &view.query.text));
-    };
-    reading.catalog.tables().for_each(|table| of_table(table, &mut add));
+
+    reading.catalog.tables().for_each(|table| visit_definitions(reading, table, &mut add));
     for view in reading.catalog.views() {
         add("pg_rewrite", objects::rule_oid(view.oid), &view.query.text);
         for (default, attnum) in view.defaults.iter().zip(1..) {
@@ -385,6 +369,38 @@ fn of_definitions(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row
             .for_each(|condition| add("pg_policy", policy.oid, &condition.text));
     }
     rows
+}
+
+/// Calls `add` with the catalog, the oid and the text of each definition that belongs to a table.
+fn visit_definitions(
+    reading: &Reading<'_>,
+    table: &Arc<Table>,
+    add: &mut dyn FnMut(&str, Oid, &str),
+) {
+    for column in table
+        .visible_columns()
+        .filter(|column| !column.generated.is_some_and(Generated::is_identity))
+    {
+        column.default.iter().for_each(|text| {
+            add("pg_attrdef", objects::default_oid(table.oid, column.attnum), text)
+        });
+    }
+    table.checks.iter().for_each(|check| add("pg_constraint", check.oid, &check.expression));
+    for trigger in &table.triggers {
+        trigger.condition.iter().for_each(|text| add("pg_trigger", trigger.oid, text));
+    }
+    for index in reading.catalog.indexes_of(table) {
+        let parts = index
+            .columns
+            .iter()
+            .filter_map(|column| column.expression.as_ref())
+            .chain(&index.predicate);
+        parts.for_each(|part| add("pg_class", index.oid, &part.text));
+    }
+    table
+        .materialized
+        .iter()
+        .for_each(|view| add("pg_rewrite", objects::rule_oid(table.oid), &view.query.text));
 }
 
 /// The relations that a definition names as `'16390'::regclass`.

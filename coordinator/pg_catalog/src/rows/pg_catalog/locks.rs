@@ -1,7 +1,7 @@
 //! Locks of the whole cluster, asked of the leaders of all groups.
 //!
-//! Rows are locked by the million: `pg_locks` shows those that somebody waits for, as PostgreSQL
-//! does, as a wait for the transaction that has the row.
+//! Rows are locked by the million: `pg_locks` shows those that a transaction waits for, as
+//! PostgreSQL does, as a wait for the transaction that has the row.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub(crate) async fn all_waits(coordinator: &Coordinator) -> Vec<(GroupId, LockWa
     ask_all(coordinator, |leader| async move { leader.lock_waits().await }.boxed()).await
 }
 
-/// `pg_blocking_pids`: who is in the way of a session.
+/// `pg_blocking_pids`: the sessions that block a session.
 pub(crate) async fn blocking_pids(coordinator: &Coordinator, pid: i32) -> Datum {
     let waits = all_waits(coordinator).await;
     let own = waits.iter().filter(|(_, wait)| wait.owner.session == pid);

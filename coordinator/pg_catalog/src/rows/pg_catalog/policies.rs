@@ -41,10 +41,9 @@ fn without_prefix(condition: &str, prefix: &str) -> String {
             !out.ends_with(|c: char| c.is_alphanumeric() || matches!(c, '_' | '.' | '"'));
         if begins_word
             && !is_inside
-            && let Some(behind) =
-                rest.strip_prefix(prefix).filter(|behind| !behind.starts_with('*'))
+            && let Some(after) = rest.strip_prefix(prefix).filter(|after| !after.starts_with('*'))
         {
-            rest = behind;
+            rest = after;
             continue;
         }
         // Strings and quoted names stay as they are.

@@ -1,24 +1,21 @@
-//! Schemas, relations and their columns.
+//! Schemas and relations.
 
+use catalog::objects::Table;
 use catalog::objects::declarative_partitions::{PartitionBound, PartitionStrategy};
 use catalog::objects::privileges::ObjectClass;
-use catalog::objects::{Column, Generated, Table};
 use common::composites::row_type_oids;
 use common::datum::Datum;
 use common::ids::Oid;
-use common::types::{Scalar, SqlType};
 use common::user_types::extensions::Extension;
-use schema::built_in::definitions::INFORMATION_SCHEMA;
 use schema::built_in::definitions::{self, PG_CATALOG};
 use schema::built_in::objects::{self, Listed, ListedIndex};
-use schema::built_in::pg_type;
 use schema::storage_parameters::colocation::ColocationGroups;
 use schema::storage_parameters::shown;
 use schema::{partition_routing, privileges};
 
 use crate::roles::{owner_name, said_acl, shown_acl};
-use crate::rows::pg_catalog::constraints;
-use crate::rows::{FALSE, NONE, NULL, Reading, Row, TRUE, count, int2s, oid, text};
+use crate::rows::pg_catalog::attributes::listed_columns;
+use crate::rows::{FALSE, NONE, NULL, Reading, Row, count, int2s, oid, text};
 use crate::{definition_text, view_text};
 
 /// PostgreSQL's oid of the access method heap.
@@ -59,7 +56,7 @@ pub(crate) fn pg_class(reading: &Reading<'_>) -> Vec<Row> {
     reading.relations().iter().map(|listed| class_row(reading, &groups, listed)).collect()
 }
 
-/// What the server's own schemas and relations were born with, which nobody has to restore.
+/// The initial privileges of built-in schemas and relations, which a dump need not restore.
 pub(crate) fn pg_init_privs(reading: &Reading<'_>) -> Vec<Row> {
     const PG_CLASS: Oid = Oid(1259);
     const PG_NAMESPACE: Oid = Oid(2615);
@@ -178,7 +175,8 @@ fn class_row(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'
     };
     let class = class_of(reading, groups, listed);
     let row_security = reading.catalog.row_security(listed.oid());
-    let is_populated = !matches!(listed, Listed::Table(table) if table.materialized.as_ref().is_some_and(|m| !m.is_populated));
+    let is_populated = !matches!(listed, Listed::Table(table)
+        if table.materialized.as_ref().is_some_and(|m| !m.is_populated));
     let is_temporary =
         reading.catalog.schema(listed.schema()).is_some_and(|schema| schema.owner.is_some());
     vec![
@@ -192,7 +190,8 @@ fn class_row(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'
             Listed::Composite(ty, _) => oid(ty.oid),
             Listed::Index(_) | Listed::Sequence(_) => NONE,
         }, // reltype
-        if let Listed::Table(table) = listed { table.of_type.map_or(NONE, oid) } else { NONE }, // reloftype
+        // reloftype
+        if let Listed::Table(table) = listed { table.of_type.map_or(NONE, oid) } else { NONE },
         oid(owner(reading, listed)),
         class.access_method,
         class.filenode,
@@ -258,7 +257,7 @@ fn partition_bound(reading: &Reading<'_>, table: &Table) -> Datum {
 }
 
 pub(crate) fn pg_partitioned_table(reading: &Reading<'_>) -> Vec<Row> {
-    let divided = reading.catalog.tables().filter(|table| table.is_declaratively_partitioned());
+    let partitioned = reading.catalog.tables().filter(|table| table.is_declaratively_partitioned());
     let row = |table: &std::sync::Arc<Table>| {
         let key = table.partition_key.as_ref()?;
         let default = reading
@@ -279,7 +278,7 @@ pub(crate) fn pg_partitioned_table(reading: &Reading<'_>) -> Vec<Row> {
             int2s(key.columns.iter().copied()),
         ])
     };
-    divided.filter_map(row).collect()
+    partitioned.filter_map(row).collect()
 }
 
 /// `{name=value, …}`; NULL for none.
@@ -288,170 +287,6 @@ fn options(options: &[(String, String)]) -> Datum {
         return NULL;
     }
     Datum::Array(options.iter().map(|(name, value)| text(format!("{name}={value}"))).collect())
-}
-
-pub(crate) fn pg_attribute(reading: &Reading<'_>) -> Vec<Row> {
-    let mut rows = attributes(reading);
-    for row in &mut rows {
-        let (Datum::Oid(relation), Datum::Int2(attnum)) = (&row[0], &row[5]) else { continue };
-        let acl = reading
-            .catalog
-            .privileges(Oid(*relation))
-            .and_then(|privileges| privileges.columns.get(attnum));
-        if let Some(acl) = acl {
-            row.push(shown_acl(reading.catalog, acl));
-        }
-    }
-    rows
-}
-
-/// The columns that pg_attribute lists. Their numbers must have no gaps, so a row id with columns
-/// after it is listed as a dropped column.
-fn listed_columns(table: &Table) -> &[Column] {
-    &table.columns
-        [..table.columns.iter().rposition(|column| !column.hidden).map_or(0, |last| last + 1)]
-}
-
-fn attributes(reading: &Reading<'_>) -> Vec<Row> {
-    let mut rows = Vec::new();
-    for listed in reading.relations() {
-        match &listed {
-            Listed::Index(index) => index_attributes(index, &mut rows),
-            Listed::Table(table) => {
-                for column in listed_columns(table) {
-                    let shape = Attribute {
-                        not_null: column.not_null && !column.dropped && !column.hidden,
-                        has_default: column.default.is_some()
-                            && !column.dropped
-                            && !column.generated.is_some_and(Generated::is_identity),
-                        dropped: column.dropped || column.hidden,
-                        generated: column.generated.filter(|_| !column.dropped),
-                    };
-                    let inheritance = column.inheritance;
-                    let mut row =
-                        attribute(table.oid, &column.name, column.ty, column.attnum, shape);
-                    row[19] = Datum::Bool(!inheritance.is_inherited_only);
-                    row[20] = Datum::Int4(i32::from(inheritance.parents));
-                    if let Some(collation) = column.collation {
-                        row[21] = oid(collation.definition().oid);
-                    }
-                    rows.push(row);
-                }
-            }
-            Listed::View(view) => {
-                for ((at, (name, ty)), attnum) in view.columns.iter().enumerate().zip(1..) {
-                    let shape = Attribute {
-                        not_null: false,
-                        has_default: view.default_of(at).is_some(),
-                        dropped: false,
-                        generated: None,
-                    };
-                    rows.push(attribute(view.oid, name, *ty, attnum, shape));
-                }
-            }
-            Listed::Composite(ty, class) => {
-                let attributes = ty
-                    .rows()
-                    .map(|rows| rows.definition().attributes.as_slice())
-                    .unwrap_or_default();
-                for (column, attnum) in attributes.iter().zip(1..) {
-                    let shape = Attribute {
-                        not_null: false,
-                        has_default: false,
-                        dropped: column.dropped,
-                        generated: None,
-                    };
-                    rows.push(attribute(*class, &column.name, column.ty, attnum, shape));
-                }
-            }
-            Listed::Sequence(sequence) => {
-                for ((name, ty), attnum) in objects::SEQUENCE_COLUMNS.iter().zip(1..) {
-                    let shape = Attribute {
-                        not_null: true,
-                        has_default: false,
-                        dropped: false,
-                        generated: None,
-                    };
-                    rows.push(attribute(sequence.oid, name, (*ty).into(), attnum, shape));
-                }
-            }
-            Listed::System(relation) => {
-                for (column, attnum) in relation.columns.iter().zip(1..) {
-                    let shape = Attribute {
-                        not_null: column.not_null,
-                        has_default: false,
-                        dropped: false,
-                        generated: None,
-                    };
-                    let mut row = attribute(relation.oid, column.name, column.ty, attnum, shape);
-                    if let Some(ty) = column
-                        .listed_as
-                        .and_then(|name| pg_type::all().iter().find(|ty| ty.name == name))
-                    {
-                        row[2] = oid(if column.ty.is_array { ty.array } else { ty.oid });
-                    } else if let Some(domain) = super::types::standard_domain(column.ty)
-                        .filter(|_| relation.schema.oid == INFORMATION_SCHEMA)
-                    {
-                        row[2] = oid(domain);
-                    }
-                    rows.push(row);
-                }
-            }
-        }
-    }
-    rows
-}
-
-fn index_attributes(index: &ListedIndex<'_>, rows: &mut Vec<Row>) {
-    for ((name, ty), position) in index.named_columns().zip(1..) {
-        let shape =
-            Attribute { not_null: false, has_default: false, dropped: false, generated: None };
-        rows.push(attribute(index.oid, &name, ty, position, shape));
-    }
-}
-
-struct Attribute {
-    not_null: bool,
-    has_default: bool,
-    dropped: bool,
-    generated: Option<Generated>,
-}
-
-fn attribute(relation: Oid, name: &str, ty: SqlType, attnum: i16, shape: Attribute) -> Row {
-    let facts = pg_type::by_oid(ty.without_alias().oid());
-    let is_enum = matches!(ty.scalar, Scalar::Enum(_)) && !ty.is_array;
-    vec![
-        oid(relation),
-        if shape.dropped {
-            text(format!("........pg.dropped.{attnum}........"))
-        } else {
-            text(name)
-        },
-        if shape.dropped { NONE } else { oid(ty.oid()) },
-        Datum::Int4(if shape.dropped { 0 } else { -1 }), // attstattarget
-        Datum::Int2(facts.map_or(if is_enum { 4 } else { -1 }, |f| f.len)),
-        Datum::Int2(attnum),
-        Datum::Int4(i32::from(ty.is_array)),
-        Datum::Int4(-1), // attcacheoff
-        Datum::Int4(if ty.alias.is_some() { -1 } else { ty.typmod }),
-        Datum::Bool(facts.map_or(is_enum, |f| f.by_value)),
-        text(facts.map_or("i", |f| f.align)),
-        text(facts.map_or(if is_enum { "p" } else { "x" }, |f| f.storage)),
-        text(""), // attcompression
-        Datum::Bool(shape.not_null),
-        Datum::Bool(shape.has_default),
-        FALSE, // atthasmissing
-        text(match shape.generated {
-            Some(Generated::IdentityAlways) => "a",
-            Some(Generated::IdentityByDefault) => "d",
-            Some(Generated::Stored) | None => "",
-        }),
-        text(if shape.generated == Some(Generated::Stored) { "s" } else { "" }),
-        Datum::Bool(shape.dropped),
-        TRUE,           // attislocal
-        Datum::Int4(0), // attinhcount
-        facts.map_or(NONE, |f| oid(f.collation)),
-    ]
 }
 
 pub(crate) fn pg_inherits(reading: &Reading<'_>) -> Vec<Row> {
@@ -467,109 +302,6 @@ pub(crate) fn pg_inherits(reading: &Reading<'_>) -> Vec<Row> {
     };
     let of_indexes = objects::indexes(reading.catalog).filter_map(of_index);
     reading.catalog.tables().flat_map(of_table).chain(of_indexes).collect()
-}
-
-pub(crate) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
-    let class =
-        |name: &str| definitions::named("pg_catalog", name).map_or(Oid(0), |relation| relation.oid);
-    let (relation, namespace) = (class("pg_class"), class("pg_namespace"));
-    let (types, constraint) = (class("pg_type"), class("pg_constraint"));
-    let constraints = constraints::all(reading.catalog);
-    let triggers = definition_text::TriggerOwner::all(reading.catalog)
-        .flat_map(|owner| owner.triggers.iter().map(|trigger| trigger.oid));
-    let triggers: Vec<Oid> = triggers.collect();
-    let trigger = class("pg_trigger");
-    let policies: Vec<Oid> = reading.catalog.policies().map(|policy| policy.oid).collect();
-    // A comment outlives its object until the object's oid comes to nothing.
-    let there = reading.catalog.comments().filter_map(|comment| {
-        let is_schema = reading.catalog.schema(comment.object).is_some();
-        let is_relation = || objects::by_oid(reading.catalog, comment.object).is_some();
-        let is_type = || reading.catalog.user_type(comment.object).is_some();
-        let of = if is_schema {
-            namespace
-        } else if is_type() {
-            types
-        } else if comment.attnum != objects::KEY_CONSTRAINT && is_relation() {
-            relation
-        } else if triggers.contains(&comment.object) {
-            trigger
-        } else if reading.catalog.routine(comment.object).is_some() {
-            class("pg_proc")
-        } else if policies.contains(&comment.object) {
-            class("pg_policy")
-        } else if reading.catalog.collations().any(|collation| collation.oid == comment.object) {
-            class("pg_collation")
-        } else if reading.system.settings.routines.operator(comment.object).is_some() {
-            class("pg_operator")
-        } else if reading.catalog.casts().any(|cast| cast.oid == comment.object) {
-            class("pg_cast")
-        } else if reading.catalog.extensions().any(|extension| extension.oid == comment.object) {
-            class("pg_extension")
-        } else if let Some(object) =
-            reading.catalog.search_objects().find(|object| object.oid == comment.object)
-        {
-            class(if object.is_dictionary() { "pg_ts_dict" } else { "pg_ts_config" })
-        } else if reading.catalog.statistics().any(|statistics| statistics.oid == comment.object) {
-            class("pg_statistic_ext")
-        } else {
-            constraints.contains(&comment.object).then_some(constraint)?
-        };
-        Some(vec![
-            oid(comment.object),
-            oid(of),
-            Datum::Int4(i32::from(comment.attnum.max(0))),
-            text(&comment.text),
-        ])
-    });
-    there.collect()
-}
-
-pub(crate) fn pg_attrdef(reading: &Reading<'_>) -> Vec<Row> {
-    let mut rows = Vec::new();
-    for table in reading.tables() {
-        for column in table.visible_columns() {
-            if let Some(default) = column
-                .default
-                .as_ref()
-                .filter(|_| !column.generated.is_some_and(Generated::is_identity))
-            {
-                let shown = definition_text::of_table(
-                    reading.system,
-                    table,
-                    default,
-                    Some(column.ty.without_typmod()),
-                    false,
-                )
-                .text;
-                rows.push(vec![
-                    oid(objects::default_oid(table.oid, column.attnum)),
-                    oid(table.oid),
-                    Datum::Int2(column.attnum),
-                    text(shown),
-                ]);
-            }
-        }
-    }
-    for view in reading
-        .catalog
-        .views()
-        .filter(|view| reading.only.is_none_or(|only| only.contains(&view.oid)))
-    {
-        for (at, (_, ty)) in view.columns.iter().enumerate() {
-            if let (Some(default), Ok(attnum)) = (view.default_of(at), i16::try_from(at + 1)) {
-                let shown =
-                    definition_text::expression(reading.system, &[], default, Some(*ty), false)
-                        .text;
-                rows.push(vec![
-                    oid(objects::default_oid(view.oid, attnum)),
-                    oid(view.oid),
-                    Datum::Int2(attnum),
-                    text(shown),
-                ]);
-            }
-        }
-    }
-    rows
 }
 
 pub(crate) fn pg_tables(reading: &Reading<'_>) -> Vec<Row> {
@@ -622,7 +354,7 @@ pub(crate) fn pg_views(reading: &Reading<'_>) -> Vec<Row> {
     system.chain(users).collect()
 }
 
-/// What a view shows is a rule that stands in the place of its rows.
+/// A view's query appears as a rule that replaces its rows.
 pub(crate) fn pg_rewrite(reading: &Reading<'_>) -> Vec<Row> {
     let materialized = reading
         .catalog
@@ -638,7 +370,7 @@ pub(crate) fn pg_rewrite(reading: &Reading<'_>) -> Vec<Row> {
             text("O"),
             Datum::Bool(true),
         ];
-        // The query is told by pg_get_viewdef: here it has no tree of nodes.
+        // pg_get_viewdef returns the query: there is no node tree here.
         of.into_iter().chain([text("<>"), text("<>")]).collect()
     };
     reading.catalog.views().map(|view| view.oid).chain(materialized).map(row).collect()

@@ -28,6 +28,16 @@ fn mode_letter(mode: ArgumentMode) -> &'static str {
     }
 }
 
+fn parallel_letter(routine: &Routine) -> &'static str {
+    routine.options.iter().find_map(|option| option.strip_prefix("PARALLEL ")).map_or("u", |word| {
+        match word {
+            "SAFE" => "s",
+            "RESTRICTED" => "r",
+            _ => "u",
+        }
+    })
+}
+
 /// One row of pg_proc for each.
 pub(crate) fn pg_proc(reading: &Reading<'_>) -> Vec<Row> {
     reading.catalog.routines().map(|routine| row(reading.catalog, routine)).collect()
@@ -93,15 +103,7 @@ fn row(catalog: &CatalogState, routine: &Routine) -> Row {
     };
     let has_outputs = routine.outputs().next().is_some() || variadic != 0;
     let has_names = routine.arguments.iter().any(|argument| argument.name.is_some());
-    let parallel = routine
-        .options
-        .iter()
-        .find_map(|option| option.strip_prefix("PARALLEL "))
-        .map_or("u", |word| match word {
-            "SAFE" => "s",
-            "RESTRICTED" => "r",
-            _ => "u",
-        });
+
     vec![
         oid(routine.oid),
         text(&*routine.name),
@@ -130,7 +132,7 @@ fn row(catalog: &CatalogState, routine: &Routine) -> Row {
             Volatility::Stable => "s",
             Volatility::Volatile => "v",
         }),
-        text(parallel),
+        text(parallel_letter(routine)),
         count(inputs.len()),
         count(inputs.iter().filter(|argument| argument.default.is_some()).count()),
         oid(type_oid(&routine.result)),

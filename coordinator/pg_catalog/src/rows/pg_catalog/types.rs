@@ -31,8 +31,8 @@ pub(crate) fn class_of(method: &str, name: Option<&str>, ty: SqlType) -> Oid {
     named.or_else(|| operator_classes::default_of(method, ty)).map_or(Oid(0), |class| class.oid)
 }
 
-/// Whether an object of the kind that a function's name tells (`pg_collation_is_visible`, `type`,
-/// `function`) has that oid; `None` when not. What exists in pg_catalog is visible.
+/// Whether an object of the kind that a function's name indicates (`pg_collation_is_visible`,
+/// `type`, `function`) has that oid; `None` when not. What exists in pg_catalog is visible.
 pub(crate) fn is_known(kind: &str, wanted: u32) -> Option<bool> {
     let known = match kind {
         "pg_collation_is_visible" => built_in().iter().any(|c| c.definition().oid == Oid(wanted)),
@@ -115,7 +115,6 @@ const TYPE_COLUMNS: usize = 32;
 
 /// Names of the type and of its array.
 fn user_type_rows(reading: &Reading<'_>, ty: &UserType) -> [Row; 2] {
-    let base = list::by_oid(ty.value_type().without_alias().oid());
     let common = list::PgType {
         oid: ty.oid,
         name: "",
@@ -162,39 +161,8 @@ fn user_type_rows(reading: &Reading<'_>, ty: &UserType) -> [Row; 2] {
             ..*list::by_oid(like.oid()).unwrap_or(&common)
         });
     }
-    if let Some(domain) = ty.domain() {
-        let facts = base.unwrap_or(&common);
-        let [_, _, output, _, send, ..] = facts.functions;
-        // domain_in, domain_recv
-        let functions = [0, 2597, output, 2598, send, 0, 0, facts.functions[7]];
-        let row = list::PgType {
-            oid: ty.oid,
-            kind: "d",
-            preferred: false,
-            element: Oid(0),
-            array: ty.array_oid,
-            functions,
-            ..*facts
-        };
-        own = type_row(&list::PgType {
-            collation: domain
-                .alias
-                .and_then(|alias| alias.definition().collation)
-                .map_or(row.collation, |of| of.definition().oid),
-            ..row
-        });
-        own[25] = oid(domain.base.oid());
-        own[26] = Datum::Int4(domain.base.typmod);
-        own[27] = Datum::Int4(i32::from(domain.base.is_array));
-        own[24] = Datum::Bool(domain.not_null);
-        let shown = |stored: &str| {
-            text(
-                definition_text::expression(reading.system, &[], stored, Some(domain.base), false)
-                    .text,
-            )
-        };
-        // typdefaultbin, typdefault
-        own.extend(std::iter::repeat_n(domain.default.as_deref().map_or(NULL, shown), 2));
+    if let Some(row) = domain_row(reading, ty, &common) {
+        own = row;
     }
     let mut array = type_row(&array_type(ty, &common));
     own[1] = text(ty.name.as_str());
@@ -210,6 +178,43 @@ fn user_type_rows(reading: &Reading<'_>, ty: &UserType) -> [Row; 2] {
     own.resize(TYPE_COLUMNS - 1, NULL);
     own.push(said_acl(reading.catalog, ObjectClass::Type, ty.oid));
     [own, array]
+}
+
+/// The row of a domain, which takes most from its base type; `None` for other types.
+fn domain_row(reading: &Reading<'_>, ty: &UserType, common: &list::PgType) -> Option<Row> {
+    let domain = ty.domain()?;
+    let base = list::by_oid(ty.value_type().without_alias().oid()).unwrap_or(common);
+    let [_, _, output, _, send, ..] = base.functions;
+    // domain_in, domain_recv
+    let functions = [0, 2597, output, 2598, send, 0, 0, base.functions[7]];
+    let row = list::PgType {
+        oid: ty.oid,
+        kind: "d",
+        preferred: false,
+        element: Oid(0),
+        array: ty.array_oid,
+        functions,
+        ..*base
+    };
+    let mut own = type_row(&list::PgType {
+        collation: domain
+            .alias
+            .and_then(|alias| alias.definition().collation)
+            .map_or(row.collation, |of| of.definition().oid),
+        ..row
+    });
+    own[25] = oid(domain.base.oid());
+    own[26] = Datum::Int4(domain.base.typmod);
+    own[27] = Datum::Int4(i32::from(domain.base.is_array));
+    own[24] = Datum::Bool(domain.not_null);
+    let shown = |stored: &str| {
+        text(
+            definition_text::expression(reading.system, &[], stored, Some(domain.base), false).text,
+        )
+    };
+    // typdefaultbin, typdefault
+    own.extend(std::iter::repeat_n(domain.default.as_deref().map_or(NULL, shown), 2));
+    Some(own)
 }
 
 /// The type of a type's arrays.
@@ -303,7 +308,7 @@ pub(crate) fn pg_range(reading: &Reading<'_>) -> Vec<Row> {
         let UserTypeKind::Range(of) = ty.kind else { return None };
         let (subtype, multirange) = (of.definition().element, of.definition().multirange.oid);
         let usual =
-            list::by_oid(subtype.without_alias().oid()).map_or(Oid(0), |facts| facts.collation);
+            list::by_oid(subtype.without_alias().oid()).map_or(Oid(0), |pg_type| pg_type.collation);
         let collation =
             of.definition().collation.map_or(usual, |collation| collation.definition().oid);
         let class = class_of("btree", None, subtype);

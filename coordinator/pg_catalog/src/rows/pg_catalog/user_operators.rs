@@ -1,4 +1,4 @@
-//! Operators and casts that users made.
+//! User-defined operators and casts.
 
 use catalog::objects::operators::{Cast, CastContext, CastMethod, Operator};
 use catalog::state::CatalogState;

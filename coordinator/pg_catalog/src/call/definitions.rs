@@ -1,0 +1,188 @@
+//! The `pg_get_*` functions that return the definition of an object as SQL text.
+
+use catalog::objects::{Check, Enforcement, ForeignKey, Table, UniqueConstraint};
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::Oid;
+use common::types::SqlType;
+use common::user_types::DomainCheck;
+use schema::built_in;
+
+use super::{Arguments, exists, index, text};
+use crate::context::SystemContext;
+use crate::{definition_text, routine_text, view_text};
+
+/// An expression of a relation, which the catalog shows as SQL text.
+pub(super) fn stored_expression(
+    system: &SystemContext,
+    args: &Arguments<'_>,
+) -> Result<Datum, Report> {
+    let Datum::Text(stored) = args.value(0) else { return Ok(args.value(0).clone()) };
+    Ok(Datum::Text(match system.catalog.table(Oid(args.oid(1)?)) {
+        Some(table) => {
+            definition_text::of_table(system, &table, stored, None, args.is_true(2)).text
+        }
+        None => definition_text::with_names(system, stored),
+    }))
+}
+
+pub(super) fn index_definition(
+    system: &SystemContext,
+    args: &Arguments<'_>,
+) -> Result<Datum, Report> {
+    let Some(index) = index(system, args.oid(0)?) else { return Ok(Datum::Null) };
+    let number = if args.len() > 1 { args.int4(1)? } else { 0 };
+    if number == 0 {
+        let qualify = !args.is_true(2) || system.is_relation_visible(index.table.oid) != Some(true);
+        return Ok(Datum::Text(definition_text::index(system, &index, qualify, args.is_true(2))));
+    }
+    // PostgreSQL answers an empty text for a column that the index has not.
+    Ok(Datum::Text(
+        definition_text::index_column(system, &index, number, args.is_true(2)).unwrap_or_default(),
+    ))
+}
+
+pub(super) fn view_definition(
+    system: &SystemContext,
+    args: &Arguments<'_>,
+) -> Result<Datum, Report> {
+    let Some(oid) = exists(system, args)? else { return Ok(Datum::Null) };
+    // Instead of the flag there may be the column at which lines end.
+    let pretty = matches!(args.value(1), Datum::Bool(true) | Datum::Int4(_));
+    if let Some(materialized) =
+        system.catalog.table(oid).and_then(|table| table.materialized.clone())
+    {
+        let columns = system
+            .catalog
+            .table(oid)
+            .map(|table| view_text::column_names(&table))
+            .unwrap_or_default();
+        return Ok(Datum::Text(view_text::definition(
+            system,
+            &materialized.query,
+            &columns,
+            pretty,
+        )));
+    }
+    Ok(text(system.catalog.view(oid).map(|view| view_text::of_view(system, &view, pretty))))
+}
+
+/// A constraint by oid.
+enum Constraint<'a> {
+    Check(&'a Table, &'a Check),
+    Unique(&'a Table, &'a UniqueConstraint),
+    Foreign(&'a Table, &'a ForeignKey),
+}
+
+fn constraint(system: &SystemContext, oid: Oid) -> Option<Constraint<'_>> {
+    system.catalog.tables_mentioning(oid).find_map(|table| {
+        let check =
+            table.checks.iter().find(|c| c.oid == oid).map(|check| Constraint::Check(table, check));
+        let foreign = || {
+            table
+                .foreign_keys
+                .iter()
+                .find(|key| key.oid == oid)
+                .map(|key| Constraint::Foreign(table, key))
+        };
+        check
+            .or_else(|| {
+                table.uniques.iter().find(|u| u.oid == oid).map(|u| Constraint::Unique(table, u))
+            })
+            .or_else(foreign)
+    })
+}
+
+/// A domain's condition, with the type of the values that it is of.
+fn domain_check(system: &SystemContext, oid: Oid) -> Option<(SqlType, &DomainCheck)> {
+    let mut domains = system.catalog.all_user_types().filter_map(|ty| ty.domain());
+    domains.find_map(|domain| {
+        Some((domain.base, domain.checks.iter().find(|check| check.oid == oid)?))
+    })
+}
+
+pub(super) fn constraint_definition(
+    system: &SystemContext,
+    args: &Arguments<'_>,
+) -> Result<Datum, Report> {
+    Ok(match constraint(system, Oid(args.oid(0)?)) {
+        Some(Constraint::Check(table, check)) => {
+            let mut condition =
+                definition_text::table_check(system, table, &check.expression, args.is_true(1));
+            condition.push_str(if check.no_inherit { " NO INHERIT" } else { "" });
+            Datum::Text(if check.not_valid { format!("{condition} NOT VALID") } else { condition })
+        }
+        Some(Constraint::Unique(table, unique)) => {
+            let index = if let Enforcement::Index(oid) = unique.enforced_by {
+                system.catalog.index(oid)
+            } else {
+                None
+            };
+            let mut text = match index.as_deref().filter(|_| unique.is_exclusion()) {
+                Some(index) => definition_text::exclusion(
+                    system,
+                    table,
+                    index,
+                    &unique.operators,
+                    args.is_true(1),
+                ),
+                None => definition_text::unique(
+                    table,
+                    unique.is_primary,
+                    &unique.columns,
+                    index.as_deref(),
+                ),
+            };
+            if let Some(timing) = table.timing_of(unique) {
+                text.push_str(if timing.initially_deferred {
+                    " DEFERRABLE INITIALLY DEFERRED"
+                } else {
+                    " DEFERRABLE"
+                });
+            }
+            Datum::Text(text)
+        }
+        Some(Constraint::Foreign(table, key)) => {
+            text(definition_text::foreign_key(system, table, key))
+        }
+        None => {
+            let found = domain_check(system, Oid(args.oid(0)?));
+            text(found.map(|(ty, check)| {
+                definition_text::domain_check(system, ty, &check.expression, args.is_true(1))
+            }))
+        }
+    })
+}
+
+pub(super) fn trigger_definition(
+    system: &SystemContext,
+    args: &Arguments<'_>,
+) -> Result<Datum, Report> {
+    let wanted = Oid(args.oid(0)?);
+    let found = definition_text::TriggerOwner::all(&system.catalog).find_map(|owner| {
+        owner.triggers.iter().find(|trigger| trigger.oid == wanted).map(|trigger| (owner, trigger))
+    });
+    Ok(text(found.map(|(owner, trigger)| {
+        definition_text::trigger(system, &owner, trigger, args.is_true(1))
+    })))
+}
+
+/// A part of a function's definition, or all of it.
+pub(super) fn about_function(system: &SystemContext, name: &str, oid: Oid) -> Option<String> {
+    let of_user = system.catalog.routine(oid);
+    match (name, of_user) {
+        ("pg_get_function_arguments", Some(routine)) => {
+            Some(routine_text::arguments(system, routine, true))
+        }
+        ("pg_get_function_identity_arguments", Some(routine)) => {
+            Some(routine_text::arguments(system, routine, false))
+        }
+        ("pg_get_function_arguments" | "pg_get_function_identity_arguments", None) => {
+            built_in::functions::arguments(oid)
+        }
+        ("pg_get_function_result", Some(routine)) => routine_text::result(system, routine),
+        ("pg_get_function_result", None) => built_in::functions::result(oid),
+        ("pg_get_functiondef", Some(routine)) => Some(routine_text::definition(system, routine)),
+        _ => None,
+    }
+}
