@@ -1,4 +1,4 @@
-//! Why a backup, a restore or a check does not succeed.
+//! Errors of backups, restores and verification.
 
 use std::error::Error;
 

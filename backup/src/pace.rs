@@ -1,4 +1,4 @@
-//! How fast a backup or a restore may go, and how far it is.
+//! The rate limit and the progress of a backup or a restore.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -131,7 +131,7 @@ fn objects_at(
             .try_fold(state_of(&before.image.objects)?, |state, revision| revision.apply(&state))?,
         None => state_of(&last.image.objects)?,
     };
-    // Of each sequence the first stand that was noted after the snapshot.
+    // For each sequence, the first state recorded after the snapshot.
     let sequence_states: HashMap<_, _> = last
         .image
         .sequence_states
@@ -149,15 +149,15 @@ struct Batch {
     bytes: usize,
 }
 
-/// Answers the place behind its rows.
+/// Writes a batch, and returns its relation and the first key after its rows.
 async fn write(
     cluster: &Cluster,
     pace: &Pace,
     Batch { relation, rows, bytes }: Batch,
 ) -> Result<(RelationId, Bytes)> {
-    let behind = rows.last().map(|(key, _)| [key, &[0][..]].concat()).unwrap_or_default();
+    let next_key = rows.last().map(|(key, _)| [key, &[0][..]].concat()).unwrap_or_default();
     pace.pay(bytes as u64).await;
-    cluster.call(&Request::Write { relation, rows }).await.map(|_| (relation, behind.into()))
+    cluster.call(&Request::Write { relation, rows }).await.map(|_| (relation, next_key.into()))
 }
 
 /// Where rows come from.

@@ -1,5 +1,5 @@
-//! The clients of `bench/hot_spots`: reads of `items` by key, through one given node or through
-//! each key's leader.
+//! The clients of `bench/run hot-spots/routing`: reads of `items` by key, through one given node or
+//! through each key's leader.
 //!
 //! Arguments: a connection string, `fixed` or `routed`, the number of rows, of clients, and of
 //! seconds. It prints the reads a second, and the calls between nodes for each read as EXPLAIN
@@ -33,11 +33,11 @@ async fn client(
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Failure> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [config, way, rows, clients, seconds] = arguments.as_slice() else {
+    let [config, mode, rows, clients, seconds] = arguments.as_slice() else {
         return Err("five arguments are needed".into());
     };
     let (is_routed, rows, clients, seconds): (_, u32, u32, u32) =
-        (way == "routed", rows.parse()?, clients.parse()?, seconds.parse()?);
+        (mode == "routed", rows.parse()?, clients.parse()?, seconds.parse()?);
     let (id, end) = (
         |number: u32| number.wrapping_mul(2_654_435_761) % rows + 1,
         Instant::now() + Duration::from_secs(seconds.into()),

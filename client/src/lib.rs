@@ -5,7 +5,8 @@
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let config = "host=127.0.0.1 port=5431 user=postgres".parse()?;
 //! let mut router = partita_client::Router::connect(config, tokio_postgres::NoTls).await?;
-//! let row = router.client("cars", &["7"]).await?.query_one("SELECT color FROM cars WHERE id = $1", &[&7_i64]).await?;
+//! let client = router.client("cars", &["7"]).await?;
+//! let row = client.query_one("SELECT color FROM cars WHERE id = $1", &[&7_i64]).await?;
 //! # Ok(())
 //! # }
 //! ```

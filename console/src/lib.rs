@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //!
-//! - The console has no rights of its own. A login opens a SQL session, under the rules of
+//! - The console has no privileges of its own. A login opens a SQL session, under the rules of
 //!   authentication for the browser's address, and every figure is read through it. The page names
 //!   one of the fixed queries; it never sends SQL.
 //! - The session's token travels in a header and not in a cookie, so no other page can use it.
@@ -34,7 +34,7 @@ pub struct Peer {
     pub is_encrypted: bool,
 }
 
-/// The process behind the port.
+/// The process that the port serves.
 #[async_trait]
 pub trait Node: Send + Sync {
     /// In the OpenMetrics text format.

@@ -1,4 +1,4 @@
-//! Accepts HTTP connections. The first byte tells whether one uses TLS.
+//! Accepts HTTP connections. The first byte shows whether one uses TLS.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use crate::{Node, Peer};
 const CONNECTIONS_MAX: usize = 512;
 /// A client has this long for its handshake, and for the head of each request.
 const HEAD_TIME: Duration = Duration::from_secs(10);
-/// No connection lasts longer, so that one which does not read its answers keeps no place for ever.
+/// No connection lasts longer, so that one which does not read its answers cannot hold a slot for
+/// ever.
 const CONNECTION_TIME: Duration = Duration::from_secs(3_600);
 /// After an error of accepting, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

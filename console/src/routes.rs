@@ -1,4 +1,4 @@
-//! What each path answers, and which requests are refused.
+//! HTTP routes, and the checks that refuse a request.
 
 use std::net::IpAddr;
 use std::sync::Arc;

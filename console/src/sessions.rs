@@ -1,4 +1,4 @@
-//! Who is logged in: one SQL session for each token. Passwords are not kept.
+//! Login sessions: one SQL session for each token. Passwords are not kept.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio_postgres::{Client, Config, NoTls};
 const SESSIONS_MAX: usize = 64;
 /// An open page asks every few seconds.
 const IDLE_TIME: Duration = Duration::from_secs(600);
-/// No object of a user can take the place of one that the queries name, and no query outlasts its
+/// No user-defined object can hide one that the queries name, and no query outlasts its
 /// request.
 const OPTIONS: &str =
     "-c search_path=pg_catalog -c statement_timeout=30s -c idle_session_timeout=0";

@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use serde::Deserialize;
 
-/// What stands under the whole program's help.
+/// The text at the end of the top-level help.
 const MORE_HELP: &str = "\
 A tour with three nodes, an example table and the console:
   partita demo
@@ -36,7 +36,8 @@ Without --cluster-tls, whoever reaches an --rpc address can read and change ever
 
 /// A PostgreSQL-compatible distributed SQL database. Without a command: `start`.
 #[derive(Debug, Parser)]
-#[command(name = "partita", bin_name = "partita", version, args_conflicts_with_subcommands = true, after_help = MORE_HELP)]
+#[command(name = "partita", bin_name = "partita", version)]
+#[command(args_conflicts_with_subcommands = true, after_help = MORE_HELP)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
@@ -217,7 +218,7 @@ pub(crate) struct ClusterArguments {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct CommonArguments {
-    /// A file of settings (TOML); arguments and the environment come before it.
+    /// A file of settings (TOML); arguments and the environment override it.
     #[arg(long, env = "PARTITA_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// What to log, as in `info,worker=debug` [default: info].

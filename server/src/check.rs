@@ -19,7 +19,7 @@ pub(crate) fn run(path: &Path) -> Result<(), ServerError> {
         .flatten()
         .map(|entry| entry.path())
         .collect();
-    // Replicas take the place of the parts that a node began with.
+    // Replicas replace the parts that a node began with.
     let is_expected = |name, kinds: &[Kind]| {
         data.part(name).exists() || (kinds.contains(&data.kind()) && !data.part(REPLICAS).exists())
     };
@@ -57,7 +57,7 @@ pub(crate) fn run(path: &Path) -> Result<(), ServerError> {
     for (part, faults) in &parts {
         let intact = faults.is_empty().then_some("ok");
         for line in faults.iter().map(String::as_str).chain(intact) {
-            // The exit code has the verdict, whether or not anybody reads this.
+            // The exit code carries the result, whether or not this is read.
             _ = writeln!(out, "{}: {line}", part.display());
         }
     }

@@ -1,4 +1,4 @@
-//! Settings: defaults, under the file, under the environment, under the command line.
+//! Settings, in rising precedence: defaults, the file, the environment, the command line.
 
 use catalog::objects::ClusterSettings;
 use common::ids::WorkerId;
@@ -494,8 +494,7 @@ mod tests {
         file
     }
 
-    /// The example as it stands, and with every key switched on: a line `# key = value` is one that
-    /// can be.
+    /// The example unchanged, and with every line `# key = value` uncommented.
     #[test]
     fn the_example_has_every_key_and_says_the_defaults() {
         let untouched = File::parse(EXAMPLE).unwrap();
@@ -544,22 +543,22 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told_in_one_line() {
+    fn mistakes_are_reported_in_one_line() {
         let unknown = file("listen = \"x\"\n\nlisten_on = 1\n");
-        let told = load(&["--config", unknown.path().to_str().unwrap()]).unwrap_err().to_string();
+        let error = load(&["--config", unknown.path().to_str().unwrap()]).unwrap_err().to_string();
         assert!(
-            told.contains("line 3: unknown field `listen_on`") && !told.contains('\n'),
-            "{told}"
+            error.contains("line 3: unknown field `listen_on`") && !error.contains('\n'),
+            "{error}"
         );
         let wrong = file("workers = \"two\"\n");
-        let told = load(&["--config", wrong.path().to_str().unwrap()]).unwrap_err().to_string();
-        assert!(told.contains("line 1: invalid type"), "{told}");
-        let told = load(&["--config", "/nowhere/partita.toml"]).unwrap_err().to_string();
+        let error = load(&["--config", wrong.path().to_str().unwrap()]).unwrap_err().to_string();
+        assert!(error.contains("line 1: invalid type"), "{error}");
+        let error = load(&["--config", "/nowhere/partita.toml"]).unwrap_err().to_string();
         assert!(
-            told.starts_with("cannot read configuration file /nowhere/partita.toml: "),
-            "{told}"
+            error.starts_with("cannot read configuration file /nowhere/partita.toml: "),
+            "{error}"
         );
-        let told = load(&["--workers", "0"]).unwrap_err().to_string();
-        assert_eq!(told, "workers must be between 1 and 64, not 0");
+        let error = load(&["--workers", "0"]).unwrap_err().to_string();
+        assert_eq!(error, "workers must be between 1 and 64, not 0");
     }
 }

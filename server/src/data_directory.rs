@@ -1,5 +1,5 @@
-//! Whose directory this is: a file names the format and the kind of node, and a lock on that file
-//! keeps other processes out.
+//! The data directory and its ownership: a file names the format and the kind of node, and a lock
+//! on that file keeps other processes out.
 //!
 //! The file is the line `partita KIND FORMAT`, and from the first complete start on the line
 //! `complete`: then a missing part is lost, not new.
@@ -74,7 +74,7 @@ impl Kind {
     }
 }
 
-/// A claimed data directory; released when it is dropped, or the process ends in any way.
+/// A claimed data directory; released when it is dropped, or the process ends for any reason.
 #[derive(Debug)]
 pub(crate) struct DataDirectory {
     path: PathBuf,
@@ -107,8 +107,8 @@ impl DataDirectory {
         let has_parts = has_parts(path).map_err(failed)?;
         let is_complete = match kind.takes(&found) {
             Some(is_complete) => is_complete,
-            // New, or a crash came between the making and the writing: nothing else was written
-            // then.
+            // New, or a crash came between creating the file and writing it: nothing else was
+            // written then.
             None if found.is_empty() && !has_parts => false,
             None => return Err(other_mark(path, &found, kind)),
         };
@@ -118,7 +118,11 @@ impl DataDirectory {
             directory.write_mark(&format!("{current:\n<width$}", width = found.len()))?;
         }
         if let Err(error) = std::fs::set_permissions(path, Permissions::from_mode(MODE)) {
-            tracing::warn!(path = %path.display(), %error, "other users of this machine may be able to read the data directory");
+            tracing::warn!(
+                path = %path.display(),
+                %error,
+                "other users of this machine may be able to read the data directory"
+            );
         }
         Ok(directory)
     }
@@ -266,8 +270,8 @@ mod tests {
         ));
         drop(claimed);
         DataDirectory::claim(&path, Kind::Start).unwrap();
-        let told = DataDirectory::claim(&path, Kind::Worker).unwrap_err().to_string();
-        assert!(told.ends_with("says \"partita start 5\", not \"partita worker 5\""), "{told}");
+        let error = DataDirectory::claim(&path, Kind::Worker).unwrap_err().to_string();
+        assert!(error.ends_with("says \"partita start 5\", not \"partita worker 5\""), "{error}");
     }
 
     #[test]

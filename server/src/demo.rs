@@ -225,7 +225,8 @@ impl Demo {
         self.running.send_modify(|ports| ports.push(sql));
         let waits = if answer.is_err() { " (it waits for a majority)" } else { "" };
         show(&format!(
-            "Node {worker}: psql -h 127.0.0.1 -p {sql} -U postgres    console: http://127.0.0.1:{http}/{waits}\n"
+            "Node {worker}: psql -h 127.0.0.1 -p {sql} -U postgres    console: \
+             http://127.0.0.1:{http}/{waits}\n"
         ))
     }
 

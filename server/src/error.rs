@@ -1,4 +1,4 @@
-//! Why a process does not start, in one line.
+//! Startup errors, each reported in one line.
 
 use std::io;
 use std::path::PathBuf;
@@ -30,11 +30,18 @@ pub(crate) enum ServerError {
     DataIo { path: PathBuf, cause: io::Error },
     #[error("data directory {} has other files in it, and none of Partita's", path.display())]
     DataForeign { path: PathBuf },
-    #[error("data directory {} is of another kind or version, or damaged: its file PARTITA says \"{found}\", not \"{expected}\"", path.display())]
+    #[error(
+        "data directory {} is of another kind or version, or damaged: its file PARTITA says \
+         \"{found}\", not \"{expected}\"",
+        path.display()
+    )]
     DataFormat { path: PathBuf, found: String, expected: String },
     #[error("data directory {} is in use by another process", path.display())]
     DataInUse { path: PathBuf },
-    #[error("data directory {} has {found} workers, and cannot be started with {asked}", path.display())]
+    #[error(
+        "data directory {} has {found} workers, and cannot be started with {asked}",
+        path.display()
+    )]
     TooFewWorkers { path: PathBuf, found: u32, asked: u32 },
     #[error("{} is missing or empty, but this data directory has had it", path.display())]
     PartMissing { path: PathBuf },

@@ -1,4 +1,4 @@
-//! Ports, and the addresses that are told to others.
+//! Ports, and the addresses that are advertised to other nodes.
 
 pub(crate) mod certs;
 pub(crate) mod clients;
@@ -14,20 +14,20 @@ use tokio::net::TcpListener;
 use crate::error::ServerError;
 
 /// A bound port and where it really is.
-pub(crate) struct Bound {
+pub(crate) struct BoundPort {
     pub(crate) listener: TcpListener,
     pub(crate) address: SocketAddr,
 }
 
 /// Takes a port before anything on disk is touched.
-pub(crate) async fn bind(address: &str) -> Result<Bound, ServerError> {
+pub(crate) async fn bind(address: &str) -> Result<BoundPort, ServerError> {
     let failed = |cause| ServerError::Listen { address: address.to_owned(), cause };
     let listener = TcpListener::bind(address).await.map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
-    Ok(Bound { listener, address })
+    Ok(BoundPort { listener, address })
 }
 
-/// The address that other nodes are told.
+/// The address advertised to other nodes.
 pub(crate) fn advertised(bound: SocketAddr, wish: Option<&str>) -> Result<String, ServerError> {
     match wish {
         Some(wish) if has_port(wish) => Ok(wish.to_owned()),
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_others_are_told() {
+    fn advertised_addresses() {
         let bound: SocketAddr = "10.0.0.1:7401".parse().unwrap();
         let everywhere: SocketAddr = "0.0.0.0:7401".parse().unwrap();
         assert_eq!(advertised(bound, None).unwrap(), "10.0.0.1:7401");

@@ -11,8 +11,8 @@
 //! - [`nodes`]: what each kind of process consists of, how it starts and how it stops.
 //!
 //! Invariants: a process that cannot start says why in one line on stderr and ends with 1; one that
-//! is told to stop (SIGINT, SIGTERM) closes its storage cleanly and ends with 0. The first line on
-//! stdout says that it is ready, and where.
+//! is signalled to stop (SIGINT, SIGTERM) closes its storage cleanly and ends with 0. The first
+//! line on stdout says that it is ready, and where.
 
 mod arguments;
 mod check;
@@ -52,6 +52,9 @@ const STACK_BYTES: usize = 64 << 20;
 const IDLE_THREAD_TIME: Duration = Duration::from_millis(20);
 
 fn main() -> ExitCode {
+    if cfg!(debug_assertions) {
+        common::fail_point::arm_from_environment();
+    }
     match run(Arguments::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(ServerError::Unhealthy) => ExitCode::from(2),
@@ -99,7 +102,11 @@ fn prepare_process() {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        tracing::warn!(%error, limit = limit.current, "the limit of open files could not be raised");
+        tracing::warn!(
+            %error,
+            limit = limit.current,
+            "the limit of open files could not be raised"
+        );
     }
 }
 

@@ -1,4 +1,4 @@
-//! What each kind of process consists of.
+//! Assembles each kind of process from its components.
 //!
 //! All start in the same order: bind the ports, claim the data directory, open what is on disk, say
 //! that it is ready; and stop in the opposite one: no new clients, then the storage, then what all
@@ -33,8 +33,8 @@ fn storage_memory(memory_bytes: usize) -> usize {
     memory_bytes / 8 * 3
 }
 
-/// Gives the statements of this process what the storage leaves of its memory, and a place to spill
-/// to.
+/// Gives the statements of this process what the storage leaves of its memory, and a directory to
+/// spill to.
 fn limit_statements(
     memory_bytes: usize,
     storage_bytes: usize,
@@ -77,7 +77,7 @@ async fn unless_failed(
     serving.await.and(Err(ServerError::part("cannot stay in the cluster")(reason)))
 }
 
-/// Waits for the end of a task that serves clients: it comes when the process is told to stop, and
+/// Waits for the end of a task that serves clients: it comes when the process is asked to stop, and
 /// within a limit then. An end before that is an error, and stops the rest.
 async fn served<T>(
     stop: &CancellationToken,

@@ -1,4 +1,4 @@
-//! The operating system's wish that the process end.
+//! Termination signals.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -11,12 +11,12 @@ pub(crate) fn watch(stop: CancellationToken) -> Result<(), ServerError> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(ServerError::Runtime)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(ServerError::Runtime)?;
     common::tasks::spawn("signals", async move {
-        for already_told in [false, true] {
+        for already_signalled in [false, true] {
             tokio::select! {
                 _ = interrupt.recv() => {}
                 _ = terminate.recv() => {}
             }
-            if already_told {
+            if already_signalled {
                 eprintln!("partita: stopped at once, at the second signal");
                 std::process::exit(1);
             }

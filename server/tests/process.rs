@@ -1,4 +1,4 @@
-//! The process from outside: what it prints, when it ends, and with what.
+//! Tests of the process from outside: its output, when it exits, and its exit code.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::io::{BufRead, BufReader, Read};
@@ -18,12 +18,12 @@ fn partita(arguments: &[&str]) -> Command {
 }
 
 /// A running process and its ready line.
-struct Running {
+struct ServerProcess {
     child: Child,
     ready: String,
 }
 
-impl Running {
+impl ServerProcess {
     fn start(arguments: &[&str]) -> Self {
         let mut child =
             partita(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -50,7 +50,7 @@ impl Running {
     }
 
     /// What follows `is ready: `.
-    fn told(&self) -> &str {
+    fn ready_text(&self) -> &str {
         self.ready.split_once("is ready: ").unwrap().1.trim_end()
     }
 
@@ -68,7 +68,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for ServerProcess {
     fn drop(&mut self) {
         _ = self.child.kill();
         _ = self.child.wait();
@@ -107,7 +107,7 @@ fn start_gets_ready_and_stops_and_starts_again() {
     let root = tempfile::tempdir().unwrap();
     let data = root.path().join("data");
     for (signal, workers) in [("-TERM", "1"), ("-INT", "2")] {
-        let running = Running::start(&[
+        let running = ServerProcess::start(&[
             "--data",
             text(&data),
             "--listen",
@@ -116,7 +116,7 @@ fn start_gets_ready_and_stops_and_starts_again() {
             workers,
         ]);
         let port = running
-            .told()
+            .ready_text()
             .strip_prefix("psql -h 127.0.0.1 -p ")
             .unwrap()
             .strip_suffix(" -U postgres")
@@ -125,12 +125,13 @@ fn start_gets_ready_and_stops_and_starts_again() {
         running.stop(signal);
     }
     // The workers that are there are started without being asked for, and none is left out.
-    Running::start(&["start", "--data", text(&data), "--listen", "127.0.0.1:0"]).stop("-TERM");
+    ServerProcess::start(&["start", "--data", text(&data), "--listen", "127.0.0.1:0"])
+        .stop("-TERM");
     assert!(data.join("worker-2").is_dir());
-    let told =
+    let message =
         refused(&["start", "--data", text(&data), "--listen", "127.0.0.1:0", "--workers", "1"]);
     assert_eq!(
-        told,
+        message,
         format!(
             "partita: data directory {} has 2 workers, and cannot be started with 1",
             text(&data)
@@ -139,33 +140,33 @@ fn start_gets_ready_and_stops_and_starts_again() {
 }
 
 #[test]
-fn a_busy_port_is_told_and_nothing_is_made() {
+fn a_busy_port_is_reported_and_nothing_is_made() {
     let root = tempfile::tempdir().unwrap();
     let data = root.path().join("data");
     let busy = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = busy.local_addr().unwrap().to_string();
-    let told = refused(&["--data", text(&data), "--listen", &address]);
-    assert_eq!(told, format!("partita: cannot listen on {address}: address already in use"));
+    let message = refused(&["--data", text(&data), "--listen", &address]);
+    assert_eq!(message, format!("partita: cannot listen on {address}: address already in use"));
     assert!(!data.exists());
-    let told = refused(&["catalog", "--data", text(&data), "--rpc", &address]);
-    assert_eq!(told, format!("partita: cannot listen on {address}: address already in use"));
+    let message = refused(&["catalog", "--data", text(&data), "--rpc", &address]);
+    assert_eq!(message, format!("partita: cannot listen on {address}: address already in use"));
 }
 
 #[test]
-fn a_data_directory_that_cannot_be_used_is_told() {
+fn a_data_directory_that_cannot_be_used_is_reported() {
     let root = tempfile::tempdir().unwrap();
     let data = root.path().join("data");
     let listen = ["--listen", "127.0.0.1:0"];
     let with = |data: &Path| refused(&[&["--data", text(data)], listen.as_slice()].concat());
 
-    let running = Running::start(&[&["--data", text(&data)], listen.as_slice()].concat());
+    let running = ServerProcess::start(&[&["--data", text(&data)], listen.as_slice()].concat());
     assert_eq!(
         with(&data),
         format!("partita: data directory {} is in use by another process", text(&data))
     );
     running.stop("-TERM");
-    let told = refused(&["catalog", "--data", text(&data), "--rpc", "127.0.0.1:0"]);
-    assert!(told.contains("says \"partita start 5\", not \"partita catalog 5\""), "{told}");
+    let message = refused(&["catalog", "--data", text(&data), "--rpc", "127.0.0.1:0"]);
+    assert!(message.contains("says \"partita start 5\", not \"partita catalog 5\""), "{message}");
 
     let foreign = root.path().join("foreign");
     std::fs::create_dir(&foreign).unwrap();
@@ -186,20 +187,23 @@ fn a_data_directory_that_cannot_be_used_is_told() {
 }
 
 #[test]
-fn a_bad_configuration_is_told() {
+fn a_bad_configuration_is_reported() {
     let root = tempfile::tempdir().unwrap();
     let file = root.path().join("partita.toml");
     std::fs::write(&file, "port = 5432\n").unwrap();
-    let told = refused(&["--config", text(&file)]);
-    assert!(told.contains("line 1: unknown field `port`"), "{told}");
-    let told = refused(&["--log", "worker=loud", "--data", text(root.path())]);
-    assert!(told.starts_with("partita: \"worker=loud\" is no log filter: "), "{told}");
-    let told = refused(&["worker", "--rpc", "0.0.0.0:0", "--data", text(root.path())]);
-    assert!(told.contains("give the one where they reach this node with --advertise"), "{told}");
-    let told = refused(&["worker", "--join", "nowhere", "--data", text(&root.path().join("w"))]);
+    let message = refused(&["--config", text(&file)]);
+    assert!(message.contains("line 1: unknown field `port`"), "{message}");
+    let message = refused(&["--log", "worker=loud", "--data", text(root.path())]);
+    assert!(message.starts_with("partita: \"worker=loud\" is no log filter: "), "{message}");
+    let message = refused(&["worker", "--rpc", "0.0.0.0:0", "--data", text(root.path())]);
     assert!(
-        told.starts_with("partita: cannot open the worker: address \"nowhere\" is not valid"),
-        "{told}"
+        message.contains("give the one where they reach this node with --advertise"),
+        "{message}"
+    );
+    let message = refused(&["worker", "--join", "nowhere", "--data", text(&root.path().join("w"))]);
+    assert!(
+        message.starts_with("partita: cannot open the worker: address \"nowhere\" is not valid"),
+        "{message}"
     );
 }
 
@@ -208,10 +212,10 @@ fn a_cluster_of_processes_comes_up_in_any_order_and_goes() {
     let root = tempfile::tempdir().unwrap();
     let directory = |name: &str| text(&root.path().join(name)).to_owned();
     let catalog =
-        Running::start(&["catalog", "--data", &directory("catalog"), "--rpc", "127.0.0.1:0"]);
-    let join = catalog.told().to_owned();
+        ServerProcess::start(&["catalog", "--data", &directory("catalog"), "--rpc", "127.0.0.1:0"]);
+    let join = catalog.ready_text().to_owned();
     let worker = |name: &str| {
-        Running::start(&[
+        ServerProcess::start(&[
             "worker",
             "--data",
             &directory(name),
@@ -223,7 +227,7 @@ fn a_cluster_of_processes_comes_up_in_any_order_and_goes() {
     };
     let first = worker("w1");
     assert!(first.ready.starts_with("partita worker 1 is ready: 127.0.0.1:"), "{}", first.ready);
-    let coordinator = Running::start(&[
+    let coordinator = ServerProcess::start(&[
         "coordinator",
         "--listen",
         "127.0.0.1:0",
@@ -232,7 +236,7 @@ fn a_cluster_of_processes_comes_up_in_any_order_and_goes() {
         "--join",
         &join,
     ]);
-    assert!(coordinator.told().starts_with("psql -h 127.0.0.1 -p "), "{}", coordinator.ready);
+    assert!(coordinator.ready_text().starts_with("psql -h 127.0.0.1 -p "), "{}", coordinator.ready);
     let second = worker("w2");
     assert!(second.ready.starts_with("partita worker 2 is ready: 127.0.0.1:"), "{}", second.ready);
     // A worker that comes back is the one that it was.
@@ -241,7 +245,8 @@ fn a_cluster_of_processes_comes_up_in_any_order_and_goes() {
     assert!(first.ready.starts_with("partita worker 1 is ready: "), "{}", first.ready);
     // A catalog that goes and comes back does not end the others, and those end without it too.
     catalog.stop("-TERM");
-    let catalog = Running::start(&["catalog", "--data", &directory("catalog"), "--rpc", &join]);
+    let catalog =
+        ServerProcess::start(&["catalog", "--data", &directory("catalog"), "--rpc", &join]);
     coordinator.stop("-INT");
     catalog.stop("-TERM");
     first.stop("-TERM");

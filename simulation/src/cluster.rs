@@ -43,7 +43,7 @@ const MEMTABLE_BYTES_MAX: usize = 12 << 10;
 const CACHE_BYTES: usize = 1 << 20;
 /// Before a node whose start failed tries again.
 const START_PAUSE: Duration = Duration::from_millis(500);
-/// After a failed sync, until somebody restarts the node.
+/// After a failed sync, until the node is restarted.
 const BROKEN_PAUSE_MS: u64 = 3_000;
 
 /// What a seed begins with.
@@ -68,7 +68,7 @@ pub(crate) struct Cluster {
     coordinators: Mutex<BTreeMap<Address, (SimulatedNode, Arc<Dispatcher>)>>,
 }
 
-/// A worker's disk tells the network of its node's end.
+/// A worker's disk notifies the network when its node dies.
 struct Owner {
     network: Arc<Network>,
     address: Address,
@@ -101,7 +101,7 @@ impl DiskOwner for Owner {
 }
 
 impl Cluster {
-    /// Starts all nodes, in fine weather.
+    /// Starts all nodes, without faults.
     pub(crate) async fn start(
         topology: Topology,
         network: Arc<Network>,
@@ -129,14 +129,14 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Gives a place an empty disk.
+    /// Gives an address an empty disk.
     pub(crate) fn add_disk(&self, address: Address) {
         let owner = Owner { network: Arc::clone(&self.network), address };
         self.network
             .add_disk(address, SimulatedDisk::new(self.network.random.clone(), Arc::new(owner)));
     }
 
-    /// All places.
+    /// All addresses.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         match self.topology {
             Topology::Unreplicated => [Address::Catalog]
@@ -148,7 +148,7 @@ impl Cluster {
         }
     }
 
-    /// The places that serve clients.
+    /// The addresses that serve clients.
     pub(crate) fn entrances(&self) -> Vec<Address> {
         match self.topology {
             Topology::Unreplicated => (1..=COORDINATORS).map(Address::Coordinator).collect(),
@@ -245,7 +245,7 @@ impl Cluster {
         })
     }
 
-    /// The disk of a place, as a new life finds it.
+    /// The disk at an address, as a new life finds it.
     pub(crate) fn storage(&self, address: Address) -> Result<EngineOptions, Report> {
         let disk = self
             .network

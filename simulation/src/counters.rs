@@ -171,7 +171,7 @@ pub(crate) async fn increment(cluster: Arc<Cluster>, statements: Vec<String>) {
         {
             connection.run(text).await;
         }
-        // Decisions are still on their way.
+        // Decisions are still in flight.
         for _ in 0..3 {
             observer.observe();
             tokio::time::sleep(random.delay().max(Duration::from_millis(1)) / 2).await;

@@ -1,4 +1,4 @@
-//! A disk in memory, on which a crash takes what was not synced: all of it, a part of it, or
+//! A disk in memory, on which a crash loses what was not synced: all of it, a part of it, or
 //! nothing, in any order, torn anywhere.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,13 +75,13 @@ struct State {
     unsynced_names: Vec<NameChange>,
 }
 
-/// What a disk tells of itself.
+/// Receives the events of a disk.
 pub(crate) trait DiskOwner: Send + Sync {
     /// The node dies in the middle of an operation.
     fn dies(&self);
     /// A sync has failed, so that the node will take no more writes.
     fn is_broken(&self);
-    /// Whether syncs do nothing: a planted fault.
+    /// Whether syncs do nothing: an injected bug.
     fn sync_lies(&self) -> bool;
 }
 

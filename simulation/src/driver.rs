@@ -1,4 +1,5 @@
-//! Runs seeds, each in a process of its own: a copy of this one, in which the cluster stands ready.
+//! Runs seeds, each in a process of its own: a copy of this one, in which the cluster is already
+//! set up.
 
 use std::collections::BTreeMap;
 use std::io::{PipeReader, PipeWriter, Read, Write};
@@ -15,17 +16,17 @@ use crate::{Arguments, interposed, replicated, scenario};
 
 /// A seed may take this long, in its own time.
 const SEED_LIMIT: Duration = Duration::from_secs(600);
-/// And this much processor time: simulated time stands still while a task spins.
+/// And this much processor time: simulated time does not advance while a task spins.
 const SEED_PROCESSOR_SECONDS: u64 = 120;
-/// What a child tells fits into a pipe.
-const TOLD_MAX: usize = 32 << 10;
-/// Between two words on how far it is.
-const TOLD_EVERY_SECONDS: u64 = 30;
+/// A child's report must fit into a pipe.
+const REPORT_BYTES_MAX: usize = 32 << 10;
+/// The interval between progress reports.
+const PROGRESS_EVERY_SECONDS: u64 = 30;
 
 struct Child {
     seed: u64,
     is_again: bool,
-    told: PipeReader,
+    report: PipeReader,
 }
 
 #[derive(Default)]
@@ -43,7 +44,7 @@ pub(crate) fn run(
     cluster: &Arc<Cluster>,
 ) -> Result<ExitCode, String> {
     let begun = interposed::real_seconds();
-    let mut last_told = begun;
+    let mut last_progress = begun;
     let repeats = if arguments.twice { 2 } else { 1 };
     let mut next = (arguments.from..arguments.from.saturating_add(arguments.seeds))
         .flat_map(|seed| (0..repeats).map(move |n| (seed, n > 0)));
@@ -57,9 +58,9 @@ pub(crate) fn run(
             && totals.failed < arguments.failures
         {
             let Some((seed, is_again)) = next.next() else { break };
-            let (id, told) =
+            let (id, report) =
                 start(arguments, runtime, cluster, seed).map_err(|error| error.to_string())?;
-            children.insert(id, Child { seed, is_again, told });
+            children.insert(id, Child { seed, is_again, report });
         }
         if children.is_empty() {
             break;
@@ -68,8 +69,8 @@ pub(crate) fn run(
         if let Some(child) = children.remove(&id) {
             totals.take(arguments, child, code);
         }
-        if now - last_told >= TOLD_EVERY_SECONDS {
-            last_told = now;
+        if now - last_progress >= PROGRESS_EVERY_SECONDS {
+            last_progress = now;
             println!(
                 "{} seeds passed, {} failed, after {} s",
                 totals.passed,
@@ -88,9 +89,9 @@ pub(crate) fn run(
 
 impl Totals {
     fn take(&mut self, arguments: &Arguments, mut child: Child, code: i32) {
-        let mut told = String::new();
-        if child.told.read_to_string(&mut told).is_err() {
-            told.push_str("what it told cannot be read");
+        let mut report = String::new();
+        if child.report.read_to_string(&mut report).is_err() {
+            report.push_str("what it told cannot be read");
         }
         let seed = child.seed;
         if code != 0 {
@@ -98,7 +99,7 @@ impl Totals {
             let why = match code {
                 interposed::STANDSTILL => "nothing can happen any more".to_owned(),
                 interposed::SPINNING => "a task runs without ever waiting".to_owned(),
-                _ => told,
+                _ => report,
             };
             println!("seed {seed} FAILED: {why}");
             println!(
@@ -107,7 +108,7 @@ impl Totals {
             );
             return;
         }
-        let (hash, transactions) = told.split_once(' ').unwrap_or_default();
+        let (hash, transactions) = report.split_once(' ').unwrap_or_default();
         if arguments.twice
             && !child.is_again
             && self.hashes.insert(seed, hash.to_owned()).is_none()
@@ -161,13 +162,13 @@ fn start(
     interposed::exit_at_once(code)
 }
 
-fn tell(writer: &PipeWriter, text: &str) {
-    let mut end = text.len().min(TOLD_MAX);
+fn send_report(writer: &PipeWriter, text: &str) {
+    let mut end = text.len().min(REPORT_BYTES_MAX);
     while !text.is_char_boundary(end) {
         end -= 1;
     }
     // The parent waits for it.
-    let _told = (&*writer).write_all(&text.as_bytes()[..end]);
+    let _written = (&*writer).write_all(&text.as_bytes()[..end]);
 }
 
 /// One seed, in the process made for it.
@@ -180,7 +181,7 @@ fn one(
 ) -> i32 {
     if let Ok(writer) = writer.try_clone() {
         std::panic::set_hook(Box::new(move |panic| {
-            tell(&writer, &format!("something panicked: {panic}"));
+            send_report(&writer, &format!("something panicked: {panic}"));
             interposed::exit_at_once(1);
         }));
     }
@@ -200,15 +201,18 @@ fn one(
     });
     match done {
         Ok(Ok(passed)) => {
-            tell(writer, &format!("{:016x} {}", cluster.network.trace.hash(), passed.transactions));
+            send_report(
+                writer,
+                &format!("{:016x} {}", cluster.network.trace.hash(), passed.transactions),
+            );
             0
         }
         Ok(Err(why)) => {
-            tell(writer, &why);
+            send_report(writer, &why);
             1
         }
         Err(_) => {
-            tell(writer, "it takes too long");
+            send_report(writer, "it takes too long");
             1
         }
     }

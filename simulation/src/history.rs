@@ -1,10 +1,11 @@
-//! What the clients saw, and whether a database could have shown it to them.
+//! The history of the clients' transactions, and the check that a correct database could have
+//! produced it.
 //!
 //! Each append writes a number that is never written again to the end of a list, so that a list
-//! tells in which order its transactions were, and a read of it which of them it has seen. From
-//! this follow the edges of a graph over transactions: who wrote before whom (ww), who read what
-//! somebody wrote (wr), who read what somebody overwrote (rw), and who had been answered before
-//! somebody began (rt).
+//! shows the order of its transactions, and a read shows which of them the reader has seen. From
+//! this follow the edges of a graph over transactions: one wrote before another (ww), read what
+//! another wrote (wr), read what another overwrote (rw), or was acknowledged before another began
+//! (rt).
 //!
 //! - At any level: no cycle of ww, wr and rt; nothing seen of what was not committed; all of a
 //!   transaction or nothing; what was acknowledged is there and is seen by whoever begins later.
@@ -38,7 +39,7 @@ impl Level {
 
 /// What the client knows of a transaction's end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum Outcome {
     Committed,
     Aborted,
     Unknown,
@@ -70,7 +71,7 @@ pub(crate) struct Record {
     pub(crate) level: Level,
     pub(crate) began: u64,
     pub(crate) ended: u64,
-    pub(crate) fate: Fate,
+    pub(crate) outcome: Outcome,
     pub(crate) events: Vec<Event>,
 }
 
@@ -126,7 +127,7 @@ impl History {
             level,
             began: self.now(),
             ended: u64::MAX,
-            fate: Fate::Aborted,
+            outcome: Outcome::Aborted,
             events: Vec::new(),
         }
     }
@@ -146,7 +147,7 @@ impl History {
     }
 
     pub(crate) fn committed(&self) -> usize {
-        self.0.lock().records.iter().filter(|record| record.fate == Fate::Committed).count()
+        self.0.lock().records.iter().filter(|record| record.outcome == Outcome::Committed).count()
     }
 }
 
@@ -189,25 +190,26 @@ impl<'a> Check<'a> {
                 .filter(|(key, value)| lists.get(key).is_some_and(|list| list.contains(value)))
                 .count();
             let all = record.appends().count();
-            has_committed.push(match record.fate {
-                Fate::Committed if there == all => true,
-                Fate::Committed => {
+            has_committed.push(match record.outcome {
+                Outcome::Committed if there == all => true,
+                Outcome::Committed => {
                     return Err(format!(
                         "an acknowledged commit is lost, or a part of it: {record:?}"
                     ));
                 }
-                Fate::Aborted if there == 0 => false,
-                Fate::Aborted => return Err(format!("what was rolled back is there: {record:?}")),
-                Fate::Unknown if there == 0 => false,
-                Fate::Unknown if there == all => true,
-                Fate::Unknown => return Err(format!("a transaction is torn: {record:?}")),
+                Outcome::Aborted if there == 0 => false,
+                Outcome::Aborted => {
+                    return Err(format!("what was rolled back is there: {record:?}"));
+                }
+                Outcome::Unknown if there == 0 => false,
+                Outcome::Unknown if there == all => true,
+                Outcome::Unknown => return Err(format!("a transaction is torn: {record:?}")),
             });
         }
         Ok(Self { records, lists, writers, has_committed, edges: BTreeSet::new() })
     }
 
-    /// Each read must be a beginning of the list that is there at the end, with the reader's own
-    /// numbers behind.
+    /// Each read must be a prefix of the final list, followed by the reader's own numbers.
     fn reads(&self) -> Result<(), String> {
         for record in self.records {
             let mut own: Vec<(u32, u32)> = Vec::new();
@@ -243,8 +245,8 @@ impl<'a> Check<'a> {
                 |event| if let Event::Append { value, .. } = event { Some(*value) } else { None },
             )
             .collect();
-        let behind = values.iter().rev().take_while(|value| own.contains(value)).count();
-        &values[..values.len() - behind]
+        let own_count = values.iter().rev().take_while(|value| own.contains(value)).count();
+        &values[..values.len() - own_count]
     }
 
     fn read(
@@ -282,7 +284,8 @@ impl<'a> Check<'a> {
         let since = if record.level == Level::ReadCommitted { began } else { record.began };
         let missed = list[seen.len()..].iter().find(|value| {
             let writer = self.writers.get(value).map(|writer| &self.records[*writer]);
-            writer.is_some_and(|writer| writer.fate == Fate::Committed && writer.ended < since)
+            writer
+                .is_some_and(|writer| writer.outcome == Outcome::Committed && writer.ended < since)
         });
         match missed {
             Some(missed) => Err(format!(
@@ -318,8 +321,11 @@ impl<'a> Check<'a> {
                 }
             }
         }
-        for (first, before) in
-            self.records.iter().enumerate().filter(|(_, record)| record.fate == Fate::Committed)
+        for (first, before) in self
+            .records
+            .iter()
+            .enumerate()
+            .filter(|(_, record)| record.outcome == Outcome::Committed)
         {
             let later = self.records.iter().enumerate().filter(|(number, after)| {
                 self.has_committed[*number] && before.ended < after.began
@@ -329,8 +335,8 @@ impl<'a> Check<'a> {
         self.edges = edges.into_iter().filter(|(from, to, _)| from != to).collect();
     }
 
-    /// A way from one to another along edges of some kinds.
-    fn way(&self, from: usize, to: usize, allows: &dyn Fn(Edge) -> bool) -> Option<Vec<usize>> {
+    /// A path between two transactions along edges of the allowed kinds.
+    fn path(&self, from: usize, to: usize, allows: &dyn Fn(Edge) -> bool) -> Option<Vec<usize>> {
         let mut reached: BTreeMap<usize, usize> = BTreeMap::new();
         let mut open = vec![from];
         while let Some(at) = open.pop() {
@@ -340,12 +346,12 @@ impl<'a> Check<'a> {
                 }
                 reached.insert(*next, at);
                 if *next == to {
-                    let mut way = vec![to];
-                    while way.len() == 1 || way.last() != Some(&from) {
-                        way.push(reached[way.last().unwrap_or(&to)]);
+                    let mut path = vec![to];
+                    while path.len() == 1 || path.last() != Some(&from) {
+                        path.push(reached[path.last().unwrap_or(&to)]);
                     }
-                    way.reverse();
-                    return Some(way);
+                    path.reverse();
+                    return Some(path);
                 }
                 open.push(*next);
             }
@@ -354,29 +360,29 @@ impl<'a> Check<'a> {
     }
 
     fn cycles(&self) -> Result<(), String> {
-        let tell = |what: &str, way: Vec<usize>| {
-            let steps: Vec<String> = way
+        let report = |what: &str, path: Vec<usize>| {
+            let steps: Vec<String> = path
                 .iter()
                 .map(|number| format!("  {number}: {:?}", self.records[*number]))
                 .collect();
-            Err(format!("{what}, of transactions {way:?}:\n{}", steps.join("\n")))
+            Err(format!("{what}, of transactions {path:?}:\n{}", steps.join("\n")))
         };
         let all_serializable =
             self.records.iter().all(|record| record.level == Level::Serializable);
         for number in 0..self.records.len() {
-            if let Some(way) = self.way(number, number, &|edge| edge != Edge::Rw) {
-                return tell("a cycle of writes, reads and answers", way);
+            if let Some(path) = self.path(number, number, &|edge| edge != Edge::Rw) {
+                return report("a cycle of writes, reads and answers", path);
             }
-            if all_serializable && let Some(way) = self.way(number, number, &|_| true) {
-                return tell("a cycle among serializable transactions", way);
+            if all_serializable && let Some(path) = self.path(number, number, &|_| true) {
+                return report("a cycle among serializable transactions", path);
             }
         }
         for (from, to, edge) in &self.edges {
             if *edge == Edge::Rw
                 && self.records[*from].level > Level::ReadCommitted
-                && let Some(way) = self.way(*to, *from, &|edge| edge != Edge::Rw)
+                && let Some(path) = self.path(*to, *from, &|edge| edge != Edge::Rw)
             {
-                return tell("a snapshot that no moment had", way);
+                return report("a snapshot that no moment had", path);
             }
         }
         Ok(())

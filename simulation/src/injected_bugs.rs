@@ -1,20 +1,20 @@
-//! Faults that can be planted, so that the simulation is seen to find them: each breaks one thing
+//! Injected bugs, which show that the simulation finds bugs: each breaks one thing
 //! that the protocol relies on.
 
 use clap::ValueEnum;
 
-/// A fault.
+/// A bug that can be injected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum InjectedBug {
     /// Disks say that they have synced, and have not.
     SyncLies,
-    /// A vote that got lost counts as given.
+    /// A lost prepare outcome counts as prepared.
     LostVoteCounts,
-    /// A participant commits, and releases its locks, as soon as it has voted.
+    /// A participant commits, and releases its locks, as soon as it has prepared.
     DecidedEarly,
-    /// A participant that is told to commit aborts.
+    /// A participant that receives a commit decision aborts.
     DecisionFlipped,
-    /// A participant says that it will never vote, although it has.
+    /// A participant reports that it will never prepare, although it has.
     VoteDenied,
     /// A worker that has restarted takes part in transactions whose locks it has lost.
     RestartUnnoticed,
@@ -26,7 +26,7 @@ pub(crate) enum InjectedBug {
     UndoDropped,
     /// A transaction that nobody cares for any more is kept alive.
     KeptAliveForever,
-    /// Workers do not tell each other who waits for whom.
+    /// Workers do not exchange their wait-for edges.
     WaitsHidden,
     /// The oracle gives timestamps that it has given before.
     OracleGoesBack,

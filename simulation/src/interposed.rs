@@ -1,15 +1,15 @@
-//! What the operating system would decide, decided here: the time, what is random, and how long
-//! nothing happens.
+//! Interposed C library functions, through which the simulation controls time, randomness and
+//! waiting.
 //!
-//! The three functions below stand in the place of the C library's for the whole program, so that
+//! The three functions below replace the C library's for the whole program, so that
 //! every `Instant::now`, every timer of tokio, every `HashMap` and every random number is part of
 //! the simulation, in whichever crate it is asked for. (tokio's own paused clock would have to be a
 //! feature of tokio in the whole workspace, and would leave the order of hash maps and of tokio's
-//! wake-ups to chance.)
+//! wake-ups nondeterministic.)
 //!
-//! - Time stands still while anything can run. When all tasks wait, tokio asks the kernel to wait
-//!   for events until the next timer; instead, the clock moves there.
-//! - Random bytes come from a generator that begins anew in each process.
+//! - Time does not advance while anything can run. When all tasks wait, tokio asks the kernel to
+//!   wait for events until the next timer; instead, the clock moves there.
+//! - Random bytes come from a generator that restarts in each process.
 //!
 //! Each seed runs in a process of its own, a copy of one that has a cluster ready ([`fork`]): so no
 //! seed sees anything of another one, not even through the counters inside of libraries.

@@ -2,24 +2,24 @@
 //! disks and clocks, and their clients) on one thread, from one seed.
 //!
 //! What runs is the code of the real nodes: sessions, the coordinator's side of transactions, the
-//! workers' commit pipeline, votes, recovery, locks, deadlock finder and validation, the storage
+//! workers' commit pipeline, prepares, recovery, locks, deadlock finder and validation, the storage
 //! engine, the catalog and its oracle. What is simulated is what lies around: the clock and
 //! everything random ([`interposed`]), the [`network`] (as an implementation of `rpc`'s traits),
 //! the workers' [`disk`]s. [`random`] decides how long each message and each sync takes, what gets
 //! lost, and who dies at which step; [`workload`] is what clients do, [`scenario`] one seed from
 //! beginning to end, [`history`] what must hold of what the clients saw, [`counters`] of what is
-//! read in the middle of a commit. [`injected_bugs`] are faults that show that the simulation finds
-//! faults. [`replicated`] runs the same clients against nodes that replicate by Raft. In both,
-//! [`moves`] moves, splits and merges partitions.
+//! read in the middle of a commit. [`injected_bugs`] show that the simulation finds bugs.
+//! [`replicated`] runs the same clients against nodes that replicate by Raft. In both, [`moves`]
+//! moves, splits and merges partitions.
 //!
 //! It is a crate of its own, above all others, because it needs the insides of all kinds of nodes
-//! at once (`tests` sees only the finished binary), and because it is the one place that stands in
-//! for functions of the C library, which takes unsafe code.
+//! at once (`tests` sees only the finished binary), and because it is the one crate that replaces
+//! functions of the C library, which takes unsafe code.
 //!
 //! ```text
 //! simulation --seeds 100000 --from 1 --jobs 2      many seeds
 //! simulation --from 4711 --seeds 1 --trace         one again, with all that happens
-//! simulation --seeds 500 --plant sync-lies         with a planted fault
+//! simulation --seeds 500 --plant sync-lies         with an injected bug
 //! simulation --seeds 500 --cluster replicated      with Raft
 //! ```
 #![allow(clippy::print_stdout, reason = "this is a program for a terminal")]
@@ -85,10 +85,11 @@ pub(crate) struct Arguments {
     /// What each seed begins with.
     #[arg(long, value_enum, default_value_t = Topology::Unreplicated)]
     cluster: Topology,
-    /// Which kinds of trouble there are.
-    #[arg(long = "climate", value_name = "CLIMATE", value_enum, default_value_t = FaultProfile::Any)]
+    /// Which kinds of faults occur.
+    #[arg(long = "climate", value_name = "CLIMATE", value_enum)]
+    #[arg(default_value_t = FaultProfile::Any)]
     fault_profile: FaultProfile,
-    /// A fault that is planted.
+    /// The bug to inject.
     #[arg(long = "plant", value_name = "PLANT", value_enum)]
     bug: Option<InjectedBug>,
 }

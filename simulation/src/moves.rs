@@ -19,7 +19,7 @@ use crate::cluster::Cluster;
 use crate::network::Network;
 use crate::random::{FaultProfile, RandomSource};
 
-/// The relations that are moved, as far as they exist. The counters are read at fixed places.
+/// The relations that are moved, as far as they exist. The counters are read at fixed locations.
 const RELATIONS: [&str; 7] =
     ["lists", "accounts", "owners", "owners_code", "parents", "children", "children_color"];
 /// Keys of these are below.
@@ -102,8 +102,8 @@ fn running(state: &CatalogState) -> Vec<PlanId> {
     state.plans().filter(|plan| plan.state == PlanState::Running).map(|plan| plan.id).collect()
 }
 
-/// Stops the operator, and waits until all plans have ended. Moves onto the former partitions of an
-/// index wait for those to expire.
+/// Stops the operator, and waits until all plans have ended. Moves onto the retired partitions of
+/// an index wait for those to expire.
 pub(crate) async fn end(cluster: &Cluster, operator: Option<JoinHandle<()>>) -> Result<(), String> {
     let Some(operator) = operator else { return Ok(()) };
     operator.abort();

@@ -32,7 +32,7 @@ const BROKEN_MS_MAX: u64 = 4_000;
 /// How long a node that died stays away, at most.
 const AWAY_MS_MAX: u64 = 6_000;
 const REPLICATED_AWAY_MS_MAX: u64 = 2_500;
-/// Items of a stream that are on their way.
+/// Items of a stream that are in flight.
 const STREAMED_MAX: usize = 2;
 /// Between attempts to send an item of a stream over a cut.
 const RESEND: Duration = Duration::from_millis(200);
@@ -74,7 +74,7 @@ struct Nodes {
     disks: BTreeMap<Address, SimulatedDisk>,
     /// The second of each pair does not hear the first.
     cut: BTreeSet<(Address, Address)>,
-    /// Those that stand still, and their tasks that want to run.
+    /// Paused nodes, and their tasks that want to run.
     paused: BTreeMap<SimulatedNode, Vec<Waker>>,
     /// The rates of clocks that are not true.
     rates: BTreeMap<SimulatedNode, f64>,
@@ -107,7 +107,7 @@ pub(crate) struct Link {
 }
 
 /// What becomes of a message pair.
-struct Fate {
+struct CallFaults {
     request: Duration,
     is_request_lost: bool,
     answer: Duration,
@@ -136,7 +136,7 @@ impl Network {
         )
     }
 
-    /// Which fault was planted.
+    /// The injected bug, if any.
     pub(crate) fn bug(&self) -> Option<InjectedBug> {
         *self.bug.lock()
     }
@@ -157,7 +157,7 @@ impl Network {
         node
     }
 
-    /// The disk of a place.
+    /// The disk at an address.
     pub(crate) fn disk(&self, address: Address) -> Option<SimulatedDisk> {
         self.nodes.lock().disks.get(&address).cloned()
     }
@@ -214,13 +214,13 @@ impl Network {
         let _ended = self.restarts.send(Restart { address, after });
     }
 
-    /// Two places stop hearing each other, or hear each other again.
+    /// Cuts or restores the link between two addresses, in both directions.
     pub(crate) fn cut(&self, a: Address, b: Address, is_cut: bool) {
         self.cut_one_way(a, b, is_cut);
         self.cut_one_way(b, a, is_cut);
     }
 
-    /// What one place sends to another is lost, or arrives again.
+    /// Cuts or restores the link from one address to another.
     pub(crate) fn cut_one_way(&self, from: Address, to: Address, is_cut: bool) {
         self.trace.note("cut", [from.number(), to.number(), u64::from(is_cut)], || {
             format!("{from:?} → {to:?} {is_cut}")
@@ -234,8 +234,8 @@ impl Network {
         };
     }
 
-    /// Everybody runs, and hears everybody.
-    pub(crate) fn mend(&self) {
+    /// Restores all links and resumes all paused nodes.
+    pub(crate) fn heal(&self) {
         self.nodes.lock().cut.clear();
         let paused = std::mem::take(&mut self.nodes.lock().paused);
         paused.into_values().flatten().for_each(Waker::wake);
@@ -245,7 +245,7 @@ impl Network {
         self.nodes.lock().cut.contains(&(from, to))
     }
 
-    /// No task of that life runs until [`Self::mend`]; its clock goes on.
+    /// No task of that life runs until [`Self::heal`]; its clock goes on.
     pub(crate) fn pause(&self, address: Address) {
         self.trace.note("pauses", [address.number(), 0, 0], || format!("{address:?}"));
         if let Some(node) = self.at(address) {
@@ -258,7 +258,7 @@ impl Network {
         self.nodes.lock().rates.insert(node, rate);
     }
 
-    /// Notes that a sync of the disk at that place has failed.
+    /// Notes that a sync of the disk at that address has failed.
     pub(crate) fn note_broken(&self, address: Address) {
         let node = self.at(address);
         self.nodes.lock().broken.extend(node);
@@ -319,13 +319,13 @@ impl Network {
         }
     }
 
-    fn fate(&self, link: Link, name: &str) -> Fate {
+    fn faults(&self, link: Link, name: &str) -> CallFaults {
         let (random, fault_rates) = (&self.random, self.random.fault_rates());
         let is_cut = self.is_cut(link.from, link.to);
-        Fate {
+        CallFaults {
             request: random.delay(),
             is_request_lost: is_cut || random.permille(fault_rates.lost_permille),
-            answer: if name == "prepare" && random.permille(fault_rates.slow_vote_permille) {
+            answer: if name == "prepare" && random.permille(fault_rates.slow_prepare_permille) {
                 random.millis(fault_rates.slow_ms_max)
             } else {
                 random.delay()
@@ -355,11 +355,12 @@ impl Network {
         let numbers = [link.from.number(), link.to.number(), 0];
         self.trace.note(name, numbers, || format!("{:?} → {:?}", link.from, link.to));
         let peer = format!("{:?}", link.to);
-        let fate = self.fate(link, name);
+        let faults = self.faults(link, name);
         let called = self.at(link.to).filter(|_| self.is_serving(link.to));
-        let Some(called) = called.filter(|_| !(fate.is_request_lost && self.random.permille(300)))
+        let Some(called) =
+            called.filter(|_| !(faults.is_request_lost && self.random.permille(300)))
         else {
-            tokio::time::sleep(fate.request).await;
+            tokio::time::sleep(faults.request).await;
             return Err(
                 RpcError::NotConnected { peer, cause: "connection refused".to_owned() }.into()
             );
@@ -367,9 +368,9 @@ impl Network {
         let (answer, answered) = oneshot::channel();
         let cancelled = CancellationToken::new();
         let _cancel = cancelled.clone().drop_guard();
-        let broken = fate.broken;
+        let broken = faults.broken;
         let serving =
-            Arc::clone(self).serve_call((link, called), name, work, fate, answer, cancelled);
+            Arc::clone(self).serve_call((link, called), name, work, faults, answer, cancelled);
         Self::start(called, "call", serving);
         if let Ok(answer) = answered.await {
             return answer;
@@ -383,21 +384,21 @@ impl Network {
         (link, called): (Link, SimulatedNode),
         name: &'static str,
         work: F,
-        fate: Fate,
+        faults: CallFaults,
         answer: oneshot::Sender<Answer<T>>,
         cancelled: CancellationToken,
     ) where
         F: FnOnce() -> W,
         W: Future<Output = Answer<T>>,
     {
-        tokio::time::sleep(fate.request).await;
+        tokio::time::sleep(faults.request).await;
         self.step(link);
-        if fate.is_request_lost || self.is_dead(called) {
+        if faults.is_request_lost || self.is_dead(called) {
             return;
         }
         let given_up = async {
             cancelled.cancelled().await;
-            if !fate.is_cancel_heard {
+            if !faults.is_cancel_heard {
                 std::future::pending::<()>().await;
             }
             tokio::time::sleep(self.random.delay()).await;
@@ -406,7 +407,9 @@ impl Network {
             biased;
             result = work() => result,
             () = given_up => {
-                self.trace.note("cancelled", [link.from.number(), link.to.number(), 0], || format!("{name} {:?} → {:?}", link.from, link.to));
+                self.trace.note("cancelled", [link.from.number(), link.to.number(), 0], || {
+                    format!("{name} {:?} → {:?}", link.from, link.to)
+                });
                 return;
             }
         };
@@ -424,8 +427,8 @@ impl Network {
             },
         );
         self.step(link);
-        tokio::time::sleep(fate.answer).await;
-        if !fate.is_answer_lost && !self.is_cut(link.to, link.from) && !self.is_dead(called) {
+        tokio::time::sleep(faults.answer).await;
+        if !faults.is_answer_lost && !self.is_cut(link.to, link.from) && !self.is_dead(called) {
             // Who has stopped waiting needs no answer.
             let _gone = answer.send(result);
         }

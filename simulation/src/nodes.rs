@@ -1,5 +1,5 @@
 //! The nodes of a replicated cluster. Each life opens a [`Host`], joins, and serves until it is
-//! killed, is told to leave, or fails.
+//! killed, is asked to leave, or fails.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ const DIVERGING_RATES: [f64; 2] = [0.35, 1.1];
 /// How far a wall clock is ahead, at most.
 const SKEW_MS_MAX: u64 = 2_000;
 
-/// What outlives the lives of a place.
+/// The state of a node that survives its restarts.
 #[derive(Clone, Default)]
 struct Directory {
     /// It has the files of the catalog's first copy.
@@ -54,7 +54,7 @@ pub(crate) struct Life {
     pub(crate) host: Arc<Host>,
     /// Once it has joined.
     pub(crate) view: Option<View>,
-    /// Tells it to hand over and stop.
+    /// Signals it to hand over and stop.
     pub(crate) leave: CancellationToken,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Life {
 #[derive(Default)]
 pub(crate) struct Nodes {
     directories: Mutex<BTreeMap<Address, Directory>>,
-    /// The last life of each place; it may have ended.
+    /// The last life at each address; it may have ended.
     lives: Mutex<BTreeMap<Address, Life>>,
     /// The newest catalog state that was found at any node.
     newest: Mutex<Option<Arc<CatalogState>>>,
@@ -74,7 +74,7 @@ impl Nodes {
         self.directories.lock().keys().copied().collect()
     }
 
-    /// The worker that the directory at a place is, once it has joined.
+    /// The worker that the directory at an address is, once it has joined.
     pub(crate) fn id(&self, address: Address) -> Option<WorkerId> {
         self.directories.lock().get(&address)?.id
     }
@@ -103,13 +103,13 @@ impl Nodes {
     }
 }
 
-/// The life at a place, if it goes on.
+/// The life at an address, if it goes on.
 pub(crate) fn life(cluster: &Cluster, address: Address) -> Option<Life> {
     let last = cluster.nodes.lives.lock().get(&address).cloned();
     last.filter(|life| cluster.network.at(address) == Some(life.node))
 }
 
-/// The places that hold the lease of a group, each by its own clock.
+/// The addresses that hold the lease of a group, each by its own clock.
 pub(crate) fn lease_holders(cluster: &Cluster, group: GroupId) -> Vec<Address> {
     let holds = |address: &Address, life: &Life| {
         as_node(Some(life.node), || life.host.leads(group))

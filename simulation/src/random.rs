@@ -1,4 +1,4 @@
-//! What happens by chance: one generator decides it all, in the order in which it is asked.
+//! The random source: one generator makes every choice, so results depend on the order of draws.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +16,8 @@ pub(crate) struct FaultRates {
     /// Messages that take up to `slow_ms_max`.
     pub(crate) slow_permille: u32,
     pub(crate) slow_ms_max: u64,
-    /// Votes that take so long to arrive.
-    pub(crate) slow_vote_permille: u32,
+    /// Prepare outcomes that take so long to arrive.
+    pub(crate) slow_prepare_permille: u32,
     /// Requests and answers, each, that do not arrive.
     pub(crate) lost_permille: u32,
     /// Steps (an arriving request, a leaving answer) at which the called or the calling node dies.
@@ -35,7 +35,7 @@ pub(crate) struct FaultRates {
     pub(crate) crash_every_ms: u64,
 }
 
-/// What kinds of trouble there are.
+/// Which kinds of faults occur.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum FaultProfile {
     /// All kinds.
@@ -54,7 +54,7 @@ pub(crate) enum FaultProfile {
     Moves,
 }
 
-/// The generator, and the weather. Clones share it.
+/// The generator, and the fault rates. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct RandomSource(Arc<Mutex<State>>);
 
@@ -65,7 +65,7 @@ struct State {
 }
 
 impl RandomSource {
-    /// In fine weather.
+    /// Starts without faults.
     pub(crate) fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(State {
             random: StdRng::seed_from_u64(seed),
@@ -73,7 +73,7 @@ impl RandomSource {
         })))
     }
 
-    /// Begins anew.
+    /// Restarts the generator.
     pub(crate) fn reseed(&self, seed: u64) {
         self.0.lock().random = StdRng::seed_from_u64(seed);
     }
@@ -86,7 +86,7 @@ impl RandomSource {
         self.0.lock().fault_rates = fault_rates;
     }
 
-    /// Chooses a weather: some things go wrong in each, and few in many.
+    /// Chooses the fault rates: every seed has some faults, and many seeds have few.
     pub(crate) fn choose_fault_rates(&self, fault_profile: FaultProfile) -> FaultRates {
         let any = self.choose_any();
         match fault_profile {
@@ -110,7 +110,7 @@ impl RandomSource {
             FaultProfile::FailingSyncs => FaultRates { sync_error_per_million: 50_000, ..any },
             FaultProfile::Vanishing => FaultRates {
                 slow_permille: 10,
-                slow_vote_permille: 500,
+                slow_prepare_permille: 500,
                 slow_ms_max: 5_000,
                 vanish_permille: 200,
                 lost_permille: 20,
@@ -128,7 +128,7 @@ impl RandomSource {
         FaultRates {
             delay_ms_max: one_of(&[0, 1, 3, 10, 40]),
             slow_permille: small(&[0, 0, 5, 30]),
-            slow_vote_permille: small(&[0, 0, 100]),
+            slow_prepare_permille: small(&[0, 0, 100]),
             slow_ms_max: one_of(&[50, 400, 2_000, 7_000]),
             lost_permille: small(&[0, 0, 2, 10, 40]),
             crash_per_million: small(&[0, 0, 300, 1_500]),

@@ -1,4 +1,4 @@
-//! Which objects serve at which places.
+//! The registry of the objects that serve at each address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,12 +47,12 @@ impl Registry {
         drop(removed);
     }
 
-    /// The places of workers by their ids.
+    /// The addresses of workers by their ids.
     pub(crate) fn address(&self, id: GroupId) -> Option<Address> {
         self.0.lock().addresses.get(&id).copied()
     }
 
-    /// A planted fault: somebody keeps this transaction's participant alive.
+    /// For an injected bug: this transaction's participant is kept alive.
     pub(crate) fn keep_alive_forever(&self, address: Address, transaction: TransactionId) {
         self.0.lock().kept_alive.insert((address, transaction));
     }

@@ -26,7 +26,7 @@ use crate::cluster::{Cluster, Topology};
 use crate::history::History;
 use crate::moves;
 use crate::random::{FaultProfile, FaultRates};
-use crate::scenario::{self, CLIENTS_LIMIT, Passed};
+use crate::scenario::{self, CLIENTS_LIMIT, SeedSummary};
 use crate::workload::{Client, Plan};
 
 /// How long things go wrong: at least, and at most so much longer.
@@ -35,14 +35,15 @@ const TROUBLE_MS_MORE: u64 = 5_000;
 /// How long each condition of the end may take to hold, and the time between looks at it.
 const SETTLE_LIMIT: Duration = Duration::from_secs(40);
 const SETTLE_POLL: Duration = Duration::from_millis(300);
-/// Raft has this many times the messages and writes of one copy, and each is a chance to die.
+/// Raft has this many times the messages and writes of one copy, and each is an opportunity to
+/// crash.
 const STEPS_FACTOR: u32 = 8;
 
-/// Runs the seed for which the chance was prepared. An error says what must not be.
+/// Runs the seed for which the random source was prepared. An error describes the violation.
 pub(crate) async fn run(
     cluster: &Arc<Cluster>,
     fault_profile: FaultProfile,
-) -> Result<Passed, String> {
+) -> Result<SeedSummary, String> {
     tokio::select! {
         biased;
         why = cluster.nodes.violated() => Err(why),
@@ -50,7 +51,7 @@ pub(crate) async fn run(
     }
 }
 
-async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<Passed, String> {
+async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<SeedSummary, String> {
     let (network, random) = (&cluster.network, &cluster.network.random);
     let plan = Plan {
         clients: 2 + random.below(3),
@@ -89,7 +90,7 @@ async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<Pas
         futures::future::join(nemesis::failures(cluster), nemesis::changes(cluster, fault_profile));
     _ = tokio::time::timeout(TROUBLE + random.millis(TROUBLE_MS_MORE), Box::pin(trouble)).await;
     random.set_fault_rates(FaultRates { delay_ms_max: 1, ..FaultRates::default() });
-    network.mend();
+    network.heal();
     network.trace.note("calm", [0; 3], String::new);
     let ended = tokio::time::timeout(CLIENTS_LIMIT, futures::future::try_join_all(clients)).await;
     ended
@@ -109,10 +110,10 @@ async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<Pas
         eventually(async || relations.check().await).await?;
     }
     eventually(async || copies::are_level(cluster)).await?.compare()?;
-    Ok(Passed { transactions: history.committed() })
+    Ok(SeedSummary { transactions: history.committed() })
 }
 
-/// Gives everything three copies, in fine weather.
+/// Gives every group three replicas, without faults.
 pub(crate) async fn grow(cluster: &Arc<Cluster>) -> Result<(), String> {
     eventually(async || nemesis::set_replicas(cluster, ClusterSettings::REPLICAS).await).await?;
     eventually(async || copies::are_placed(cluster)).await

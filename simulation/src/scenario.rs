@@ -1,5 +1,5 @@
-//! One seed: clients work while things go wrong; then nothing goes wrong any more, and within a
-//! limit all must be well.
+//! The scenario of one seed: clients work while faults occur; then the faults stop, and the cluster
+//! must recover within a limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,16 +29,16 @@ const CUT_MS_MAX: u64 = 6_000;
 /// A probe for a lock waits for this long.
 const PROBE_LOCK_TIMEOUT: &str = "500ms";
 
-/// What a seed has shown.
-pub(crate) struct Passed {
+/// The summary of a seed that passed.
+pub(crate) struct SeedSummary {
     pub(crate) transactions: usize,
 }
 
-/// Runs the seed for which the chance was prepared. An error says what must not be.
+/// Runs the seed for which the random source was prepared. An error describes the violation.
 pub(crate) async fn run(
     cluster: &Arc<Cluster>,
     fault_profile: FaultProfile,
-) -> Result<Passed, String> {
+) -> Result<SeedSummary, String> {
     let random = &cluster.network.random;
     let (plan, fault_rates) =
         (Plan::choose(random, fault_profile), random.choose_fault_rates(fault_profile));
@@ -69,7 +69,7 @@ pub(crate) async fn run(
     let mut ended = tokio::time::timeout(trouble, &mut working).await.ok();
     nemesis.iter().for_each(tokio::task::JoinHandle::abort);
     random.set_fault_rates(FaultRates { delay_ms_max: 1, ..FaultRates::default() });
-    cluster.network.mend();
+    cluster.network.heal();
     cluster.network.trace.note("calm", [0; 3], String::new);
     if ended.is_none() {
         ended = tokio::time::timeout(CLIENTS_LIMIT, &mut working).await.ok();
@@ -88,7 +88,7 @@ pub(crate) async fn run(
     nothing_remains(cluster).await?;
     let lists = final_state(cluster, plan.has_plans).await?;
     history.check(&lists)?;
-    Ok(Passed { transactions: history.committed() })
+    Ok(SeedSummary { transactions: history.committed() })
 }
 
 /// Waits until all nodes are back.
@@ -132,7 +132,7 @@ async fn cuts(cluster: Arc<Cluster>) {
     }
 }
 
-/// A client that nothing gets in the way of.
+/// A client that no fault disturbs.
 pub(crate) struct Probe(Connection);
 
 impl Probe {
@@ -152,7 +152,7 @@ impl Probe {
     }
 }
 
-/// No lock, no wait, no vote without its outcome.
+/// No lock, no wait, no prepared transaction without its decision.
 async fn nothing_remains(cluster: &Arc<Cluster>) -> Result<(), String> {
     for number in 1..=WORKERS {
         let Some(worker) = cluster.registry.worker(Address::Worker(number)) else {

@@ -1,6 +1,6 @@
-//! A client's connection to a coordinator, as the wire makes it of the same parts: a statement
-//! comes, is carried out, and is answered; when the client goes, its statement and its session go
-//! at once.
+//! A client's connection to a coordinator, built from the same parts as a real one: a statement
+//! arrives, is executed, and is answered; when the client disconnects, its statement and its
+//! session end at once.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What has happened, as a hash, and for who asks for it as text.
+//! The trace of events: always as a hash, and as text on request.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl Trace {
         Self(Arc::new(Mutex::new(State { hash: Xxh3::new(), is_printed: false })))
     }
 
-    /// Begins anew; `is_printed`: to standard output as well.
+    /// Restarts the trace; with `is_printed`, it also goes to standard output.
     pub(crate) fn begin(&self, is_printed: bool) {
         *self.0.lock() = State { hash: Xxh3::new(), is_printed };
     }

@@ -1,4 +1,4 @@
-//! What the clients do: they append numbers to lists, move money, take and give up names that are
+//! The workload: clients append numbers to lists, move money, take and give up names that are
 //! unique over all workers, lock rows in any order, go back to savepoints, and go away.
 
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use common::sqlstate::SqlState;
 use common::{error::Report, ids::TransactionId};
 
 use crate::cluster::Cluster;
-use crate::history::{Event, Fate, History, Level, Record};
+use crate::history::{Event, History, Level, Outcome, Record};
 use crate::random::{FaultProfile, RandomSource};
 use crate::session::{Connection, Table};
 
@@ -137,9 +137,9 @@ enum Step {
     RollBack,
 }
 
-/// How a transaction goes on after a statement.
-enum Next {
-    GoOn(Table),
+/// The outcome of one statement of a transaction.
+enum StatementOutcome {
+    Succeeded(Table),
     Failed(Box<Report>),
     Broken,
 }
@@ -199,7 +199,7 @@ impl Client {
             return self.alone(connection, record).await;
         }
         let begin = format!("begin isolation level {}", record.level.sql());
-        if !matches!(self.run_one(&connection, &begin).await, Next::GoOn(_)) {
+        if !matches!(self.run_one(&connection, &begin).await, StatementOutcome::Succeeded(_)) {
             return None;
         }
         let mut savepoints = 0;
@@ -211,17 +211,19 @@ impl Client {
             }
             let step = self.step();
             match self.do_step(&connection, record, step, &mut savepoints).await {
-                Next::GoOn(_) => {}
-                Next::Broken => return None,
-                Next::Failed(_) => {
+                StatementOutcome::Succeeded(_) => {}
+                StatementOutcome::Broken => return None,
+                StatementOutcome::Failed(_) => {
                     if savepoints == 0 || self.random().permille(400) {
-                        record.fate = Fate::Aborted;
+                        record.outcome = Outcome::Aborted;
                         return self.run_to_end(connection, "rollback").await;
                     }
                     match self.do_step(&connection, record, Step::RollBack, &mut savepoints).await {
-                        Next::GoOn(_) => {}
-                        Next::Failed(_) => return self.run_to_end(connection, "rollback").await,
-                        Next::Broken => return None,
+                        StatementOutcome::Succeeded(_) => {}
+                        StatementOutcome::Failed(_) => {
+                            return self.run_to_end(connection, "rollback").await;
+                        }
+                        StatementOutcome::Broken => return None,
                     }
                 }
             }
@@ -236,22 +238,24 @@ impl Client {
         if self.random().permille(100) {
             return self.run_to_end(connection, "rollback").await;
         }
-        record.fate = Fate::Unknown;
+        record.outcome = Outcome::Unknown;
         if self.random().permille(self.random().fault_rates().vanish_permille) {
             connection.run_and_vanish("commit").await;
             return None;
         }
         match self.run_one(&connection, "commit").await {
-            Next::GoOn(tag) => {
+            StatementOutcome::Succeeded(tag) => {
                 // A block that has failed answers ROLLBACK.
-                record.fate = if tag == [["COMMIT"]] { Fate::Committed } else { Fate::Aborted };
+                record.outcome =
+                    if tag == [["COMMIT"]] { Outcome::Committed } else { Outcome::Aborted };
                 Some(connection)
             }
-            Next::Failed(error) => {
-                record.fate = if is_unknown(&error) { Fate::Unknown } else { Fate::Aborted };
+            StatementOutcome::Failed(error) => {
+                record.outcome =
+                    if is_unknown(&error) { Outcome::Unknown } else { Outcome::Aborted };
                 Some(connection)
             }
-            Next::Broken => None,
+            StatementOutcome::Broken => None,
         }
     }
 
@@ -260,7 +264,7 @@ impl Client {
         record.level = self.plan.level.unwrap_or(Level::ReadCommitted);
         let (key, value) = (self.key(), self.history.next_value());
         let append = format!("update lists set v = v || ',{value}' where id = {key}");
-        record.fate = Fate::Unknown;
+        record.outcome = Outcome::Unknown;
         if self.random().permille(300) {
             return self.read(&connection, record, key).await.then_some(connection);
         }
@@ -270,21 +274,23 @@ impl Client {
             return None;
         }
         match self.run_one(&connection, &append).await {
-            Next::GoOn(_) => record.fate = Fate::Committed,
-            Next::Failed(error) if !is_unknown(&error) => record.fate = Fate::Aborted,
-            Next::Failed(_) => {}
-            Next::Broken => return None,
+            StatementOutcome::Succeeded(_) => record.outcome = Outcome::Committed,
+            StatementOutcome::Failed(error) if !is_unknown(&error) => {
+                record.outcome = Outcome::Aborted
+            }
+            StatementOutcome::Failed(_) => {}
+            StatementOutcome::Broken => return None,
         }
         Some(connection)
     }
 
-    /// Whether the connection still stands.
+    /// Whether the connection is still open.
     async fn read(&self, connection: &Connection, record: &mut Record, key: u32) -> bool {
-        record.fate = Fate::Aborted;
+        record.outcome = Outcome::Aborted;
         match self.do_step(connection, record, Step::Read(key), &mut 0).await {
-            Next::GoOn(_) => record.fate = Fate::Committed,
-            Next::Failed(_) => {}
-            Next::Broken => return false,
+            StatementOutcome::Succeeded(_) => record.outcome = Outcome::Committed,
+            StatementOutcome::Failed(_) => {}
+            StatementOutcome::Broken => return false,
         }
         true
     }
@@ -318,7 +324,7 @@ impl Client {
         record: &mut Record,
         step: Step,
         savepoints: &mut u32,
-    ) -> Next {
+    ) -> StatementOutcome {
         match step {
             Step::Append(key) => {
                 let value = self.history.next_value();
@@ -334,7 +340,7 @@ impl Client {
                 let next = self
                     .run_one(connection, &format!("select v from lists where id = {key}"))
                     .await;
-                if let Next::GoOn(table) = &next {
+                if let StatementOutcome::Succeeded(table) = &next {
                     record.events.push(Event::Read { key, began, values: values(table) });
                 }
                 next
@@ -344,7 +350,7 @@ impl Client {
                 let next = self
                     .run_one(connection, &format!("select v from lists where id = {key} {mode}"))
                     .await;
-                if let Next::GoOn(table) = &next {
+                if let StatementOutcome::Succeeded(table) = &next {
                     record.events.push(Event::Read { key, began, values: values(table) });
                 }
                 next
@@ -367,13 +373,13 @@ impl Client {
                 // It can fail, because it sends the buffered writes. Then the savepoint does not
                 // exist.
                 let next = self.run_one(connection, "savepoint s").await;
-                if matches!(next, Next::GoOn(_)) {
+                if matches!(next, StatementOutcome::Succeeded(_)) {
                     *savepoints += 1;
                     record.events.push(Event::Savepoint);
                 }
                 next
             }
-            Step::RollBack if *savepoints == 0 => Next::GoOn(Vec::new()),
+            Step::RollBack if *savepoints == 0 => StatementOutcome::Succeeded(Vec::new()),
             Step::RollBack => {
                 record.undo();
                 self.run_one(connection, "rollback to savepoint s").await
@@ -381,7 +387,7 @@ impl Client {
         }
     }
 
-    async fn transfer(&self, connection: &Connection) -> Next {
+    async fn transfer(&self, connection: &Connection) -> StatementOutcome {
         let (from, to, amount) = (self.key(), self.key(), 1 + self.random().below(20));
         match self
             .run_one(
@@ -390,7 +396,7 @@ impl Client {
             )
             .await
         {
-            Next::GoOn(_) => {
+            StatementOutcome::Succeeded(_) => {
                 self.run_one(
                     connection,
                     &format!("update accounts set balance = balance + {amount} where id = {to}"),
@@ -401,42 +407,42 @@ impl Client {
         }
     }
 
-    async fn sum(&self, connection: &Connection, record: &mut Record) -> Next {
+    async fn sum(&self, connection: &Connection, record: &mut Record) -> StatementOutcome {
         let mut sum = 0;
         for key in KEYS {
             match self
                 .run_one(connection, &format!("select balance from accounts where id = {key}"))
                 .await
             {
-                Next::GoOn(table) => sum += number(&table),
+                StatementOutcome::Succeeded(table) => sum += number(&table),
                 other => return other,
             }
         }
         record.events.push(Event::Sum(sum));
-        Next::GoOn(Vec::new())
+        StatementOutcome::Succeeded(Vec::new())
     }
 
     async fn run_to_end(&self, connection: Connection, text: &str) -> Option<Connection> {
         match self.run_one(&connection, text).await {
-            Next::GoOn(_) | Next::Failed(_) => Some(connection),
-            Next::Broken => None,
+            StatementOutcome::Succeeded(_) | StatementOutcome::Failed(_) => Some(connection),
+            StatementOutcome::Broken => None,
         }
     }
 
-    async fn run_one(&self, connection: &Connection, text: &str) -> Next {
+    async fn run_one(&self, connection: &Connection, text: &str) -> StatementOutcome {
         let trace = &self.cluster.network.trace;
         trace.note("client", [self.number, 0, 0], || format!("{} {text}", self.number));
         let next = match connection.run(text).await {
-            Some(Ok(table)) => Next::GoOn(table),
-            Some(Err(error)) => Next::Failed(Box::new(error)),
-            None => Next::Broken,
+            Some(Ok(table)) => StatementOutcome::Succeeded(table),
+            Some(Err(error)) => StatementOutcome::Failed(Box::new(error)),
+            None => StatementOutcome::Broken,
         };
         trace.note("client gets", [self.number, 0, 0], || match &next {
-            Next::GoOn(table) => format!("{} {table:?}", self.number),
-            Next::Failed(error) => {
+            StatementOutcome::Succeeded(table) => format!("{} {table:?}", self.number),
+            StatementOutcome::Failed(error) => {
                 format!("{} {}: {error} {:?}", self.number, error.sqlstate, error.detail)
             }
-            Next::Broken => format!("{} a broken connection", self.number),
+            StatementOutcome::Broken => format!("{} a broken connection", self.number),
         });
         next
     }
@@ -472,7 +478,7 @@ pub(crate) fn number(table: &Table) -> i64 {
         .unwrap_or(i64::MIN / 100)
 }
 
-/// Keeps alive what a planted fault says.
+/// Keeps alive the participant that an injected bug names.
 pub(crate) async fn keep_alive_forever(cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;

@@ -1,4 +1,4 @@
-//! A slice of the simulation's seeds, and whether it finds what was planted.
+//! A slice of the simulation's seeds, and checks that it finds the injected bugs.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::{Command, Output};
@@ -65,7 +65,7 @@ fn a_disk_that_does_not_sync_is_found() {
 }
 
 #[test]
-fn a_lost_vote_that_counts_is_found() {
+fn a_lost_prepare_outcome_that_counts_is_found() {
     finds("lost-vote-counts", "any");
 }
 
@@ -80,7 +80,7 @@ fn a_decision_that_arrives_as_another_is_found() {
 }
 
 #[test]
-fn a_vote_that_is_denied_is_found() {
+fn a_prepare_that_is_denied_is_found() {
     finds("vote-denied", "restarts");
 }
 
@@ -144,7 +144,7 @@ fn replicated_seeds_pass() {
     }
 }
 
-/// In this seed a vote stays undecided while a move waits for an index feed.
+/// In this seed a prepared transaction stays undecided while a move waits for an index feed.
 #[test]
 fn a_move_that_waits_for_a_feed_does_not_spin() {
     passes("--from 19034 --seeds 1 --cluster growing");

@@ -1,4 +1,4 @@
-//! Where clients connect, and who of them gets in: the port, the Unix sockets, the certificates,
+//! Client listeners and their authentication: the port, the Unix sockets, the certificates,
 //! the first password, and what SIGHUP reloads.
 
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{self, ClientSettings};
 use crate::error::{ServerError, invalid};
 use crate::listeners::unix_sockets::{self, SocketFile};
-use crate::listeners::{self, Bound};
+use crate::listeners::{self, BoundPort};
 
 /// There is no flag for it: every user of the machine could read that.
 const PASSWORD_VARIABLE: &str = "PARTITA_PASSWORD";
@@ -42,7 +42,7 @@ impl Clients {
         let tls = settings.tls.as_ref().map(load_tls).transpose()?;
         let first_password = first_password()?;
         let hangups = signal(SignalKind::hangup()).map_err(ServerError::Runtime)?;
-        let Bound { listener: tcp, address } = listeners::bind(&settings.listen).await?;
+        let BoundPort { listener: tcp, address } = listeners::bind(&settings.listen).await?;
         let (unix, socket_files) =
             unix_sockets::bind(settings.socket_directories.as_deref(), address.port()).await?;
         let access = Arc::new(Access::new(settings.policy.clone(), tls));

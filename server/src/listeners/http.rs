@@ -1,5 +1,5 @@
-//! This process behind its HTTP port. The port answers from before the node has joined, so that a
-//! probe can tell starting from hanging.
+//! The HTTP port of this process. The port answers from before the node has joined, so that a
+//! probe can distinguish a starting node from a hung one.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -22,9 +22,9 @@ use crate::error::{ServerError, plain};
 const READY_WAIT: Duration = Duration::from_secs(2);
 
 /// The port of a process, if it has one. It closes when this is dropped.
-pub(crate) struct Http(Option<Open>);
+pub(crate) struct Http(Option<OpenPort>);
 
-struct Open {
+struct OpenPort {
     url: String,
     process: Arc<Process>,
     _closes: DropGuard,
@@ -73,7 +73,7 @@ impl Http {
                 closed.clone(),
             ),
         );
-        Ok(Self(Some(Open {
+        Ok(Self(Some(OpenPort {
             url: format!("{scheme}://{}/", super::reachable(bound.address)),
             process,
             _closes: closed.drop_guard(),
@@ -82,7 +82,7 @@ impl Http {
 
     /// The node has started: prints its line, and then where its port is.
     pub(crate) fn say_ready(&self, line: &str, parts: Parts) {
-        let Some(Open { url, process, .. }) = &self.0 else { return super::say_ready(line) };
+        let Some(OpenPort { url, process, .. }) = &self.0 else { return super::say_ready(line) };
         let what = if parts.coordinator.is_some() {
             format!("console: {url}")
         } else {

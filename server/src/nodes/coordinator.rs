@@ -88,7 +88,7 @@ pub(super) fn dispatcher(
     Ok(dispatcher)
 }
 
-/// The name tells coordinators apart in the whole cluster, and need not outlive the process, as
+/// The name identifies a coordinator in the whole cluster, and need not outlive the process, as
 /// nothing of a coordinator does.
 pub(super) fn options(settings: &ClientSettings) -> CoordinatorOptions {
     CoordinatorOptions {

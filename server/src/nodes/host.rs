@@ -72,7 +72,7 @@ pub(crate) async fn run(
     let port = common::tasks::spawn("rpc", async move {
         port.await.unwrap_or_else(|error| port_failed.fail(error))
     });
-    let running = Running {
+    let running = RunningHost {
         settings: &settings,
         data: &data,
         host: &host,
@@ -135,11 +135,11 @@ fn require_security(
     ))
 }
 
-/// The address that other nodes are told.
+/// The address advertised to other nodes.
 fn advertised(settings: &HostSettings, rpc: SocketAddr) -> Result<String, ServerError> {
     let network = &settings.network;
     match listeners::advertised(rpc, network.advertise.as_deref()) {
-        // Others are told where a catalog with one copy is.
+        // The address of a catalog with one replica is advertised to other nodes.
         Err(_)
             if settings.kind == Kind::Catalog
                 && network.join.is_empty()
@@ -182,7 +182,7 @@ fn options(
 }
 
 /// A host that others can call.
-struct Running<'a> {
+struct RunningHost<'a> {
     settings: &'a HostSettings,
     data: &'a DataDirectory,
     host: &'a Arc<Host>,
@@ -192,7 +192,7 @@ struct Running<'a> {
     port: SocketAddr,
 }
 
-impl Running<'_> {
+impl RunningHost<'_> {
     /// Joins the cluster, and serves until `stop`.
     async fn serve(
         self,

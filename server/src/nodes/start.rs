@@ -65,29 +65,12 @@ pub(crate) async fn run(
         Arc::clone(&clock),
     )
     .map_err(ServerError::part("cannot start the coordinator"))?;
-    let mut workers = Workers(Vec::new());
-    for number in 1..=count {
-        match Box::pin(Worker::open(storage(number), String::new(), environment.clone())).await {
-            Ok(worker) => {
-                directory.set(worker.group(), Arc::clone(&worker) as Arc<dyn WorkerApi>);
-                workers.0.push(worker);
-            }
-            Err(report) => {
-                workers.shut_down().await;
-                return Err(ServerError::part(format!("cannot open worker {number}"))(report));
-            }
-        }
-    }
+    let workers = Workers::open(count, storage, &environment, &directory).await?;
 
     data.set_complete()?;
 
     // The first statement finds the workers in its catalog.
-    let mut versions = cache.subscribe();
-    while !workers.0.iter().all(|worker| cache.current().group(worker.group()).is_some()) {
-        if versions.changed().await.is_err() {
-            break;
-        }
-    }
+    workers.wait_until_registered(&cache).await;
 
     let coordinator = Some(Arc::clone(&dispatcher.coordinator));
     let parts = Parts {
@@ -138,6 +121,40 @@ fn open_catalog(
 struct Workers(Vec<Arc<Worker>>);
 
 impl Workers {
+    /// Opens workers 1 to `count` and adds them to `directory`. If one fails, closes the others.
+    async fn open(
+        count: u32,
+        storage: impl Fn(u32) -> EngineOptions,
+        environment: &Environment,
+        directory: &LocalDirectory,
+    ) -> Result<Self, ServerError> {
+        let mut workers = Self(Vec::new());
+        for number in 1..=count {
+            match Box::pin(Worker::open(storage(number), String::new(), environment.clone())).await
+            {
+                Ok(worker) => {
+                    directory.set(worker.group(), Arc::clone(&worker) as Arc<dyn WorkerApi>);
+                    workers.0.push(worker);
+                }
+                Err(report) => {
+                    workers.shut_down().await;
+                    return Err(ServerError::part(format!("cannot open worker {number}"))(report));
+                }
+            }
+        }
+        Ok(workers)
+    }
+
+    /// Waits until the cached catalog lists the group of every worker.
+    async fn wait_until_registered(&self, cache: &CatalogCache) {
+        let mut versions = cache.subscribe();
+        while !self.0.iter().all(|worker| cache.current().group(worker.group()).is_some()) {
+            if versions.changed().await.is_err() {
+                break;
+            }
+        }
+    }
+
     /// All at once: each of them has a checkpoint to write.
     async fn shut_down(self) {
         let closing: Vec<_> = self

@@ -18,7 +18,7 @@ pub(crate) async fn run(
     drained: Option<u32>,
     operator: &OperatorArguments,
 ) -> Result<(), ServerError> {
-    let planning = Planning {
+    let planning = PlanSession {
         session: Session::connect(&operator.connection).await?,
         is_agreed: operator.yes,
     };
@@ -32,12 +32,12 @@ pub(crate) async fn run(
     }
 }
 
-struct Planning {
+struct PlanSession {
     session: Session,
     is_agreed: bool,
 }
 
-impl Planning {
+impl PlanSession {
     async fn agrees(&self) -> Result<bool, ServerError> {
         if self.is_agreed {
             return Ok(true);
@@ -46,7 +46,10 @@ impl Planning {
         // The runtime would wait for one of its own threads when the process is interrupted.
         let (sender, answer) = tokio::sync::oneshot::channel();
         std::thread::spawn(move || sender.send(std::io::stdin().lines().next()));
-        let is_yes = matches!(answer.await, Ok(Some(Ok(line))) if ["y", "yes"].contains(&line.trim().to_lowercase().as_str()));
+        let is_yes = matches!(
+            answer.await,
+            Ok(Some(Ok(line))) if ["y", "yes"].contains(&line.trim().to_lowercase().as_str())
+        );
         if !is_yes {
             show("Nothing was changed.\n")?;
         }

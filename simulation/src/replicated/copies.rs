@@ -1,4 +1,4 @@
-//! What must hold of the replicas once nothing goes wrong any more: they are where the catalog
+//! Invariants of the replicas after faults have stopped: they are where the catalog
 //! wants them, and all of one group are the same.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
-//! What is done to a replicated cluster beside the weather: failures, one after another, and
-//! meanwhile changes of its membership.
+//! The nemesis of a replicated cluster: on top of the random faults, it causes one failure after
+//! another, and meanwhile changes the membership.
 //!
 //! Any number of nodes may be away at once, but a disk is wiped only while every group can lose a
 //! copy.
@@ -58,7 +58,7 @@ pub(super) async fn failures(cluster: &Arc<Cluster>) {
             _ => restart_a_promiser(cluster).await,
         }
         tokio::time::sleep(random.millis(FAILURE_MS_MAX)).await;
-        network.mend();
+        network.heal();
     }
 }
 

@@ -43,7 +43,7 @@ pub(crate) fn tables() -> Vec<String> {
     ]
 }
 
-/// The clients, and what they were told.
+/// The clients, and the responses that they received.
 pub(super) struct Relations {
     cluster: Arc<Cluster>,
     /// Queries, and whether each must succeed in the end.
