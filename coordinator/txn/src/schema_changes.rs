@@ -61,13 +61,13 @@ struct Changes {
     state: Option<Arc<TransactionState>>,
     /// The last view, and the state that it shows.
     view: Option<(Arc<SchemaView>, Arc<TransactionState>)>,
-    shadow: ShadowStatus,
+    status: PendingStatus,
     ended: bool,
 }
 
 /// What the catalog has of the transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-enum ShadowStatus {
+enum PendingStatus {
     #[default]
     Absent,
     /// What workers must know of the changes.
@@ -176,8 +176,8 @@ impl SchemaChanges {
         Ok(Arc::clone(changes.state.insert(Arc::new(state))))
     }
 
-    /// Whether nobody else sees the table's rows: the transaction itself made it, or has written
-    /// its rows again.
+    /// Whether nobody else sees the table's rows: the transaction itself made it, or has rewritten
+    /// its rows.
     pub fn has_made(&self, table: &Table) -> bool {
         self.changes.lock().state.as_ref().is_some_and(|state| state.has_created(table.storage))
     }
@@ -225,7 +225,7 @@ impl SchemaChanges {
 
     /// Undoes all but the first `length` changes.
     pub async fn back_to(&self, length: usize) -> Result<(), Report> {
-        if length >= self.len() && self.changes.lock().shadow != ShadowStatus::Unknown {
+        if length >= self.len() && self.changes.lock().status != PendingStatus::Unknown {
             return Ok(());
         }
         for _ in 0..ATTEMPTS_MAX {
@@ -252,35 +252,35 @@ impl SchemaChanges {
         earlier: Option<&TransactionState>,
         mut state: TransactionState,
     ) -> Result<Option<CatalogVersion>, Report> {
-        let (node, status) = (&self.coordinator.options.name, self.changes.lock().shadow);
-        if status == ShadowStatus::Complete
-            && !whole.shadows().any(|(id, _)| id == self.transaction)
+        let (node, status) = (&self.coordinator.options.name, self.changes.lock().status);
+        if status == PendingStatus::Complete
+            && !whole.pending_changes().any(|(id, _)| id == self.transaction)
         {
             return Err(CatalogError::Discarded.into());
         }
-        let step = match earlier.filter(|_| status != ShadowStatus::Unknown) {
-            Some(earlier) => state.shadow_since(earlier, node),
-            None => Some(state.whole_shadow(whole, node)),
+        let step = match earlier.filter(|_| status != PendingStatus::Unknown) {
+            Some(earlier) => state.pending_since(earlier, node),
+            None => Some(state.all_pending(whole, node)),
         };
         let mut version = whole.version();
         if let Some(step) = step {
-            self.changes.lock().shadow = ShadowStatus::Unknown;
+            self.changes.lock().status = PendingStatus::Unknown;
             let next = CatalogVersion(version.0 + 1);
             version = match self
                 .coordinator
-                .propose(version, &[Change::OfTransaction(self.transaction, Step::Shadow(step))])
+                .propose(version, &[Change::OfTransaction(self.transaction, Step::Add(step))])
                 .await
             {
                 Ok(version) => version,
                 Err(error) if error.retryable => {
-                    self.changes.lock().shadow = status;
+                    self.changes.lock().status = status;
                     self.coordinator.await_next_version(version, error).await?;
                     return Ok(None);
                 }
                 Err(error) => return Err(error),
             };
             fail_point::reached("coordinator.shadow");
-            self.changes.lock().shadow = ShadowStatus::Complete;
+            self.changes.lock().status = PendingStatus::Complete;
             let public = self.coordinator.state();
             if public.version() == next {
                 state = state.at_version_of(public);
@@ -396,7 +396,7 @@ impl SchemaChanges {
 
     /// Nothing of it happens.
     pub async fn discard(&self) {
-        let is_known = self.changes.lock().shadow != ShadowStatus::Absent || self.is_prepared();
+        let is_known = self.changes.lock().status != PendingStatus::Absent || self.is_prepared();
         self.end();
         if is_known
             && let Err(error) = conclude(&self.coordinator, self.transaction, Step::Discard).await
@@ -409,8 +409,8 @@ impl SchemaChanges {
         self.coordinator
             .cache
             .current()
-            .shadows()
-            .any(|(id, shadow)| id == self.transaction && shadow.prepared.is_some())
+            .pending_changes()
+            .any(|(id, pending)| id == self.transaction && pending.prepared.is_some())
     }
 
     fn end(&self) {
@@ -446,7 +446,7 @@ impl Drop for SchemaChanges {
             return;
         }
         let (coordinator, transaction) = (Arc::clone(&self.coordinator), self.transaction);
-        let is_known = changes.shadow != ShadowStatus::Absent;
+        let is_known = changes.status != PendingStatus::Absent;
         common::tasks::spawn("discard_schema_changes", async move {
             if is_known && let Err(error) = conclude(&coordinator, transaction, Step::Discard).await
             {

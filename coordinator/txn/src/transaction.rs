@@ -2,7 +2,7 @@
 //!
 //! A [`Transaction`] is what a statement (or a block) does at the groups under one id. A statement
 //! by itself whose writes all go to one group commits in one message, and needs an id only where
-//! that group is replicated. A session's transaction block, from BEGIN to COMMIT is
+//! that group is replicated. A session's state from BEGIN to COMMIT is
 //! [`crate::transaction_block`].
 
 mod buffer;

@@ -28,7 +28,7 @@ pub async fn tend_schema_changes(
     while stop.run_until_cancelled(tokio::time::sleep(LOOK_PAUSE)).await.is_some() {
         drop_abandoned(&coordinator).await;
         let ids: Vec<TransactionId> =
-            coordinator.cache.current().shadows().map(|(id, _)| id).collect();
+            coordinator.cache.current().pending_changes().map(|(id, _)| id).collect();
         let now = coordinator.clock.monotonic();
         prepared_since.retain(|id, _| ids.contains(id));
         for id in ids {
@@ -38,9 +38,11 @@ pub async fn tend_schema_changes(
             // Looked at again: a transaction that has ended since has made its changes, and what it
             // had not prepared before must not be discarded now.
             let raw = coordinator.cache.current();
-            let Some((_, shadow)) = raw.shadows().find(|(known, _)| *known == id) else { continue };
-            let decided = match &shadow.prepared {
-                None if shadow.node == coordinator.options.name => Some(Step::Discard),
+            let Some((_, pending)) = raw.pending_changes().find(|(known, _)| *known == id) else {
+                continue;
+            };
+            let decided = match &pending.prepared {
+                None if pending.node == coordinator.options.name => Some(Step::Discard),
                 None => None,
                 Some(_)
                     if now.saturating_sub(*prepared_since.entry(id).or_insert(now))
