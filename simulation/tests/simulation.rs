@@ -10,7 +10,8 @@ const TWO_LEASES: &str = "hold the lease of group";
 
 /// Runs the program; no test waits for its seeds for longer than some minutes.
 fn simulate(arguments: &str) -> Output {
-    let program = env!("CARGO_BIN_EXE_simulation");
+    let program = std::env::var_os("PARTITA_SIMULATION_BIN")
+        .unwrap_or_else(|| env!("CARGO_BIN_EXE_simulation").into());
     Command::new(program).args(["--jobs", "2"]).args(arguments.split_whitespace()).output().unwrap()
 }
 

@@ -1,4 +1,6 @@
-"""Installs pinned packages into the cache: a folder for each program or suite, made again when its pins change."""
+"""Installs pinned packages into the cache: a folder for each program or suite, made again when its
+pins change.
+"""
 
 from __future__ import annotations
 
@@ -9,9 +11,11 @@ import tarfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from processes import run
+from processes import Failure, run
 
-CACHE = Path(os.environ.get("PARTITA_CACHE") or Path.home() / ".cache" / "partita").resolve() / "apps"
+CACHE = (
+    Path(os.environ.get("PARTITA_CACHE") or Path.home() / ".cache" / "partita").resolve() / "apps"
+)
 INSTALL_SECONDS_MAX = 1200
 PIP_OPTIONS = ("--quiet", "--disable-pip-version-check", "--no-cache-dir")
 
@@ -21,7 +25,10 @@ def python_packages(name: str, pins: Sequence[str]) -> Path:
 
     def install(folder: Path) -> None:
         run([sys.executable, "-m", "venv", folder])
-        run([folder / "bin" / "pip", "install", *PIP_OPTIONS, *pins], seconds_max=INSTALL_SECONDS_MAX)
+        run(
+            [folder / "bin" / "pip", "install", *PIP_OPTIONS, *pins],
+            seconds_max=INSTALL_SECONDS_MAX,
+        )
 
     return cached(name, pins, install)
 
@@ -29,18 +36,45 @@ def python_packages(name: str, pins: Sequence[str]) -> Path:
 def node_packages(name: str, pins: Sequence[str]) -> Path:
     """Returns a folder whose `node_modules` has these packages."""
 
+    if not (shutil.which("node") and shutil.which("npm")):
+        raise Failure(f"{name} needs Node.js and npm")
+
     def install(folder: Path) -> None:
-        run(["npm", "install", "--no-fund", "--no-audit", "--no-update-notifier", "--prefix", folder, *pins], seconds_max=INSTALL_SECONDS_MAX)
+        run(
+            [
+                "npm",
+                "install",
+                "--no-fund",
+                "--no-audit",
+                "--no-update-notifier",
+                "--prefix",
+                folder,
+                *pins,
+            ],
+            seconds_max=INSTALL_SECONDS_MAX,
+        )
 
     return cached(name, pins, install)
 
 
 def source_package(name: str, pin: str, environment: Path) -> Path:
-    """Returns the root of the unpacked source package, which the pip of the given virtual environment downloads."""
+    """Returns the root of the unpacked source package, which the pip of the given virtual
+    environment downloads.
+    """
 
     def install(folder: Path) -> None:
         project = pin.partition("==")[0]
-        download = [environment / "bin" / "pip", "download", *PIP_OPTIONS, "--no-deps", "--no-binary", project, "--dest", folder, pin]
+        download = [
+            environment / "bin" / "pip",
+            "download",
+            *PIP_OPTIONS,
+            "--no-deps",
+            "--no-binary",
+            project,
+            "--dest",
+            folder,
+            pin,
+        ]
         run(download, seconds_max=INSTALL_SECONDS_MAX)
         (archive,) = folder.glob("*.tar.gz")
         with tarfile.open(archive) as package:

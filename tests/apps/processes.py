@@ -25,7 +25,16 @@ TAIL_COLUMNS = 400
 # Below the ports of outgoing connections, which could take one before its server listens.
 PORTS = range(20001, 32000)
 # Variables that would give a child other settings than those chosen here.
-FOREIGN_PREFIXES = ("PG", "PARTITA_", "PREFECT_", "DJANGO_", "PSYCOPG_", "PYTEST_", "DATABASE_URL", "RUST_LOG")
+FOREIGN_PREFIXES = (
+    "PG",
+    "PARTITA_",
+    "PREFECT_",
+    "DJANGO_",
+    "PSYCOPG_",
+    "PYTEST_",
+    "DATABASE_URL",
+    "RUST_LOG",
+)
 
 unused_ports = iter(random.sample(PORTS, len(PORTS)))
 
@@ -59,24 +68,47 @@ class Process:
             time.sleep(0.1)
 
 
-def run(command: Command, *, folder: Path | None = None, variables: Variables | None = None, seconds_max: float = COMMAND_SECONDS_MAX) -> str:
+def run(
+    command: Command,
+    *,
+    folder: Path | None = None,
+    variables: Variables | None = None,
+    seconds_max: float = COMMAND_SECONDS_MAX,
+) -> str:
     """Returns the output of a command that must succeed."""
-    with tempfile.NamedTemporaryFile() as log, started(command, Path(log.name), folder=folder, variables=variables) as process:
+    with (
+        tempfile.NamedTemporaryFile() as log,
+        started(command, Path(log.name), folder=folder, variables=variables) as process,
+    ):
         code = process.finish(seconds_max)
         if code != 0:
-            ending = f"did not end within {seconds_max} s" if code is None else f"ended with code {code}"
-            raise Failure(f"{textwrap.shorten(' '.join(map(str, command)), TAIL_COLUMNS)} {ending}:\n{tail(process.output())}")
+            ending = (
+                f"did not end within {seconds_max} s" if code is None else f"ended with code {code}"
+            )
+            raise Failure(
+                f"{textwrap.shorten(' '.join(map(str, command)), TAIL_COLUMNS)} {ending}:\n"
+                f"{tail(process.output())}"
+            )
         return process.output()
 
 
 @contextlib.contextmanager
-def started(command: Command, log: Path, *, folder: Path | None = None, variables: Variables | None = None) -> Iterator[Process]:
+def started(
+    command: Command, log: Path, *, folder: Path | None = None, variables: Variables | None = None
+) -> Iterator[Process]:
     """Runs a command until the block ends."""
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith(FOREIGN_PREFIXES)}
+    inherited = {
+        name: value for name, value in os.environ.items() if not name.startswith(FOREIGN_PREFIXES)
+    }
     with log.open("w") as output:
         child = subprocess.Popen(
-            command, cwd=folder or "/", env={**inherited, **(variables or {})},
-            stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True,
+            command,
+            cwd=folder or "/",
+            env={**inherited, **(variables or {})},
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
         )
     try:
         yield Process(child, log)

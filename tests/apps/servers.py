@@ -33,14 +33,23 @@ class Database:
     name: str = "postgres"
 
     def url(self, scheme: str = "postgresql") -> str:
-        login = quote(self.user, safe="") + (f":{quote(self.password, safe='')}" if self.password else "")
+        login = quote(self.user, safe="") + (
+            f":{quote(self.password, safe='')}" if self.password else ""
+        )
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{scheme}://{login}@{host}:{self.port}/{self.name}"
 
     def variables(self) -> dict[str, str]:
         """The environment variables that lead a client here."""
         password = {"PGPASSWORD": self.password} if self.password else {}
-        return {"PGHOST": self.host, "PGPORT": str(self.port), "PGUSER": self.user, "PGDATABASE": self.name, "DATABASE_URL": self.url(), **password}
+        return {
+            "PGHOST": self.host,
+            "PGPORT": str(self.port),
+            "PGUSER": self.user,
+            "PGDATABASE": self.name,
+            "DATABASE_URL": self.url(),
+            **password,
+        }
 
     def sql(self, statement: str) -> list[str]:
         """Returns the rows, each with `|` between its columns."""
@@ -50,14 +59,16 @@ class Database:
 
 @contextlib.contextmanager
 def fresh_database(server: Database, options: str = "") -> Iterator[Database]:
-    """An empty database. It is dropped afterwards, as are those that a program has named after it."""
+    """An empty database. Dropped afterwards, with those that a program has named after it."""
     name = f"apps_{secrets.token_hex(6)}"
     server.sql(f"CREATE DATABASE {name} {options}")
     try:
         yield dataclasses.replace(server, name=name)
     finally:
         try:
-            for made in server.sql(f"SELECT datname FROM pg_database WHERE strpos(datname, '{name}') > 0"):
+            for made in server.sql(
+                f"SELECT datname FROM pg_database WHERE strpos(datname, '{name}') > 0"
+            ):
                 server.sql(f'DROP DATABASE "{made}" WITH (FORCE)')
         except Failure as failure:
             print(f"{name} stays on {server.server}: {failure}", file=sys.stderr)
@@ -72,7 +83,21 @@ def postgresql() -> Iterator[Database]:
             shutil.chown(folder, "postgres")
             owner = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"]
         data, port = folder / "data", free_port()
-        run([*owner, POSTGRES_BIN / "initdb", "-D", data, "-A", "trust", "-U", "postgres", "--locale=C.UTF-8", "--encoding=UTF8", "--no-sync"])
+        run(
+            [
+                *owner,
+                POSTGRES_BIN / "initdb",
+                "-D",
+                data,
+                "-A",
+                "trust",
+                "-U",
+                "postgres",
+                "--locale=C.UTF-8",
+                "--encoding=UTF8",
+                "--no-sync",
+            ]
+        )
         control = [*owner, POSTGRES_BIN / "pg_ctl", "-D", data, "-w"]
         options = f"-p {port} -c listen_addresses={LOOPBACK} -c unix_socket_directories="
         try:
@@ -89,28 +114,59 @@ def partita(binary: Path) -> Iterator[Database]:
     with temporary_folder() as folder, contextlib.ExitStack() as stack:
         addresses = [f"{LOOPBACK}:{free_port()}" for _ in range(NODES)]
         ports = [free_port() for _ in range(NODES)]
-        for number, (address, port) in enumerate(zip(addresses, ports)):
-            command = [binary, "node", "--data", folder / f"node{number}", "--rpc", address, "--listen", f"{LOOPBACK}:{port}", "--socket-dir", ""]
+        for number, (address, port) in enumerate(zip(addresses, ports, strict=True)):
+            command = [
+                binary,
+                "node",
+                "--data",
+                folder / f"node{number}",
+                "--rpc",
+                address,
+                "--listen",
+                f"{LOOPBACK}:{port}",
+                "--socket-dir",
+                "",
+            ]
             join = ["--join", addresses[0]] if number else []
             node = stack.enter_context(started([*command, *join], folder / f"node{number}.log"))
-            node.wait_until(f"node {number + 1} of Partita", lambda: "is ready" in node.output())
+            node.wait_until(
+                f"node {number + 1} of Partita", lambda node=node: "is ready" in node.output()
+            )
         server = Database("Partita", ports[0])
         if server.sql("SELECT partita.wait_healthy('60s')") != ["t"]:
-            raise Failure("the cluster is not healthy:\n" + "\n".join(server.sql("SELECT * FROM partita.health")))
+            raise Failure(
+                "the cluster is not healthy:\n"
+                + "\n".join(server.sql("SELECT * FROM partita.health"))
+            )
         yield server
 
 
 def running_partita(dsn: str) -> Database:
-    """The server that a URL or libpq's `key=value` notation names. It must give one host and one port."""
+    """The server that a URL or libpq's `key=value` notation names. It must give one host and one
+    port.
+    """
     if "://" in dsn:
         url = urlsplit(dsn)
-        parts = {"host": url.hostname, "port": url.port, "user": url.username, "password": url.password, "dbname": url.path[1:]}
+        parts = {
+            "host": url.hostname,
+            "port": url.port,
+            "user": url.username,
+            "password": url.password,
+            "dbname": url.path[1:],
+        }
         given = {key: unquote(str(value)) for key, value in parts.items() if value}
     else:
         given = {key: value for key, _, value in (word.partition("=") for word in shlex.split(dsn))}
     if "host" not in given or not given.get("port", "").isdigit():
         raise Failure("the DSN must give one host and one port")
     user, password = given.get("user", "postgres"), given.get("password", "")
-    server = Database("Partita", int(given["port"]), given["host"], user, password, given.get("dbname", "postgres"))
+    server = Database(
+        "Partita",
+        int(given["port"]),
+        given["host"],
+        user,
+        password,
+        given.get("dbname", "postgres"),
+    )
     server.sql("SELECT 1")
     return server

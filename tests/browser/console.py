@@ -1,4 +1,6 @@
-"""Uses the console at the given URL in headless Chromium. tests/black_box/operations/console.rs has prepared the cluster, and keeps it under load."""
+"""Uses the console at the given URL in headless Chromium. tests/black_box/operations/console.rs has
+prepared the cluster, and keeps it under load.
+"""
 
 import os
 import re
@@ -10,12 +12,14 @@ from playwright.sync_api import expect, sync_playwright
 URL = sys.argv[1]
 MARKUP = "<img src=x onerror=alert(1)>"
 expect.set_options(timeout=90_000)
-# The brightest row of the newest column, as a share of the map's height, and how much brighter it is than the median one.
+# The brightest row of the newest column, as a share of the map's height, and how much brighter it
+# is than the median one.
 BRIGHTEST = """(canvas) => {
     const pixels = canvas.getContext('2d').getImageData(canvas.width - 2, 0, 1, canvas.height).data;
     const rows = Array.from({length: canvas.height}, (_, y) => pixels[4 * y] + pixels[4 * y + 1]);
     const most = Math.max(...rows);
-    return [(rows.indexOf(most) + 3) / canvas.height, most / rows.toSorted((a, b) => a - b)[canvas.height / 2]];
+    const median = rows.toSorted((a, b) => a - b)[canvas.height / 2];
+    return [(rows.indexOf(most) + 3) / canvas.height, most / median];
 }"""
 
 with sync_playwright() as playwright:
@@ -24,7 +28,14 @@ with sync_playwright() as playwright:
     faults = []
     page.on("dialog", lambda dialog: faults.append(f"a dialog: {dialog.message}"))
     page.on("pageerror", lambda error: faults.append(str(error)))
-    page.on("request", lambda request: request.url.startswith(URL) and not request.url.endswith("/x") or faults.append(request.url))
+    page.on(
+        "request",
+        lambda request: (
+            request.url.startswith(URL)
+            and not request.url.endswith("/x")
+            or faults.append(request.url)
+        ),
+    )
 
     def check(name):
         assert page.locator("img, main b").count() == 0, "a name has become markup"
@@ -50,15 +61,19 @@ with sync_playwright() as playwright:
     expect(page.locator(".advice").first).to_contain_text("partita.salt_key")
     heat = page.locator("#heat")
     for attempt in range(10):
-        place, contrast = heat.evaluate(BRIGHTEST)
+        position, contrast = heat.evaluate(BRIGHTEST)
         box = heat.bounding_box()
         if box:
-            page.mouse.move(box["x"] + box["width"] - 2 - attempt % 2, box["y"] + box["height"] * place)
+            page.mouse.move(
+                box["x"] + box["width"] - 2 - attempt % 2, box["y"] + box["height"] * position
+            )
         if contrast > 2 and page.locator(".readout").inner_text().startswith("Key <b>42 at"):
             break
         page.wait_for_timeout(1000)
     else:
-        raise AssertionError(f"the hot key does not stand out: {contrast}, {page.locator('.readout').inner_text()}")
+        raise AssertionError(
+            f"the hot key does not stand out: {contrast}, {page.locator('.readout').inner_text()}"
+        )
     expect(page.locator("svg rect")).to_have_count(8)
     check("tables")
 

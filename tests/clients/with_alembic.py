@@ -1,4 +1,6 @@
-"""SQLAlchemy's metadata and Alembic: tables made, found again by reflection, and changed by migrations that it writes itself. Takes a DSN."""
+"""SQLAlchemy's metadata and Alembic: tables made, found again by reflection, and changed by
+migrations that it writes itself. Takes a DSN.
+"""
 
 import sys
 
@@ -10,7 +12,8 @@ from sqlalchemy.dialects import postgresql as pg
 
 FIRST = sa.MetaData()
 sa.Table(
-    "al_items", FIRST,
+    "al_items",
+    FIRST,
     sa.Column("id", sa.Integer, primary_key=True),
     sa.Column("name", sa.String(30), nullable=False, server_default="none"),
     sa.Column("kind", sa.Enum("small", "large", name="al_kind")),
@@ -26,9 +29,12 @@ sa.Table(
 
 SECOND = sa.MetaData()
 sa.Table(
-    "al_items", SECOND,
+    "al_items",
+    SECOND,
     sa.Column("id", sa.Integer, primary_key=True),
-    sa.Column("name", sa.String(60), nullable=True, server_default="nothing", comment="as it is called"),
+    sa.Column(
+        "name", sa.String(60), nullable=True, server_default="nothing", comment="as it is called"
+    ),
     sa.Column("kind", sa.Enum("small", "large", name="al_kind")),
     sa.Column("made", sa.DateTime(timezone=True), server_default=sa.func.now()),
     sa.Column("data", pg.JSONB),
@@ -39,7 +45,8 @@ sa.Table(
     comment="what there is",
 )
 sa.Table(
-    "al_notes", SECOND,
+    "al_notes",
+    SECOND,
     sa.Column("item", sa.Integer, primary_key=True, autoincrement=False),
     sa.Column("at", sa.BigInteger, sa.Identity(), primary_key=True),
     sa.Column("doubled", sa.BigInteger, sa.Computed("at * 2")),
@@ -48,13 +55,18 @@ sa.Table(
 
 def engine_for(dsn):
     parts = dict(part.split("=", 1) for part in dsn.split())
-    return sa.create_engine(f"postgresql+psycopg2://{parts['user']}@{parts['host']}:{parts['port']}/{parts['dbname']}")
-
+    return sa.create_engine(
+        f"postgresql+psycopg2://{parts['user']}@{parts['host']}:{parts['port']}/{parts['dbname']}"
+    )
 
 
 def differences(conn, metadata):
     context = MigrationContext.configure(
-        conn, opts={"include_object": lambda o, name, kind, *r: kind != "table" or name.startswith("al_"), "compare_server_default": True}
+        conn,
+        opts={
+            "include_object": lambda o, name, kind, *r: kind != "table" or name.startswith("al_"),
+            "compare_server_default": True,
+        },
     )
     return context, compare_metadata(context, metadata)
 
@@ -76,10 +88,16 @@ def reflection(conn):
     seen = sa.inspect(conn)
     columns = {c["name"]: c for c in seen.get_columns("al_items")}
     assert list(columns) == ["id", "name", "kind", "made", "data", "tags", "price"], list(columns)
-    assert columns["kind"]["type"].enums == ["small", "large"] and isinstance(columns["data"]["type"], pg.JSONB)
+    assert columns["kind"]["type"].enums == ["small", "large"] and isinstance(
+        columns["data"]["type"], pg.JSONB
+    )
     assert isinstance(columns["tags"]["type"], pg.ARRAY) and columns["name"]["type"].length == 60
-    assert columns["name"]["comment"] == "as it is called" and seen.get_table_comment("al_items") == {"text": "what there is"}
-    assert [(i["name"], i["column_names"], i["unique"]) for i in seen.get_indexes("al_items")] == [("al_by_price", ["price", "made"], True)]
+    assert columns["name"]["comment"] == "as it is called" and seen.get_table_comment(
+        "al_items"
+    ) == {"text": "what there is"}
+    assert [(i["name"], i["column_names"], i["unique"]) for i in seen.get_indexes("al_items")] == [
+        ("al_by_price", ["price", "made"], True)
+    ]
     assert [c["name"] for c in seen.get_check_constraints("al_items")] == ["al_positive"]
     assert seen.get_foreign_keys("al_items") == [] and seen.get_view_names() == []
     notes = {c["name"]: c for c in seen.get_columns("al_notes")}
@@ -97,7 +115,13 @@ def main(dsn):
         _, found = differences(conn, FIRST)
         assert found == [], found
         items = FIRST.tables["al_items"]
-        conn.execute(sa.insert(items), [{"name": f"n{n}", "kind": "small", "data": {"n": n}, "tags": [str(n)]} for n in range(5)])
+        conn.execute(
+            sa.insert(items),
+            [
+                {"name": f"n{n}", "kind": "small", "data": {"n": n}, "tags": [str(n)]}
+                for n in range(5)
+            ],
+        )
     with engine.begin() as conn:
         conn.execute(sa.text("UPDATE al_items SET made = made + id * interval '1 second'"))
         migrate(conn, SECOND)
@@ -108,7 +132,9 @@ def main(dsn):
         conn.execute(sa.insert(SECOND.tables["al_notes"]).values(item=1))
         assert conn.execute(sa.select(SECOND.tables["al_notes"])).all() == [(1, 1, 2)]
     with engine.connect() as conn:
-        rows = conn.execution_options(stream_results=True, yield_per=2).execute(sa.text("SELECT n FROM generate_series(1, 25) AS n ORDER BY n"))
+        rows = conn.execution_options(stream_results=True, yield_per=2).execute(
+            sa.text("SELECT n FROM generate_series(1, 25) AS n ORDER BY n")
+        )
         assert [row.n for row in rows] == list(range(1, 26))
     with engine.begin() as conn:
         SECOND.drop_all(conn)

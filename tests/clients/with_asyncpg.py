@@ -11,18 +11,35 @@ import asyncpg
 
 def arguments(dsn):
     parts = dict(part.split("=", 1) for part in dsn.split())
-    return {"host": parts["host"], "port": int(parts["port"]), "user": parts["user"], "database": parts["dbname"]}
+    return {
+        "host": parts["host"],
+        "port": int(parts["port"]),
+        "user": parts["user"],
+        "database": parts["dbname"],
+    }
 
 
 async def values(conn):
     for name, value in {
-        "smallint": 12, "int": -7, "bigint": 1 << 60, "real": 1.5, "float8": 0.1,
-        "numeric": decimal.Decimal("-12345.678900"), "text": "täxt", "varchar": "v", "boolean": False,
-        "date": datetime.date(2024, 2, 29), "time": datetime.time(1, 2, 3, 4),
+        "smallint": 12,
+        "int": -7,
+        "bigint": 1 << 60,
+        "real": 1.5,
+        "float8": 0.1,
+        "numeric": decimal.Decimal("-12345.678900"),
+        "text": "täxt",
+        "varchar": "v",
+        "boolean": False,
+        "date": datetime.date(2024, 2, 29),
+        "time": datetime.time(1, 2, 3, 4),
         "timestamp": datetime.datetime(1999, 12, 31, 23, 59, 59, 999999),
-        "timestamptz": datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc),
-        "interval": datetime.timedelta(days=400, seconds=5), "bytea": b"\x00\xff",
-        "uuid": uuid.UUID(int=7), "jsonb": '{"a": [1, 2]}', "int[]": [1, None], "text[]": ["x", ""],
+        "timestamptz": datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC),
+        "interval": datetime.timedelta(days=400, seconds=5),
+        "bytea": b"\x00\xff",
+        "uuid": uuid.UUID(int=7),
+        "jsonb": '{"a": [1, 2]}',
+        "int[]": [1, None],
+        "text[]": ["x", ""],
     }.items():
         found = await conn.fetchval(f"SELECT $1::{name}", value)
         assert found == value, (name, value, found)
@@ -34,20 +51,33 @@ async def values(conn):
 async def statements(conn):
     await conn.execute("DROP TABLE IF EXISTS asyncpg_rows")
     await conn.execute("CREATE TABLE asyncpg_rows (id int PRIMARY KEY, v text, n numeric)")
-    await conn.executemany("INSERT INTO asyncpg_rows VALUES ($1, $2, $3)", [(n, f"v{n}", decimal.Decimal(n)) for n in range(200)])
+    await conn.executemany(
+        "INSERT INTO asyncpg_rows VALUES ($1, $2, $3)",
+        [(n, f"v{n}", decimal.Decimal(n)) for n in range(200)],
+    )
     statement = await conn.prepare("SELECT v, n FROM asyncpg_rows WHERE id = $1")
     assert [p.name for p in statement.get_parameters()] == ["int4"]
-    assert [(a.name, a.type.name) for a in statement.get_attributes()] == [("v", "text"), ("n", "numeric")]
+    assert [(a.name, a.type.name) for a in statement.get_attributes()] == [
+        ("v", "text"),
+        ("n", "numeric"),
+    ]
     for n in range(50):
         row = await statement.fetchrow(n)
         assert (row["v"], row["n"]) == (f"v{n}", n), row
-    rows = await conn.fetch("SELECT id FROM asyncpg_rows WHERE id BETWEEN $1 AND $2 ORDER BY id", 5, 8)
+    rows = await conn.fetch(
+        "SELECT id FROM asyncpg_rows WHERE id BETWEEN $1 AND $2 ORDER BY id", 5, 8
+    )
     assert [row["id"] for row in rows] == [5, 6, 7, 8]
-    assert await conn.execute("UPDATE asyncpg_rows SET v = $1 WHERE id < $2", "new", 10) == "UPDATE 10"
+    assert (
+        await conn.execute("UPDATE asyncpg_rows SET v = $1 WHERE id < $2", "new", 10) == "UPDATE 10"
+    )
     assert await conn.execute("INSERT INTO asyncpg_rows VALUES ($1)", 1000) == "INSERT 0 1"
     assert await conn.fetchval("DELETE FROM asyncpg_rows WHERE id = $1 RETURNING id", 1000) == 1000
     assert await conn.fetch("SELECT * FROM asyncpg_rows WHERE id = -1") == []
-    assert await conn.fetchval("SELECT count(*) FROM asyncpg_rows WHERE id = ANY($1)", [1, 2, 999]) == 2
+    assert (
+        await conn.fetchval("SELECT count(*) FROM asyncpg_rows WHERE id = ANY($1)", [1, 2, 999])
+        == 2
+    )
     try:
         await conn.execute("INSERT INTO asyncpg_rows VALUES ($1)", 1)
         raise AssertionError("a duplicate was taken")
@@ -63,7 +93,10 @@ async def statements(conn):
 async def transactions(conn):
     async with conn.transaction():
         # A portal that is read in pieces.
-        found = [row["id"] async for row in conn.cursor("SELECT id FROM asyncpg_rows ORDER BY id", prefetch=30)]
+        found = [
+            row["id"]
+            async for row in conn.cursor("SELECT id FROM asyncpg_rows ORDER BY id", prefetch=30)
+        ]
         assert found == list(range(200))
         cursor = await conn.cursor("SELECT id FROM asyncpg_rows WHERE id >= $1 ORDER BY id", 100)
         assert [row["id"] for row in await cursor.fetch(3)] == [100, 101, 102]
@@ -83,13 +116,17 @@ async def transactions(conn):
 async def copies(conn):
     rows = [(n, f"c{n}", decimal.Decimal(n) / 8) for n in range(1000, 1500)]
     assert await conn.copy_records_to_table("asyncpg_rows", records=rows) == "COPY 500"
-    assert await conn.fetchval("SELECT sum(n) FROM asyncpg_rows WHERE id >= 1000") == sum(row[2] for row in rows)
+    assert await conn.fetchval("SELECT sum(n) FROM asyncpg_rows WHERE id >= 1000") == sum(
+        row[2] for row in rows
+    )
     taken = bytearray()
 
     async def take(data):
         taken.extend(data)
 
-    await conn.copy_from_query("SELECT id, v FROM asyncpg_rows WHERE id < 3 ORDER BY id", output=take)
+    await conn.copy_from_query(
+        "SELECT id, v FROM asyncpg_rows WHERE id < 3 ORDER BY id", output=take
+    )
     assert bytes(taken) == b"0\tnew\n1\tnew\n2\tnew\n", taken
 
 
@@ -108,7 +145,10 @@ async def many_at_once(parameters):
 
 async def recovery(conn):
     """From a changed result type, and from a cursor that fails its transaction."""
-    await conn.execute("CREATE DOMAIN asyncpg_amount AS int; CREATE TABLE asyncpg_changed (a asyncpg_amount); INSERT INTO asyncpg_changed VALUES (1)")
+    await conn.execute(
+        "CREATE DOMAIN asyncpg_amount AS int; CREATE TABLE asyncpg_changed (a asyncpg_amount); "
+        "INSERT INTO asyncpg_changed VALUES (1)"
+    )
     assert tuple(await conn.fetchval("SELECT c FROM asyncpg_changed c")) == (1,)
     assert await conn.fetchval("SELECT a FROM asyncpg_changed") == 1
     await conn.execute("ALTER TABLE asyncpg_changed ALTER a TYPE text")

@@ -5,7 +5,8 @@ dsn=$1
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 value() { sed -E "s/.*(^| )$1=([^ ]*).*/\2/" <<<"$dsn"; }
-export PGHOST=$(value host) PGPORT=$(value port) PGUSER=$(value user)
+PGHOST=$(value host) PGPORT=$(value port) PGUSER=$(value user)
+export PGHOST PGPORT PGUSER
 own=$(value dbname)
 sql() { local database=$1; shift; psql -X -q -At -v ON_ERROR_STOP=1 -d "$database" "$@"; }
 is() { [ "$1" = "$2" ] || { echo "got: $1" >&2; echo "not: $2" >&2; exit 1; }; }
@@ -13,8 +14,8 @@ fails() { local words=$1; shift; if "$@" 2>"$work/error"; then echo "it went wel
 
 createdb --owner="$PGUSER" --encoding=UTF8 --template=template0 clients_a 'the first'
 createdb 'Clients b'
-psql -X -l -d "$own" | grep -q "clients_a *| *$PGUSER *| *UTF8"
-psql -X -d "$own" -c '\l+ clients_a' | grep -q 'the first'
+psql -X -l -d "$own" | grep "clients_a *| *$PGUSER *| *UTF8" >/dev/null
+psql -X -d "$own" -c '\l+ clients_a' | grep 'the first' >/dev/null
 fails 'already exists' createdb clients_a
 fails 'database "clients_c" does not exist' sql clients_c -c 'select 1'
 fails 'not currently accepting connections' sql template0 -c 'select 1'

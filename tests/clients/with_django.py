@@ -1,4 +1,6 @@
-"""Django: migrations, models, queries, models made of the tables again (inspectdb), all in the database that its test runner makes. Takes a DSN."""
+"""Django: migrations, models, queries, models made of the tables again (inspectdb), all in the
+database that its test runner makes. Takes a DSN.
+"""
 
 import datetime
 import decimal
@@ -22,12 +24,17 @@ def configure(dsn, directory):
     settings.configure(
         DATABASES={
             "default": {
-                "ENGINE": "django.db.backends.postgresql", "NAME": parts["dbname"], "USER": parts["user"], "HOST": parts["host"],
+                "ENGINE": "django.db.backends.postgresql",
+                "NAME": parts["dbname"],
+                "USER": parts["user"],
+                "HOST": parts["host"],
                 "PORT": parts["port"],
             }
         },
         INSTALLED_APPS=["django.contrib.contenttypes", "django.contrib.sessions", "shop"],
-        DEFAULT_AUTO_FIELD="django.db.models.BigAutoField", USE_TZ=True, SECRET_KEY="not a secret",
+        DEFAULT_AUTO_FIELD="django.db.models.BigAutoField",
+        USE_TZ=True,
+        SECRET_KEY="not a secret",
     )
     import django
 
@@ -90,10 +97,10 @@ class Flushed(TransactionTestCase):
 
 
 def test_command():
-    """As `manage.py test` does it, in processes of their own too: each gets a copy of the database."""
+    """As `manage.py test` does it, also in parallel: each process gets a copy of the database."""
+    from django.conf import settings
     from django.core.management import call_command
     from django.test.utils import get_runner
-    from django.conf import settings
 
     call_command("makemigrations", "shop", verbosity=0)
     runner = get_runner(settings)(verbosity=0, interactive=False)
@@ -110,7 +117,9 @@ def copies():
     assert count > 0
     connection.creation.clone_test_db("1", verbosity=0)
     clone = connection.creation.get_test_db_clone_settings("1")
-    with psycopg.connect(host=clone["HOST"], port=clone["PORT"], user=clone["USER"], dbname=clone["NAME"]) as copied:
+    with psycopg.connect(
+        host=clone["HOST"], port=clone["PORT"], user=clone["USER"], dbname=clone["NAME"]
+    ) as copied:
         assert copied.execute("SELECT count(*) FROM shop_author").fetchone() == (count,)
         copied.execute("INSERT INTO shop_author (name) VALUES ('only here')")
     assert Author.objects.count() == count
@@ -120,30 +129,53 @@ def copies():
 def migrations(directory):
     models = directory / "shop" / "models.py"
     assert (directory / "shop" / "migrations" / "0001_initial.py").exists()
-    from django.db.migrations.executor import MigrationExecutor
     from django.db import connection
+    from django.db.migrations.executor import MigrationExecutor
 
     # A second migration, forwards and backwards.
     (models.parent / "migrations" / "0002_more.py").write_text(
-        "from django.db import migrations, models\n\n\nclass Migration(migrations.Migration):\n    atomic = False\n    dependencies = [('shop', '0001_initial')]\n"
+        "from django.db import migrations, models\n\n\nclass Migration(migrations.Migration):\n  "
+        "  atomic = False\n    dependencies = [('shop', '0001_initial')]\n"
         "    operations = [\n"
         "        migrations.AddField('book', 'pages', models.IntegerField(default=1)),\n"
         "        migrations.RenameField('book', 'pages', 'page_count'),\n"
         "        migrations.AlterField('book', 'page_count', models.BigIntegerField(null=True)),\n"
-        "        migrations.AlterField('author', 'name', models.CharField(max_length=80, unique=True)),\n"
+        "        migrations.AlterField('author', 'name', models.CharField(max_length=80, "
+        "unique=True)),\n"
         "        migrations.RunSQL('SELECT 1', 'SELECT 1'),\n"
         "    ]\n"
     )
     executor = MigrationExecutor(connection)
     executor.migrate([("shop", "0002_more")])
     with connection.cursor() as cursor:
-        columns = {c.name: c for c in connection.introspection.get_table_description(cursor, "shop_book")}
+        columns = {
+            c.name: c for c in connection.introspection.get_table_description(cursor, "shop_book")
+        }
         assert columns["page_count"].null_ok
     MigrationExecutor(connection).migrate([("shop", "0001_initial")])
     with connection.cursor() as cursor:
-        names = [c.name for c in connection.introspection.get_table_description(cursor, "shop_book")]
-        assert names == ["id", "title", "price", "tags", "seen", "length", "code", "author_id"] or set(names) == {
-            "id", "title", "author_id", "price", "tags", "seen", "length", "code"}, names
+        names = [
+            c.name for c in connection.introspection.get_table_description(cursor, "shop_book")
+        ]
+        assert names == [
+            "id",
+            "title",
+            "price",
+            "tags",
+            "seen",
+            "length",
+            "code",
+            "author_id",
+        ] or set(names) == {
+            "id",
+            "title",
+            "author_id",
+            "price",
+            "tags",
+            "seen",
+            "length",
+            "code",
+        }, names
 
 
 def queries():
@@ -152,29 +184,71 @@ def queries():
     from django.db.models.functions import Coalesce, Lower, RowNumber, TruncMonth
     from shop.models import Author, Book
 
-    ann, bob = Author.objects.create(name="Ann", born=datetime.date(1970, 1, 2)), Author.objects.create(name="Bob")
-    Book.objects.bulk_create(
-        Book(title=f"t{n}", author=ann if n % 2 else bob, price=decimal.Decimal(n) / 4, tags=[n, {"k": str(n)}]) for n in range(40)
+    ann, bob = (
+        Author.objects.create(name="Ann", born=datetime.date(1970, 1, 2)),
+        Author.objects.create(name="Bob"),
     )
-    assert Book.objects.filter(author__name="Ann", price__gt=3).count() == 14, Book.objects.filter(author__name="Ann", price__gt=3).count()
-    found = Author.objects.annotate(n=Count("book"), total=Sum("book__price")).order_by("name").values_list("name", "n", "total")
-    assert list(found) == [("Ann", 20, decimal.Decimal("100.00")), ("Bob", 20, decimal.Decimal("95.00"))], list(found)
+    Book.objects.bulk_create(
+        Book(
+            title=f"t{n}",
+            author=ann if n % 2 else bob,
+            price=decimal.Decimal(n) / 4,
+            tags=[n, {"k": str(n)}],
+        )
+        for n in range(40)
+    )
+    assert Book.objects.filter(author__name="Ann", price__gt=3).count() == 14, Book.objects.filter(
+        author__name="Ann", price__gt=3
+    ).count()
+    found = (
+        Author.objects.annotate(n=Count("book"), total=Sum("book__price"))
+        .order_by("name")
+        .values_list("name", "n", "total")
+    )
+    assert list(found) == [
+        ("Ann", 20, decimal.Decimal("100.00")),
+        ("Bob", 20, decimal.Decimal("95.00")),
+    ], list(found)
     assert list(Book.objects.filter(tags__1__k="7").values_list("title", flat=True)) == ["t7"]
     assert Book.objects.filter(Q(title__icontains="T1") | Q(title__startswith="t2")).count() == 22
     Book.objects.filter(title="t3").update(price=F("price") + 1)
     assert Book.objects.get(title="t3").price == decimal.Decimal("1.75")
-    ranked = Book.objects.annotate(r=Window(RowNumber(), partition_by="author", order_by="-price")).order_by("author", "r")
+    ranked = Book.objects.annotate(
+        r=Window(RowNumber(), partition_by="author", order_by="-price")
+    ).order_by("author", "r")
     assert [b.r for b in ranked[:3]] == [1, 2, 3]
     dearest = Book.objects.filter(author=OuterRef("pk")).order_by("-price", "title")
-    found = Author.objects.annotate(best=Subquery(dearest.values("title")[:1])).order_by("name").values_list("best", flat=True)
+    found = (
+        Author.objects.annotate(best=Subquery(dearest.values("title")[:1]))
+        .order_by("name")
+        .values_list("best", flat=True)
+    )
     assert list(found) == ["t39", "t38"], list(found)
-    assert Author.objects.filter(Exists(Book.objects.filter(author=OuterRef("pk"), price__gt=9.6))).get() == ann
+    assert (
+        Author.objects.filter(
+            Exists(Book.objects.filter(author=OuterRef("pk"), price__gt=9.6))
+        ).get()
+        == ann
+    )
     assert Book.objects.aggregate(a=Avg("price"))["a"] is not None
-    assert list(Book.objects.annotate(m=TruncMonth("seen")).values("m").annotate(n=Count("id")).values_list("n", flat=True)) == [40]
-    assert Author.objects.annotate(b=Coalesce("born", datetime.date(2000, 1, 1)), l=Lower("name")).get(l="bob").b == datetime.date(2000, 1, 1)
+    assert list(
+        Book.objects.annotate(m=TruncMonth("seen"))
+        .values("m")
+        .annotate(n=Count("id"))
+        .values_list("n", flat=True)
+    ) == [40]
+    assert Author.objects.annotate(
+        b=Coalesce("born", datetime.date(2000, 1, 1)), l=Lower("name")
+    ).get(l="bob").b == datetime.date(2000, 1, 1)
     assert len(list(Book.objects.order_by("id").iterator(chunk_size=7))) == 40
     author, made = Author.objects.get_or_create(name="Eve")
-    assert made and Author.objects.update_or_create(name="Eve", defaults={"born": datetime.date(1999, 9, 9)})[0].pk == author.pk
+    assert (
+        made
+        and Author.objects.update_or_create(
+            name="Eve", defaults={"born": datetime.date(1999, 9, 9)}
+        )[0].pk
+        == author.pk
+    )
     with transaction.atomic():
         assert Book.objects.select_for_update().get(title="t5").title == "t5"
     for wrong in ({"title": "t1", "author": ann}, {"title": "x", "author": ann, "price": -1}):
@@ -184,7 +258,12 @@ def queries():
             raise AssertionError(f"{wrong} was taken")
         except IntegrityError:
             pass
-    Book.objects.bulk_create([Book(title="t1", author=ann, price=9)], update_conflicts=True, unique_fields=["author", "title"], update_fields=["price"])
+    Book.objects.bulk_create(
+        [Book(title="t1", author=ann, price=9)],
+        update_conflicts=True,
+        unique_fields=["author", "title"],
+        update_fields=["price"],
+    )
     assert Book.objects.get(title="t1").price == 9
     assert bob.delete()[0] == 21
     assert Book.objects.count() == 20
@@ -196,8 +275,14 @@ def introspection():
     out = io.StringIO()
     call_command("inspectdb", "shop_author", "shop_book", stdout=out)
     text = out.getvalue()
-    assert "class ShopBook(models.Model)" in text and "name = models.CharField(unique=True, max_length=50)" in text, text
-    assert "price = models.DecimalField(max_digits=8, decimal_places=2)" in text and "tags = models.JSONField()" in text, text
+    assert (
+        "class ShopBook(models.Model)" in text
+        and "name = models.CharField(unique=True, max_length=50)" in text
+    ), text
+    assert (
+        "price = models.DecimalField(max_digits=8, decimal_places=2)" in text
+        and "tags = models.JSONField()" in text
+    ), text
     assert "Unable to inspect" not in text, text
     call_command("check", verbosity=0)
     out = io.StringIO()

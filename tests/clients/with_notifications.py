@@ -43,7 +43,8 @@ def transactions(dsn):
         sender.execute("NOTIFY jobs, 'next'")
         sender.commit()
         assert (found := heard(listener, 1)) == [("jobs", "next", pid)], found
-        # Inside of a transaction nothing comes. What comes with the answer to a statement is told to handlers alone.
+        # Inside of a transaction nothing comes. What comes with the answer to a statement is passed
+        # to handlers alone.
         arrived = []
         listener.add_notify_handler(arrived.append)
         with listener.transaction():
@@ -66,19 +67,30 @@ def transactions(dsn):
 
 
 def triggers(dsn):
-    """The common way: a trigger tells of each row."""
-    with psycopg.connect(dsn, autocommit=True) as connection, psycopg.connect(dsn, autocommit=True) as listener:
+    """The common way: a trigger notifies of each row."""
+    with (
+        psycopg.connect(dsn, autocommit=True) as connection,
+        psycopg.connect(dsn, autocommit=True) as listener,
+    ):
         connection.execute("CREATE TABLE told (id int PRIMARY KEY, v text)")
         connection.execute(
             "CREATE FUNCTION tell() RETURNS trigger LANGUAGE plpgsql AS "
-            "$$ BEGIN PERFORM pg_notify('told', TG_OP || ' ' || row_to_json(NEW)::text); RETURN NEW; END $$"
+            "$$ BEGIN PERFORM pg_notify('told', TG_OP || ' ' || row_to_json(NEW)::text); RETURN "
+            "NEW; END $$"
         )
-        connection.execute("CREATE TRIGGER tell AFTER INSERT OR UPDATE ON told FOR EACH ROW EXECUTE FUNCTION tell()")
+        connection.execute(
+            "CREATE TRIGGER tell AFTER INSERT OR UPDATE ON told FOR EACH ROW EXECUTE FUNCTION "
+            "tell()"
+        )
         listener.execute("LISTEN told")
         connection.execute("INSERT INTO told VALUES (1, 'a'), (2, 'b')")
         connection.execute("UPDATE told SET v = 'c' WHERE id = 2")
         found = [payload for _, payload, _ in heard(listener, 3)]
-        assert found == ['INSERT {"id":1,"v":"a"}', 'INSERT {"id":2,"v":"b"}', 'UPDATE {"id":2,"v":"c"}'], found
+        assert found == [
+            'INSERT {"id":1,"v":"a"}',
+            'INSERT {"id":2,"v":"b"}',
+            'UPDATE {"id":2,"v":"c"}',
+        ], found
         connection.execute("DROP TABLE told")
         connection.execute("DROP FUNCTION tell")
 
@@ -120,16 +132,27 @@ def many(dsn):
 
 async def callbacks(dsn):
     parts = dict(part.split("=", 1) for part in dsn.split())
-    arguments = {"host": parts["host"], "port": int(parts["port"]), "user": parts["user"], "database": parts["dbname"]}
+    arguments = {
+        "host": parts["host"],
+        "port": int(parts["port"]),
+        "user": parts["user"],
+        "database": parts["dbname"],
+    }
     listener, sender = await asyncpg.connect(**arguments), await asyncpg.connect(**arguments)
     found = asyncio.Queue()
-    await listener.add_listener("called", lambda _connection, pid, channel, payload: found.put_nowait((pid, channel, payload)))
+    await listener.add_listener(
+        "called",
+        lambda _connection, pid, channel, payload: found.put_nowait((pid, channel, payload)),
+    )
     await sender.execute("SELECT pg_notify('called', $1)", "back")
     assert await asyncio.wait_for(found.get(), LIMIT) == (sender.get_server_pid(), "called", "back")
     async with sender.transaction():
         await sender.execute("NOTIFY called, 'first'")
         await sender.execute("NOTIFY called, 'second'")
-    assert [(await asyncio.wait_for(found.get(), LIMIT))[2] for _ in range(2)] == ["first", "second"]
+    assert [(await asyncio.wait_for(found.get(), LIMIT))[2] for _ in range(2)] == [
+        "first",
+        "second",
+    ]
     await listener.close()
     await sender.close()
 

@@ -12,16 +12,34 @@ import pg8000.native
 
 def arguments(dsn):
     parts = dict(part.split("=", 1) for part in dsn.split())
-    return {"host": parts["host"], "port": int(parts["port"]), "user": parts["user"], "database": parts["dbname"]}
+    return {
+        "host": parts["host"],
+        "port": int(parts["port"]),
+        "user": parts["user"],
+        "database": parts["dbname"],
+    }
 
 
 def native(conn):
     for name, value in {
-        "smallint": 12, "bigint": 1 << 60, "float8": 0.1, "numeric": decimal.Decimal("12.50"), "text": "täxt", "boolean": True,
-        "date": datetime.date(2024, 2, 29), "time": datetime.time(1, 2, 3, 4), "timestamp": datetime.datetime(2024, 1, 2, 3, 4, 5, 6),
-        "bytea": b"\x00\xff", "uuid": uuid.UUID(int=7), "jsonb": {"a": [1, None]}, "int[]": [1, 2], "text[]": ["a", 'b"c'],
+        "smallint": 12,
+        "bigint": 1 << 60,
+        "float8": 0.1,
+        "numeric": decimal.Decimal("12.50"),
+        "text": "täxt",
+        "boolean": True,
+        "date": datetime.date(2024, 2, 29),
+        "time": datetime.time(1, 2, 3, 4),
+        "timestamp": datetime.datetime(2024, 1, 2, 3, 4, 5, 6),
+        "bytea": b"\x00\xff",
+        "uuid": uuid.UUID(int=7),
+        "jsonb": {"a": [1, None]},
+        "int[]": [1, 2],
+        "text[]": ["a", 'b"c'],
     }.items():
-        found = conn.run(f"SELECT CAST(:value AS {name})", value=value if name != "jsonb" else '{"a": [1, null]}')
+        found = conn.run(
+            f"SELECT CAST(:value AS {name})", value=value if name != "jsonb" else '{"a": [1, null]}'
+        )
         assert found == [[value]], (name, value, found)
     conn.run("DROP TABLE IF EXISTS pg8000_rows")
     conn.run("CREATE TABLE pg8000_rows (id int PRIMARY KEY, v text)")
@@ -29,8 +47,13 @@ def native(conn):
     for n in range(30):
         statement.run(id=n, v=f"v{n}")
     statement.close()
-    assert conn.run("SELECT count(*) FROM pg8000_rows WHERE id = ANY(CAST(:ids AS int[]))", ids=[1, 2, 99]) == [[2]]
-    assert [(c["name"], c["type_oid"]) for c in (conn.run("SELECT id, v FROM pg8000_rows LIMIT 1"), conn.columns)[1]] == [("id", 23), ("v", 25)]
+    assert conn.run(
+        "SELECT count(*) FROM pg8000_rows WHERE id = ANY(CAST(:ids AS int[]))", ids=[1, 2, 99]
+    ) == [[2]]
+    assert [
+        (c["name"], c["type_oid"])
+        for c in (conn.run("SELECT id, v FROM pg8000_rows LIMIT 1"), conn.columns)[1]
+    ] == [("id", 23), ("v", 25)]
     conn.run("COPY pg8000_rows FROM STDIN", stream=io.StringIO("100\tcopied\n101\t\\N\n"))
     out = io.BytesIO()
     conn.run("COPY (SELECT * FROM pg8000_rows WHERE id >= 100 ORDER BY id) TO STDOUT", stream=out)
@@ -39,7 +62,9 @@ def native(conn):
         conn.run("INSERT INTO pg8000_rows VALUES (1)")
         raise AssertionError("a duplicate was taken")
     except pg8000.native.DatabaseError as error:
-        assert error.args[0]["C"] == "23505" and error.args[0]["n"] == "pg8000_rows_pkey", error.args
+        assert error.args[0]["C"] == "23505" and error.args[0]["n"] == "pg8000_rows_pkey", (
+            error.args
+        )
 
 
 def dbapi(conn):

@@ -1,4 +1,6 @@
-"""psycopg2: client-side parameters, named cursors, COPY, errors, types that are registered from the catalogs. Takes a DSN."""
+"""psycopg2: client-side parameters, named cursors, COPY, errors, types that are registered from the
+catalogs. Takes a DSN.
+"""
 
 import datetime
 import decimal
@@ -13,10 +15,19 @@ import psycopg2.extras
 def values(cur):
     psycopg2.extras.register_uuid()
     for name, value in {
-        "smallint": 12, "bigint": 1 << 60, "float8": 0.1, "numeric": decimal.Decimal("12.50"), "text": "täxt \\ '",
-        "boolean": True, "date": datetime.date(2024, 2, 29), "time": datetime.time(1, 2, 3, 4),
-        "timestamp": datetime.datetime(2024, 1, 2, 3, 4, 5, 6), "interval": datetime.timedelta(days=3, seconds=5),
-        "uuid": uuid.UUID(int=7), "int[]": [1, 2, None], "text[]": ["a", 'b"c', ""],
+        "smallint": 12,
+        "bigint": 1 << 60,
+        "float8": 0.1,
+        "numeric": decimal.Decimal("12.50"),
+        "text": "täxt \\ '",
+        "boolean": True,
+        "date": datetime.date(2024, 2, 29),
+        "time": datetime.time(1, 2, 3, 4),
+        "timestamp": datetime.datetime(2024, 1, 2, 3, 4, 5, 6),
+        "interval": datetime.timedelta(days=3, seconds=5),
+        "uuid": uuid.UUID(int=7),
+        "int[]": [1, 2, None],
+        "text[]": ["a", 'b"c', ""],
     }.items():
         cur.execute(f"SELECT %s::{name}", [value])
         found = cur.fetchone()[0]
@@ -27,7 +38,9 @@ def values(cur):
     assert cur.fetchone()[0] == {"a": [1, None]}
     cur.execute("SELECT int4range(1, 5)")
     assert cur.fetchone()[0] == psycopg2.extras.NumericRange(1, 5)
-    cur.execute("SELECT id, n FROM (VALUES (1, 'one'), (2, 'two')) AS v (id, n) WHERE id IN %s", [(1, 2, 3)])
+    cur.execute(
+        "SELECT id, n FROM (VALUES (1, 'one'), (2, 'two')) AS v (id, n) WHERE id IN %s", [(1, 2, 3)]
+    )
     assert cur.fetchall() == [(1, "one"), (2, "two")]
 
 
@@ -35,10 +48,16 @@ def rows(conn, cur):
     cur.execute("DROP TABLE IF EXISTS psycopg2_rows")
     cur.execute("CREATE TABLE psycopg2_rows (id serial PRIMARY KEY, v text UNIQUE, n numeric)")
     found = psycopg2.extras.execute_values(
-        cur, "INSERT INTO psycopg2_rows (v, n) VALUES %s RETURNING id", [(f"v{n}", n) for n in range(250)], page_size=100, fetch=True
+        cur,
+        "INSERT INTO psycopg2_rows (v, n) VALUES %s RETURNING id",
+        [(f"v{n}", n) for n in range(250)],
+        page_size=100,
+        fetch=True,
     )
     assert sorted(row[0] for row in found) == list(range(1, 251)), found
-    cur.executemany("UPDATE psycopg2_rows SET n = %s WHERE id = %s", [(n * 2, n) for n in range(1, 11)])
+    cur.executemany(
+        "UPDATE psycopg2_rows SET n = %s WHERE id = %s", [(n * 2, n) for n in range(1, 11)]
+    )
     cur.execute("UPDATE psycopg2_rows SET n = 0 WHERE id <= %s", [10])
     assert cur.rowcount == 10 and cur.statusmessage == "UPDATE 10"
     conn.commit()
@@ -46,7 +65,9 @@ def rows(conn, cur):
         cur.execute("INSERT INTO psycopg2_rows (v) VALUES ('v1')")
         raise AssertionError("a duplicate was taken")
     except psycopg2.errors.UniqueViolation as error:
-        assert error.pgcode == "23505" and error.diag.constraint_name == "psycopg2_rows_v_key", error.diag.constraint_name
+        assert error.pgcode == "23505" and error.diag.constraint_name == "psycopg2_rows_v_key", (
+            error.diag.constraint_name
+        )
         conn.rollback()
     with conn, conn.cursor(cursor_factory=psycopg2.extras.RealDictCursor) as dicts:
         dicts.execute("SELECT id, v FROM psycopg2_rows WHERE id = 7")
@@ -86,9 +107,15 @@ def named_cursors(conn):
 
 
 def copies(conn, cur):
-    cur.copy_from(io.StringIO("1001\tx\t1.5\n1002\t\\N\t\\N\n"), "psycopg2_rows", columns=("id", "v", "n"))
+    cur.copy_from(
+        io.StringIO("1001\tx\t1.5\n1002\t\\N\t\\N\n"), "psycopg2_rows", columns=("id", "v", "n")
+    )
     out = io.StringIO()
-    cur.copy_expert("COPY (SELECT * FROM psycopg2_rows WHERE id > 1000 ORDER BY id) TO STDOUT WITH (FORMAT csv, HEADER)", out)
+    cur.copy_expert(
+        "COPY (SELECT * FROM psycopg2_rows WHERE id > 1000 ORDER BY id) TO STDOUT WITH (FORMAT "
+        "csv, HEADER)",
+        out,
+    )
     assert out.getvalue() == "id,v,n\n1001,x,1.5\n1002,,\n", out.getvalue()
     conn.commit()
 

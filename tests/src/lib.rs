@@ -47,8 +47,8 @@ pub fn workspace_directory() -> PathBuf {
     crate_directory().parent().unwrap().to_path_buf()
 }
 
-/// Says that a test, or a part of one, does not run on this machine. `tests/run` repeats it in its
-/// summary.
+/// Reports that a test, or a part of one, lacks a privilege, a network or optional data on this
+/// machine. A missing program is a failure instead. `tests/run` repeats it in its summary.
 pub fn skip(what_and_why: &str) {
     eprintln!("skipped: {what_and_why}");
     if let Some(path) = std::env::var_os("PARTITA_SKIPPED") {

@@ -4,13 +4,13 @@
 //! the SQLSTATE, message, detail and hint of errors. How it is written:
 //!
 //! - A row is its values with `|` between them. NULL is `NULL`, the empty string `(empty)`, a line
-//!   end in a value `\n`; a value that begins or ends with a blank stands in double quotes.
+//!   end in a value `\n`; a value that begins or ends with a space is in double quotes.
 //! - A column's type is one letter ([`ColumnKind`]).
 //! - A line may end with `…` for what differs between runs, and an answer with a line `…`: for
 //!   plans.
 //! - `\notices` in place of a statement gives the notices since the last one that asked, a line
 //!   each.
-//! - `\position` in place of a statement gives the place in the text that the last error named.
+//! - `\position` in place of a statement gives the position in the text that the last error named.
 //! - `onlyif partita` and `skipif partita` (or `postgresql`) before a record: for what one of the
 //!   two has alone.
 //! - A line `# no dump: REASON` exempts the file from being dumped and restored after it has run
@@ -101,9 +101,9 @@ pub fn run_file(path: &Path, address: &Address, engine: Engine) -> Vec<String> {
             repetitions.lock().unwrap().announce(&record);
         }
         let Err(error) = runner.run(record) else { continue };
-        let told = error.to_string();
-        connections_lost += usize::from(told.contains(": connection: "));
-        differences.push(told);
+        let text = error.to_string();
+        connections_lost += usize::from(text.contains(": connection: "));
+        differences.push(text);
         if connections_lost == CONNECTIONS_LOST_MAX || !can_go_on(address) {
             differences.push("not run further: the server hangs or is gone".to_owned());
             break;
@@ -119,8 +119,11 @@ pub fn run_file(path: &Path, address: &Address, engine: Engine) -> Vec<String> {
 }
 
 /// How a file's queries are repeated. That is about the language, not about distribution, so a
-/// server with several workers is spared the cost.
+/// server with several workers is spared the cost, and so is a run with `PARTITA_LOGIC_CONTEXTS=0`.
 fn repetitions(name: &str, address: &Address, engine: Engine) -> Option<Repetitions> {
+    if crate::number_from_environment("PARTITA_LOGIC_CONTEXTS", 1) == 0 {
+        return None;
+    }
     let workers = || {
         Client::connect(address)
             .and_then(|mut client| client.value("SELECT count(*) FROM partita.workers"))
@@ -234,12 +237,12 @@ impl DB for Session {
 
     fn run(&mut self, sql: &str) -> Result<DBOutput<ColumnKind>, ClientError> {
         if sql == NOTICES {
-            let told = |notice: &Report| {
+            let text = |notice: &Report| {
                 vec![format!("{}: {}", notice.severity, notice.to_string().replace('\n', "\\n"))]
             };
             return Ok(DBOutput::Rows {
                 types: vec![ColumnKind::Text],
-                rows: std::mem::take(&mut self.notices).iter().map(told).collect(),
+                rows: std::mem::take(&mut self.notices).iter().map(text).collect(),
             });
         }
         if sql == POSITION {

@@ -1,8 +1,8 @@
 //! The part of SQLite's sqllogictest corpus that PostgreSQL answers as it is written there.
 //!
-//! The files are not in the repository: [`directory`] tells where they are looked for. Their format
+//! The files are not in the repository: [`directory`] finds them. Their format
 //! is the classic one: a value a line, and for long answers `N values hashing to <md5>`, of the
-//! values with a line end behind each. A type letter tells how a value is written: `I` as an
+//! values with a newline after each. A type letter determines how a value is written: `I` as an
 //! integer, `R` with three decimals, `T` as it is.
 
 use std::path::{Path, PathBuf};
@@ -12,22 +12,21 @@ use md5::{Digest, Md5};
 use crate::client::{Address, Client};
 use crate::logic::Engine;
 
-/// Names the directory, where it is another one.
+/// Names the directory of the files.
 const DIRECTORY_VARIABLE: &str = "PARTITA_SQLLOGICTEST";
-/// Differences of one file that are told; there are as many as queries when something is wrong.
-const TOLD_MAX: usize = 20;
+/// Differences of one file that are reported; there are as many as queries when something is wrong.
+const REPORTED_MAX: usize = 20;
 
-/// Where the files are, if they are there: in `PARTITA_SQLLOGICTEST`, or in
-/// `shared/suites/sqllogictest` beside the checkout.
+/// The directory that `PARTITA_SQLLOGICTEST` names, if it is set.
 pub fn directory() -> Option<PathBuf> {
-    let beside = || crate::crate_directory().join("../../shared/suites/sqllogictest");
-    let directory = std::env::var_os(DIRECTORY_VARIABLE).map_or_else(beside, PathBuf::from);
-    if !directory.is_dir() {
-        crate::skip(&format!(
-            "SQLite's corpus: {DIRECTORY_VARIABLE} names no directory of its files"
-        ));
-    }
-    directory.is_dir().then_some(directory)
+    let Some(directory) = std::env::var_os(DIRECTORY_VARIABLE).map(PathBuf::from) else {
+        crate::skip(&format!("SQLite's corpus: {DIRECTORY_VARIABLE} is not set"));
+        return None;
+    };
+    // Cargo runs a test in its crate's directory, and `tests/run` starts in the workspace's.
+    let directory = crate::workspace_directory().join(directory);
+    assert!(directory.is_dir(), "{DIRECTORY_VARIABLE} names no directory: {}", directory.display());
+    Some(directory)
 }
 
 /// Runs a file against an empty database. Gives the differences.
@@ -52,8 +51,8 @@ pub fn run_file(path: &Path, address: &Address, engine: Engine) -> Result<Vec<St
         }
     }
     let count = differences.len();
-    if count > TOLD_MAX {
-        differences.truncate(TOLD_MAX);
+    if count > REPORTED_MAX {
+        differences.truncate(REPORTED_MAX);
         differences.push(format!("{count} differences in all"));
     }
     Ok(differences)
@@ -100,11 +99,11 @@ impl<'t> Record<'t> {
     /// Gives what is different.
     fn run(&self, client: &mut Client, engine: Engine) -> Option<String> {
         let outcome = client.execute(&engine.text(&self.sql));
-        let told = |what: String| Some(format!("{what}\n{}", self.sql));
+        let difference = |what: String| Some(format!("{what}\n{}", self.sql));
         match (&self.expected, outcome) {
             (Expected::Success, Ok(_)) | (Expected::Failure, Err(_)) => None,
-            (Expected::Failure, Ok(_)) => told("no error".to_owned()),
-            (_, Err(error)) => told(error.to_string()),
+            (Expected::Failure, Ok(_)) => difference("no error".to_owned()),
+            (_, Err(error)) => difference(error.to_string()),
             (Expected::Rows { types, sort, values }, Ok(answer)) => {
                 let shown = |row: &Vec<Option<String>>| -> Vec<String> {
                     row.iter()
@@ -117,7 +116,11 @@ impl<'t> Record<'t> {
                     [hashed] if hashed.contains(" values hashing to ") => *hashed == hash(&actual),
                     plain => plain.iter().eq(actual.iter()),
                 };
-                if is_same { None } else { told(format!("expected {values:?}, got {actual:?}")) }
+                if is_same {
+                    None
+                } else {
+                    difference(format!("expected {values:?}, got {actual:?}"))
+                }
             }
         }
     }

@@ -9,5 +9,7 @@ from programs.program import Program
 from programs.synapse import Synapse
 from programs.wagtail import Wagtail
 
-PROGRAMS: dict[str, type[Program]] = {program.name: program for program in (Wagtail, Synapse, Prefect, NodePgMigrate, DrizzleKit, PgBoss, Pgcli)}
-SLICE = (NodePgMigrate.name, PgBoss.name, Pgcli.name)
+PROGRAMS: dict[str, type[Program]] = {
+    program.name: program
+    for program in (Wagtail, Synapse, Prefect, NodePgMigrate, DrizzleKit, PgBoss, Pgcli)
+}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -23,14 +22,17 @@ class Result:
 
 
 def compare(programs: Mapping[str, type[Program]], servers: Sequence[Database]) -> bool:
-    """Returns whether no program failed. With two servers, the ratio is the second one's time over the first one's."""
-    heading = ["program", "result", *(f"migrations on {server.server}" for server in servers), *(["ratio"] if len(servers) == 2 else [])]
+    """Returns whether no program failed. With two servers, the ratio is the second one's time over
+    the first one's.
+    """
+    heading = [
+        "program",
+        "result",
+        *(f"migrations on {server.server}" for server in servers),
+        *(["ratio"] if len(servers) == 2 else []),
+    ]
     rows, is_ok = [heading], True
     for name, program in programs.items():
-        if reason := program.reason_to_skip():
-            note_skipped(f"{name}: {reason}")
-            rows.append([name, "skipped", *["-"] * (len(heading) - 2)])
-            continue
         installed = program.install()
         results = [try_program(program, installed, server) for server in servers]
         is_ok &= all(result.is_ok for result in results)
@@ -42,7 +44,10 @@ def compare(programs: Mapping[str, type[Program]], servers: Sequence[Database]) 
 def try_program(program: type[Program], installed: Path, server: Database) -> Result:
     result, begun = Result(), time.monotonic()
     try:
-        with temporary_folder() as folder, fresh_database(server, program.database_options) as database:
+        with (
+            temporary_folder() as folder,
+            fresh_database(server, program.database_options) as database,
+        ):
             instance = program(installed, folder, database)
             instance.prepare()
             prepared = time.monotonic()
@@ -53,22 +58,20 @@ def try_program(program: type[Program], installed: Path, server: Database) -> Re
         step = "migrations" if result.migration_seconds is None else "task"
         print(f"{program.name} on {server.server}: FAILED in its {step}: {failure}\n", flush=True)
         return result
-    print(f"{program.name} on {server.server}: ok, {time.monotonic() - begun:.1f} s in all", flush=True)
+    print(
+        f"{program.name} on {server.server}: ok, {time.monotonic() - begun:.1f} s in all",
+        flush=True,
+    )
     result.is_ok = True
     return result
 
 
 def cells(results: Sequence[Result]) -> list[str]:
     times = [result.migration_seconds for result in results]
-    row = ["ok" if all(result.is_ok for result in results) else "failed", *("-" if seconds is None else f"{seconds:.2f} s" for seconds in times)]
+    row = [
+        "ok" if all(result.is_ok for result in results) else "failed",
+        *("-" if seconds is None else f"{seconds:.2f} s" for seconds in times),
+    ]
     if len(times) == 2:
         row.append(f"{times[1] / times[0]:.2f}" if times[0] and times[1] else "-")
     return row
-
-
-def note_skipped(line: str) -> None:
-    """Also tells `tests/run`, whose summary lists what did not run."""
-    print(f"skipped {line}", flush=True)
-    if path := os.environ.get("PARTITA_SKIPPED"):
-        with open(path, "a") as skipped:
-            print(line, file=skipped)

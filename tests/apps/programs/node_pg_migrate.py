@@ -20,5 +20,9 @@ class NodePgMigrate(NodeProgram):
         self.run("node-pg-migrate", "redo")
         expect("the view after a redo", sql("SELECT * FROM revenue"), ["Ann|7.50"])
         self.run("node-pg-migrate", "down", "3")
-        expect("remaining tables", sql("SELECT table_name FROM information_schema.tables WHERE table_schema = 'public'"), ["pgmigrations"])
+        expect(
+            "remaining tables",
+            sql("SELECT table_name FROM information_schema.tables WHERE table_schema = 'public'"),
+            ["pgmigrations"],
+        )
         expect("remaining migrations", sql("SELECT count(*) FROM pgmigrations"), ["0"])

@@ -1,4 +1,6 @@
-"""pgcli: it loads a schema, which stands in for migrations, describes it and completes names from it."""
+"""pgcli: it loads a schema, which stands in for migrations, describes it and completes names from
+it.
+"""
 
 from programs.program import PythonProgram
 

@@ -1,4 +1,6 @@
-"""Prefect: a flow with tasks runs against a local server, whose background services must meet no error of the database. Analytics are off."""
+"""Prefect: a flow with tasks runs against a local server, whose background services must meet no
+error of the database. Analytics are off.
+"""
 
 import re
 
@@ -7,7 +9,9 @@ from programs.program import PythonProgram
 from programs.web import Client
 from servers import LOOPBACK
 
-DATABASE_ERROR = re.compile(r"^.*(?:sqlalchemy\.exc|asyncpg\.exceptions)\.\w+Error: .*$", re.MULTILINE)
+DATABASE_ERROR = re.compile(
+    r"^.*(?:sqlalchemy\.exc|asyncpg\.exceptions)\.\w+Error: .*$", re.MULTILINE
+)
 
 
 class Prefect(PythonProgram):
@@ -35,13 +39,26 @@ class Prefect(PythonProgram):
     def work(self) -> None:
         port = free_port()
         self.variables["PREFECT_API_URL"] = f"http://{LOOPBACK}:{port}/api"
-        command = [self.executable("prefect"), "server", "start", "--host", LOOPBACK, "--port", str(port)]
-        with started(command, self.folder / "server.log", folder=self.folder, variables=self.variables) as server:
+        command = [
+            self.executable("prefect"),
+            "server",
+            "start",
+            "--host",
+            LOOPBACK,
+            "--port",
+            str(port),
+        ]
+        with started(
+            command, self.folder / "server.log", folder=self.folder, variables=self.variables
+        ) as server:
             server.wait_until("Prefect", lambda: Client(port).answers("/api/health"))
             try:
                 self.run("python", "run_flow.py")
             except Failure as failure:
-                raise Failure(f"{failure}\nthe server's log:\n{database_errors(server.output()) or tail(server.output())}") from failure
+                raise Failure(
+                    f"{failure}\nthe server's log:\n"
+                    f"{database_errors(server.output()) or tail(server.output())}"
+                ) from failure
             if errors := database_errors(server.output()):
                 raise Failure(f"Prefect logged errors of the database:\n{errors}")
 

@@ -15,7 +15,9 @@ PROJECTS = Path(__file__).resolve().parent.parent / "projects"
 
 
 class Program(abc.ABC):
-    """One run of a program, in an empty database and in a folder that has a copy of `projects/NAME`. Each step raises `Failure` if it goes wrong."""
+    """One run of a program, in an empty database and in a folder that has a copy of
+    `projects/NAME`. Each step raises `Failure` if it goes wrong.
+    """
 
     name: ClassVar[str]
     pins: ClassVar[tuple[str, ...]]
@@ -29,10 +31,6 @@ class Program(abc.ABC):
             shutil.copytree(PROJECTS / self.name, folder, dirs_exist_ok=True)
 
     @classmethod
-    def reason_to_skip(cls) -> str | None:
-        return None
-
-    @classmethod
     @abc.abstractmethod
     def install(cls) -> Path:
         """Returns the folder of the installation."""
@@ -41,7 +39,7 @@ class Program(abc.ABC):
     def executable(self, name: str) -> Path:
         """Where the installation has this command."""
 
-    def prepare(self) -> None:
+    def prepare(self) -> None:  # noqa: B027 (most programs have nothing to prepare)
         """Does what the migrations need and what should not count as their time."""
 
     @abc.abstractmethod
@@ -53,7 +51,9 @@ class Program(abc.ABC):
         """Does a real task and checks its result."""
 
     def run(self, name: str, *arguments: str | Path) -> str:
-        return run([self.executable(name), *arguments], folder=self.folder, variables=self.variables)
+        return run(
+            [self.executable(name), *arguments], folder=self.folder, variables=self.variables
+        )
 
 
 class PythonProgram(Program):
@@ -69,10 +69,6 @@ class NodeProgram(Program):
     def __init__(self, installed: Path, folder: Path, database: Database) -> None:
         super().__init__(installed, folder, database)
         (folder / "node_modules").symlink_to(installed / "node_modules")
-
-    @classmethod
-    def reason_to_skip(cls) -> str | None:
-        return None if shutil.which("npm") and shutil.which("node") else "Node.js and npm are not installed"
 
     @classmethod
     def install(cls) -> Path:

@@ -1,4 +1,6 @@
-"""Wagtail: the site that `wagtail start` generates, with pages that its PostgreSQL search backend must find."""
+"""Wagtail: the site that `wagtail start` generates, with pages that its PostgreSQL search backend
+must find.
+"""
 
 from programs.program import PythonProgram
 
@@ -10,7 +12,10 @@ class Wagtail(PythonProgram):
     def prepare(self) -> None:
         (self.folder / "generated").mkdir()
         self.run("wagtail", "start", "magazine", "generated")
-        self.variables |= {"PYTHONPATH": f"{self.folder}:{self.folder / 'generated'}", "DJANGO_SETTINGS_MODULE": "settings"}
+        self.variables |= {
+            "PYTHONPATH": f"{self.folder}:{self.folder / 'generated'}",
+            "DJANGO_SETTINGS_MODULE": "settings",
+        }
 
     def migrate(self) -> None:
         self.run("django-admin", "migrate", "--no-input")

@@ -21,14 +21,21 @@ class Client:
     token: str = ""
 
     def request(self, method: str, path: str, body: object = None) -> Any:
-        headers = {"Content-Type": "application/json", **({"Authorization": f"Bearer {self.token}"} if self.token else {})}
+        headers = {
+            "Content-Type": "application/json",
+            **({"Authorization": f"Bearer {self.token}"} if self.token else {}),
+        }
         data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(f"http://{LOOPBACK}:{self.port}{path}", data, headers, method=method)
+        request = urllib.request.Request(
+            f"http://{LOOPBACK}:{self.port}{path}", data, headers, method=method
+        )
         try:
             with WITHOUT_PROXY.open(request, timeout=REQUEST_SECONDS_MAX) as response:
                 return json.load(response)
         except urllib.error.HTTPError as error:
-            raise Failure(f"{method} {path}: {error}: {error.read().decode(errors='replace')}") from error
+            raise Failure(
+                f"{method} {path}: {error}: {error.read().decode(errors='replace')}"
+            ) from error
         except OSError as error:
             raise Failure(f"{method} {path}: {error}") from error
 

@@ -13,7 +13,11 @@ from recording import is_selected, one_line, record, start_alarm, stop_alarm
 
 class RecordingRunner(DiscoverRunner):
     def build_suite(self, *arguments: Any, **options: Any) -> TestSuite:
-        return self.test_suite(test for test in iter_test_cases(super().build_suite(*arguments, **options)) if is_selected(test.id()))
+        return self.test_suite(
+            test
+            for test in iter_test_cases(super().build_suite(*arguments, **options))
+            if is_selected(test.id())
+        )
 
     def get_resultclass(self) -> type[TextTestResult]:
         return RecordingResult
@@ -51,5 +55,7 @@ class RecordingResult(TextTestResult):
 
 
 def name_of(test: TestCase) -> str:
-    """A failure in the setup of a class is reported as "setUpClass (module.Class)", and is recorded under the name of the class."""
+    """A failure in the setup of a class is reported as "setUpClass (module.Class)", and is recorded
+    under the name of the class.
+    """
     return re.sub(r"^setUpClass \((.*)\)$", r"\1", test.id())

@@ -1,4 +1,6 @@
-"""Settings for Django's own suite. The server is the one that libpq's variables name; Django creates its test databases there."""
+"""Settings for Django's own suite. The server is the one that libpq's variables name; Django
+creates its test databases there.
+"""
 
 import os
 

@@ -1,6 +1,8 @@
-"""What the recorders share. They run inside a suite's process, and write each outcome at once, so that it survives a time limit.
+"""What the recorders share. They run inside a suite's process, and write each outcome at once, so
+that it survives a time limit.
 
-The file that APPS_OUTCOMES names gets lines of JSON: [test, error], where the error is null for a pass. APPS_ONLY selects tests.
+The file that APPS_OUTCOMES names gets lines of JSON: [test, error], where the error is null for a
+pass. APPS_ONLY selects tests.
 """
 
 from __future__ import annotations

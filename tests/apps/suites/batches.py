@@ -15,7 +15,9 @@ from suites.suite import Batch, Suite
 
 RECORDERS = Path(__file__).resolve().parent.parent / "recorders"
 REPORTS = installation.CACHE / "reports"
-EXCEPTION_LINE = re.compile(r"^(?:INTERNALERROR> |E +)?([\w.]+(?:Error|Exception|Warning): .*)$", re.MULTILINE)
+EXCEPTION_LINE = re.compile(
+    r"^(?:INTERNALERROR> |E +)?([\w.]+(?:Error|Exception|Warning): .*)$", re.MULTILINE
+)
 OUT_OF_TIME = "the suite's time ran out"
 
 
@@ -23,7 +25,8 @@ OUT_OF_TIME = "the suite's time ran out"
 class Outcomes:
     """Of one batch on one server."""
 
-    # For each test that ran: None if it passed, or else why not. The name of a class stands for all its tests.
+    # For each test that ran: None if it passed, or else why not. The name of a class stands for all
+    # its tests.
     errors: dict[str, str | None]
     # Why a test may be missing.
     ending: str
@@ -52,7 +55,12 @@ class Runner:
         if self.seconds_left <= 0:
             return Outcomes({}, OUT_OF_TIME)
         begun = time.monotonic()
-        log = REPORTS / self.suite.name / server.server.lower() / (re.sub(r"\W+", "_", selector) + ".log")
+        log = (
+            REPORTS
+            / self.suite.name
+            / server.server.lower()
+            / (re.sub(r"\W+", "_", selector) + ".log")
+        )
         log.parent.mkdir(parents=True, exist_ok=True)
         try:
             with temporary_folder() as folder, fresh_database(server) as database:
@@ -62,7 +70,11 @@ class Runner:
         seconds = time.monotonic() - begun
         self.seconds_left -= seconds
         note = "" if outcomes.is_complete else f" ({outcomes.ending})"
-        print(f"{self.suite.name} {selector} on {server.server}: {len(outcomes.passed())} of {len(outcomes.errors)} passed, {seconds:.0f} s{note}", flush=True)
+        print(
+            f"{self.suite.name} {selector} on {server.server}: {len(outcomes.passed())} of "
+            f"{len(outcomes.errors)} passed, {seconds:.0f} s{note}",
+            flush=True,
+        )
         return outcomes
 
     def run_batch(self, batch: Batch, log: Path) -> Outcomes:
@@ -71,8 +83,15 @@ class Runner:
         command = [self.environment / "bin" / "python", *self.suite.prepare(batch)]
         # Some of Django's tests need temporary files to lie outside of the current folder.
         with temporary_folder() as scratch:
-            variables = {"PYTHONPATH": str(RECORDERS), "TMPDIR": str(scratch), "APPS_OUTCOMES": str(records), "APPS_ONLY": self.only}
-            with started(command, log, folder=batch.folder, variables=batch.database.variables() | variables) as process:
+            variables = {
+                "PYTHONPATH": str(RECORDERS),
+                "TMPDIR": str(scratch),
+                "APPS_OUTCOMES": str(records),
+                "APPS_ONLY": self.only,
+            }
+            with started(
+                command, log, folder=batch.folder, variables=batch.database.variables() | variables
+            ) as process:
                 code = process.finish(self.seconds_left)
         errors = read_records(records)
         if code is None:
@@ -81,7 +100,9 @@ class Runner:
         if code == 0 or (code == 1 and errors):
             return Outcomes(errors, "the runner did not report it", is_complete=True)
         exceptions = EXCEPTION_LINE.findall(process.output())
-        return Outcomes(errors, exceptions[-1] if exceptions else f"the runner ended with code {code}")
+        return Outcomes(
+            errors, exceptions[-1] if exceptions else f"the runner ended with code {code}"
+        )
 
 
 def read_records(path: Path) -> dict[str, str | None]:

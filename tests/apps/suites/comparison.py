@@ -25,9 +25,15 @@ OUTCOMES = installation.CACHE / "outcomes"
 Start = Callable[[], Database]
 
 
-def compare(suites: Sequence[Suite], postgresql: Start, partita: Start | None, only: str, seconds_max: float) -> bool:
+def compare(
+    suites: Sequence[Suite], postgresql: Start, partita: Start | None, only: str, seconds_max: float
+) -> bool:
     """Returns whether each suite reached `PERCENT_MIN`."""
-    rows, reports, is_ok = [["suite", "passed on PostgreSQL", "of these on Partita", "percent"]], [], True
+    rows, reports, is_ok = (
+        [["suite", "passed on PostgreSQL", "of these on Partita", "percent"]],
+        [],
+        True,
+    )
     for suite in suites:
         library = re.sub(r"\[.*\]", "", suite.pins[0])
         environment = installation.python_packages(f"suite-{suite.name}", suite.pins)
@@ -36,12 +42,16 @@ def compare(suites: Sequence[Suite], postgresql: Start, partita: Start | None, o
             print(f"skipped {suite.name}: the source package of {library} has no tests", flush=True)
             rows.append([library, "no tests", "-", "-"])
             continue
-        expected = passed_on_postgresql(Runner(suite, environment, source, only, seconds_max), postgresql)
+        expected = passed_on_postgresql(
+            Runner(suite, environment, source, only, seconds_max), postgresql
+        )
         total = sum(map(len, expected.values()))
         if partita is None or not total:
             rows.append([library, str(total), "-", "-"])
             continue
-        errors = failed_on_partita(Runner(suite, environment, source, only, seconds_max), partita(), expected)
+        errors = failed_on_partita(
+            Runner(suite, environment, source, only, seconds_max), partita(), expected
+        )
         passed = total - len(errors)
         is_ok &= 100 * passed >= PERCENT_MIN * total
         # Rounded down, so that a near miss does not look like the goal.
@@ -49,7 +59,10 @@ def compare(suites: Sequence[Suite], postgresql: Start, partita: Start | None, o
         reports.append(write_report(suite, errors))
     print_table(rows)
     for report in reports:
-        print(f"tests that pass only on PostgreSQL: {report} (the runner's output is in {report.with_suffix('')})")
+        print(
+            f"tests that pass only on PostgreSQL: {report} (the runner's output is in "
+            f"{report.with_suffix('')})"
+        )
     return is_ok
 
 
@@ -64,7 +77,10 @@ def passed_on_postgresql(runner: Runner, postgresql: Start) -> dict[str, list[st
         else:
             outcomes = runner.run(selector, postgresql())
             if not outcomes.is_complete:
-                raise Failure(f"{runner.suite.name} {selector} does not run on PostgreSQL: {outcomes.ending}; see {REPORTS / runner.suite.name}")
+                raise Failure(
+                    f"{runner.suite.name} {selector} does not run on PostgreSQL: "
+                    f"{outcomes.ending}; see {REPORTS / runner.suite.name}"
+                )
             tests = outcomes.passed()
             if not runner.only:
                 cache.parent.mkdir(parents=True, exist_ok=True)
@@ -73,22 +89,36 @@ def passed_on_postgresql(runner: Runner, postgresql: Start) -> dict[str, list[st
     return passed
 
 
-def failed_on_partita(runner: Runner, server: Database, expected: Mapping[str, Sequence[str]]) -> dict[str, str]:
+def failed_on_partita(
+    runner: Runner, server: Database, expected: Mapping[str, Sequence[str]]
+) -> dict[str, str]:
     """The error of each expected test that does not pass."""
     errors = {}
     for selector, tests in expected.items():
         if tests:
             outcomes = runner.run(selector, server)
             failed = {test: error for test in tests if (error := outcomes.error(test))}
-            errors |= failed if len(failed) > RERUNS_MAX else failed_alone(runner, server, selector, failed)
+            errors |= (
+                failed
+                if len(failed) > RERUNS_MAX
+                else failed_alone(runner, server, selector, failed)
+            )
     return errors
 
 
-def failed_alone(runner: Runner, server: Database, selector: str, failed: Mapping[str, str]) -> dict[str, str]:
-    """A test that fails may skip its cleanup, and so fail the later ones of its batch. These run again, each in a new database."""
+def failed_alone(
+    runner: Runner, server: Database, selector: str, failed: Mapping[str, str]
+) -> dict[str, str]:
+    """A test that fails may skip its cleanup, and so fail the later ones of its batch. These run
+    again, each in a new database.
+    """
     errors = dict([*failed.items()][:1])
     for test in [*failed][1:]:
-        if error := dataclasses.replace(runner, only=f"^{re.escape(test)}$").run(selector, server).error(test):
+        if (
+            error := dataclasses.replace(runner, only=f"^{re.escape(test)}$")
+            .run(selector, server)
+            .error(test)
+        ):
             errors[test] = error
     return errors
 

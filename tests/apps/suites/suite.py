@@ -11,7 +11,9 @@ from servers import Database
 
 @dataclass(frozen=True)
 class Batch:
-    """Tests that share a process and a fresh database, so that a failed setup or a leftover spoils only these."""
+    """Tests that share a process and a fresh database, so that a failed setup or a leftover spoils
+    only these.
+    """
 
     # What the suite's runner takes to select the tests.
     selector: str

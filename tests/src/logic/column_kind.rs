@@ -2,7 +2,7 @@
 
 use sqllogictest::ColumnType;
 
-/// A column's type, as far as a logic test tells them apart.
+/// A column's type, as far as a logic test distinguishes types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColumnKind {
     Boolean,

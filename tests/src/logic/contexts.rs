@@ -51,8 +51,11 @@ static QUERY: LazyLock<Regex> =
 
 /// Functions whose effect neither a read-only transaction prevents nor a rollback undoes.
 static LASTING_EFFECT: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"(?i)\b(nextval|setval|setseed|random|pg_sleep\w*|pg_\w*advisory\w*|pg_(cancel|terminate)_backend|pg_export_snapshot)\s*\(")
-        .unwrap()
+    Regex::new(concat!(
+        r"(?i)\b(nextval|setval|setseed|random|pg_sleep\w*|pg_\w*advisory\w*",
+        r"|pg_(cancel|terminate)_backend|pg_export_snapshot)\s*\("
+    ))
+    .unwrap()
 });
 
 /// A statement that contains a query.

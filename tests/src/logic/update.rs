@@ -8,7 +8,7 @@ use sqllogictest::{ExpectedError, QueryExpect, Record, RecordOutput, StatementEx
 use super::{ColumnKind, Engine, runner};
 use crate::client::Address;
 
-/// Runs a file on PostgreSQL and writes it anew with the answers.
+/// Runs a file on PostgreSQL and rewrites it with the answers.
 pub fn update_file(path: &Path, address: &Address) -> Result<(), String> {
     let records =
         sqllogictest::parse_file::<ColumnKind>(path).map_err(|error| error.to_string())?;
@@ -36,7 +36,7 @@ fn with_output(record: Record<ColumnKind>, output: RecordOutput<ColumnKind>) -> 
                     StatementExpect::Error(expected),
                 ) => StatementExpect::Error(kept_or_told(expected, &*error)),
                 (RecordOutput::Statement { error: Some(error), .. }, _) => {
-                    StatementExpect::Error(told(&*error))
+                    StatementExpect::Error(expected_error(&*error))
                 }
                 (RecordOutput::Statement { count, .. }, StatementExpect::Count(_)) => {
                     StatementExpect::Count(count)
@@ -53,7 +53,9 @@ fn with_output(record: Record<ColumnKind>, output: RecordOutput<ColumnKind>) -> 
                 (Some(error), QueryExpect::Error(expected)) => {
                     QueryExpect::Error(kept_or_told(expected, &*error))
                 }
-                (Some(error), QueryExpect::Results { .. }) => QueryExpect::Error(told(&*error)),
+                (Some(error), QueryExpect::Results { .. }) => {
+                    QueryExpect::Error(expected_error(&*error))
+                }
                 (None, expected) => with_results(expected, types, &rows),
             };
             Record::Query { loc, conditions, connection, sql, expected, retry }
@@ -63,7 +65,7 @@ fn with_output(record: Record<ColumnKind>, output: RecordOutput<ColumnKind>) -> 
             RecordOutput::Statement { count, error },
         ) => {
             let expected = error.map_or(StatementExpect::Count(count), |error| {
-                StatementExpect::Error(told(&*error))
+                StatementExpect::Error(expected_error(&*error))
             });
             Record::Statement { loc, conditions, connection, sql, expected, retry }
         }
@@ -93,10 +95,10 @@ fn with_results(
 fn kept_or_told(expected: ExpectedError, error: &dyn std::error::Error) -> ExpectedError {
     let is_kept =
         matches!(expected, ExpectedError::Inline(_)) && expected.is_match(&error.to_string());
-    if is_kept { expected } else { told(error) }
+    if is_kept { expected } else { expected_error(error) }
 }
 
 /// The whole error, line by line: a pattern would let differences through.
-fn told(error: &dyn std::error::Error) -> ExpectedError {
+fn expected_error(error: &dyn std::error::Error) -> ExpectedError {
     ExpectedError::Multiline(error.to_string().trim().to_owned())
 }

@@ -1,7 +1,7 @@
 //! Tests that start Partita as processes and use it as clients and operators do.
 //!
-//! `tests/run` assigns each module to one of its parts; a module that it does not name runs in the
-//! part `servers`.
+//! `tests/part` assigns each module to a part of the tests; a module that it does not name runs in
+//! the part `servers`.
 
 mod authentication;
 mod column_scans;

@@ -2,8 +2,7 @@
 //! a DSN and fails when something is not as it should be; it runs against PostgreSQL and against
 //! Partita with one worker and with three.
 //!
-//! `tests/run clients` installs what the scripts need, in `$PARTITA_CACHE`. Programs of node are
-//! left out where there is no node.
+//! `tests/install` installs what the scripts need, in `$PARTITA_CACHE`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -43,13 +42,13 @@ pub(crate) fn suite() -> Vec<Trial> {
     trials
 }
 
-/// Passes as long as the script fails: it tells one difference, its first.
+/// Passes as long as the script fails: it reports one difference, its first.
 fn pending_trial(name: String, script: PathBuf, pending: Pending) -> Trial {
     Trial::test(format!("pending::{name}"), move || {
         let failed: Vec<String> =
             WORKERS.iter().filter_map(|workers| run_on_partita(&script, *workers).err()).collect();
-        let told = pending.judge(&name, failed.len().min(1)).map_err(Failed::from)?;
-        eprintln!("{told}: {}", failed[0].lines().last().unwrap_or_default());
+        let summary = pending.judge(&name, failed.len().min(1)).map_err(Failed::from)?;
+        eprintln!("{summary}: {}", failed[0].lines().last().unwrap_or_default());
         Ok(())
     })
 }
@@ -58,7 +57,7 @@ fn run_on_partita(script: &Path, workers: u32) -> Result<(), String> {
     let directory = tempfile::Builder::new().prefix("partita-clients-").tempdir().unwrap();
     let partita = Partita::start(directory.path(), workers)?;
     run(script, partita.address())
-        .map_err(|told| format!("{}\n{told}", partita.process.log_end()))?;
+        .map_err(|output| format!("{}\n{output}", partita.process.log_end()))?;
     partita.stop();
     Ok(())
 }
@@ -88,17 +87,9 @@ fn interpreter(script: &Path) -> PathBuf {
 }
 
 fn scripts() -> Vec<PathBuf> {
-    let has_node = cache().join("node/node_modules/typeorm").is_dir();
-    if !has_node {
-        tests::skip("the clients for Node.js: their packages are not installed, which takes npm");
-    }
     let entries = std::fs::read_dir(tests::crate_directory().join("clients")).unwrap();
     let mut scripts: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
-    scripts.retain(|path| match path.extension().and_then(|e| e.to_str()) {
-        Some("py" | "sh") => true,
-        Some("js") => has_node,
-        _ => false,
-    });
+    scripts.retain(|path| path.extension().is_some_and(|e| e == "py" || e == "sh" || e == "js"));
     scripts.sort();
     scripts
 }

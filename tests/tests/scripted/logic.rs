@@ -10,14 +10,14 @@
 //! therefore run with the batch executor. `PARTITA_TEST_EXECUTOR` chooses one executor for all; the
 //! files under `slt/partita` show plans, and choose for themselves.
 //!
-//! `nodes_3::FILE` runs on a new cluster of three replicated nodes: the files of [`REPLICATED`], or
-//! all with `PARTITA_LOGIC_NODES=all`.
+//! `nodes_3::FILE` runs on a new cluster of three replicated nodes.
 //!
-//! The files of SQLite's corpus ([`tests::sqlite_corpus`]), where they are there, are
+//! The files of SQLite's corpus ([`tests::sqlite_corpus`]), if it is given, are
 //! `workers_1::sqlite/FILE` and `workers_3::sqlite/FILE`.
 //!
-//! `slt/pending.txt` names the files that Partita does not pass yet ([`tests::pending`]):
-//! `pending::FILE`.
+//! `slt/pending.txt` names the files that Partita does not pass yet ([`tests::pending`]). On each
+//! target, such a file may have no more differences than are listed, and `pending::FILE` fails once
+//! it has none.
 //!
 //! `UPDATE=1 cargo test --workspace --test scripted -- logic FILE` writes PostgreSQL's answers into
 //! the files.
@@ -46,16 +46,7 @@ const PARTITA_ONLY: &str = "partita/";
 /// policies and cursors meet them.
 const NOT_SPREAD: [&str; 5] = [PARTITA_ONLY, "ddl", "roles", "routines", "transactions"];
 
-/// The files that run on replicated nodes unless all are asked for.
-const REPLICATED: [&str; 6] = [
-    "dml/on_conflict.slt",
-    "dml/update.slt",
-    "partita/async_index_changes.slt",
-    "transactions/row_locks.slt",
-    "transactions/savepoints.slt",
-    "transactions/schema_changes.slt",
-];
-/// The file that expects one copy of everything.
+/// The file that checks what a single process shows of replication.
 const UNREPLICATED: &str = "partita/replicas.slt";
 /// How often a file is run on replicated nodes if a change of leader, which a busy machine can
 /// cause at any moment, has failed one of its transactions.
@@ -87,19 +78,11 @@ fn trials(files: BTreeMap<String, PathBuf>) -> Vec<Trial> {
     for name in pending.keys().filter(|name| name.ends_with(".slt")) {
         assert!(files.contains_key(name), "pending.txt names {name}, which is not there");
     }
-    assert!(
-        REPLICATED.iter().all(|name| files.contains_key(*name)),
-        "a file of {REPLICATED:?} is not there"
-    );
-    let replicates_all =
-        std::env::var_os("PARTITA_LOGIC_NODES").is_some_and(|value| value == "all");
     let mut trials = Vec::new();
     for (name, path) in files {
-        if (replicates_all || REPLICATED.contains(&name.as_str()))
-            && name != UNREPLICATED
-            && !pending.contains_key(&name)
-        {
-            trials.push(replicated_trial(&name, path.clone()));
+        if name != UNREPLICATED {
+            let known = pending.get(&name).map_or(0, |pending| pending.differences_max);
+            trials.push(replicated_trial(&name, path.clone(), known));
         }
         if !name.starts_with(PARTITA_ONLY) {
             trials.push(postgres_trial(&name, path.clone()));
@@ -128,7 +111,8 @@ fn partita_trial(name: &str, path: PathBuf, workers: u32) -> Trial {
     })
 }
 
-fn replicated_trial(name: &str, path: PathBuf) -> Trial {
+/// `known`: the differences that `pending.txt` allows.
+fn replicated_trial(name: &str, path: PathBuf, known: usize) -> Trial {
     Trial::test(format!("nodes_3::{name}"), move || {
         let mut differences = Vec::new();
         for _ in 0..REPLICATED_ATTEMPTS {
@@ -139,7 +123,7 @@ fn replicated_trial(name: &str, path: PathBuf) -> Trial {
                 break;
             }
         }
-        passed(&differences)
+        if differences.len() <= known { Ok(()) } else { passed(&differences) }
     })
 }
 
@@ -174,8 +158,8 @@ fn pending_trial(name: &str, path: PathBuf, pending: Pending) -> Trial {
             .map(Vec::as_slice)
             .unwrap_or_default();
         match pending.judge(&file, most.len()) {
-            Ok(told) => eprintln!("{told}"),
-            Err(told) => return Err(Failed::from(format!("{told}\n{}", most.join("\n")))),
+            Ok(summary) => eprintln!("{summary}"),
+            Err(problem) => return Err(Failed::from(format!("{problem}\n{}", most.join("\n")))),
         }
         Ok(())
     });

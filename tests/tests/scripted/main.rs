@@ -48,13 +48,13 @@ fn main() -> ExitCode {
     conclusion.exit_code()
 }
 
-/// `tests/run` runs the suites by name, so it would silently leave out a new one.
+/// `tests/part` runs the suites by name, so it would silently leave out a new one.
 fn assert_each_suite_has_a_part() {
-    let script = std::fs::read_to_string(tests::crate_directory().join("run")).unwrap();
+    let script = std::fs::read_to_string(tests::crate_directory().join("part")).unwrap();
     for (name, _) in SUITES {
         assert!(
-            script.contains(&format!("--test scripted -- {name}")),
-            "tests/run has no part for the suite {name}"
+            script.contains(&format!("run_selected {name} scripted {name}")),
+            "tests/part has no part for the suite {name}"
         );
     }
 }

@@ -11,6 +11,8 @@ use cargo_metadata::{Metadata, MetadataCommand, Package};
 
 /// Lines of a Rust file, at most.
 const LINES_MAX: usize = 1_000;
+/// Characters of a comment's line, at most; rustfmt sees to the code.
+const COLUMNS_MAX: usize = 100;
 /// Files in one folder, at most.
 const FOLDER_FILES_MAX: usize = 25;
 /// Edges that the levels would allow and the architecture does not: a crate, or any crate in its
@@ -117,31 +119,46 @@ fn rust_files_are_short_documented_and_finished() {
     for path in repository_files().iter().filter(|path| path.extension().is_some_and(|e| e == "rs"))
     {
         let text = read(path);
-        let mut tell = |what: &str| wrong.push(format!("{}: {what}", path.display()));
+        let mut report = |what: &str| wrong.push(format!("{}: {what}", path.display()));
         if text.lines().count() > LINES_MAX {
-            tell(&format!("has more than {LINES_MAX} lines"));
+            report(&format!("has more than {LINES_MAX} lines"));
         }
         if path.file_name().is_some_and(|name| name == "mod.rs") {
-            tell("is a mod.rs: name it after its module, beside its directory");
+            report("is a mod.rs: name it after its module, beside its directory");
         }
         if !text.starts_with("//!") {
-            tell("does not begin with //! docs");
+            report("does not begin with //! docs");
         }
         if text.lines().any(|line| line.trim_start().starts_with(ignored)) {
-            tell("ignores a test");
+            report("ignores a test");
+        }
+        if let Some(line) = text.lines().find(|line| is_wide_comment(line)) {
+            report(&format!("has a comment of more than {COLUMNS_MAX} columns: {line}"));
         }
         let comments =
             text.lines().filter_map(|line| line.split_once("//")).map(|(_, comment)| comment);
         if comments.flat_map(words).any(|found| unfinished.contains(&found)) {
-            tell("says that it is not finished");
+            report("says that it is not finished");
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+/// A row of a Markdown table cannot be wrapped.
+fn is_wide_comment(line: &str) -> bool {
+    let comment = line.trim_start().strip_prefix("//");
+    line.chars().count() > COLUMNS_MAX
+        && comment.is_some_and(|text| !text.trim_start_matches(['/', '!', ' ']).starts_with('|'))
+}
+
 #[test]
 fn no_text_names_paths_of_a_machine() {
-    let paths = [concat!("/ro", "ot/"), concat!("/wo", "rk/"), concat!("/ho", "me/")];
+    let paths = [
+        concat!("/ro", "ot/"),
+        concat!("/wo", "rk/"),
+        concat!("/ho", "me/"),
+        concat!("../sh", "ared"),
+    ];
     let mut wrong = Vec::new();
     for path in repository_files() {
         let text = read(&path);

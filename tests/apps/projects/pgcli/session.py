@@ -1,4 +1,6 @@
-"""Drives pgcli below its prompt, which needs a terminal. `load` runs schema.sql; `explore` describes the schema and completes names from it."""
+"""Drives pgcli below its prompt, which needs a terminal. `load` runs schema.sql; `explore`
+describes the schema and completes names from it.
+"""
 
 import os
 import sys
@@ -32,7 +34,14 @@ DESCRIPTIONS = {
     r"\dx": ["plpgsql"],
     r"\dF": ["english"],
     r"\d authors": ["Referenced by", "books_author_id_fkey"],
-    r"\d+ books": ["character varying(200)", "as on the cover", "books_by_title", "title_given", "REFERENCES authors(id)", "keep_books"],
+    r"\d+ books": [
+        "character varying(200)",
+        "as on the cover",
+        "books_by_title",
+        "title_given",
+        "REFERENCES authors(id)",
+        "keep_books",
+    ],
     r"\d+ archive.loans": ["RANGE (due)", "loans_early"],
     r"\d archive.loans_early": ["Partition of"],
     r"\d+ thick_books": ["View definition", "500"],
@@ -57,7 +66,13 @@ def output_of(text: str) -> str:
     lines = []
     for title, rows, headers, status, statement, is_ok, _ in executor.run(text, special):
         assert is_ok, f"{statement}: {status}"
-        lines += format_output(title, rows, headers, status, OutputSettings(table_format="psql", dcmlfmt="", floatfmt=""))
+        lines += format_output(
+            title,
+            rows,
+            headers,
+            status,
+            OutputSettings(table_format="psql", dcmlfmt="", floatfmt=""),
+        )
     return "\n".join(lines)
 
 
@@ -72,7 +87,9 @@ def explore() -> None:
         refresh(completer, executor)
     for typed, wanted in COMPLETIONS.items():
         found = [completion.text for completion in completer.get_completions(Document(typed), None)]
-        assert any(text.startswith(wanted) for text in found), f"{typed!r} is not completed with {wanted!r}: {found}"
+        assert any(text.startswith(wanted) for text in found), (
+            f"{typed!r} is not completed with {wanted!r}: {found}"
+        )
 
 
 executor, special = PGExecute(dsn=os.environ["DATABASE_URL"]), PGSpecial()

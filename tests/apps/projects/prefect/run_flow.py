@@ -28,6 +28,8 @@ with get_client(sync_client=True) as client:
     assert run.state.is_completed() and run.parameters == {"count": 3}, run
     # The server records task runs from events, some seconds later.
     deadline = time.monotonic() + RECORDING_SECONDS_MAX
-    while (found := sorted((each.state_name, each.run_count) for each in client.read_task_runs())) != [("Completed", 1), ("Completed", 1), ("Completed", 2)]:
+    while (
+        found := sorted((each.state_name, each.run_count) for each in client.read_task_runs())
+    ) != [("Completed", 1), ("Completed", 1), ("Completed", 2)]:
         assert time.monotonic() < deadline, found
         time.sleep(0.5)

@@ -1,4 +1,9 @@
-"""Publishes pages, and finds them by stems, phrases and prefixes, also through the site's search page."""
+"""Publishes pages, and finds them by stems, phrases and prefixes, also through the site's search
+page.
+"""
+
+# Models can be imported only after django.setup().
+# ruff: noqa: E402
 
 from collections.abc import Iterable
 
@@ -13,7 +18,11 @@ from wagtail.models import Page, Site
 from wagtail.search.backends import get_search_backend
 from wagtail.search.query import Phrase
 
-BAKING, OVENS, RIVERS = "Baking sourdough bread", "Ovens for bread and more bread", "Walking along rivers"
+BAKING, OVENS, RIVERS = (
+    "Baking sourdough bread",
+    "Ovens for bread and more bread",
+    "Walking along rivers",
+)
 
 
 def expect(pages: Iterable[Page], *wanted: str) -> None:

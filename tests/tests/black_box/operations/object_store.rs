@@ -12,7 +12,11 @@ use super::backups::{DIGEST, LARGE, Server};
 use super::{curl, operator, outcome};
 use crate::replication::{SOON, directory};
 
-const IDENTITIES: &str = r#"{"identities": [{"name": "tests", "credentials": [{"accessKey": "key", "secretKey": "secret"}], "actions": ["Admin", "Read", "Write", "List"]}]}"#;
+const IDENTITIES: &str = r#"{"identities": [{
+    "name": "tests",
+    "credentials": [{"accessKey": "key", "secretKey": "secret"}],
+    "actions": ["Admin", "Read", "Write", "List"]
+}]}"#;
 const LOCATION: &str = "s3://backups/some where/deep";
 
 fn program() -> Option<PathBuf> {
@@ -24,11 +28,7 @@ fn program() -> Option<PathBuf> {
 
 #[test]
 fn a_backup_goes_to_a_bucket_and_comes_back() {
-    let Some(weed) = program() else {
-        return tests::skip(
-            "backups in an S3-compatible store: SeaweedFS is not installed, which takes micromamba",
-        );
-    };
+    let weed = program().expect("SeaweedFS is missing: `tests/install full` installs it");
     let (folder, port) = (directory(), client_port());
     let identities = folder.path().join("identities.json");
     std::fs::write(&identities, IDENTITIES).unwrap();
