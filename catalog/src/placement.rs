@@ -12,14 +12,14 @@ use crate::state::CatalogState;
 
 /// A map for a new relation whose partitions begin at `lowers` (the first one empty): spread over
 /// the live groups, and over each group's shards. `first_id` is the first of as many reserved ids.
-pub fn position(
+pub fn place(
     state: &CatalogState,
     relation: RelationId,
     lowers: &[Bytes],
     first_id: u64,
 ) -> Result<PartitionMap, CatalogError> {
     let groups = open_groups(state);
-    position_in(&groups, &mut loads(state, &groups), relation, lowers, first_id)
+    place_in(&groups, &mut loads(state, &groups), relation, lowers, first_id)
 }
 
 /// The same in the *home group*, the oldest live one. Tables that ask for no partitioning begin
@@ -31,7 +31,7 @@ pub fn place_at_home(
     first_id: u64,
 ) -> Result<PartitionMap, CatalogError> {
     let home = open_groups(state).into_iter().min_by_key(|group| group.id);
-    position_in(home.as_slice(), &mut loads(state, home.as_slice()), relation, lowers, first_id)
+    place_in(home.as_slice(), &mut loads(state, home.as_slice()), relation, lowers, first_id)
 }
 
 /// The maps of a `backup` for the groups of this cluster, with their bounds. Relations that were
@@ -59,9 +59,9 @@ pub(crate) fn place_restored(
         let mut map = match *placed.entry(positions).or_insert(maps.len()) {
             alike if alike < maps.len() => colocate(&maps[alike], old.relation, first_id),
             _ if is_unasked && lowers.len() == 1 && !groups.is_empty() => {
-                position_in(&groups[..1], &mut loads[..1], old.relation, &lowers, first_id)?
+                place_in(&groups[..1], &mut loads[..1], old.relation, &lowers, first_id)?
             }
-            _ => position_in(&groups, &mut loads, old.relation, &lowers, first_id)?,
+            _ => place_in(&groups, &mut loads, old.relation, &lowers, first_id)?,
         };
         map.partitions
             .iter_mut()
@@ -87,7 +87,7 @@ fn open_groups(state: &CatalogState) -> Vec<&Arc<Group>> {
     if open.is_empty() { state.live_groups().collect() } else { open }
 }
 
-fn position_in(
+fn place_in(
     groups: &[&Arc<Group>],
     loads: &mut [usize],
     relation: RelationId,
@@ -97,7 +97,7 @@ fn position_in(
     if groups.is_empty() {
         return Err(CatalogError::NoWorkers);
     }
-    let owners = partition::balance::position(lowers.len(), loads);
+    let owners = partition::balance::place(lowers.len(), loads);
     let partitions = lowers.iter().zip(owners).zip(first_id..).map(|((lower, owner), id)| {
         let group = groups[owner];
         let shard = u32::try_from(loads[owner]).unwrap_or(0) % group.shards.max(1);

@@ -354,9 +354,9 @@ impl CatalogService {
         let now = self.clock.monotonic();
         let heard = &mut self.heard_coordinators.lock().0;
         let open = state
-            .shadows()
-            .filter(|(_, shadow)| shadow.prepared.is_none())
-            .map(|(_, shadow)| &shadow.node);
+            .pending_changes()
+            .filter(|(_, pending)| pending.prepared.is_none())
+            .map(|(_, pending)| &pending.node);
         let known: BTreeSet<&String> =
             state.coordinators().map(|coordinator| &coordinator.name).chain(open).collect();
         heard.retain(|name, _| known.contains(name));

@@ -137,7 +137,7 @@ impl TransactionState {
 
     /// What workers must learn when they know the changes of `earlier`, which is based on the same
     /// version; `None` for nothing.
-    pub fn shadow_since(&self, earlier: &Self, node: &str) -> Option<PendingChanges> {
+    pub fn pending_since(&self, earlier: &Self, node: &str) -> Option<PendingChanges> {
         let (tables, maps) = touched(&earlier.after, &self.after);
         let (old, new) = (
             earlier.pending_changes_of(&tables, &maps, node),
@@ -149,7 +149,7 @@ impl TransactionState {
     }
 
     /// What workers must learn in place of everything that `whole` has of the transaction.
-    pub fn whole_shadow(&self, whole: &CatalogState, node: &str) -> PendingChanges {
+    pub fn all_pending(&self, whole: &CatalogState, node: &str) -> PendingChanges {
         let (tables, maps) = touched(self.before.contents(), &self.after);
         let storages =
             pending::storages_of(whole.contents(), self.transaction).into_iter().collect();

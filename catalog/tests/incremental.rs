@@ -229,8 +229,8 @@ impl Cluster {
     }
 
     fn advance(&mut self, next: TransactionState) {
-        if let Some(uncommitted) = next.shadow_since(&self.transaction, "node") {
-            self.propose(Step::Shadow(uncommitted));
+        if let Some(uncommitted) = next.pending_since(&self.transaction, "node") {
+            self.propose(Step::Add(uncommitted));
         }
         self.transaction = next.at_version_of(Arc::clone(&self.public));
     }
@@ -312,7 +312,7 @@ impl Cluster {
         // all pending changes.
         assert!(seen.partition_maps().all(|map| self.whole.partition_map(map.relation).is_some()));
         assert!(seen.indexes().all(|index| self.whole.table_of_storage(index.storage).is_some()));
-        let whole = Step::Shadow(self.transaction.whole_shadow(&self.replica, "node"));
+        let whole = Step::Add(self.transaction.all_pending(&self.replica, "node"));
         let again = apply(&self.whole, &[Change::OfTransaction(TRANSACTION, whole)])
             .delta_from(&self.whole);
         assert!(again.entries.iter().all(|entry| entry.key.starts_with("shadow/")), "{again:?}");

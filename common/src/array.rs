@@ -72,11 +72,7 @@ impl Array {
 
     /// An array of the same shape; the elements must be as many.
     pub fn with_elements(&self, elements: Vec<Datum>) -> Self {
-        debug_assert_eq!(
-            elements.len(),
-            self.elements.len(),
-            "a shape has a fixed number of elements"
-        );
+        assert_eq!(elements.len(), self.elements.len(), "a shape has a fixed number of elements");
         Self { dimensions: self.dimensions.clone(), elements }
     }
 

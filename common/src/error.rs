@@ -1,12 +1,15 @@
-//! How errors speak SQL: each crate has one error enum, and each of those answers [`SqlError`].
+//! SQL errors: each crate has one error enum, and each of those implements [`SqlError`].
 //! [`Report`] is an error flattened to what a client may see; it is the form that crosses the
 //! network.
 
+mod kind;
+
 use serde::{Deserialize, Serialize};
 
+pub use self::kind::{ClauseProblem, ErrorKind, ShownKey, ShownValue, Violation};
 use crate::sqlstate::SqlState;
 
-/// What an error tells a client of SQL. `sqlstate` matches every variant by name.
+/// What an error reports to a client of SQL. `sqlstate` matches every variant by name.
 pub trait SqlError: std::error::Error {
     /// The code.
     fn sqlstate(&self) -> SqlState;
@@ -22,7 +25,11 @@ pub trait SqlError: std::error::Error {
     fn context(&self) -> Option<String> {
         None
     }
-    /// Whether the same statement may be sent again with hope.
+    /// For code that treats this error specially.
+    fn kind(&self) -> Option<ErrorKind> {
+        None
+    }
+    /// Whether the same statement may succeed when it is sent again.
     fn retryable(&self) -> bool {
         false
     }
@@ -33,6 +40,7 @@ pub trait SqlError: std::error::Error {
             hint: self.hint(),
             context: self.context(),
             retryable: self.retryable(),
+            kind: self.kind().map(Box::new),
             ..Report::new(self.sqlstate(), self.to_string())
         }
     }
@@ -71,7 +79,7 @@ pub struct Report {
     pub hint: Option<String>,
     /// One-based character offset into the statement's text.
     pub position: Option<u32>,
-    /// A text that a function runs, where the error is in it, with the place counted likewise.
+    /// A text that a function runs, where the error is in it, with the position counted likewise.
     pub within: Option<Box<(String, u32)>>,
     pub schema: Option<String>,
     pub table: Option<String>,
@@ -81,12 +89,15 @@ pub struct Report {
     /// The context line, as `COPY t, line 3, column b: "x"`.
     pub context: Option<String>,
     pub retryable: bool,
-    /// Of a notice whose code does not tell it.
+    /// Of a notice whose code does not determine it.
     pub severity: Option<Severity>,
     /// The function of PostgreSQL that reports the same, where drivers and applications recognise a
     /// report by this field.
     #[serde(skip)]
     pub routine: Option<Routine>,
+    /// For code that treats this error specially. It stays in the process that raised the error.
+    #[serde(skip)]
+    pub kind: Option<Box<ErrorKind>>,
 }
 
 /// See [`Report::routine`].
@@ -127,12 +138,19 @@ impl Report {
             retryable: false,
             severity: None,
             routine: None,
+            kind: None,
         }
     }
 
     /// A feature that is not there: 0A000, `… is not supported`.
     pub fn unsupported(feature: impl std::fmt::Display) -> Self {
         Self::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{feature} is not supported"))
+    }
+
+    /// An expression that does not suit its clause.
+    pub fn in_clause(sqlstate: SqlState, clause: &str, problem: ClauseProblem) -> Self {
+        Self::new(sqlstate, problem.message(clause))
+            .with_kind(ErrorKind::InClause { clause: clause.to_owned(), problem })
     }
 
     /// A bug of ours.
@@ -156,6 +174,32 @@ impl Report {
     pub fn with_detail(mut self, detail: impl Into<String>) -> Self {
         self.detail = Some(detail.into());
         self
+    }
+
+    /// The same with a kind.
+    #[must_use]
+    pub fn with_kind(mut self, kind: ErrorKind) -> Self {
+        self.kind = Some(Box::new(kind));
+        self
+    }
+
+    /// The same with a detail that shows values of rows. Only this way can they be redacted.
+    #[must_use]
+    pub fn with_violation(self, violation: Violation) -> Self {
+        self.with_detail(violation.detail()).with_kind(ErrorKind::Violation(violation))
+    }
+
+    /// The values that the detail shows.
+    pub fn violation(&self) -> Option<&Violation> {
+        match self.kind.as_deref() {
+            Some(ErrorKind::Violation(violation)) => Some(violation),
+            _ => None,
+        }
+    }
+
+    /// Whether it is of this kind.
+    pub fn is(&self, kind: &ErrorKind) -> bool {
+        self.kind.as_deref() == Some(kind)
     }
 
     /// The same with a hint.

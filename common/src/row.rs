@@ -101,7 +101,7 @@ impl SqlError for RowError {
 
 /// Appends a row of `values`, one for each of `types`.
 pub fn encode_row(types: &[SqlType], values: &[Datum], out: &mut Vec<u8>) -> Result<(), RowError> {
-    debug_assert_eq!(types.len(), values.len());
+    assert_eq!(types.len(), values.len(), "a row has a value for each column");
     let count = u16::try_from(values.len()).map_err(|_| RowError::TooManyColumns)?;
     out.push(VERSION);
     out.extend_from_slice(&count.to_le_bytes());

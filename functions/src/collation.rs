@@ -131,8 +131,7 @@ pub fn is_collatable(ty: SqlType) -> bool {
 /// `expr COLLATE collation`.
 pub fn collate(expr: TypedExpr, collation: Collation) -> Result<TypedExpr> {
     if !is_collatable(expr.ty) {
-        let message = format!("collations are not supported by type {}", expr.ty.plain_name());
-        return Err(FunctionError::TypeMismatch { message, hint: None });
+        return Err(FunctionError::NotCollatable(expr.ty));
     }
     Ok(TypedExpr { collation: Derivation::Explicit(collation), ..expr })
 }
@@ -290,8 +289,7 @@ pub(crate) fn name_of(arg: &TypedExpr) -> Result<TypedExpr> {
         return Ok(null(Scalar::Text.into()));
     }
     if !is_collatable(arg.ty) {
-        let message = format!("collations are not supported by type {}", arg.ty.plain_name());
-        return Err(FunctionError::TypeMismatch { message, hint: None });
+        return Err(FunctionError::NotCollatable(arg.ty));
     }
     let name =
         arg.collation.collation().map_or("default", |collation| &collation.definition().name);

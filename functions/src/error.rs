@@ -1,7 +1,7 @@
 //! What can be wrong with an expression: PostgreSQL's codes and words, and the bridge between our
 //! errors and DataFusion's.
 
-use common::error::{Report, SqlError};
+use common::error::{ClauseProblem, ErrorKind, Report, SqlError};
 use common::row::RowError;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
@@ -25,6 +25,7 @@ pub type Result<T, E = FunctionError> = std::result::Result<T, E>;
 /// Why an expression does not resolve.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum FunctionError {
+    /// With its signature: `integer + text`.
     #[error("operator does not exist: {0}")]
     UndefinedOperator(String),
     /// The same, of one operand.
@@ -32,6 +33,7 @@ pub enum FunctionError {
     UndefinedPrefixOperator(String),
     #[error("operator is not unique: {0}")]
     AmbiguousOperator(String),
+    /// With its signature: `f(integer)`.
     #[error("function {0} does not exist")]
     UndefinedFunction(String),
     #[error("function {0} is not unique")]
@@ -41,6 +43,18 @@ pub enum FunctionError {
     /// 42804 worded for the context where it happened.
     #[error("{message}")]
     TypeMismatch { message: String, hint: Option<String> },
+    /// `target` is `column "a"`, or what else the value is assigned to.
+    #[error(
+        "{target} is of type {} but expression is of type {}",
+        to.plain_name(),
+        from.plain_name()
+    )]
+    Unassignable { target: String, from: SqlType, to: SqlType },
+    /// A condition whose type is `found`.
+    #[error("{}", ClauseProblem::NotBoolean(found.clone()).message(clause))]
+    NotBoolean { clause: String, found: String },
+    #[error("collations are not supported by type {}", .0.plain_name())]
+    NotCollatable(SqlType),
     #[error("could not determine data type of parameter ${0}")]
     UndecidedParameter(usize),
     /// A parameter that was used before it had a type.
@@ -65,6 +79,9 @@ pub enum FunctionError {
     /// A constant that is no value of its type.
     #[error(transparent)]
     Value(#[from] ValueError),
+    /// The same of a string constant with this text.
+    #[error("{error}")]
+    InvalidLiteral { text: String, error: ValueError },
     /// What computing with constants gave. PostgreSQL computes later, and no longer knows a
     /// position in the statement.
     #[error(transparent)]
@@ -80,7 +97,11 @@ impl SqlError for FunctionError {
             Self::Unordered(_) | Self::Incomparable(_) => SqlState::UNDEFINED_FUNCTION,
             Self::AmbiguousOperator(_) | Self::AmbiguousFunction(_) => SqlState::AMBIGUOUS_FUNCTION,
             Self::CannotCast { .. } => SqlState::CANNOT_COERCE,
-            Self::TypeMismatch { .. } | Self::UndecidedPolymorphic => SqlState::DATATYPE_MISMATCH,
+            Self::TypeMismatch { .. }
+            | Self::Unassignable { .. }
+            | Self::NotBoolean { .. }
+            | Self::NotCollatable(_)
+            | Self::UndecidedPolymorphic => SqlState::DATATYPE_MISMATCH,
             Self::UndecidedParameter(_) => SqlState::INDETERMINATE_DATATYPE,
             Self::InconsistentParameter { .. } | Self::AmbiguousParameter(_) => {
                 SqlState::AMBIGUOUS_PARAMETER
@@ -88,13 +109,17 @@ impl SqlError for FunctionError {
             Self::Unsupported(_) => SqlState::FEATURE_NOT_SUPPORTED,
             Self::WrongUse { sqlstate, .. } => *sqlstate,
             Self::Internal(_) => SqlState::INTERNAL_ERROR,
-            Self::Value(error) | Self::Computed(error) => error.sqlstate(),
+            Self::Value(error) | Self::InvalidLiteral { error, .. } | Self::Computed(error) => {
+                error.sqlstate()
+            }
         }
     }
 
     fn detail(&self) -> Option<String> {
         match self {
-            Self::Value(error) | Self::Computed(error) => error.detail(),
+            Self::Value(error) | Self::InvalidLiteral { error, .. } | Self::Computed(error) => {
+                error.detail()
+            }
             Self::InconsistentParameter { first, second, .. } => {
                 Some(format!("{} versus {}", first.plain_name(), second.plain_name()))
             }
@@ -121,13 +146,45 @@ impl SqlError for FunctionError {
                     .into(),
             ),
             Self::TypeMismatch { hint, .. } => hint.clone(),
-            Self::Value(error) | Self::Computed(error) => error.hint(),
+            Self::Unassignable { .. } => {
+                Some("You will need to rewrite or cast the expression.".into())
+            }
+            Self::Value(error) | Self::InvalidLiteral { error, .. } | Self::Computed(error) => {
+                error.hint()
+            }
             _ => None,
         }
     }
 
+    fn kind(&self) -> Option<ErrorKind> {
+        Some(match self {
+            Self::UndefinedFunction(signature) => {
+                ErrorKind::UndefinedFunction { name: signature.split('(').next()?.to_owned() }
+            }
+            Self::UndefinedOperator(signature) | Self::UndefinedPrefixOperator(signature) => {
+                let is_symbol = |word: &&str| !word.contains(char::is_alphanumeric);
+                let symbol = signature.split(' ').find(is_symbol)?.to_owned();
+                ErrorKind::UndefinedOperator { symbol }
+            }
+            Self::Unassignable { from, .. } => ErrorKind::Unassignable { found: from.plain_name() },
+            Self::NotBoolean { clause, found } => ErrorKind::InClause {
+                clause: clause.clone(),
+                problem: ClauseProblem::NotBoolean(found.clone()),
+            },
+            Self::NotCollatable(_) => ErrorKind::NotCollatable,
+            Self::InvalidLiteral { text, .. } => ErrorKind::InvalidLiteral { text: text.clone() },
+            _ => return None,
+        })
+    }
+
     fn context(&self) -> Option<String> {
-        if let Self::Value(error) | Self::Computed(error) = self { error.context() } else { None }
+        if let Self::Value(error) | Self::InvalidLiteral { error, .. } | Self::Computed(error) =
+            self
+        {
+            error.context()
+        } else {
+            None
+        }
     }
 }
 

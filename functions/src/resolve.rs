@@ -55,6 +55,7 @@ pub use self::set_returning::{defined_record_set, is_defined_record_set};
 pub use self::set_returning::{is_set_returning, set_returning};
 pub use self::sort_keys::{group_key_expr, sort_key_expr};
 pub use self::windows::{is_window, window};
+pub use crate::aggregates::{AggregateCall, SortKey};
 pub use crate::domains::in_domain;
 pub use crate::library::container::records::{
     row_entries, row_field, row_fields, row_is_null, row_value, with_row_field,

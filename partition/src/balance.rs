@@ -26,7 +26,7 @@ const SMALL_BYTES: u64 = 32 << 10;
 /// Places `count` new partitions on workers that hold `loads` partitions each: for every partition
 /// the index of its worker. Runs of neighbouring partitions are assigned round-robin, starting at
 /// the least loaded worker, so that a scan's ranges spread.
-pub fn position(count: usize, loads: &[usize]) -> Vec<usize> {
+pub fn place(count: usize, loads: &[usize]) -> Vec<usize> {
     let mut loads = loads.to_vec();
     (0..count)
         .filter_map(|_| {

@@ -24,7 +24,7 @@ pub fn copies(setting: usize, nodes: usize) -> usize {
 /// The nodes that should hold a group that `current` hold now, the longest holder first. A current
 /// holder that is not among `nodes` is leaving. The answer is `current` as long as too few nodes
 /// are up for a change.
-pub fn position(current: &[WorkerId], nodes: &[Node<'_>], setting: usize) -> Vec<WorkerId> {
+pub fn place(current: &[WorkerId], nodes: &[Node<'_>], setting: usize) -> Vec<WorkerId> {
     let mut chosen: Vec<Node<'_>> =
         current.iter().filter_map(|id| nodes.iter().find(|node| node.id == *id)).copied().collect();
     let mut spare: Vec<Node<'_>> =
@@ -84,7 +84,7 @@ mod tests {
     }
 
     fn placed(current: &[u32], nodes: &[Node<'_>], setting: usize) -> Vec<u32> {
-        position(&current.iter().copied().map(WorkerId).collect::<Vec<_>>(), nodes, setting)
+        place(&current.iter().copied().map(WorkerId).collect::<Vec<_>>(), nodes, setting)
             .iter()
             .map(|id| id.0)
             .collect()

@@ -31,6 +31,15 @@ pub fn report(error: &DataFusionError) -> Report {
             Report::new(SqlState::FEATURE_NOT_SUPPORTED, "this form of query is not supported")
                 .with_detail(first_line(message))
         }
+        other => recognised_by_text(other)
+            .unwrap_or_else(|| Report::internal(first_line(&other.strip_backtrace()))),
+    }
+}
+
+/// The errors that DataFusion distinguishes only by their text. This is the one place that reads
+/// it, and tests hold each text to what the library says.
+fn recognised_by_text(error: &DataFusionError) -> Option<Report> {
+    Some(match error {
         DataFusionError::Execution(message) if message.contains("more than one row") => {
             Report::new(
                 SqlState::CARDINALITY_VIOLATION,
@@ -40,11 +49,7 @@ pub fn report(error: &DataFusionError) -> Report {
         DataFusionError::Plan(message)
             if message.contains("scalar subquery") || message.contains("Scalar subquery") =>
         {
-            Report::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "this form of correlated subquery is not supported",
-            )
-            .with_detail(first_line(message))
+            Report::unsupported("this form of correlated subquery").with_detail(first_line(message))
         }
         // Counts that a parameter gives: constants are checked before.
         DataFusionError::Plan(message) if message.starts_with("LIMIT must be >= 0") => {
@@ -54,8 +59,8 @@ pub fn report(error: &DataFusionError) -> Report {
             SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
             "OFFSET must not be negative",
         ),
-        other => Report::internal(first_line(&other.strip_backtrace())),
-    }
+        _ => return None,
+    })
 }
 
 /// An error of ours for DataFusion.
@@ -115,4 +120,50 @@ fn arrow(error: &ArrowError) -> Report {
 
 fn first_line(message: &str) -> String {
     message.lines().next().unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use datafusion::logical_expr::{InvariantLevel, LogicalPlanBuilder, lit, scalar_subquery};
+    use datafusion::prelude::SessionContext;
+
+    use super::*;
+
+    async fn failure_of(plan: LogicalPlanBuilder) -> SqlState {
+        let run = async {
+            SessionContext::new().execute_logical_plan(plan.build()?).await?.collect().await
+        };
+        report(&run.await.unwrap_err()).sqlstate
+    }
+
+    fn two_rows() -> LogicalPlanBuilder {
+        LogicalPlanBuilder::values(vec![vec![lit(1)], vec![lit(2)]]).unwrap()
+    }
+
+    fn as_scalar(subquery: LogicalPlanBuilder) -> LogicalPlanBuilder {
+        let value = scalar_subquery(Arc::new(subquery.build().unwrap()));
+        LogicalPlanBuilder::empty(true).project([value]).unwrap()
+    }
+
+    #[tokio::test]
+    async fn negative_counts_are_recognised() {
+        let limit = two_rows().limit_by_expr(None, Some(lit(-1_i64))).unwrap();
+        assert_eq!(failure_of(limit).await, SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE);
+        let offset = two_rows().limit_by_expr(Some(lit(-1_i64)), None).unwrap();
+        assert_eq!(failure_of(offset).await, SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE);
+    }
+
+    #[tokio::test]
+    async fn a_second_row_of_a_scalar_subquery_is_recognised() {
+        assert_eq!(failure_of(as_scalar(two_rows())).await, SqlState::CARDINALITY_VIOLATION);
+    }
+
+    #[test]
+    fn a_refused_scalar_subquery_is_recognised() {
+        let two_columns = LogicalPlanBuilder::values(vec![vec![lit(1), lit(2)]]).unwrap();
+        let error = as_scalar(two_columns).plan().check_invariants(InvariantLevel::Executable);
+        assert_eq!(report(&error.unwrap_err()).sqlstate, SqlState::FEATURE_NOT_SUPPORTED);
+    }
 }

@@ -196,3 +196,18 @@ printf '1\t5\n' | psql -X -q -v ON_ERROR_STOP=1 "$dsn" -c 'COPY copied_computed 
 [ "$(psql -X -At "$dsn" -c 'COPY (SELECT * FROM copied_computed) TO STDOUT')" = $'1\t2\t5' ]
 [[ "$(psql -X "$dsn" -c 'COPY copied_computed (b) TO STDOUT' 2>&1)" == *'column "b" is a generated column'* ]]
 psql -X -q "$dsn" -c 'DROP TABLE copied_computed'
+
+# The detail of an error shows no value that the role may not read, other than those that it gave.
+psql -X -q -v ON_ERROR_STOP=1 "$dsn" <<'SQL'
+CREATE ROLE copy_writer;
+CREATE TABLE copied_blind (id int PRIMARY KEY CHECK (id > 0), secret text DEFAULT 'hidden');
+INSERT INTO copied_blind VALUES (1);
+GRANT INSERT ON copied_blind TO copy_writer;
+SQL
+copy_blind() {
+    psql -X -q "$dsn" -c 'SET ROLE copy_writer' -c 'COPY copied_blind (id) FROM STDIN' <<<"$1" 2>&1
+}
+[[ "$(copy_blind 0)" == *'DETAIL:  Failing row contains (id) = (0).'* ]]
+duplicate=$(copy_blind 1 || true)
+[[ $duplicate == *'duplicate key value'* && $duplicate != *DETAIL* ]]
+psql -X -q "$dsn" -c 'DROP TABLE copied_blind' -c 'DROP ROLE copy_writer'

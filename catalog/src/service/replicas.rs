@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use common::ids::{CatalogVersion, GroupId, WorkerId};
-use partition::replicas::{Node, copies, position};
+use partition::replicas::{Node, copies, place};
 use rpc::host_api::{Members, Replica};
 
 use crate::error::CatalogError;
@@ -164,7 +164,7 @@ fn placement(state: &CatalogState) -> Vec<Change> {
             })
             .collect();
         let current: Vec<WorkerId> = group.wanted.iter().map(|replica| replica.worker).collect();
-        let next = position(&current, &nodes, setting);
+        let next = place(&current, &nodes, setting);
         let readers = group.readers.iter().map(|reader| reader.worker);
         let readers: Vec<WorkerId> =
             readers.filter(|id| nodes.iter().any(|node| node.id == *id)).collect();

@@ -51,7 +51,7 @@ fn what_a_silent_coordinator_has_left_goes() {
             readable_from: None,
             origin: None,
         };
-        Step::Shadow(PendingChanges {
+        Step::Add(PendingChanges {
             node: node.to_owned(),
             maps: vec![map],
             ..PendingChanges::default()
@@ -65,10 +65,14 @@ fn what_a_silent_coordinator_has_left_goes() {
     take(2, uncommitted("gone", 71)).unwrap();
     take(3, Step::Prepare { node: "gone".to_owned(), prepared }).unwrap();
     service.forget_silent_coordinators().unwrap();
-    assert_eq!(service.state().shadows().count(), 3, "who was never heard of has time to speak");
+    assert_eq!(
+        service.state().pending_changes().count(),
+        3,
+        "who was never heard of has time to speak"
+    );
     clock.advance(2 * COORDINATOR_SILENCE);
     service.forget_silent_coordinators().unwrap();
-    assert_eq!(service.state().shadows().count(), 3, "it was the catalog that stood still");
+    assert_eq!(service.state().pending_changes().count(), 3, "it was the catalog that stood still");
     for _ in 0..4 {
         clock.advance(COORDINATOR_SILENCE / 3);
         service.heard_of_coordinator("there".to_owned(), "host:1".to_owned()).unwrap();
@@ -76,7 +80,7 @@ fn what_a_silent_coordinator_has_left_goes() {
     }
     let state = service.state();
     assert_eq!(
-        state.shadows().map(|(id, _)| id.0).collect::<Vec<_>>(),
+        state.pending_changes().map(|(id, _)| id.0).collect::<Vec<_>>(),
         [1, 3],
         "a prepared transaction has others to ask"
     );

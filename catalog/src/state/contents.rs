@@ -76,7 +76,7 @@ pub(crate) struct Contents {
     /// Those that are alive, by name. Not stored: they come back by themselves.
     pub(crate) coordinators: Collection<String, Coordinator>,
     /// The open transactions that have changed the schema.
-    pub(crate) shadows: Collection<TransactionId, PendingChanges>,
+    pub(crate) pending_changes: Collection<TransactionId, PendingChanges>,
     /// The key spaces that they have created.
     pub(crate) pending: Collection<RelationId, PendingStorage>,
     /// What they have changed of existing tables, by table and transaction, as `16384.77`.

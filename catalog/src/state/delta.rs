@@ -94,7 +94,7 @@ macro_rules! kinds {
 
 kinds! {
     "schema" schemas, "table" tables, "index" indexes, "map" maps, "worker" workers, "group" groups,
-    "settings" settings, "shadow" shadows, "pending" pending,
+    "settings" settings, "shadow" pending_changes, "pending" pending,
     "pending_table" pending_tables, "sequence" sequences, "view" views,
     "comment" comments, "type" types, "collation" collations, "routine" routines,
     "operator" operators, "cast" casts, "database" databases,

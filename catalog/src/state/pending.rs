@@ -103,7 +103,8 @@ pub struct Prepared {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Step {
     /// What workers must know from now on, in place of what they knew of the same key spaces.
-    Shadow(PendingChanges),
+    #[serde(rename = "Shadow")]
+    Add(PendingChanges),
     /// Changes that follow when the transaction's rows are committed; they can be made, and no
     /// other schema change comes between.
     Prepare {
@@ -120,9 +121,9 @@ pub enum Step {
 }
 
 impl CatalogState {
-    /// The shadows of open transactions.
-    pub fn shadows(&self) -> impl Iterator<Item = (TransactionId, &PendingChanges)> {
-        self.contents().shadows.iter().map(|(id, uncommitted)| (*id, uncommitted.as_ref()))
+    /// The pending changes of open transactions.
+    pub fn pending_changes(&self) -> impl Iterator<Item = (TransactionId, &PendingChanges)> {
+        self.contents().pending_changes.iter().map(|(id, uncommitted)| (*id, uncommitted.as_ref()))
     }
 
     /// What open transactions have changed of a table that everybody uses.
@@ -137,14 +138,14 @@ impl CatalogState {
 
     /// Whether a schema change is about to be finished, so that no other may come between.
     pub(crate) fn is_preparing(&self) -> bool {
-        self.shadows().any(|(_, uncommitted)| uncommitted.prepared.is_some())
+        self.pending_changes().any(|(_, uncommitted)| uncommitted.prepared.is_some())
     }
 
     /// Whether nobody may write to a key space until a schema change that concerns it is made or
     /// discarded.
     pub fn is_held(&self, relation: RelationId) -> bool {
-        !self.contents().shadows.is_empty()
-            && self.shadows().any(|(_, uncommitted)| uncommitted.held.contains(&relation))
+        !self.contents().pending_changes.is_empty()
+            && self.pending_changes().any(|(_, uncommitted)| uncommitted.held.contains(&relation))
     }
 }
 
@@ -218,14 +219,15 @@ fn withdraw(contents: &mut Contents, storage: RelationId) {
     contents.maps.remove(&storage);
 }
 
-/// Marks the key spaces of shadows that list their objects themselves, as those of format 1 do.
+/// Marks the key spaces of pending changes that list their objects themselves, as those of format 1
+/// do.
 pub(crate) fn mark_listed(contents: &mut Contents) {
-    for (transaction, uncommitted) in contents.shadows.clone().iter() {
+    for (transaction, uncommitted) in contents.pending_changes.clone().iter() {
         for storage in uncommitted.storages().union(&uncommitted.left) {
             contents.pending.insert(*storage, PendingStorage { transaction: *transaction });
         }
         let PendingChanges { node, prepared, held, .. } = PendingChanges::clone(uncommitted);
-        contents.shadows.insert(
+        contents.pending_changes.insert(
             *transaction,
             PendingChanges { node, prepared, held, ..PendingChanges::default() },
         );
@@ -238,7 +240,7 @@ pub(crate) fn take_step(
     step: &Step,
 ) -> Result<(), CatalogError> {
     match step {
-        Step::Shadow(uncommitted) => put(contents, transaction, uncommitted),
+        Step::Add(uncommitted) => put(contents, transaction, uncommitted),
         Step::Prepare { node, prepared } => prepare(contents, transaction, node, prepared),
         Step::Publish(changes) => publish(contents, transaction, changes),
         Step::Finish => finish(contents, transaction),
@@ -292,7 +294,7 @@ fn put(
             contents.pending_tables.insert(table.key(), table.clone());
         }
     }
-    contents.shadows.insert(
+    contents.pending_changes.insert(
         transaction,
         PendingChanges { node: uncommitted.node.clone(), ..PendingChanges::default() },
     );
@@ -316,7 +318,7 @@ fn prepare(
         .map(|map| *map.key)
         .filter(|storage| !is_own(contents, transaction, *storage))
         .collect();
-    contents.shadows.insert(
+    contents.pending_changes.insert(
         transaction,
         PendingChanges {
             node: node.to_owned(),
@@ -353,7 +355,7 @@ fn publish(
 
 /// Takes pending changes out of a state, and returns their key spaces.
 fn remove(contents: &mut Contents, transaction: TransactionId) -> Vec<RelationId> {
-    contents.shadows.remove(&transaction);
+    contents.pending_changes.remove(&transaction);
     for table in altered_by(contents, transaction) {
         contents.pending_tables.remove(&table.key());
     }
@@ -371,7 +373,7 @@ pub(crate) fn forget_node(contents: &mut Contents, node: &str) {
     let is_left =
         |uncommitted: &PendingChanges| uncommitted.node == node && uncommitted.prepared.is_none();
     let left: Vec<TransactionId> = contents
-        .shadows
+        .pending_changes
         .iter()
         .filter(|(_, uncommitted)| is_left(uncommitted))
         .map(|(id, _)| *id)
@@ -391,8 +393,10 @@ fn require_storages(
 
 /// Makes prepared changes; a transaction that is not (or no more) prepared is let be.
 fn finish(contents: &mut Contents, transaction: TransactionId) -> Result<(), CatalogError> {
-    let prepared =
-        contents.shadows.get(&transaction).and_then(|uncommitted| uncommitted.prepared.clone());
+    let prepared = contents
+        .pending_changes
+        .get(&transaction)
+        .and_then(|uncommitted| uncommitted.prepared.clone());
     prepared.map_or(Ok(()), |prepared| publish(contents, transaction, &prepared.changes))
 }
 

@@ -23,7 +23,7 @@ impl CatalogState {
 
     /// [`Self::public`], computed from `previous`, which is the public part of another version.
     pub fn public_after(self: &Arc<Self>, previous: &Self) -> Arc<Self> {
-        if self.contents().shadows.is_empty() {
+        if self.contents().pending_changes.is_empty() {
             return Arc::clone(self);
         }
         let contents = without_pending(previous.contents(), previous.source(), self.contents());
@@ -86,8 +86,8 @@ fn without_pending(part: &Contents, old: Option<&Contents>, new: &Contents) -> C
             tables.edit(oid, |table| table.indexes.retain(|index| indexes.contains_key(index)));
         }
     }
-    let (shadows, pending, pending_tables) = Default::default();
-    Contents { tables, indexes, maps, shadows, pending, pending_tables, ..new.clone() }
+    let (pending_changes, pending, pending_tables) = Default::default();
+    Contents { tables, indexes, maps, pending_changes, pending, pending_tables, ..new.clone() }
 }
 
 /// What `new` has in a database, given that `part` is what `old` has there. Objects that are in no

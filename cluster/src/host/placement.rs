@@ -89,7 +89,7 @@ impl Host {
         while !self.stop_tasks.is_cancelled() {
             let Some(placed) = self
                 .stop_tasks
-                .run_until_cancelled(self.position(&context, &context.view.cache.current()))
+                .run_until_cancelled(self.place(&context, &context.view.cache.current()))
                 .await
             else {
                 return;
@@ -126,7 +126,7 @@ impl Host {
         }
     }
 
-    async fn position(&self, context: &Arc<Context>, state: &CatalogState) -> Result<(), Report> {
+    async fn place(&self, context: &Arc<Context>, state: &CatalogState) -> Result<(), Report> {
         let store = self.store();
         let own = |group: &Arc<Group>| {
             Some((

@@ -131,7 +131,7 @@ pub async fn execute_object(
         return set_constraints::set_constraints(session, names, *deferred).await;
     }
     if let ObjectStatement::AlterTable(alter) = statement
-        && let [action @ TableAction::Cut { splits, bounds }] = alter.actions.as_slice()
+        && let [action @ TableAction::SplitOrMerge { splits, bounds }] = alter.actions.as_slice()
     {
         let tag = format!("ALTER {}", alter.kind.keyword());
         if !stands_alone(session) {

@@ -9,5 +9,5 @@ mod grants;
 mod memberships;
 pub(crate) mod owners;
 pub(crate) mod policies;
-mod role_dependents;
+pub(crate) mod role_dependents;
 pub(crate) mod roles;

@@ -1,5 +1,9 @@
-//! Runs a bound statement: chooses the point path or a plan, surrounds it with its triggers and
-//! foreign key checks, and retries after a stale partition map.
+//! The statement driver. Every bound statement runs through [`execute`], which
+//!
+//! 1. opens a block for a statement with triggers or foreign keys, unless there is one;
+//! 2. runs it, by the point path or a plan, between its BEFORE triggers and [`end_statement`];
+//! 3. undoes it and starts again if it met a stale partition map;
+//! 4. ends its own block, and redacts the error.
 //!
 //! Utility statements go back to the dispatcher, through `StatementRunner`. A future is as large as
 //! its largest branch, and is copied at each level, so the branches that a short read does not take
@@ -10,9 +14,11 @@ use std::sync::Arc;
 use binder::bound::BoundStatement;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{CatalogVersion, Oid};
 use futures::StreamExt;
 use futures::future::BoxFuture;
+use txn::deferred::DeferredMark;
+use txn::transaction::Mark;
 
 use crate::constraints::foreign_keys;
 use crate::locks::for_update;
@@ -20,11 +26,12 @@ use crate::point::PointPlan;
 use crate::prepared::Prepared;
 use crate::read::by_rows::Wanted;
 use crate::read::select;
-use crate::redaction::redact;
+use crate::redaction::{assigned_by, redact};
 use crate::result::{Rows, StatementResult};
 use crate::session::SessionState;
 use crate::session::definer::prepare_again;
-use crate::stale_map::{self, STALE_ATTEMPTS, is_stale};
+use crate::stale_map::{self, Routed};
+use crate::triggers::Written;
 use crate::write::{insert, instead_of, modifying_ctes, update_delete};
 use crate::{cursors, explain, transaction_control, triggers};
 
@@ -37,8 +44,7 @@ pub enum Origin {
     Nested,
 }
 
-/// Runs a statement. One whose plan met a stale partition map, which no worker carried out, runs
-/// again with a newer one.
+/// Runs a statement with its triggers and constraints.
 pub async fn execute(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
@@ -50,34 +56,113 @@ pub async fn execute(
     }
     require_own_writes(session, prepared, origin)?;
     crate::usage::count(session, prepared);
-    if prepared.has_consequences {
-        return Box::pin(foreign_keys::execute(session, prepared, parameters))
-            .await
-            .map_err(|error| redact(session, prepared, error));
-    }
-    let mut current = Arc::clone(prepared);
-    let before = session.transaction.mark();
-    for _ in 0..STALE_ATTEMPTS {
-        let done = match execute_once(session, &current, &parameters, origin).await {
-            Ok(result) => begun(result).await,
-            Err(error) => Err(error),
-        };
-        match done {
-            Err(error) if is_stale(&error) => {
-                Box::pin(stale_map::pause(&session.coordinator, current.view.state().version()))
-                    .await;
-                // One worker may have carried out its part where another refused.
-                Box::pin(session.transaction.undo(&before)).await?;
-                current = prepare_again(session, &current)?;
-                require_own_writes(session, &current, origin)?;
-                if current.has_consequences {
-                    return Box::pin(foreign_keys::execute(session, &current, parameters)).await;
-                }
-            }
-            other => return other.map_err(|error| redact(session, &current, error)),
+    let mut statement = Running::new(session, Arc::clone(prepared), parameters, origin);
+    let mut result = stale_map::retrying(session, &mut statement).await;
+    if let Some(block) = &statement.block {
+        if result.is_err() {
+            session.statement.row_events.clear();
+        }
+        if block.is_own {
+            let ended = Box::pin(transaction_control::end_implicit(session, result.is_ok())).await;
+            result = result.and_then(|result| ended.map(|()| result));
         }
     }
-    execute_once(session, &current, &parameters, origin).await
+    result.map_err(|error| redact(session, error, &assigned_by(&statement.prepared)))
+}
+
+/// A statement in its attempts.
+struct Running {
+    prepared: Arc<Prepared>,
+    parameters: Vec<Datum>,
+    origin: Origin,
+    /// The transaction's writes before the statement.
+    before: Mark,
+    /// `None` while the statement has neither triggers nor foreign keys.
+    block: Option<Block>,
+}
+
+/// The transaction block of a statement with triggers or foreign keys.
+struct Block {
+    /// It was opened for this statement, and ends with it.
+    is_own: bool,
+    /// Its deferred checks before the statement.
+    deferred: DeferredMark,
+}
+
+impl Running {
+    fn new(
+        session: &mut SessionState,
+        prepared: Arc<Prepared>,
+        parameters: Vec<Datum>,
+        origin: Origin,
+    ) -> Self {
+        let block = Block::for_statement(session, &prepared);
+        Self { prepared, parameters, origin, before: session.transaction.mark(), block }
+    }
+
+    async fn attempt_in_block(
+        &self,
+        session: &mut SessionState,
+    ) -> Result<StatementResult, Report> {
+        session.statement.row_events.clear();
+        session.statement.found_keys.clear();
+        let written = triggers::before_statement(session, &self.prepared.bound.statement).await?;
+        let result =
+            execute_once(session, &self.prepared, &self.parameters, Origin::Nested).await?;
+        end_statement(session, &written).await?;
+        Ok(result)
+    }
+}
+
+impl Block {
+    fn for_statement(session: &mut SessionState, prepared: &Prepared) -> Option<Self> {
+        prepared.has_consequences.then(|| Self {
+            is_own: session.open_block(true),
+            deferred: session.transaction.deferred_mark(),
+        })
+    }
+}
+
+impl Routed for Running {
+    type Output = StatementResult;
+
+    fn version(&self, _: &SessionState) -> CatalogVersion {
+        self.prepared.view.state().version()
+    }
+
+    async fn attempt(&mut self, session: &mut SessionState) -> Result<StatementResult, Report> {
+        if self.block.is_some() {
+            return Box::pin(self.attempt_in_block(session)).await;
+        }
+        let result = execute_once(session, &self.prepared, &self.parameters, self.origin).await?;
+        begun(result).await
+    }
+
+    async fn reroute(&mut self, session: &mut SessionState, _: Report) -> Result<(), Report> {
+        // One worker may have carried out its part where another refused.
+        session.transaction.undo(&self.before).await?;
+        if let Some(block) = &self.block {
+            session.transaction.forget_deferred(&block.deferred);
+        }
+        self.prepared = prepare_again(session, &self.prepared)?;
+        require_own_writes(session, &self.prepared, self.origin)?;
+        if self.block.is_none() {
+            // The newer schema may have given its table a trigger or a foreign key.
+            self.block = Block::for_statement(session, &self.prepared);
+            self.before = session.transaction.mark();
+        }
+        Ok(())
+    }
+}
+
+/// Checks the constraints and fires the AFTER triggers of a statement that has written its rows.
+/// COPY, whose rows arrive after [`execute`] has returned, calls it itself.
+pub(crate) async fn end_statement(
+    session: &mut SessionState,
+    written: &[Written],
+) -> Result<(), Report> {
+    foreign_keys::check::finish_statement(session).await?;
+    triggers::fire_for_statement(session, written, false).await
 }
 
 /// Refuses a client's statement whose routes no longer lead to the writes of its transaction.
@@ -117,44 +202,6 @@ pub(crate) fn execute_inside_with<'a>(
     parameters: Vec<Datum>,
 ) -> BoxFuture<'a, Result<StatementResult, Report>> {
     Box::pin(execute(session, prepared, parameters, Origin::Nested))
-}
-
-/// Runs a statement in an open block, and what its foreign keys demand; again when something of it
-/// met a stale partition map.
-pub(crate) async fn execute_checked(
-    session: &mut SessionState,
-    prepared: &Arc<Prepared>,
-    parameters: Vec<Datum>,
-) -> Result<StatementResult, Report> {
-    let mut current = Arc::clone(prepared);
-    let (before, deferred) = (session.transaction.mark(), session.transaction.deferred_mark());
-    for attempt in 1.. {
-        session.statement.row_events.clear();
-        session.statement.found_keys.clear();
-        match execute_with_consequences(session, &current, &parameters).await {
-            Err(error) if is_stale(&error) && attempt < STALE_ATTEMPTS => {
-                stale_map::pause(&session.coordinator, current.view.state().version()).await;
-                session.transaction.undo(&before).await?;
-                session.transaction.forget_deferred(&deferred);
-                current = prepare_again(session, &current)?;
-            }
-            other => return other,
-        }
-    }
-    Err(Report::internal("a statement was given up"))
-}
-
-/// Runs a statement, its triggers, and what its foreign keys demand.
-async fn execute_with_consequences(
-    session: &mut SessionState,
-    prepared: &Arc<Prepared>,
-    parameters: &[Datum],
-) -> Result<StatementResult, Report> {
-    let written = triggers::before_statement(session, &prepared.bound.statement).await?;
-    let result = execute_once(session, prepared, parameters, Origin::Nested).await?;
-    foreign_keys::check::finish_statement(session).await?;
-    triggers::after_statement(session, &written).await?;
-    Ok(result)
 }
 
 async fn execute_once(

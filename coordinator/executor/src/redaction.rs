@@ -1,10 +1,11 @@
 //! Redaction of error details: they reveal no values that the current role could not read itself.
 
+use binder::accesses::AccessKind;
 use catalog::objects::Table;
 use catalog::objects::privileges::{ObjectClass, Privileges};
 use catalog::objects::roles::BOOTSTRAP;
 use catalog::state::CatalogState;
-use common::error::Report;
+use common::error::{ErrorKind, Report, ShownKey, ShownValue, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::privileges::{allowed, allowed_for_column, row_security};
@@ -12,8 +13,23 @@ use schema::privileges::{allowed, allowed_for_column, row_security};
 use crate::prepared::Prepared;
 use crate::session::SessionState;
 
-/// The error of a statement without the values that the role may not read.
-pub(crate) fn redact(session: &SessionState, prepared: &Prepared, error: Report) -> Report {
+/// Whether the statement itself gave the value of a column of a table, which is then no secret.
+pub(crate) type IsAssigned<'a> = &'a dyn Fn(Oid, &ShownValue) -> bool;
+
+/// The columns that a bound statement assigns.
+pub(crate) fn assigned_by(prepared: &Prepared) -> impl Fn(Oid, &ShownValue) -> bool {
+    |table, value| {
+        prepared.bound.accesses.relations.iter().any(|access| {
+            access.relation == table
+                && matches!(access.kind, AccessKind::Insert | AccessKind::Update)
+                && access.columns.contains(&value.attnum)
+        })
+    }
+}
+
+/// The error of a statement without the values that the role may not read. An error of a nested
+/// statement passes through here once for each level, and each can only hide more.
+pub(crate) fn redact(session: &SessionState, error: Report, is_assigned: IsAssigned<'_>) -> Report {
     let role = session.role();
     if role == BOOTSTRAP || error.detail.is_none() || error.table.is_none() {
         return error;
@@ -22,28 +38,41 @@ pub(crate) fn redact(session: &SessionState, prepared: &Prepared, error: Report)
     if state.is_superuser(role) {
         return error;
     }
-    let detail = visible_detail(&state, role, prepared, &error);
-    Report { detail, ..error }
+    let hidden = |detail| Report { detail, kind: None, ..error.clone() };
+    let schema = error.schema.as_deref().and_then(|name| state.schema_named(name));
+    let oid = schema.and_then(|schema| state.relation_named(&schema.name, error.table.as_deref()?));
+    let Some(table) = oid.and_then(|oid| state.table(oid)) else { return hidden(None) };
+    let reader = Reader { state: &state, role };
+    match error.violation() {
+        Some(violation) if reader.sees_all(&table, &error, violation) => error,
+        Some(Violation::FailingRow(row)) if reader.is_open(table.oid) => {
+            let is_shown = |value: &&ShownValue| {
+                reader.reads(table.oid, value.attnum) || is_assigned(table.oid, value)
+            };
+            partial_row(hidden(None), row.iter().filter(is_shown).cloned().collect())
+        }
+        Some(violation) => hidden(violation.detail_without_values()),
+        // The detail of such an error is a key, whoever wrote it.
+        None if matches!(
+            error.sqlstate,
+            SqlState::UNIQUE_VIOLATION | SqlState::EXCLUSION_VIOLATION
+        ) =>
+        {
+            hidden(None)
+        }
+        None => error,
+    }
 }
 
-/// The part of an error's detail that the role may see.
-fn visible_detail(
-    state: &CatalogState,
-    role: Oid,
-    prepared: &Prepared,
-    error: &Report,
-) -> Option<String> {
-    let detail = error.detail.clone()?;
-    let schema = state.schema_named(error.schema.as_deref()?)?;
-    let table = state.table(state.relation_named(&schema.name, error.table.as_deref()?)?)?;
-    let reader = Reader { state, role };
-    match error.sqlstate {
-        SqlState::UNIQUE_VIOLATION | SqlState::EXCLUSION_VIOLATION => {
-            reader.key_detail(&table, error, detail)
-        }
-        SqlState::FOREIGN_KEY_VIOLATION => reader.foreign_key_detail(&table, error, detail),
-        _ => reader.failing_row_detail(&table, prepared, detail),
+/// The error with only these columns of its failing row.
+fn partial_row(error: Report, row: Vec<ShownValue>) -> Report {
+    if row.is_empty() {
+        return error;
     }
+    let (names, texts): (Vec<&str>, Vec<&str>) =
+        row.iter().map(|value| (value.column.as_str(), value.text.as_str())).unzip();
+    let detail = format!("Failing row contains ({}) = ({}).", names.join(", "), texts.join(", "));
+    error.with_detail(detail).with_kind(ErrorKind::Violation(Violation::FailingRow(row)))
 }
 
 /// The role that an error is shown to.
@@ -53,106 +82,56 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Whether the role may read a column.
+    /// Whether the role may read all the values of a violation of a table's constraint.
+    fn sees_all(&self, table: &Table, error: &Report, violation: &Violation) -> bool {
+        let foreign_key =
+            || table.foreign_keys.iter().find(|key| Some(&key.name) == error.constraint.as_ref());
+        match violation {
+            Violation::Duplicate { key, .. } => {
+                self.is_open(table.oid) && self.reads_key(table, key)
+            }
+            Violation::Exclusion { key, .. } => {
+                self.is_open(table.oid)
+                    && (self.reads_table(table.oid) || self.reads_key(table, key))
+            }
+            // A foreign key that is being added is not in the catalog yet, and its owner adds it.
+            Violation::NotPresent { .. } => {
+                foreign_key().is_none_or(|key| self.sees(table.oid, &key.columns))
+            }
+            Violation::StillReferenced { .. } => {
+                foreign_key().is_none_or(|key| self.sees(key.referenced, &key.referenced_columns))
+            }
+            Violation::FailingRow(row) => {
+                self.is_open(table.oid)
+                    && row.iter().all(|value| self.reads(table.oid, value.attnum))
+            }
+        }
+    }
+
+    fn sees(&self, relation: Oid, attnums: &[i16]) -> bool {
+        self.is_open(relation) && attnums.iter().all(|attnum| self.reads(relation, *attnum))
+    }
+
+    /// Whether each part of a key is a column that the role may read.
+    fn reads_key(&self, table: &Table, key: &ShownKey) -> bool {
+        key.columns.iter().all(|name| {
+            let mut named = table.columns.iter().filter(|column| column.name == *name);
+            named.any(|column| self.reads(table.oid, column.attnum))
+        })
+    }
+
+    fn reads_table(&self, relation: Oid) -> bool {
+        !allowed(self.state, self.role, ObjectClass::Table, relation, Privileges::SELECT).is_empty()
+    }
+
     fn reads(&self, relation: Oid, attnum: i16) -> bool {
         let Self { state, role } = *self;
-        !allowed(state, role, ObjectClass::Table, relation, Privileges::SELECT).is_empty()
+        self.reads_table(relation)
             || !allowed_for_column(state, role, relation, attnum, Privileges::SELECT).is_empty()
     }
 
     /// Whether no row security applies to the role.
     fn is_open(&self, relation: Oid) -> bool {
         matches!(row_security(self.state, self.role, relation, None, true), Ok(None))
-    }
-
-    /// The visible detail of a unique or exclusion violation.
-    fn key_detail(&self, table: &Table, error: &Report, detail: String) -> Option<String> {
-        let names =
-            detail.strip_prefix("Key (").and_then(|rest| rest.split_once(")=("))?.0.to_owned();
-        let is_read = |name: &str| {
-            table
-                .columns
-                .iter()
-                .any(|column| column.name == name && self.reads(table.oid, column.attnum))
-        };
-        let reads_all =
-            !allowed(self.state, self.role, ObjectClass::Table, table.oid, Privileges::SELECT)
-                .is_empty();
-        match self.is_open(table.oid)
-            && (names.split(", ").all(is_read)
-                || (reads_all && error.sqlstate == SqlState::EXCLUSION_VIOLATION))
-        {
-            true => Some(detail),
-            false => (error.sqlstate == SqlState::EXCLUSION_VIOLATION)
-                .then(|| "Key conflicts with existing key.".to_owned()),
-        }
-    }
-
-    /// The visible detail of a foreign key violation.
-    fn foreign_key_detail(&self, table: &Table, error: &Report, detail: String) -> Option<String> {
-        let key =
-            table.foreign_keys.iter().find(|key| Some(&key.name) == error.constraint.as_ref());
-        let (of, columns) = match key {
-            Some(key) if detail.contains(" is still referenced from ") => {
-                (key.referenced, &key.referenced_columns)
-            }
-            Some(key) => (table.oid, &key.columns),
-            None => return Some(detail),
-        };
-        if self.is_open(of) && columns.iter().all(|attnum| self.reads(of, *attnum)) {
-            return Some(detail);
-        }
-        let end = [" is still referenced from ", " is not present in "]
-            .iter()
-            .find_map(|words| detail.rfind(words))?;
-        Some(format!("Key{}", &detail[end..]))
-    }
-
-    /// The visible columns of a failing row. Any other detail is returned unchanged.
-    fn failing_row_detail(
-        &self,
-        table: &Table,
-        prepared: &Prepared,
-        detail: String,
-    ) -> Option<String> {
-        let Some(values) =
-            detail.strip_prefix("Failing row contains (").and_then(|rest| rest.strip_suffix(")."))
-        else {
-            return Some(detail);
-        };
-        if !self.is_open(table.oid) {
-            return None;
-        }
-        let columns: Vec<_> = table.visible_columns().collect();
-        if columns.iter().all(|column| self.reads(table.oid, column.attnum)) {
-            return Some(detail);
-        }
-        // What the statement has given itself is no secret.
-        let is_given = |attnum: i16| {
-            let kinds =
-                [binder::accesses::AccessKind::Insert, binder::accesses::AccessKind::Update];
-            let of_table = prepared
-                .bound
-                .accesses
-                .relations
-                .iter()
-                .filter(|access| access.relation == table.oid);
-            of_table
-                .filter(|access| kinds.contains(&access.kind))
-                .any(|access| access.columns.contains(&attnum))
-        };
-        let values: Vec<&str> = values.split(", ").collect();
-        if values.len() != columns.len() {
-            return None;
-        }
-        let shown = columns
-            .iter()
-            .zip(values)
-            .filter(|(column, _)| self.reads(table.oid, column.attnum) || is_given(column.attnum));
-        let (names, values): (Vec<&str>, Vec<&str>) =
-            shown.map(|(column, value)| (&*column.name, value)).unzip();
-        (!names.is_empty()).then(|| {
-            format!("Failing row contains ({}) = ({}).", names.join(", "), values.join(", "))
-        })
     }
 }

@@ -2,22 +2,61 @@
 
 use std::time::Duration;
 
+use common::error::Report;
 use common::ids::CatalogVersion;
 use txn::coordinator::Coordinator;
 pub(crate) use txn::transaction::is_stale;
 
-/// How often a statement by itself is planned again after a worker said that its partition map is
-/// stale.
-pub(crate) const STALE_ATTEMPTS: u32 = 20;
-/// Before the next attempt, at most.
-pub(crate) const STALE_PAUSE: Duration = Duration::from_millis(20);
+use crate::session::SessionState;
 
-/// Waits before the next attempt of what was planned on that version: until this node knows of a
-/// later switch of partitions, or for the whole pause.
-pub(crate) async fn pause(coordinator: &Coordinator, planned: CatalogVersion) {
+/// How often work is routed again.
+const RETRIES_MAX: u32 = 20;
+/// The longest wait before the next attempt.
+const PAUSE_MAX: Duration = Duration::from_millis(20);
+
+/// Work that is routed by partition maps, and can be attempted again.
+pub(crate) trait Routed: Send {
+    type Output: Send;
+
+    /// The catalog version whose maps the next attempt uses.
+    fn version(&self, session: &SessionState) -> CatalogVersion;
+
+    fn attempt(
+        &mut self,
+        session: &mut SessionState,
+    ) -> impl Future<Output = Result<Self::Output, Report>> + Send;
+
+    /// Prepares the next attempt after the `refusal`. An error ends the work.
+    fn reroute(
+        &mut self,
+        session: &mut SessionState,
+        refusal: Report,
+    ) -> impl Future<Output = Result<(), Report>> + Send;
+}
+
+/// Attempts the work until no worker finds its maps stale, or the retries are used up.
+pub(crate) async fn retrying<W: Routed>(
+    session: &mut SessionState,
+    work: &mut W,
+) -> Result<W::Output, Report> {
+    let mut retries = 0..RETRIES_MAX;
+    loop {
+        let version = work.version(session);
+        let refusal = match work.attempt(session).await {
+            Err(error) if is_stale(&error) && retries.next().is_some() => error,
+            outcome => return outcome,
+        };
+        Box::pin(pause(&session.coordinator, version)).await;
+        Box::pin(work.reroute(session, refusal)).await?;
+    }
+}
+
+/// Waits until this node knows of a switch of partitions after that version, or for the whole
+/// pause.
+async fn pause(coordinator: &Coordinator, routed: CatalogVersion) {
     let mut versions = coordinator.cache.subscribe();
-    _ = tokio::time::timeout(STALE_PAUSE, async {
-        while coordinator.cache.current().last_switch().0 <= planned
+    _ = tokio::time::timeout(PAUSE_MAX, async {
+        while coordinator.cache.current().last_switch().0 <= routed
             && versions.changed().await.is_ok()
         {}
     })

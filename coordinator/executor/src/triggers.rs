@@ -9,7 +9,7 @@
 //!    [`delete_row`], which may change it or leave it out;
 //! 3. what foreign keys demand;
 //! 4. [`after_rows`], for the rows that were written, as the table's [`RowEvent`]s record;
-//! 5. [`after_statement`].
+//! 5. [`fire_for_statement`], for those AFTER the statement.
 //!
 //! Rows that foreign keys change or delete fire the triggers AFTER, not those BEFORE.
 //! `session_replication_role` and ENABLE [REPLICA | ALWAYS] decide which triggers fire at all
@@ -234,14 +234,6 @@ pub(crate) async fn before_statement(
     let found: Vec<Written> = found.into_iter().map(|(written, _)| written).collect();
     fire_for_statement(session, &found, true).await?;
     Ok(found)
-}
-
-/// Ends it.
-pub(crate) async fn after_statement(
-    session: &mut SessionState,
-    written: &[Written],
-) -> Result<(), Report> {
-    fire_for_statement(session, written, false).await
 }
 
 /// One event of one table, for statements that are not bound: COPY and TRUNCATE.

@@ -98,7 +98,7 @@ impl SystemContext {
             coordinator: Some(Arc::clone(&session.coordinator)),
             sequences: Arc::clone(&session.sequences),
             numbers: Arc::clone(&session.numbers),
-            has_written: !session.transaction.voters().is_empty(),
+            has_written: !session.transaction.prepare_participants().is_empty(),
             has_locked: session.transaction.has_work(),
             has_schema_changes: session.schema_changes.is_some(),
             statements: Some(Arc::clone(&session.hosts.statements)),

@@ -2,7 +2,7 @@
 
 use binder::bound::OutputColumn;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::resolve::{self, Subscript};
@@ -94,7 +94,7 @@ impl Interpreter<'_> {
         };
         let assigned = self.assign(target, value, ty).await;
         assigned.map_err(|error| {
-            if error.message.starts_with("record \"") {
+            if error.is(&ErrorKind::RecordField) {
                 in_sql(error, origin.0, origin.1)
             } else {
                 error
@@ -160,6 +160,7 @@ impl Interpreter<'_> {
                         SqlState::UNDEFINED_COLUMN,
                         format!("record \"{name}\" has no field \"{field}\""),
                     )
+                    .with_kind(ErrorKind::RecordField)
                 };
                 let (at, (position, attribute)) = found.ok_or_else(missing)?;
                 let all = values

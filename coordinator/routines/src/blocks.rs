@@ -116,7 +116,7 @@ impl Interpreter<'_> {
                     continue;
                 }
                 Diagnostic::Context => {
-                    self.position(&format!("line {} at GET DIAGNOSTICS", self.line))
+                    self.context_line(&format!("line {} at GET DIAGNOSTICS", self.line))
                 }
                 Diagnostic::ReturnedSqlstate => of_error(|error| Some(error.sqlstate.to_string())),
                 Diagnostic::MessageText => of_error(|error| Some(error.message.clone())),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use binder::bound::{BoundCall, OutputColumn};
 use catalog::objects::routines::{Routine, RoutineArgument, RoutineKind, RoutineType};
 use common::datum::Datum;
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -364,6 +364,12 @@ pub(crate) fn check(session: &mut SessionState, routine: Routine) -> Result<(), 
     checked
 }
 
+/// Whether the error is that no function of this name exists, in whichever schema.
+fn is_missing_call_of(error: &Report, function: &str) -> bool {
+    let Some(ErrorKind::UndefinedFunction { name }) = error.kind.as_deref() else { return false };
+    name.strip_suffix(function).is_some_and(|schema| schema.is_empty() || schema.ends_with('.'))
+}
+
 /// Binds the statements of a function in SQL; the last one gives the result.
 fn check_sql(session: &SessionState, ready: &Ready) -> Result<(), Report> {
     let slots: Vec<Slot> =
@@ -376,10 +382,7 @@ fn check_sql(session: &SessionState, ready: &Ready) -> Result<(), Report> {
         match session.prepare(&statement.with_names(Arc::new(names)), Vec::new()) {
             Ok(prepared) => columns = Arc::clone(prepared.columns()),
             // It may call itself, and is not there yet.
-            Err(error)
-                if error.sqlstate == SqlState::UNDEFINED_FUNCTION
-                    && error.message.contains(&ready.routine.name) =>
-            {
+            Err(error) if is_missing_call_of(&error, &ready.routine.name) => {
                 return Ok(());
             }
             Err(error) => return Err(error),

@@ -6,7 +6,7 @@ use arrow::datatypes::DataType;
 use binder::bound::{BoundCall, BoundStatement, OutputColumn};
 use catalog::objects::routines::ArgumentMode;
 use common::datum::Datum;
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use executor::prepared::Prepared;
@@ -423,7 +423,7 @@ fn outcome_of(result: StatementResult) -> Result<Outcome, Report> {
 /// An error in an SQL fragment. Its position refers to the fragment, not to the client's statement.
 pub(super) fn in_sql(mut error: Report, what: &str, text: &str) -> Report {
     // What a record holds is known when it is read, not when its name is.
-    let is_of_record = error.message.starts_with("record \"");
+    let is_of_record = error.is(&ErrorKind::RecordField);
     match error.position.take() {
         Some(position) if !is_of_record => {
             error.within = Some(Box::new((text.to_owned(), position)))

@@ -122,11 +122,11 @@ impl<'s> Interpreter<'s> {
     pub(super) fn locate(&mut self, error: &mut Report, position: &str) {
         if !std::mem::replace(&mut self.is_located, true) {
             error.position = None;
-            add_context(error, &self.position(position));
+            add_context(error, &self.context_line(position));
         }
     }
 
-    pub(super) fn position(&self, position: &str) -> String {
+    pub(super) fn context_line(&self, position: &str) -> String {
         format!("PL/pgSQL function {} {position}", self.instance.name)
     }
 

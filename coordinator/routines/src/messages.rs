@@ -98,7 +98,7 @@ impl Interpreter<'_> {
         }
         self.session.notices.push(Report {
             severity,
-            context: Some(self.position(&format!("line {} at RAISE", self.line))),
+            context: Some(self.context_line(&format!("line {} at RAISE", self.line))),
             ..report
         });
         Ok(())

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use common::collations::Collation;
 use common::composites::RowType;
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use parking_lot::Mutex;
@@ -92,6 +92,7 @@ impl Names for VariableNames {
                     let message =
                         format!("record \"{}\" has no field \"{column}\"", parts[used - 1]);
                     Report::new(SqlState::UNDEFINED_COLUMN, message)
+                        .with_kind(ErrorKind::RecordField)
                 };
                 let (at, (_, attribute)) = found.ok_or_else(missing)?;
                 Ok(Some(NamedValue {
@@ -140,5 +141,6 @@ pub(super) fn not_assigned(name: &str) -> Report {
         SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
         format!("record \"{name}\" is not assigned yet"),
     )
+    .with_kind(ErrorKind::RecordField)
     .with_detail("The tuple structure of a not-yet-assigned record is indeterminate.")
 }

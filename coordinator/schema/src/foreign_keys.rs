@@ -7,7 +7,7 @@ use bytes::Bytes;
 use catalog::objects::{ForeignKey, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -175,7 +175,7 @@ impl CompiledKey {
     pub fn not_present(&self, values: &[Datum], format: &FormatSettings) -> Report {
         let key = shown(&self.child_columns, &self.child_types, values, format);
         self.violation("insert or update", &self.child_name, None)
-            .with_detail(format!("Key {key} is not present in table \"{}\".", self.parent_name))
+            .with_violation(Violation::NotPresent { key, parent: self.parent_name.clone() })
     }
 
     /// The violation of MATCH FULL.
@@ -187,9 +187,8 @@ impl CompiledKey {
     /// The violation of a change of a row that is referenced.
     pub fn still_referenced(&self, values: &[Datum], format: &FormatSettings) -> Report {
         let key = shown(&self.parent_columns, &self.parent_types, values, format);
-        self.violation("update or delete", &self.parent_name, Some(&self.child_name)).with_detail(
-            format!("Key {key} is still referenced from table \"{}\".", self.child_name),
-        )
+        self.violation("update or delete", &self.parent_name, Some(&self.child_name))
+            .with_violation(Violation::StillReferenced { key, child: self.child_name.clone() })
     }
 
     /// 23503 for `verbs` (such as "insert or update") on `table`; `on` is the referencing table, if
@@ -217,20 +216,19 @@ fn columns_of(table: &Table, attnums: &[i16]) -> Option<(Columns, Vec<SqlType>)>
     Some(found.collect::<Option<Vec<_>>>()?.into_iter().unzip())
 }
 
-/// `(a, b)=(1, x)`
 fn shown(
     columns: &[(usize, String)],
     types: &[SqlType],
     values: &[Datum],
     format: &FormatSettings,
-) -> String {
-    let names: Vec<&str> = columns.iter().map(|(_, name)| name.as_str()).collect();
+) -> ShownKey {
+    let columns = columns.iter().map(|(_, name)| name.clone()).collect();
     let text = |(value, ty): (&Datum, &SqlType)| match value {
         Datum::Null => "null".to_owned(),
         value => types::value::text_output::to_text(value, *ty, format),
     };
     let values: Vec<String> = values.iter().zip(types).map(text).collect();
-    format!("({})=({})", names.join(", "), values.join(", "))
+    ShownKey { columns, values: values.join(", ") }
 }
 
 /// An integer as one of another type, if it fits.

@@ -18,7 +18,7 @@ use catalog::objects::triggers::Trigger;
 use catalog::objects::{Enforcement, Generated, Index, PartitionMap, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::{Report, ShownValue, SqlError, Violation};
 use common::ids::{CatalogVersion, Oid};
 use common::row;
 use common::sqlstate::SqlState;
@@ -359,7 +359,7 @@ impl TargetTable {
                         column.name, self.table.name
                     ),
                 )
-                .with_detail(self.failing_row(visible, format));
+                .with_violation(self.failing_row(visible, format));
                 report.column = Some(column.name.clone());
                 return Err(self.named(report, None));
             }
@@ -373,7 +373,7 @@ impl TargetTable {
                         self.table.name, check.name
                     ),
                 )
-                .with_detail(self.failing_row(visible, format));
+                .with_violation(self.failing_row(visible, format));
                 return Err(self.named(report, Some(&check.name)));
             }
         }
@@ -384,7 +384,7 @@ impl TargetTable {
             );
             return Err(self.named(
                 Report::new(SqlState::CHECK_VIOLATION, message)
-                    .with_detail(self.failing_row(visible, format)),
+                    .with_violation(self.failing_row(visible, format)),
                 None,
             ));
         }
@@ -392,7 +392,7 @@ impl TargetTable {
             if !check.condition.holds(&[visible], &[])? {
                 let message = format!("new row violates check option for view \"{}\"", check.name);
                 return Err(Report::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message)
-                    .with_detail(self.failing_row(visible, format)));
+                    .with_violation(self.failing_row(visible, format)));
             }
         }
         Ok(())
@@ -403,20 +403,20 @@ impl TargetTable {
         self.membership.holds(visible)
     }
 
-    fn failing_row(&self, visible: &[Datum], format: &FormatSettings) -> String {
+    fn failing_row(&self, visible: &[Datum], format: &FormatSettings) -> Violation {
         /// PostgreSQL shows this many bytes of a value.
         const SHOWN_MAX: usize = 64;
         let shown = self.table.visible_columns().zip(visible).map(|(column, value)| {
-            if value.is_null() {
-                return "null".to_owned();
+            let mut text = match value {
+                Datum::Null => "null".to_owned(),
+                value => types::value::text_output::to_text(value, column.ty, format),
+            };
+            if let Some((end, _)) = text.char_indices().nth(SHOWN_MAX) {
+                text.replace_range(end.., "...");
             }
-            let text = types::value::text_output::to_text(value, column.ty, format);
-            match text.char_indices().nth(SHOWN_MAX) {
-                Some((end, _)) => format!("{}...", &text[..end]),
-                None => text,
-            }
+            ShownValue { attnum: column.attnum, column: column.name.clone(), text }
         });
-        format!("Failing row contains ({}).", shown.collect::<Vec<_>>().join(", "))
+        Violation::FailingRow(shown.collect())
     }
 
     /// With the names of the table and a constraint of it.

@@ -306,7 +306,7 @@ impl SchemaChanges {
         changes: Vec<Change>,
     ) -> Result<Option<Timestamp>, Report> {
         let Some(rows) = rows else { return self.publish(changes).await.map(|()| None) };
-        let participants = rows.voters();
+        let participants = rows.prepare_participants();
         if participants.is_empty() {
             let published = self.publish(changes).await;
             // What was locked for the changes stays locked until its workers know them.

@@ -145,7 +145,7 @@ impl Transaction {
     }
 
     /// The groups that must prepare its writes; none when it has not written.
-    pub fn voters(&self) -> Vec<GroupId> {
+    pub fn prepare_participants(&self) -> Vec<GroupId> {
         if self.has_written { self.participants.keys().copied().collect() } else { Vec::new() }
     }
 

@@ -169,11 +169,11 @@ impl TransactionBlock {
     }
 
     /// The groups that must prepare the block's writes; none when it has not written.
-    pub fn voters(&self) -> Vec<GroupId> {
+    pub fn prepare_participants(&self) -> Vec<GroupId> {
         self.0
             .as_ref()
             .and_then(|block| block.transaction.as_ref())
-            .map(Transaction::voters)
+            .map(Transaction::prepare_participants)
             .unwrap_or_default()
     }
 

@@ -198,7 +198,10 @@ fn decide(
                         context,
                     ));
                 }
-                read => read?,
+                read => read.map_err(|error| FunctionError::InvalidLiteral {
+                    text: text.to_string(),
+                    error,
+                })?,
             };
             refuse_new_label(cx, &text, to)?;
             // Elements of a domain are read as it reads them, which truncates nothing.
@@ -248,14 +251,9 @@ pub fn assignment_cast(
 ) -> Result<TypedExpr> {
     let from = expr.ty;
     match cast(cx, expr, to, CastContext::Assignment) {
-        Err(FunctionError::CannotCast { .. }) => Err(FunctionError::TypeMismatch {
-            message: format!(
-                "column \"{column}\" is of type {} but expression is of type {}",
-                to.plain_name(),
-                from.plain_name()
-            ),
-            hint: Some("You will need to rewrite or cast the expression.".to_owned()),
-        }),
+        Err(FunctionError::CannotCast { .. }) => {
+            Err(FunctionError::Unassignable { target: format!("column \"{column}\""), from, to })
+        }
         other => other,
     }
 }

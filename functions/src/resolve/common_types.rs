@@ -149,12 +149,9 @@ pub(crate) fn shared_form(exprs: &[TypedExpr]) -> Option<DecimalForm> {
 pub fn to_boolean(cx: &ExprContext<'_>, expr: TypedExpr, what: &str) -> Result<TypedExpr> {
     let from = expr.ty;
     match coerce(cx, expr, Scalar::Bool.into(), CastContext::Assignment) {
-        Err(FunctionError::CannotCast { .. }) => Err(FunctionError::TypeMismatch {
-            message: format!(
-                "argument of {what} must be type boolean, not type {}",
-                type_word(from)
-            ),
-            hint: None,
+        Err(FunctionError::CannotCast { .. }) => Err(FunctionError::NotBoolean {
+            clause: what.to_owned(),
+            found: type_word(from).to_string(),
         }),
         other => other,
     }

@@ -124,6 +124,6 @@ fn busy_partitions_are_spread() {
 
 #[test]
 fn new_partitions_go_where_there_are_few() {
-    assert_eq!(position(4, &[3, 0, 1]), [1, 1, 2, 1]);
-    assert_eq!(position(3, &[]), Vec::<usize>::new());
+    assert_eq!(place(4, &[3, 0, 1]), [1, 1, 2, 1]);
+    assert_eq!(place(3, &[]), Vec::<usize>::new());
 }

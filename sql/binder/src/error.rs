@@ -1,6 +1,6 @@
 //! Errors of parsing and binding, with PostgreSQL's messages.
 
-use common::error::{Report, SqlError};
+use common::error::{ClauseProblem, ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use functions::error::FunctionError;
 
@@ -31,10 +31,21 @@ impl BindError {
         Report::unsupported(feature).into()
     }
 
+    /// `what`, such as "window functions", may not be in this clause.
+    pub(crate) fn not_allowed(sqlstate: SqlState, what: &str, clause: &str) -> Self {
+        Report::in_clause(sqlstate, clause, ClauseProblem::NotAllowed(what.to_owned())).into()
+    }
+
     /// The same with a detail.
     #[must_use]
     pub fn with_detail(self, detail: &str) -> Self {
         self.report().with_detail(detail).into()
+    }
+
+    /// The same with a kind.
+    #[must_use]
+    pub fn with_kind(self, kind: ErrorKind) -> Self {
+        self.report().with_kind(kind).into()
     }
 
     /// The same with a position, unless it has one or can have none.

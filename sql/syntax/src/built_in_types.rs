@@ -1,7 +1,7 @@
 //! The built-in type that a type name means, with its modifiers checked. User-defined types are
 //! resolved by the binder.
 
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
 use common::types::{SCALARS, Scalar, Shape, SqlType};
 use common::user_types::extensions::Extension;
@@ -124,6 +124,7 @@ pub fn unknown(name: &str) -> Report {
         return Report::unsupported(format!("the type {name}"));
     }
     Report::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
+        .with_kind(ErrorKind::UndefinedType { name: name.to_owned() })
 }
 
 /// The type of a name for which `sqlparser` has no keyword.
@@ -177,19 +178,20 @@ fn no_modifier(name: &str) -> Report {
     Report::new(SqlState::SYNTAX_ERROR, format!("type modifier is not allowed for type \"{name}\""))
 }
 
+fn invalid_modifier(type_name: &str, message: impl Into<String>) -> Report {
+    Report::new(SqlState::INVALID_PARAMETER_VALUE, message)
+        .with_kind(ErrorKind::InvalidTypeModifier { type_name: type_name.to_owned() })
+}
+
 fn float(info: &ExactNumberInfo) -> Result<SqlType, Report> {
     match info {
         ExactNumberInfo::None => Ok(Scalar::Float8.into()),
-        ExactNumberInfo::Precision(0) => Err(Report::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            "precision for type float must be at least 1 bit",
-        )),
+        ExactNumberInfo::Precision(0) => {
+            Err(invalid_modifier("float", "precision for type float must be at least 1 bit"))
+        }
         ExactNumberInfo::Precision(1..=24) => Ok(Scalar::Float4.into()),
         ExactNumberInfo::Precision(25..=53) => Ok(Scalar::Float8.into()),
-        _ => Err(Report::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            "precision for type float must be less than 54 bits",
-        )),
+        _ => Err(invalid_modifier("float", "precision for type float must be less than 54 bits")),
     }
 }
 
@@ -228,14 +230,11 @@ fn characters(
         Some(CharacterLength::IntegerLength { length, .. }) => *length,
     };
     if length == 0 {
-        return Err(Report::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            format!("length for type {name} must be at least 1"),
-        ));
+        return Err(invalid_modifier(name, format!("length for type {name} must be at least 1")));
     }
     if length > CHARACTERS_MAX {
-        return Err(Report::new(
-            SqlState::INVALID_PARAMETER_VALUE,
+        return Err(invalid_modifier(
+            name,
             format!("length for type {name} cannot exceed {CHARACTERS_MAX}"),
         ));
     }
@@ -246,14 +245,13 @@ fn bit_string(scalar: Scalar, length: Option<u64>) -> Result<SqlType, Report> {
     let name = if scalar == Scalar::Bit { "bit" } else { "varbit" };
     match length {
         None => Ok(scalar.into()),
-        Some(0) => Err(Report::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            format!("length for type {name} must be at least 1"),
-        )),
+        Some(0) => {
+            Err(invalid_modifier(name, format!("length for type {name} must be at least 1")))
+        }
         Some(length) => match i32::try_from(length).ok().filter(|n| *n <= BITS_MAX) {
             Some(length) => Ok(SqlType::with_typmod(scalar, length)),
-            None => Err(Report::new(
-                SqlState::INVALID_PARAMETER_VALUE,
+            None => Err(invalid_modifier(
+                name,
                 format!("length for type {name} cannot exceed {BITS_MAX}"),
             )),
         },

@@ -8,7 +8,7 @@ use binder::expr::type_name::{NamedType, named_type};
 use catalog::objects::triggers::ConstraintTiming;
 use catalog::objects::{Column, Generated, Index, Inheritance, Table};
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -124,7 +124,8 @@ impl TableDraft {
             return Err(Report::new(
                 SqlState::DUPLICATE_COLUMN,
                 format!("column \"{name}\" specified more than once"),
-            ));
+            )
+            .with_kind(ErrorKind::DuplicateColumn));
         }
         refuse_system_name(&name)?;
         if self.columns.len() >= COLUMNS_MAX {
@@ -169,7 +170,9 @@ impl TableDraft {
             let message = format!(
                 "multiple default values specified for column \"{name}\" of table \"{table}\""
             );
-            return Err(Report::new(SqlState::SYNTAX_ERROR, message));
+            return Err(Report::new(SqlState::SYNTAX_ERROR, message).with_kind(
+                ErrorKind::ConflictingValueSources { column: name, are_defaults: true },
+            ));
         }
         self.columns.push(column);
         Ok(())
@@ -312,6 +315,7 @@ fn conflicting_null(column: &str, table: &str) -> Report {
         "conflicting NULL/NOT NULL declarations for column \"{column}\" of table \"{table}\""
     );
     Report::new(SqlState::SYNTAX_ERROR, message)
+        .with_kind(ErrorKind::ConflictingNullability { column: column.to_owned() })
 }
 
 /// 42701 for the name of a column that every table has.
@@ -376,10 +380,15 @@ fn refuse_second(column: &Column, new: ValueSource, table: &str) -> Result<(), R
         ) => "both default and generation expression specified",
         _ => "both identity and generation expression specified",
     };
-    Err(Report::new(
+    let report = Report::new(
         SqlState::SYNTAX_ERROR,
         format!("{what} for column \"{}\" of table \"{table}\"", column.name),
-    ))
+    );
+    let are_defaults = matches!((old, new), (ValueSource::Default, ValueSource::Default));
+    Err(report.with_kind(ErrorKind::ConflictingValueSources {
+        column: column.name.clone(),
+        are_defaults,
+    }))
 }
 
 /// The names of an index column list without expressions.

@@ -5,7 +5,7 @@ use catalog::objects::triggers::{Trigger, TriggerFiring};
 use catalog::objects::{
     Enforcement, IndexColumn, IndexState, Maintenance, Table, UniqueConstraint,
 };
-use common::error::{Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use partition::key::KeyColumn;
@@ -108,6 +108,7 @@ impl TableBuilder<'_> {
                     SqlState::UNDEFINED_COLUMN,
                     format!("column \"{}\" named in key does not exist", folded(name)),
                 )
+                .with_kind(ErrorKind::UndefinedKeyColumn { name: folded(name) })
             };
             table.column_named(&folded(name)).map(|column| column.attnum).ok_or_else(missing)
         };

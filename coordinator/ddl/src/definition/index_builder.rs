@@ -59,7 +59,7 @@ impl TableBuilder<'_> {
             let position = if lowers.len() == 1 && table.partitioning.is_unasked() {
                 placement::place_at_home
             } else {
-                placement::position
+                placement::place
             };
             let map = position(self.state, storage, &lowers, self.ids.run(lowers.len())?)?;
             (IndexScope::Global { partitioning, maintenance: draft.maintenance }, Some(map))

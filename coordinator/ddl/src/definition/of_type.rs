@@ -4,7 +4,7 @@ use binder::expr::type_name::named_type;
 use catalog::objects::{Column, Inheritance};
 use common::composites::RowDefinition;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use schema::names::folded;
 use sqlparser::ast::{ColumnDef, DataType};
@@ -45,8 +45,10 @@ impl TableDraft {
         context: &DdlContext,
     ) -> Result<(), Report> {
         let name = folded(&tree.name);
-        let missing =
-            || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
+        let missing = || {
+            Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
+                .with_kind(ErrorKind::UndefinedColumn { name: name.clone() })
+        };
         let at = self.columns.iter().position(|column| column.name == name).ok_or_else(missing)?;
         let mut column = self.columns[at].clone();
         for option in &tree.options {

@@ -6,7 +6,7 @@ use crate::expression::stored_expression::unqualified;
 use binder::IndexPart;
 use catalog::objects::declarative_partitions::{PartitionKey, PartitionStrategy};
 use catalog::objects::{Generated, IndexColumn, RowComputation, Table, UniqueConstraint};
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
 use sqlparser::ast::Expr;
@@ -46,6 +46,7 @@ pub(crate) fn partition_key(
             SqlState::UNDEFINED_COLUMN,
             format!("column \"{name}\" named in partition key does not exist"),
         )
+        .with_kind(ErrorKind::UndefinedColumn { name: name.clone() })
     };
     let columns = clause.columns.iter().map(|name| match table.column_named(name) {
         Some(column) if column.generated == Some(Generated::Stored) => Err(Report::new(
@@ -79,13 +80,9 @@ fn key_expression(
     let bound = computation(
         &unqualified(tree, table).to_string(),
         &table.columns,
-        IndexPart::Expression,
+        IndexPart::PartitionKey,
         settings,
-    );
-    let bound = bound.map_err(|report| Report {
-        message: report.message.replace("index expression", "partition key expression"),
-        ..report
-    })?;
+    )?;
     if bound.calls_routines {
         return Err(Report::unsupported("a partition key that calls user-defined functions"));
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use catalog::objects::Column;
-use common::error::{Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
 use partition::hash::{HASH_VALUES, hash_split_points};
@@ -101,6 +101,7 @@ pub(crate) fn partition_columns(columns: &[Column], names: &[String]) -> Result<
                     SqlState::UNDEFINED_COLUMN,
                     format!("column \"{name}\" named in partition key does not exist"),
                 )
+                .with_kind(ErrorKind::UndefinedColumn { name: name.to_string() })
             })
     };
     names.iter().map(find).collect()

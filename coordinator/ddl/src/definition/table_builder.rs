@@ -13,7 +13,7 @@ use catalog::objects::{
 use catalog::placement;
 use catalog::state::CatalogState;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::ids::{Oid, RelationId};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -175,7 +175,7 @@ impl<'a> TableBuilder<'a> {
             None if partitioning.is_unasked() => {
                 placement::place_at_home(self.state, storage, lowers, self.ids.run(lowers.len())?)?
             }
-            None => placement::position(self.state, storage, lowers, self.ids.run(lowers.len())?)?,
+            None => placement::place(self.state, storage, lowers, self.ids.run(lowers.len())?)?,
         };
         Ok(map)
     }
@@ -184,7 +184,8 @@ impl<'a> TableBuilder<'a> {
         if draft.uniques.iter().filter(|u| u.is_primary).count() > 1 {
             let message =
                 format!("multiple primary keys for table \"{}\" are not allowed", self.name);
-            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
+            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message)
+                .with_kind(ErrorKind::SecondPrimaryKey));
         }
         Ok(())
     }
@@ -497,6 +498,7 @@ fn missing_key_column(name: &str) -> Report {
         SqlState::UNDEFINED_COLUMN,
         format!("column \"{name}\" named in key does not exist"),
     )
+    .with_kind(ErrorKind::UndefinedKeyColumn { name: name.to_owned() })
 }
 
 /// The attnums of named columns.

@@ -72,9 +72,9 @@ pub(crate) fn add(
     }));
     found.extend(users(context, None, &|text| names(text, extension)));
     removals.add_found(context, found, &on, None)?;
-    let names_type = |ty: &RoutineType| match ty {
-        RoutineType::Value(ty) => is_its(*ty) && ty.alias.is_none(),
-        _ => false,
+    let names_type = |ty: &RoutineType| {
+        let RoutineType::Value(ty) = ty else { return false };
+        is_its(*ty) && ty.alias.is_none()
     };
     for routine in state.routines().filter(|routine| {
         names_type(&routine.result) || routine.arguments.iter().any(|own| names_type(&own.ty))

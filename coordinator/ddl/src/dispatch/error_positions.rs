@@ -1,10 +1,10 @@
 //! Finds the position of an error in a DDL statement.
 //!
 //! A definition is processed in many steps, from text that is no longer the statement's, so its
-//! errors have no position. Their messages name what is wrong, though: the position is where the
-//! statement has that name, or the keyword that the message is about.
+//! errors have no position. Their kinds name what is wrong, though: the position is where the
+//! statement has that name, or the keyword that the kind is about.
 
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
 use sqlparser::ast::Statement;
 use syntax::outline::Outline;
@@ -37,61 +37,35 @@ pub(super) fn located(report: Report, statement: &ParsedStatement) -> Report {
 
 /// The token that an error is about.
 fn position(outline: &Outline<'_>, report: &Report) -> Option<usize> {
-    let message = report.message.as_str();
-    let named = message.split('"').nth(1).unwrap_or_default();
-    let says = |words: &str| message.contains(words);
-    match report.sqlstate {
-        SqlState::INVALID_TABLE_DEFINITION if says("multiple primary keys") => {
-            outline.nth("primary", 1)
+    if report.sqlstate == SqlState::GROUPING_ERROR {
+        return outline.call(functions::resolve::is_aggregate);
+    }
+    match report.kind.as_deref()? {
+        ErrorKind::SecondPrimaryKey => outline.nth("primary", 1),
+        ErrorKind::WrongBoundStrategy => outline.after("values"),
+        ErrorKind::EmptyRangeBound => outline.after("from").map(|at| at + 1),
+        ErrorKind::UndefinedKeyColumn { name } => {
+            outline.first_use(name).map(|at| outline.element(at))
         }
-        SqlState::INVALID_TABLE_DEFINITION if says("bound specification") => {
-            outline.after("values")
+        ErrorKind::UndefinedRelation { name } => {
+            outline.first_use(name).filter(|at| *at > 0 && outline.is(at - 1, "like"))
         }
-        SqlState::INVALID_OBJECT_DEFINITION if says("empty range bound") => {
-            outline.after("from").map(|at| at + 1)
+        ErrorKind::ConflictingNullability { column } => outline.second_of(column, &["not", "null"]),
+        ErrorKind::ConflictingValueSources { column, are_defaults: true } => {
+            outline.second_of(column, &["default"])
         }
-        SqlState::UNDEFINED_COLUMN if says("named in key") => {
-            outline.first_use(named).map(|at| outline.element(at))
+        ErrorKind::ConflictingValueSources { column, are_defaults: false } => {
+            outline.second_of(column, &["default", "generated"])
         }
-        SqlState::UNDEFINED_COLUMN if says("of relation") || says("referenced in") => None,
-        SqlState::UNDEFINED_TABLE => {
-            outline.first_use(named).filter(|at| *at > 0 && outline.is(at - 1, "like"))
-        }
-        SqlState::SYNTAX_ERROR if says("conflicting NULL") => {
-            outline.second_of(named, &["not", "null"])
-        }
-        SqlState::SYNTAX_ERROR if says("multiple default values") => {
-            outline.second_of(named, &["default"])
-        }
-        SqlState::SYNTAX_ERROR if says("specified for column") => {
-            outline.second_of(named, &["default", "generated"])
-        }
-        SqlState::FEATURE_NOT_SUPPORTED if says("in DEFAULT expression") => {
-            outline.after("default")
-        }
-        SqlState::DATATYPE_MISMATCH if says("collations are not supported") => {
-            outline.nth("collate", 0)
-        }
-        SqlState::INVALID_PARAMETER_VALUE if says("for type") => {
-            let ty = message
-                .split(' ')
-                .find(|word| outline.nth(word, 0).is_some() && *word != "type" && *word != "for");
-            ty.and_then(|ty| outline.nth(ty, 0))
-        }
-        SqlState::UNDEFINED_FUNCTION if says("operator does not exist") => {
-            message.split(' ').find_map(|symbol| outline.symbol(symbol))
-        }
-        SqlState::UNDEFINED_FUNCTION => {
-            outline.first_use(message.split(['(', ' ']).nth(1).unwrap_or_default())
-        }
-        SqlState::INVALID_TEXT_REPRESENTATION
-        | SqlState::INVALID_DATETIME_FORMAT
-        | SqlState::DATETIME_FIELD_OVERFLOW => outline.string(named),
-        SqlState::GROUPING_ERROR => outline.call(functions::resolve::is_aggregate),
-        SqlState::UNDEFINED_OBJECT if message.starts_with("collation") => outline.nth("collate", 0),
-        SqlState::UNDEFINED_OBJECT
-        | SqlState::UNDEFINED_COLUMN
-        | SqlState::INVALID_OBJECT_DEFINITION => outline.first_use(named),
+        ErrorKind::InvalidDefault => outline.after("default"),
+        ErrorKind::NotCollatable | ErrorKind::UndefinedCollation => outline.nth("collate", 0),
+        ErrorKind::InvalidTypeModifier { type_name } => outline.nth(type_name, 0),
+        ErrorKind::UndefinedOperator { symbol } => outline.symbol(symbol),
+        ErrorKind::InvalidLiteral { text } => outline.string(text),
+        ErrorKind::UndefinedFunction { name }
+        | ErrorKind::UndefinedType { name }
+        | ErrorKind::UndefinedColumn { name }
+        | ErrorKind::GeneratedColumnUsed { name } => outline.first_use(name),
         _ => None,
     }
 }
@@ -100,5 +74,6 @@ fn position(outline: &Outline<'_>, report: &Report) -> Option<usize> {
 /// USING.
 fn is_type_or_conversion(outline: &Outline<'_>, report: &Report) -> bool {
     let converts = outline.nth("type", 0).is_some() && outline.nth("using", 0).is_some();
-    report.message.starts_with("type ") || converts && report.sqlstate == SqlState::UNDEFINED_COLUMN
+    matches!(report.kind.as_deref(), Some(ErrorKind::UndefinedType { .. }))
+        || converts && report.sqlstate == SqlState::UNDEFINED_COLUMN
 }

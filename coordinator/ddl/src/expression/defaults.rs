@@ -2,7 +2,7 @@
 
 use binder::pinning::pinned_text;
 use catalog::objects::{Column, Generated};
-use common::error::{Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
@@ -31,16 +31,14 @@ pub(crate) fn default_text(
         return Err(Report::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "cannot use column reference in DEFAULT expression",
-        ));
+        )
+        .with_kind(ErrorKind::InvalidDefault));
     }
-    let bound = binder::bind_expression(&text, &[], ty, &context.settings).map_err(|e| {
-        let report = default_error(e.report(), name, ty);
-        Report {
-            message: report.message.replace("this expression", "DEFAULT expressions"),
-            ..report
-        }
-    })?;
-    refuse_subquery(&bound.expr, "DEFAULT expression")?;
+    let bound =
+        binder::bind_expression_in("DEFAULT expressions", &text, &[], ty, &context.settings)
+            .map_err(|e| naming_column(e.report(), "default", name, ty))?;
+    refuse_subquery(&bound.expr, "DEFAULT expression")
+        .map_err(|report| report.with_kind(ErrorKind::InvalidDefault))?;
     let meaning = |text: &str, settings: &SessionSettings| {
         binder::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr)
     };
@@ -86,7 +84,7 @@ pub(crate) fn check_generated(
     {
         let text = column.default.as_deref().unwrap_or("NULL");
         let bound = binder::bind_expression(text, &names, column.ty, settings)
-            .map_err(|e| generation_error(e.report(), column))?;
+            .map_err(|e| naming_column(e.report(), "generation", &column.name, column.ty))?;
         refuse_subquery(&bound.expr, "column generation expression")?;
         let used = bound.expr.column_refs();
         let generated = |name: &str| {
@@ -101,6 +99,7 @@ pub(crate) fn check_generated(
                 other.name
             );
             return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+                .with_kind(ErrorKind::GeneratedColumnUsed { name: other.name.clone() })
                 .with_detail("A generated column cannot reference another generated column."));
         }
         if !functions::routines::is_immutable(&bound.expr, &settings.routines) {
@@ -118,30 +117,10 @@ pub(crate) fn check_generated(
     Ok(())
 }
 
-fn generation_error(report: Report, column: &Column) -> Report {
-    let mut report = default_error(report, &column.name, column.ty);
-    report.message = report
-        .message
-        .replace("but default expression is of type", "but generation expression is of type");
-    report
-}
-
-fn default_error(report: Report, column: &str, ty: SqlType) -> Report {
-    if report.sqlstate == SqlState::DATATYPE_MISMATCH && report.message.starts_with("column ") {
-        let expression = report
-            .message
-            .rsplit(" is of type ")
-            .next()
-            .and_then(|m| m.rsplit(' ').next())
-            .unwrap_or("?")
-            .to_owned();
-        return Report {
-            message: format!(
-                "column \"{column}\" is of type {ty} but default expression is of type \
-                 {expression}"
-            ),
-            ..report
-        };
-    }
-    report
+/// If a column's "default" or "generation" expression is of a wrong type, the error says so.
+fn naming_column(report: Report, role: &str, column: &str, ty: SqlType) -> Report {
+    let Some(ErrorKind::Unassignable { found }) = report.kind.as_deref() else { return report };
+    let message =
+        format!("column \"{column}\" is of type {ty} but {role} expression is of type {found}");
+    Report { message, ..report }
 }

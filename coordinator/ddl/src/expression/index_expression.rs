@@ -4,7 +4,7 @@ use binder::IndexPart;
 use binder::expr::collation::named_collation;
 use binder::pinning::pinned_text;
 use catalog::objects::{Column, Index, IndexColumn, RowComputation, Table};
-use common::error::{Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
 use functions::routines::{has_call, is_immutable};
@@ -71,8 +71,10 @@ fn element(
     };
     if let Expr::Identifier(ident) = expression {
         let name = schema::names::folded(ident);
-        let missing =
-            || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
+        let missing = || {
+            Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
+                .with_kind(ErrorKind::UndefinedColumn { name: name.clone() })
+        };
         return Ok(IndexColumn {
             attnum: table.column_named(&name).ok_or_else(missing)?.attnum,
             ..plain

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use catalog::objects::{Index, IndexScope, IndexState, Maintenance, Table};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
-use common::error::Report;
+use common::error::{Report, Violation};
 use common::ids::{CatalogVersion, GroupId, Oid, PartitionId};
 use common::sqlstate::SqlState;
 use executor::constraints::unique_keys::duplicated;
@@ -194,17 +194,30 @@ async fn not_unique(
     table: &Table,
     index: &Index,
 ) -> Report {
-    let detail = match duplicated(session, state, table, index, "true").await {
-        Ok(Some(key)) => format!("{key} is duplicated."),
-        Ok(None) | Err(_) => "The rows of the table have the same key twice.".to_owned(),
-    };
-    let mut report = Report::new(
-        SqlState::UNIQUE_VIOLATION,
-        format!("could not create unique index \"{}\"", index.name),
-    )
-    .with_detail(detail);
-    report.constraint = Some(index.name.clone());
-    report
+    let report = could_not_create(&index.name);
+    match duplicated(session, state, table, index, "true").await {
+        Ok(Some(key)) => report.with_violation(Violation::Duplicate { key, is_new: false }),
+        Ok(None) | Err(_) => report.with_detail("The rows of the table have the same key twice."),
+    }
+}
+
+fn could_not_create(index: &str) -> Report {
+    let message = format!("could not create unique index \"{index}\"");
+    Report {
+        constraint: Some(index.to_owned()),
+        ..Report::new(SqlState::UNIQUE_VIOLATION, message)
+    }
+}
+
+/// The error of building an index, from that of the write that met a duplicate key.
+pub(crate) fn duplicate_in_build(index: &str, of_write: Option<&Report>) -> Report {
+    let report = could_not_create(index);
+    match of_write.and_then(Report::violation) {
+        Some(Violation::Duplicate { key, .. }) => {
+            report.with_violation(Violation::Duplicate { key: key.clone(), is_new: false })
+        }
+        _ => report,
+    }
 }
 
 /// 23505 when the rows of a table have a key twice that a new deferrable constraint is about.

@@ -284,7 +284,7 @@ pub(super) async fn rebuild(
         let position = if lowers.len() == 1 && table.partitioning.is_unasked() {
             placement::place_at_home
         } else {
-            placement::position
+            placement::place
         };
         changes.push(Change::PutPartitionMap(position(
             &state,

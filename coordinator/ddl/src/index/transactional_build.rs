@@ -1,19 +1,20 @@
 //! Writes the entries of a new index inside the open transaction, for a table that it has created
 //! or locked against other writers.
 
-use executor::routine_calls::answering;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::{Index, Table};
 use catalog::state::CatalogState;
 use common::error::Report;
-use common::sqlstate::SqlState;
+use executor::routine_calls::answering;
 use executor::session::SessionState;
 use rpc::worker_api::{Precondition, RangeRequest, ReadAt};
 use schema::sync_index::SyncIndex;
 use schema::target_table::TargetTable;
 use schema::write_set::{Refusal, WriteSet};
+
+use crate::index::build::duplicate_in_build;
 
 /// Rows that are read and written at a time.
 const ROWS_AT_ONCE: u32 = 2_000;
@@ -142,14 +143,8 @@ fn not_unique(
     refusal: &Refusal,
     name: &str,
 ) -> Report {
-    let detail = target
-        .duplicate_error(refusal, state, session.settings.format())
-        .and_then(|report| report.detail);
-    let mut report = Report::new(
-        SqlState::UNIQUE_VIOLATION,
-        format!("could not create unique index \"{name}\""),
-    );
-    report.detail = detail.map(|detail| detail.replace(" already exists.", " is duplicated."));
-    report.constraint = Some(name.to_owned());
-    report
+    duplicate_in_build(
+        name,
+        target.duplicate_error(refusal, state, session.settings.format()).as_ref(),
+    )
 }

@@ -2,7 +2,7 @@
 
 use binder::expr::collation::named_collation;
 use common::collations::Collation;
-use common::error::{Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use sqlparser::ast::ObjectName;
@@ -19,7 +19,9 @@ pub(crate) fn column_collation(
     let collation = named_collation(name, settings).map_err(|e| e.report())?;
     if !functions::collation::is_collatable(ty) {
         let message = format!("collations are not supported by type {}", ty.plain_name());
-        return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
+        return Err(
+            Report::new(SqlState::DATATYPE_MISMATCH, message).with_kind(ErrorKind::NotCollatable)
+        );
     }
     Ok(Some(collation).filter(|collation| collation.definition().oid != DEFAULT))
 }

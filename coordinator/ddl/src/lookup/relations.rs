@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::objects::Table;
 use catalog::state::CatalogState;
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::built_in::lookup;
@@ -25,6 +25,7 @@ pub(crate) fn missing_relation(name: &ObjectName) -> Report {
         SqlState::UNDEFINED_TABLE,
         format!("relation \"{}\" does not exist", plain_name(name)),
     )
+    .with_kind(ErrorKind::UndefinedRelation { name: plain_name(name) })
 }
 
 /// The notice of IF EXISTS.

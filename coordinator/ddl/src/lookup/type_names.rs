@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use catalog::objects::Schema;
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
 use common::types::SCALARS;
 use common::user_types::{UserType, UserTypeKind};
@@ -59,6 +59,7 @@ impl DdlContext {
 
 pub(crate) fn missing_type(name: &ObjectName) -> Report {
     Report::new(SqlState::UNDEFINED_OBJECT, format!("type \"{}\" does not exist", plain_name(name)))
+        .with_kind(ErrorKind::UndefinedType { name: plain_name(name) })
 }
 
 /// The type of multiranges over a type of ranges that a user made.

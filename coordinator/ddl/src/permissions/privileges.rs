@@ -3,7 +3,7 @@
 use catalog::objects::Table;
 use catalog::objects::privileges::{Members, ObjectClass, Privileges};
 use catalog::state::CatalogState;
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::built_in::lookup;
@@ -31,10 +31,8 @@ pub(crate) fn may_create_in(state: &CatalogState, role: Oid, schema: Oid) -> Res
     if !allowed(state, role, ObjectClass::Schema, schema, Privileges::CREATE).is_empty() {
         return Ok(());
     }
-    Err(denied(
-        "schema",
-        &state.schema(schema).map(|schema| schema.name.clone()).unwrap_or_default(),
-    ))
+    let name = state.schema(schema).map(|schema| schema.name.clone()).unwrap_or_default();
+    Err(denied("schema", &name).with_kind(ErrorKind::SchemaDenied))
 }
 
 /// 42501 unless a role may make schemas in the database.

@@ -6,7 +6,7 @@ use catalog::objects::privileges::{Members, ObjectClass, Privileges};
 use catalog::objects::roles::BOOTSTRAP;
 use catalog::objects::routines::Routine;
 use catalog::state::CatalogState;
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::prepared::Prepared;
@@ -530,7 +530,7 @@ pub(crate) fn of_statement(
         Statement::CreateTable(create)
             if create.query.is_none()
                 && domain_name(&create.name).is_none()
-                && error.message.starts_with("permission denied for schema") =>
+                && error.is(&ErrorKind::SchemaDenied) =>
         {
             let name = create.name.0.first().and_then(|part| part.as_ident());
             let position = name.and_then(|name| {

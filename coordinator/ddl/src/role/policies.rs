@@ -8,7 +8,7 @@ use catalog::objects::roles::ObjectPrivileges;
 use catalog::objects::{Table, ViewQuery};
 use catalog::state::CatalogState;
 use catalog::state::changes::RoleChange;
-use common::error::{Report, Severity};
+use common::error::{ClauseProblem, ErrorKind, Report, Severity};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::names::split_name;
@@ -186,10 +186,13 @@ fn stored(work: &Work<'_>, table: &ObjectName, condition: &Expr) -> Result<ViewQ
     let parsed = parsed.ok_or_else(|| Report::internal("a policy's condition is empty"))?;
     // Binding reports any error in it.
     work.session.prepare(&parsed, Vec::new()).map_err(|error| {
-        let message = error
-            .message
-            .replace("argument of WHERE", "argument of POLICY")
-            .replace("allowed in WHERE", "allowed in policy expressions");
+        let message = match error.kind.as_deref() {
+            Some(ErrorKind::InClause { clause, problem }) if clause == "WHERE" => {
+                let is_construct = matches!(problem, ClauseProblem::NotAllowed(_));
+                problem.message(if is_construct { "policy expressions" } else { "POLICY" })
+            }
+            _ => error.message.clone(),
+        };
         Report { position: None, message, ..error }
     })?;
     let Syntax::Statement(tree) = &parsed.syntax else {

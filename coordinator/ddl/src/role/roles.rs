@@ -67,7 +67,7 @@ impl<'a> Work<'a> {
         found.map(Arc::clone).ok_or_else(|| missing(text_of(name)))
     }
 
-    fn may_create_roles(&self) -> bool {
+    pub(super) fn may_create_roles(&self) -> bool {
         self.is_superuser
             || self.state.role(self.user).is_some_and(|role| role.attributes.create_role)
     }

@@ -9,7 +9,7 @@ use catalog::objects::roles::BOOTSTRAP;
 use catalog::objects::routines::RoutineType;
 use catalog::state::changes::Change;
 use common::composites::relation_of_row_type;
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use executor::session::SessionState;
@@ -76,7 +76,7 @@ pub(super) async fn changes(
         CastStatement::Drop { types, if_exists } => match existing(context, types) {
             Ok(cast) => Ok(vec![Change::DropCast(cast.oid)]),
             Err(error) if *if_exists && error.sqlstate == SqlState::UNDEFINED_OBJECT => {
-                let message = match error.message.starts_with("cast") {
+                let message = match error.is(&ErrorKind::UndefinedCast) {
                     true => {
                         format!(
                             "cast from type {} to type {} does not exist",
@@ -166,8 +166,9 @@ fn existing(context: &DdlContext, types: &CastTypes) -> Result<Arc<Cast>, Report
     let missing = || {
         format!("cast from type {} to type {} does not exist", from.plain_name(), to.plain_name())
     };
-    let found = cast_between(context, from, to)
-        .ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, missing()))?;
+    let found = cast_between(context, from, to).ok_or_else(|| {
+        Report::new(SqlState::UNDEFINED_OBJECT, missing()).with_kind(ErrorKind::UndefinedCast)
+    })?;
     must_own_one(context, types, (from, to))?;
     Ok(found)
 }

@@ -25,9 +25,9 @@ pub(super) fn undetermined(wanted: &RoutineType, arguments: &[RoutineType]) -> O
         name if COMPATIBLE.contains(&name) => &COMPATIBLE,
         _ => return None,
     };
-    let determines = |ty: &RoutineType| match ty {
-        RoutineType::Pseudo(name) => sources.contains(&name.as_str()),
-        _ => false,
+    let determines = |ty: &RoutineType| {
+        let RoutineType::Pseudo(name) = ty else { return false };
+        sources.contains(&name.as_str())
     };
     if arguments.iter().any(determines) {
         return None;

@@ -3,7 +3,7 @@
 use catalog::objects::{Check, Column, Enforcement, Generated, Index, Table};
 use catalog::state::changes::Change;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
@@ -48,14 +48,8 @@ pub(crate) async fn action(
     match action {
         TableAction::Plain(operation) => plain(session, table, operation).await,
         TableAction::SetType { column, ty, collation, using } => {
-            alter_column::set_type(
-                session,
-                table,
-                &folded(column),
-                (ty, collation.as_ref()),
-                using.as_ref(),
-            )
-            .await
+            let ty = (ty, collation.as_ref());
+            alter_column::set_type(session, table, &folded(column), ty, using.as_ref()).await
         }
         TableAction::AddIdentity { column, generated_as, options } => {
             identity::add(session, table, &folded(column), *generated_as, options).await
@@ -109,7 +103,7 @@ pub(crate) async fn action(
         }
         other @ (TableAction::Rename(_)
         | TableAction::SetSchema(_)
-        | TableAction::Cut { .. }
+        | TableAction::SplitOrMerge { .. }
         | TableAction::PartitionBy { .. }
         | TableAction::ForeignOptions(_)) => {
             Err(Report::internal(format!("{} is no action beside others", other.words())))
@@ -331,8 +325,8 @@ pub(super) async fn add_column(
         })?;
         let mut table = Table::clone(&table);
         let mut draft = TableDraft { columns: table.columns.clone(), ..TableDraft::default() };
-        draft.add_column(tree, &table.name, &context).map_err(|e| match e.sqlstate {
-            SqlState::DUPLICATE_COLUMN if e.message.ends_with("specified more than once") => {
+        draft.add_column(tree, &table.name, &context).map_err(|e| match e.kind.as_deref() {
+            Some(ErrorKind::DuplicateColumn) => {
                 let message = format!(
                     "column \"{}\" of relation \"{}\" already exists",
                     folded(&tree.name),

@@ -128,13 +128,12 @@ async fn define(
             None => None,
         };
         let oid = table.oid;
-        let changes = std::iter::once(Change::CreateTable(table))
-            .chain(indexes.into_iter().map(Change::CreateIndex))
-            .chain(maps.into_iter().map(Change::PutPartitionMap))
-            .chain(sequences.into_iter().map(Change::PutSequence))
-            .chain(of_parent);
-        if propose(session, context.state.version(), &changes.collect::<Vec<_>>()).await?.is_some()
-        {
+        let mut changes = vec![Change::CreateTable(table)];
+        changes.extend(indexes.into_iter().map(Change::CreateIndex));
+        changes.extend(maps.into_iter().map(Change::PutPartitionMap));
+        changes.extend(sequences.into_iter().map(Change::PutSequence));
+        changes.extend(of_parent);
+        if propose(session, context.state.version(), &changes).await?.is_some() {
             session.notices.extend(ancestry.notices);
             if on_commit.is_some() {
                 temporary_tables::note_work(session, None);

@@ -9,7 +9,7 @@ use catalog::objects::declarative_partitions::{
 };
 use common::collations::Collation;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use executor::inner_queries::has_row;
@@ -49,6 +49,7 @@ pub(super) async fn bound(
             SqlState::INVALID_OBJECT_DEFINITION,
             format!("empty range bound specified for partition \"{name}\""),
         )
+        .with_kind(ErrorKind::EmptyRangeBound)
         .with_detail(detail));
     }
     refuse_modulus(&context, parent, &bound)?;
@@ -148,12 +149,10 @@ fn read(context: &DdlContext, parent: &Table, tree: &ForValues) -> Result<Partit
         return Err(Report::unsupported("a partition of a key in this collation"));
     }
     let constant = |expr: &Expr, ty: SqlType| -> Result<Datum, Report> {
-        let bound = binder::bind_expression(&expr.to_string(), &[], ty, &context.settings)
-            .map_err(|e| Report {
-                message: e.report().message.replace("this expression", "partition bound"),
-                ..e.report()
-            })?;
-        RowExpression::compile(&bound.expr, &[], &[], ty, &context.settings)?.evaluate(&[], &[])
+        let (text, settings) = (expr.to_string(), &context.settings);
+        let bound = binder::bind_expression_in("partition bound", &text, &[], ty, settings)
+            .map_err(|e| e.report())?;
+        RowExpression::compile(&bound.expr, &[], &[], ty, settings)?.evaluate(&[], &[])
     };
     let end = |(value, column): (&PartitionBoundValue, &KeyPart<'_>)| match value {
         PartitionBoundValue::MinValue => Ok(RangeEnd::Min),
@@ -200,7 +199,8 @@ fn read(context: &DdlContext, parent: &Table, tree: &ForValues) -> Result<Partit
         (strategy, _) => Err(invalid_partitioning(format!(
             "invalid bound specification for a {} partition",
             strategy.keyword().to_lowercase()
-        ))),
+        ))
+        .with_kind(ErrorKind::WrongBoundStrategy)),
     }
 }
 

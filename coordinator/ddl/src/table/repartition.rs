@@ -320,7 +320,7 @@ async fn layout(
         hash_lowers(count)
     };
     let first = Ids::take(session, lowers.len()).await?.run(lowers.len())?;
-    Ok((partitioning, placement::position(&context.state, old.storage, &lowers, first)?))
+    Ok((partitioning, placement::place(&context.state, old.storage, &lowers, first)?))
 }
 
 fn refuse_repeated_column(old: &Table, columns: &[i16]) -> Result<(), Report> {

@@ -18,7 +18,7 @@ use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use catalog::state::pending::own_name;
 use common::datum::Datum;
-use common::error::Report;
+use common::error::{Report, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
@@ -320,9 +320,11 @@ fn named_as(mut report: Report, hidden: &Hidden, name: &str) -> Report {
         }
         SqlState::UNIQUE_VIOLATION => {
             report.message = format!("could not create unique index \"{constraint}\"");
-            report.detail = report.detail.map(|d| d.replace("already exists.", "is duplicated."));
+            if let Some(Violation::Duplicate { key, .. }) = report.violation().cloned() {
+                report = report.with_violation(Violation::Duplicate { key, is_new: false });
+            }
         }
-        _ => report.message = report.message.replace(&hidden.table.name, name),
+        _ => {}
     }
     if report.table.is_some() {
         report.table = Some(name.to_owned());

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use catalog::objects::{Enforcement, Index, Table, UniqueConstraint};
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -123,7 +123,7 @@ pub(super) async fn check(
     let Some((new, existing)) = found else { return Ok(()) };
     let message =
         format!("conflicting key value violates exclusion constraint \"{}\"", definition.name);
-    Err(constraint.violation(message, (new, existing), "existing key"))
+    Err(constraint.violation(message, (new, existing), true))
 }
 
 /// 23P01 if the rows of a table conflict under a new constraint, which is named by its index.
@@ -137,7 +137,7 @@ pub async fn validate(session: &mut SessionState, table: Oid, index: Oid) -> Res
     Err(constraint.violation(
         format!("could not create exclusion constraint \"{}\"", definition.name),
         (earlier, later),
-        "key",
+        false,
     ))
 }
 
@@ -359,16 +359,12 @@ impl<'a> Constraint<'a> {
         newest(session, &query, Vec::new()).await
     }
 
-    fn violation(&self, message: String, (one, other): Conflict, called: &str) -> Report {
-        let names = self
-            .elements
-            .iter()
-            .map(|element| element.name.as_str())
-            .collect::<Vec<_>>()
-            .join(", ");
-        let detail = format!("Key ({names})=({one}) conflicts with {called} ({names})=({other}).");
+    fn violation(&self, message: String, (values, other): Conflict, is_existing: bool) -> Report {
+        let columns = self.elements.iter().map(|element| element.name.clone()).collect();
+        let violation =
+            Violation::Exclusion { key: ShownKey { columns, values }, other, is_existing };
         self.target.named(
-            Report::new(SqlState::EXCLUSION_VIOLATION, message).with_detail(detail),
+            Report::new(SqlState::EXCLUSION_VIOLATION, message).with_violation(violation),
             Some(&self.definition.name),
         )
     }

@@ -29,7 +29,8 @@
 //! # What it costs
 //!
 //! A statement that writes such a table runs in a transaction block of its own when there is none
-//! ([`execute`]). A table without foreign keys has no `TableKeys`, and nothing is done for it.
+//! ([`crate::execute`]). A table without foreign keys has no `TableKeys`, and nothing is done for
+//! it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -41,15 +42,10 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use functions::context::SessionSettings;
-use futures::future::BoxFuture;
 use schema::foreign_keys::CompiledKey;
 use schema::schema_view::SchemaView;
 
-use crate::execute;
-use crate::prepared::Prepared;
-use crate::result::StatementResult;
 use crate::session::SessionState;
-use crate::transaction_control::end_implicit;
 
 mod actions;
 pub(crate) mod check;
@@ -116,26 +112,6 @@ pub fn concerns(
         | BoundStatement::Utility(_)
         | BoundStatement::Empty => Ok(false),
     }
-}
-
-/// Runs a statement that concerns foreign keys: in a block of its own, unless there is one.
-pub fn execute<'a>(
-    session: &'a mut SessionState,
-    prepared: &'a Arc<Prepared>,
-    parameters: Vec<Datum>,
-) -> BoxFuture<'a, Result<StatementResult, Report>> {
-    Box::pin(async move {
-        let is_alone = session.open_block(true);
-        let result = execute::execute_checked(session, prepared, parameters).await;
-        if result.is_err() {
-            session.statement.row_events.clear();
-        }
-        if is_alone {
-            let ended = end_implicit(session, result.is_ok()).await;
-            return result.and_then(|result| ended.map(|()| result));
-        }
-        result
-    })
 }
 
 /// The compiled keys of a round of tasks, by constraint.

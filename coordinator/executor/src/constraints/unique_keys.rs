@@ -9,7 +9,7 @@ use bytes::Bytes;
 use catalog::objects::{Enforcement, Index, IndexScope, Table, UniqueConstraint};
 use catalog::state::CatalogState;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
@@ -191,18 +191,9 @@ pub async fn check(
     let transaction = block
         .ok_or_else(|| Report::internal("a deferrable key is checked outside of a transaction"))?;
     lock_slots(transaction, &target, &index, &written, wait).await?;
-    let names: Vec<String> = unique
-        .columns
-        .iter()
-        .filter_map(|attnum| target.table.column(*attnum))
-        .map(|column| quote_ident(&column.name))
-        .collect();
-    let types: Vec<SqlType> = unique
-        .columns
-        .iter()
-        .filter_map(|attnum| target.table.column(*attnum))
-        .map(|column| column.ty)
-        .collect();
+    let columns = unique.columns.iter().filter_map(|attnum| target.table.column(*attnum));
+    let (names, types): (Vec<String>, Vec<SqlType>) =
+        columns.map(|column| (quote_ident(&column.name), column.ty)).unzip();
     let is_it = |(_, values): &(Bytes, Vec<Datum>)| {
         // It is read as a value of what it is compared with.
         let literal = |value: &Datum, ty: SqlType| {
@@ -231,7 +222,7 @@ pub async fn check(
     let Some(key) = found? else { return Ok(()) };
     let message = format!("duplicate key value violates unique constraint \"{}\"", unique.name);
     let report = Report::new(SqlState::UNIQUE_VIOLATION, message)
-        .with_detail(format!("{key} already exists."));
+        .with_violation(Violation::Duplicate { key, is_new: true });
     Err(target.named(report, Some(&unique.name)))
 }
 
@@ -274,15 +265,14 @@ async fn lock_slots(
     Ok(())
 }
 
-/// A key of an index that more than one row has, among those that a condition holds for:
-/// `Key (a, b)=(1, 2)`.
+/// A key of an index that more than one row has, among those that a condition holds for.
 pub async fn duplicated(
     session: &mut SessionState,
     state: &CatalogState,
     table: &Table,
     index: &Index,
     among: &str,
-) -> Result<Option<String>, Report> {
+) -> Result<Option<ShownKey>, Report> {
     // How each column is reported, and how it is queried.
     let parts = index.columns.iter().filter_map(|column| match &column.expression {
         Some(expression) => {
@@ -306,9 +296,7 @@ pub async fn duplicated(
          1 ORDER BY {list} LIMIT 1",
         shown.join(" || ', ' || ")
     );
-    Ok(first_text(session, &query)
-        .await?
-        .map(|values| format!("Key ({})=({values})", names.join(", "))))
+    Ok(first_text(session, &query).await?.map(|values| ShownKey { columns: names, values }))
 }
 
 /// ON CONFLICT cannot go by keys that may be there twice for a while: 55000.

@@ -19,11 +19,12 @@ use types::error::ValueError;
 use types::format_settings::FormatSettings;
 use types::value::{binary, text_input};
 
-use crate::constraints::foreign_keys::check::finish_statement;
 use crate::copy::files;
 use crate::copy::options::{CopyShape, copy_options};
 use crate::copy::target::CopyTable;
+use crate::execute::end_statement;
 use crate::prepared::Prepared;
+use crate::redaction::redact;
 use crate::session::SessionState;
 use crate::transaction_control::end_implicit;
 use crate::transcoder::Transcoder;
@@ -266,19 +267,22 @@ impl CopyIn {
     /// Takes the next piece of the data.
     pub async fn push(&mut self, session: &mut SessionState, chunk: &[u8]) -> Result<(), Report> {
         self.reader.push(chunk);
-        self.take_rows(session, false).await
+        self.take_rows(session, false).await.map_err(|error| self.rows.redacted(session, error))
     }
 
-    /// The end of the data: answers how many rows there were.
+    /// The end of the data: returns how many rows there were.
     pub async fn finish(mut self, session: &mut SessionState) -> Result<u64, Report> {
-        self.take_rows(session, true).await?;
-        let count = self.writer.finish(session).await?;
-        finish_statement(session).await?;
-        fire_for_statement(session, &self.written, false).await?;
-        if self.ends_block {
-            Box::pin(end_implicit(session, true)).await?;
-        }
-        Ok(count)
+        let taken = self.take_rows(session, true).await;
+        let finished = async {
+            taken?;
+            let count = self.writer.finish(session).await?;
+            end_statement(session, &self.written).await?;
+            if self.ends_block {
+                Box::pin(end_implicit(session, true)).await?;
+            }
+            Ok(count)
+        };
+        finished.await.map_err(|error| self.rows.redacted(session, error))
     }
 
     async fn take_rows(&mut self, session: &mut SessionState, at_end: bool) -> Result<(), Report> {
@@ -353,6 +357,14 @@ fn shown(bytes: &[u8]) -> String {
 type Fault = Box<(Report, Option<usize>)>;
 
 impl RowDecoder {
+    fn redacted(&self, session: &SessionState, error: Report) -> Report {
+        // A trigger may have failed on another table.
+        let is_own = error.table.as_ref() == Some(&self.name);
+        redact(session, error, &|_, value| {
+            is_own && self.fields.iter().any(|(name, _)| *name == value.column)
+        })
+    }
+
     fn with_line(&self, mut report: Report, line: u64, rest: Option<String>) -> Report {
         if report.context.is_none() {
             report.context =

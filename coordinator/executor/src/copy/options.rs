@@ -125,7 +125,7 @@ fn header(option: &CopyOption, read: &mut CopyOptions, is_from: bool) -> Result<
         return Ok(());
     }
     read.header = boolean(option).map_err(|report| Report {
-        message: format!("{} or \"match\"", report.message),
+        message: format!("{} requires a Boolean value or \"match\"", option.name),
         ..report
     })?;
     Ok(())

@@ -19,7 +19,7 @@ use sqlparser::ast::{Lock, LockTableMode};
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::SessionState;
-use crate::stale_map::{STALE_ATTEMPTS, is_stale};
+use crate::stale_map::{self, Routed};
 
 /// Runs it.
 pub async fn execute(
@@ -166,23 +166,44 @@ async fn lock_following(
     wanted: LockRequest,
     is_asked: fn(&CatalogState, GroupId) -> bool,
 ) -> Result<(), Report> {
-    let (mut newer, mut attempts) = (None::<Arc<CatalogState>>, 1..STALE_ATTEMPTS);
-    loop {
-        let state = newer.as_deref().unwrap_or(state);
-        let mut locked = Ok(());
-        for group in owners(state, table)?.into_iter().filter(|group| is_asked(state, *group)) {
-            if locked.is_ok() {
-                locked = ask(session, group, state.version(), table.storage, wanted).await;
+    stale_map::retrying(session, &mut TableLock { state, newer: None, table, wanted, is_asked })
+        .await
+}
+
+struct TableLock<'a> {
+    state: &'a CatalogState,
+    /// Replaces `state` after a refusal.
+    newer: Option<Arc<CatalogState>>,
+    table: &'a Table,
+    wanted: LockRequest,
+    is_asked: fn(&CatalogState, GroupId) -> bool,
+}
+
+impl Routed for TableLock<'_> {
+    type Output = ();
+
+    fn version(&self, _: &SessionState) -> CatalogVersion {
+        self.newer.as_deref().unwrap_or(self.state).version()
+    }
+
+    async fn attempt(&mut self, session: &mut SessionState) -> Result<(), Report> {
+        let state = self.newer.as_deref().unwrap_or(self.state);
+        for group in owners(state, self.table)? {
+            if (self.is_asked)(state, group) {
+                ask(session, group, state.version(), self.table.storage, self.wanted).await?;
             }
         }
-        if !locked.as_ref().is_err_and(is_stale) || attempts.next().is_none() {
-            return locked;
-        }
+        Ok(())
+    }
+
+    async fn reroute(&mut self, session: &mut SessionState, refusal: Report) -> Result<(), Report> {
         session.coordinator.catch_up().await?;
-        match session.state() {
-            state if state.partition_map(table.storage).is_some() => newer = Some(state),
-            _ => return locked,
+        let state = session.state();
+        if state.partition_map(self.table.storage).is_none() {
+            return Err(refusal);
         }
+        self.newer = Some(state);
+        Ok(())
     }
 }
 

@@ -143,13 +143,8 @@ impl PointChange {
             None => {
                 // The row is locked: it cannot have changed.
                 target.add_delete(&mut writes, key, &old, Precondition::None)?;
-                (
-                    self.returning
-                        .as_ref()
-                        .map(|r| r.row(&visible, &[], parameters))
-                        .transpose()?,
-                    target.has_indexes(),
-                )
+                let returned = self.returning.as_ref().map(|r| r.row(&visible, &[], parameters));
+                (returned.transpose()?, target.has_indexes())
             }
             Some(assignments) => {
                 let mut new = assigned(assignments, session, prepared, &visible, parameters)?;

@@ -4,7 +4,7 @@ use catalog::objects::{Enforcement, Index, IndexColumn, IndexScope};
 use catalog::state::CatalogState;
 use catalog::state::pending::own_name;
 use common::datum::Datum;
-use common::error::Report;
+use common::error::{Report, ShownKey, Violation};
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use query::stored_expression::IndexedValues;
@@ -50,22 +50,22 @@ impl TargetTable {
             SqlState::UNIQUE_VIOLATION,
             format!("duplicate key value violates unique constraint \"{name}\""),
         );
-        let report = match self.key_detail(refusal, &columns, index.as_deref(), format) {
-            Some(detail) => report.with_detail(detail),
+        let report = match self.refused_key(refusal, &columns, index.as_deref(), format) {
+            Some(key) => report.with_violation(Violation::Duplicate { key, is_new: true }),
             None => report,
         };
         Some(self.named(report, Some(&name)))
     }
 
-    /// `Key (a, b)=(1, x) already exists.`: the values of a global index's entry, of the refused
+    /// The values of a global index's entry, of the refused
     /// row in a local index, or of the table's key.
-    fn key_detail(
+    fn refused_key(
         &self,
         refusal: &Refusal,
         columns: &[i16],
         index: Option<&Index>,
         format: &FormatSettings,
-    ) -> Option<String> {
+    ) -> Option<ShownKey> {
         let of_table =
             |attnum: i16| self.table.column(attnum).map(|column| (column.name.clone(), column.ty));
         let of_index = |column: &IndexColumn| match &column.expression {
@@ -111,6 +111,6 @@ impl TargetTable {
             },
         };
         let texts: Vec<String> = values.iter().zip(types).map(text).collect();
-        Some(format!("Key ({})=({}) already exists.", names.join(", "), texts.join(", ")))
+        Some(ShownKey { columns: names, values: texts.join(", ") })
     }
 }

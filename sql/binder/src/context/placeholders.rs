@@ -1,7 +1,7 @@
 //! Placeholder columns for window functions and set-returning functions, until the plan has nodes
 //! that compute them.
 
-use common::error::Report;
+use common::error::{ClauseProblem, Report};
 use common::sqlstate::SqlState;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, TableReference};
@@ -54,14 +54,19 @@ pub(crate) const IN_FROM: &str = "functions in FROM";
 
 /// A call of a set-returning function where none may be.
 pub(crate) fn not_allowed(clause: &str) -> BindError {
-    let message = match clause {
-        "aggregate" | "window" => {
-            format!("{clause} function calls cannot contain set-returning function calls")
-        }
-        IN_FROM => "set-returning functions must appear at top level of FROM".to_owned(),
-        clause => format!("set-returning functions are not allowed in {clause}"),
+    let code = SqlState::FEATURE_NOT_SUPPORTED;
+    let report = match clause {
+        "aggregate" | "window" => Report::new(
+            code,
+            format!("{clause} function calls cannot contain set-returning function calls"),
+        ),
+        IN_FROM => Report::new(code, "set-returning functions must appear at top level of FROM"),
+        clause => Report::in_clause(
+            code,
+            clause,
+            ClauseProblem::NotAllowed("set-returning functions".to_owned()),
+        ),
     };
-    let report = Report::new(SqlState::FEATURE_NOT_SUPPORTED, message);
     match clause {
         "aggregate" | "window" => report
             .with_hint(

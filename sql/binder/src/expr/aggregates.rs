@@ -220,14 +220,11 @@ fn outer_owner<'a, 'e>(
 
 /// The collector for the aggregates of the current clause; 42803 where none are allowed.
 fn collector<'e>(env: &Environment<'e>, what: &str) -> Result<&'e Collected> {
-    env.collected.filter(|_| env.aggregates_allowed).ok_or_else(|| {
-        let message = match env.clause {
-            "aggregate" | DIRECT_ARGUMENTS => {
-                "aggregate function calls cannot be nested".to_owned()
-            }
-            clause => format!("{what} are not allowed in {clause}"),
-        };
-        BindError::new(SqlState::GROUPING_ERROR, message)
+    env.collected.filter(|_| env.aggregates_allowed).ok_or_else(|| match env.clause {
+        "aggregate" | DIRECT_ARGUMENTS => {
+            BindError::new(SqlState::GROUPING_ERROR, "aggregate function calls cannot be nested")
+        }
+        clause => BindError::not_allowed(SqlState::GROUPING_ERROR, what, clause),
     })
 }
 

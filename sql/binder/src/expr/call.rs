@@ -1,6 +1,7 @@
 //! Function calls: scalar functions, aggregates, window functions, set-returning functions, and
 //! calls with a syntax of their own.
 
+use common::error::ErrorKind;
 use common::user_types::extensions::{Extension, Extensions};
 use functions::context::SessionSettings;
 use std::sync::Arc;
@@ -55,7 +56,8 @@ pub(crate) fn function_name(name: &ObjectName, settings: &SessionSettings) -> Re
             Err(BindError::new(
                 SqlState::UNDEFINED_FUNCTION,
                 format!("function {shown} does not exist"),
-            ))
+            )
+            .with_kind(ErrorKind::UndefinedFunction { name: shown }))
         }
     }
 }

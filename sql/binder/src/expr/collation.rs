@@ -1,6 +1,7 @@
 //! Names of collations.
 
 use common::collations::{Collation, built_in_named};
+use common::error::ErrorKind;
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
 use sqlparser::ast::ObjectName;
@@ -25,6 +26,6 @@ pub fn named_collation(name: &ObjectName, settings: &SessionSettings) -> Result<
     found.ok_or_else(|| {
         let message =
             format!("collation \"{}\" for encoding \"UTF8\" does not exist", parts.join("."));
-        BindError::new(SqlState::UNDEFINED_OBJECT, message)
+        BindError::new(SqlState::UNDEFINED_OBJECT, message).with_kind(ErrorKind::UndefinedCollation)
     })
 }

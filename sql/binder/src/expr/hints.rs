@@ -1,6 +1,6 @@
 //! PostgreSQL's hints for a name that does not exist.
 
-use common::error::{Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use sqlparser::ast::{DataType, Ident, ObjectName, TableFactor, TableWithJoins};
@@ -54,7 +54,8 @@ impl Binder<'_> {
         }
         let shown = table.map_or_else(|| format!("\"{name}\""), |table| format!("{table}.{name}"));
         let report =
-            Report::new(SqlState::UNDEFINED_COLUMN, format!("column {shown} does not exist"));
+            Report::new(SqlState::UNDEFINED_COLUMN, format!("column {shown} does not exist"))
+                .with_kind(ErrorKind::UndefinedColumn { name: name.to_owned() });
         let mut nearest = NearestColumns { distance: DISTANCE_MAX + 1, found: Vec::new() };
         let mut level = Some(env);
         while let Some(around) = level {

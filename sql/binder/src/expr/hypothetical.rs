@@ -3,6 +3,7 @@
 
 use std::ops::ControlFlow;
 
+use common::error::ErrorKind;
 use common::sqlstate::SqlState;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
@@ -152,7 +153,8 @@ fn argument_count_mismatch(
 ) -> BindError {
     let types: Vec<String> = values.iter().map(|value| value.ty.plain_name()).collect();
     let message = format!("function {name}({}) does not exist", types.join(", "));
-    let report = common::error::Report::new(SqlState::UNDEFINED_FUNCTION, message);
+    let report = common::error::Report::new(SqlState::UNDEFINED_FUNCTION, message)
+        .with_kind(ErrorKind::UndefinedFunction { name: name.to_owned() });
     let hint = format!(
         "To use the hypothetical-set aggregate {name}, the number of hypothetical direct \
          arguments (here {arguments}) must match the number of ordering columns (here {keys})."

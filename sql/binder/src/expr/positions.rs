@@ -6,7 +6,7 @@
 
 use std::ops::ControlFlow;
 
-use common::error::SqlError;
+use common::error::{ClauseProblem, Report, SqlError};
 use common::types::SqlType;
 use datafusion::logical_expr::Expr;
 use functions::resolve;
@@ -115,11 +115,9 @@ impl Binder<'_> {
             .expr;
         // CASE has words of its own for it.
         if clause != "CASE/WHEN" && crate::context::placeholders::has_set(&condition) {
-            let message = format!("argument of {clause} must not return a set");
-            return Err(self.at_beginning(
-                tree,
-                BindError::new(common::sqlstate::SqlState::DATATYPE_MISMATCH, message),
-            ));
+            let code = common::sqlstate::SqlState::DATATYPE_MISMATCH;
+            let report = Report::in_clause(code, clause, ClauseProblem::ReturnsSet);
+            return Err(self.at_beginning(tree, report.into()));
         }
         Ok(condition)
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::composites::{RowDefinition, RowType};
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -146,6 +146,7 @@ impl Binder<'_> {
                     SqlState::UNDEFINED_FUNCTION,
                     format!("{} does not exist", shown()),
                 )
+                .with_kind(ErrorKind::UndefinedFunction { name: parts.join(".") })
                 .with_hint(hint)
                 .into());
             }
@@ -342,7 +343,10 @@ impl Binder<'_> {
             let message = format!("procedure {name}({}) does not exist", types.join(", "));
             let hint = "No procedure matches the given name and argument types. You might need to \
                         add explicit type casts.";
-            return Err(Report::new(SqlState::UNDEFINED_FUNCTION, message).with_hint(hint).into());
+            return Err(Report::new(SqlState::UNDEFINED_FUNCTION, message)
+                .with_kind(ErrorKind::UndefinedFunction { name })
+                .with_hint(hint)
+                .into());
         };
         if !call.routine.is_procedure {
             let message = format!("{} is not a procedure", signature_of(&call.routine));

@@ -7,6 +7,7 @@ use common::sqlstate::SqlState;
 use common::types::Scalar;
 use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit, when};
+use functions::error::FunctionError;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{AccessExpr, Expr as Tree, FunctionArg, FunctionArgExpr, Ident, ObjectName};
@@ -276,18 +277,10 @@ impl Binder<'_> {
 }
 
 /// The words for a value that a column in a row cannot take.
-fn field_mismatch(error: functions::error::FunctionError, field: &str) -> BindError {
+fn field_mismatch(error: FunctionError, field: &str) -> BindError {
     match error {
-        functions::error::FunctionError::TypeMismatch { message, hint } => {
-            functions::error::FunctionError::TypeMismatch {
-                message: message.replacen(
-                    &format!("column \"{field}\""),
-                    &format!("subfield \"{field}\""),
-                    1,
-                ),
-                hint,
-            }
-            .into()
+        FunctionError::Unassignable { from, to, .. } => {
+            FunctionError::Unassignable { target: format!("subfield \"{field}\""), from, to }.into()
         }
         other => other.into(),
     }

@@ -1,6 +1,7 @@
 //! Expressions that are bound outside a statement: defaults, checks, index expressions, trigger
 //! conditions, arguments of EXECUTE.
 
+use common::error::SqlError;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use functions::context::{ParameterTypes, SessionSettings};
@@ -23,7 +24,18 @@ pub fn bind_expression(
     ty: SqlType,
     settings: &SessionSettings,
 ) -> Result<TypedExpr> {
-    bind_alone(text, columns, settings, "this expression", |binder, bound| {
+    bind_expression_in("this expression", text, columns, ty, settings)
+}
+
+/// The same, with the name that errors give the `clause`.
+pub fn bind_expression_in(
+    clause: &'static str,
+    text: &str,
+    columns: &[NamedColumn],
+    ty: SqlType,
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
+    bind_alone(text, columns, settings, clause, |binder, bound| {
         Ok(resolve::assignment_cast(&binder.cx(), bound, ty, "?column?")?)
     })
 }
@@ -44,12 +56,12 @@ pub fn bind_parameter_value(
         }
         let (from, to) = (bound.ty.plain_name(), ty.plain_name());
         resolve::assignment_cast(&binder.cx(), bound, ty, "").map_err(|error| match error {
-            FunctionError::TypeMismatch { hint, .. } => {
+            FunctionError::TypeMismatch { .. } | FunctionError::Unassignable { .. } => {
                 let message = format!(
                     "parameter ${number} of type {from} cannot be coerced to the expected type \
                      {to}"
                 );
-                FunctionError::TypeMismatch { message, hint }.into()
+                FunctionError::TypeMismatch { message, hint: error.hint() }.into()
             }
             other => other.into(),
         })
@@ -96,6 +108,8 @@ pub fn bind_copy_condition(
 pub enum IndexPart {
     Expression,
     Predicate,
+    /// An expression in the key of a declaratively partitioned table, which has the same rules.
+    PartitionKey,
 }
 
 impl IndexPart {
@@ -104,6 +118,7 @@ impl IndexPart {
         match self {
             Self::Expression => "index expression",
             Self::Predicate => "index predicate",
+            Self::PartitionKey => "partition key expression",
         }
     }
 
@@ -111,6 +126,7 @@ impl IndexPart {
         match self {
             Self::Expression => "index expressions",
             Self::Predicate => "index predicates",
+            Self::PartitionKey => "partition key expressions",
         }
     }
 }
@@ -131,13 +147,15 @@ pub fn bind_index_part(
         }
         match part {
             // A constant of no type is text.
-            IndexPart::Expression if bound.is_unknown() => Ok(resolve::assignment_cast(
-                &binder.cx(),
-                bound,
-                common::types::Scalar::Text.into(),
-                "expr",
-            )?),
-            IndexPart::Expression => Ok(bound),
+            IndexPart::Expression | IndexPart::PartitionKey if bound.is_unknown() => {
+                Ok(resolve::assignment_cast(
+                    &binder.cx(),
+                    bound,
+                    common::types::Scalar::Text.into(),
+                    "expr",
+                )?)
+            }
+            IndexPart::Expression | IndexPart::PartitionKey => Ok(bound),
             IndexPart::Predicate => Ok(resolve::to_boolean(&binder.cx(), bound, "WHERE")?),
         }
     })

@@ -46,10 +46,9 @@ impl Binder<'_> {
                     SqlState::GROUPING_ERROR,
                     "aggregate function calls cannot contain window function calls",
                 ),
-                clause => BindError::new(
-                    SqlState::WINDOWING_ERROR,
-                    format!("window functions are not allowed in {clause}"),
-                ),
+                clause => {
+                    BindError::not_allowed(SqlState::WINDOWING_ERROR, "window functions", clause)
+                }
             })?;
         if !resolve::is_window(name) && !resolve::is_aggregate(name) {
             let message = format!(

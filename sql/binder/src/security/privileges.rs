@@ -1,5 +1,6 @@
 //! Records the accesses of the statement being bound ([`crate::accesses`]).
 
+use common::error::ErrorKind;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use functions::typed_expr::TypedExpr;
@@ -135,7 +136,8 @@ impl Binder<'_> {
             return Err(BindError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied for schema {schema}"),
-            ));
+            )
+            .with_kind(ErrorKind::SchemaDenied));
         }
         Ok(())
     }

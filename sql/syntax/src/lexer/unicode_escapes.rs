@@ -18,7 +18,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result
             let text = decoded(&text, escape).map_err(|(report, chars)| {
                 match position_of(span.start, source) {
                     Some(begins) => report.at(begins + 3 + chars),
-                    None => report,
+                    None => *report,
                 }
             })?;
             let token = if is_name {
@@ -93,12 +93,13 @@ fn escape_clause(
 }
 
 /// The text, or an error with the number of characters that precede it.
-fn decoded(text: &str, escape: char) -> Result<String, (Report, u32)> {
+fn decoded(text: &str, escape: char) -> Result<String, (Box<Report>, u32)> {
     let position = |rest: &str| {
         u32::try_from(text[..text.len() - rest.len()].chars().count()).unwrap_or(u32::MAX)
     };
-    let refused =
-        |what: &str, rest: &str| (Report::new(SqlState::SYNTAX_ERROR, what), position(rest));
+    let refused = |what: &str, rest: &str| {
+        (Box::new(Report::new(SqlState::SYNTAX_ERROR, what)), position(rest))
+    };
     let pair = |rest: &str| refused("invalid Unicode surrogate pair", rest);
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
     let mut high: Option<u32> = None;
@@ -118,7 +119,8 @@ fn decoded(text: &str, escape: char) -> Result<String, (Report, u32)> {
         let hex = digits.get(..length).filter(|hex| hex.bytes().all(|b| b.is_ascii_hexdigit()));
         let Some(code) = hex.and_then(|hex| u32::from_str_radix(hex, 16).ok()) else {
             let (report, at) = refused("invalid Unicode escape", begun);
-            return Err((report.with_hint("Unicode escapes must be \\XXXX or \\+XXXXXX."), at));
+            let hint = "Unicode escapes must be \\XXXX or \\+XXXXXX.";
+            return Err((Box::new(report.with_hint(hint)), at));
         };
         rest = &digits[length..];
         let code = match (high.take(), code) {

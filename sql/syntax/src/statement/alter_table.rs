@@ -137,7 +137,7 @@ fn alone(parser: &mut Parser<'_>, kind: ObjectKind) -> Parsed<Option<TableAction
     }
     let splits = takes(parser, &["SPLIT", "AT"]);
     if splits || takes(parser, &["MERGE", "AT"]) {
-        return Ok(Some(TableAction::Cut { splits, bounds: bounds(parser)? }));
+        return Ok(Some(TableAction::SplitOrMerge { splits, bounds: bounds(parser)? }));
     }
     if takes(parser, &["PARTITION", "BY"]) {
         return partition_by(parser).map(Some);

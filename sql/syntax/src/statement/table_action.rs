@@ -81,7 +81,7 @@ pub enum TableAction {
         finalize: bool,
     },
     /// `SPLIT AT VALUES (…)`, and `MERGE AT VALUES (…)`.
-    Cut {
+    SplitOrMerge {
         splits: bool,
         bounds: Vec<Vec<SplitValue>>,
     },
@@ -161,8 +161,8 @@ impl TableAction {
             Self::Of(None) => "NOT OF",
             Self::AttachPartition { .. } => "ATTACH PARTITION",
             Self::DetachPartition { .. } => "DETACH PARTITION",
-            Self::Cut { splits: true, .. } => "SPLIT AT",
-            Self::Cut { .. } => "MERGE AT",
+            Self::SplitOrMerge { splits: true, .. } => "SPLIT AT",
+            Self::SplitOrMerge { .. } => "MERGE AT",
             Self::PartitionBy { .. } => "PARTITION BY",
             Self::Rename(_) => "RENAME",
             Self::SetSchema(_) => "SET SCHEMA",

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use catalog::objects::ReferentialAction;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
 use futures::future::BoxFuture;
 use schema::foreign_keys::CompiledKey;
@@ -20,7 +20,7 @@ use super::parents::{self, ParentKey};
 use super::{Keys, actions};
 use crate::session::SessionState;
 use crate::session::statement_state::FoundKeys;
-use crate::stale_map::{STALE_ATTEMPTS, STALE_PAUSE, is_stale};
+use crate::stale_map::{self, Routed};
 use crate::triggers;
 
 /// Events that a statement may leave at most.
@@ -97,14 +97,27 @@ pub(crate) fn run_deferred<'a>(
         if !fired.is_empty() {
             triggers::after_deferred(session, &fired).await?;
         }
-        for _ in 0..STALE_ATTEMPTS {
-            match run_tasks(session, &tasks).await {
-                Err(error) if is_stale(&error) => tokio::time::sleep(STALE_PAUSE).await,
-                other => return other,
-            }
-        }
-        run_tasks(session, &tasks).await
+        stale_map::retrying(session, &mut DeferredChecks(tasks)).await
     })
+}
+
+struct DeferredChecks(Vec<Task>);
+
+impl Routed for DeferredChecks {
+    type Output = ();
+
+    fn version(&self, session: &SessionState) -> CatalogVersion {
+        session.coordinator.cache.current().version()
+    }
+
+    async fn attempt(&mut self, session: &mut SessionState) -> Result<(), Report> {
+        run_tasks(session, &self.0).await
+    }
+
+    /// Each attempt compiles its keys for the session's newest view.
+    async fn reroute(&mut self, _: &mut SessionState, _: Report) -> Result<(), Report> {
+        Ok(())
+    }
 }
 
 async fn run_tasks(session: &mut SessionState, tasks: &[Task]) -> Result<(), Report> {

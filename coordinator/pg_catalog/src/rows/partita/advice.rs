@@ -91,7 +91,7 @@ fn of_table(reading: Reading<'_>, shape: &Shape, table: &Table) -> Option<Advice
         reading.catalog.indexes_of(table).filter(|index| index.has_entries()).collect();
     let is_routed = |index: &&Arc<Index>| match &index.scope {
         IndexScope::Global { partitioning, .. } => routes(partitioning),
-        _ => false,
+        IndexScope::Local => false,
     };
     if routes(&table.partitioning) || indexes.iter().any(is_routed) {
         return None;
