@@ -1,4 +1,4 @@
-# A condition that found nothing is read again, or relied on, after somebody has added a row that it finds (G2).
+# A condition that found nothing is read again, or relied on, after another transaction has added a row that it finds (G2).
 
 isolation "read committed" "repeatable read" "serializable"
 outcome "serializable"

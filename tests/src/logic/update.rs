@@ -34,7 +34,7 @@ fn with_output(record: Record<ColumnKind>, output: RecordOutput<ColumnKind>) -> 
                 (
                     RecordOutput::Statement { error: Some(error), .. },
                     StatementExpect::Error(expected),
-                ) => StatementExpect::Error(kept_or_told(expected, &*error)),
+                ) => StatementExpect::Error(kept_or_actual(expected, &*error)),
                 (RecordOutput::Statement { error: Some(error), .. }, _) => {
                     StatementExpect::Error(expected_error(&*error))
                 }
@@ -51,7 +51,7 @@ fn with_output(record: Record<ColumnKind>, output: RecordOutput<ColumnKind>) -> 
         ) => {
             let expected = match (error, expected) {
                 (Some(error), QueryExpect::Error(expected)) => {
-                    QueryExpect::Error(kept_or_told(expected, &*error))
+                    QueryExpect::Error(kept_or_actual(expected, &*error))
                 }
                 (Some(error), QueryExpect::Results { .. }) => {
                     QueryExpect::Error(expected_error(&*error))
@@ -92,7 +92,7 @@ fn with_results(
 }
 
 /// A pattern that was written by hand stays: it is there for what may differ.
-fn kept_or_told(expected: ExpectedError, error: &dyn std::error::Error) -> ExpectedError {
+fn kept_or_actual(expected: ExpectedError, error: &dyn std::error::Error) -> ExpectedError {
     let is_kept =
         matches!(expected, ExpectedError::Inline(_)) && expected.is_match(&error.to_string());
     if is_kept { expected } else { expected_error(error) }

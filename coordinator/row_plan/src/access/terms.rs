@@ -123,7 +123,7 @@ enum Wrapper {
     NumericBytes,
     DecimalWidened,
     FloatKey,
-    BlanksCut,
+    BpcharKey,
     Folded,
     Midnight,
     InZone,
@@ -147,7 +147,7 @@ impl Wrapper {
             "numeric_bytes" => Self::NumericBytes,
             "decimal_widen" => Self::DecimalWidened,
             "float_key" => Self::FloatKey,
-            "bpchar_key" => Self::BlanksCut,
+            "bpchar_key" => Self::BpcharKey,
             "citext_key" => Self::Folded,
             "midnight" => Self::Midnight,
             "midnight_in_zone" => Self::InZone,
@@ -171,7 +171,7 @@ impl Wrapper {
                 is_integer || ty.scalar == Scalar::Numeric
             }
             Self::FloatKey => is_integer || matches!(ty.scalar, Scalar::Float4 | Scalar::Float8),
-            Self::BlanksCut => ty.scalar == Scalar::Bpchar,
+            Self::BpcharKey => ty.scalar == Scalar::Bpchar,
             Self::Folded => ty.scalar == Scalar::Citext,
             Self::Midnight => ty.scalar == Scalar::Date,
             Self::InZone => matches!(ty.scalar, Scalar::Date | Scalar::Timestamp),
