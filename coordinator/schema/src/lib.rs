@@ -7,7 +7,8 @@
 //!   with its inheritance children), [`partition_routing`] (declarative partitions),
 //!   [`foreign_keys`] (compiled keys) and [`write_set`] (a statement's writes by worker and
 //!   partition). [`rerouting`] follows partitions that have moved. [`sync_index`] and [`mirror`]
-//!   add the writes that go with a row.
+//!   add the writes that go with a row. `target_writes` turns a changed row into writes, and
+//!   `duplicate_keys` a refused write into its error.
 //! - Access control: [`privileges`], [`session_roles`] and [`passwords`].
 //! - Configuration: [`settings`] (PostgreSQL's GUCs) and [`isolation`] (transaction modes).
 //! - Objects: [`built_in`] (PostgreSQL's types, functions and system relations),
@@ -28,6 +29,7 @@
 //!   [`schema_view::SystemCatalog`].
 
 pub mod built_in;
+mod duplicate_keys;
 pub mod foreign_keys;
 pub mod isolation;
 pub mod mirror;
@@ -46,4 +48,5 @@ pub mod storage_parameters;
 pub mod sync_index;
 pub mod target_table;
 pub mod target_tree;
+mod target_writes;
 pub mod write_set;

@@ -5,9 +5,6 @@
 //! A *visible row* has one value for each column that `*` shows; a *stored row* has one for each
 //! column that the table ever had, plus the hidden row id of a table without a primary key.
 
-mod duplicates;
-mod writes;
-
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -307,7 +304,7 @@ impl TargetTable {
     }
 
     /// The bytes of a stored row.
-    fn encode(&self, stored: &[Datum], stamp: Option<u32>) -> Result<Bytes, Report> {
+    pub(crate) fn encode(&self, stored: &[Datum], stamp: Option<u32>) -> Result<Bytes, Report> {
         let mut out = Vec::with_capacity(64);
         row::encode_row(&self.row_types, stored, &mut out).map_err(|e| e.report())?;
         if let Some(xmin) = stamp {

@@ -1,7 +1,8 @@
 //! The manual is true: its SQL examples run and print what it shows, its links resolve, and its
 //! pages name every option and, in `reference`, all of Partita's own SQL.
 //!
-//! docs/testing.md describes how examples are written. `UPDATE=1` rewrites the outputs that differ.
+//! docs/development/testing.md describes how examples are written. `UPDATE=1` rewrites the outputs
+//! that differ.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod reference;

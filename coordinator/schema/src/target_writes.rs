@@ -7,7 +7,7 @@ use common::error::Report;
 use rpc::worker_api::Precondition;
 use telemetry::tally::{self, Use};
 
-use super::TargetTable;
+use crate::target_table::TargetTable;
 use crate::write_set::{RowEvent, WriteSet};
 
 impl TargetTable {

@@ -10,8 +10,8 @@ use common::types::SqlType;
 use query::stored_expression::IndexedValues;
 use types::format_settings::FormatSettings;
 
-use super::TargetTable;
 use crate::names;
+use crate::target_table::TargetTable;
 use crate::write_set::{Refusal, RefusalKind};
 
 impl TargetTable {
