@@ -5,7 +5,7 @@ use catalog::objects::Table;
 use catalog::objects::privileges::{ObjectClass, Privileges};
 use catalog::objects::roles::BOOTSTRAP;
 use catalog::state::CatalogState;
-use common::error::{ErrorKind, Report, ShownKey, ShownValue, Violation};
+use common::error::{Report, ShownKey, ShownValue, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::privileges::{allowed, allowed_for_column, row_security};
@@ -28,7 +28,7 @@ pub(crate) fn assigned_by(prepared: &Prepared) -> impl Fn(Oid, &ShownValue) -> b
 }
 
 /// The error of a statement without the values that the role may not read. An error of a nested
-/// statement passes through here once for each level, and each can only hide more.
+/// statement passes through here at each level, until one has redacted it.
 pub(crate) fn redact(session: &SessionState, error: Report, is_assigned: IsAssigned<'_>) -> Report {
     let role = session.role();
     if role == BOOTSTRAP || error.detail.is_none() || error.table.is_none() {
@@ -49,7 +49,7 @@ pub(crate) fn redact(session: &SessionState, error: Report, is_assigned: IsAssig
             let is_shown = |value: &&ShownValue| {
                 reader.reads(table.oid, value.attnum) || is_assigned(table.oid, value)
             };
-            partial_row(hidden(None), row.iter().filter(is_shown).cloned().collect())
+            partial_row(hidden(None), &row.iter().filter(is_shown).collect::<Vec<_>>())
         }
         Some(violation) => hidden(violation.detail_without_values()),
         // The detail of such an error is a key, whoever wrote it.
@@ -65,14 +65,14 @@ pub(crate) fn redact(session: &SessionState, error: Report, is_assigned: IsAssig
 }
 
 /// The error with only these columns of its failing row.
-fn partial_row(error: Report, row: Vec<ShownValue>) -> Report {
+fn partial_row(error: Report, row: &[&ShownValue]) -> Report {
     if row.is_empty() {
         return error;
     }
     let (names, texts): (Vec<&str>, Vec<&str>) =
         row.iter().map(|value| (value.column.as_str(), value.text.as_str())).unzip();
     let detail = format!("Failing row contains ({}) = ({}).", names.join(", "), texts.join(", "));
-    error.with_detail(detail).with_kind(ErrorKind::Violation(Violation::FailingRow(row)))
+    error.with_detail(detail)
 }
 
 /// The role that an error is shown to.

@@ -12,6 +12,8 @@ use syntax::parse::{ParsedStatement, Syntax};
 use syntax::rewrite::domain::domain_name;
 use syntax::statement::object::ObjectStatement;
 
+use crate::expression::defaults::DEFAULT_CLAUSE;
+
 /// The error with its position in the statement. PostgreSQL reports a position only for errors that
 /// it finds while it still has the statement's text.
 pub(super) fn located(report: Report, statement: &ParsedStatement) -> Report {
@@ -58,6 +60,11 @@ fn position(outline: &Outline<'_>, report: &Report) -> Option<usize> {
             outline.second_of(column, &["default", "generated"])
         }
         ErrorKind::InvalidDefault => outline.after("default"),
+        ErrorKind::InClause { clause, .. }
+            if clause == DEFAULT_CLAUSE && report.sqlstate == SqlState::FEATURE_NOT_SUPPORTED =>
+        {
+            outline.after("default")
+        }
         ErrorKind::NotCollatable | ErrorKind::UndefinedCollation => outline.nth("collate", 0),
         ErrorKind::InvalidTypeModifier { type_name } => outline.nth(type_name, 0),
         ErrorKind::UndefinedOperator { symbol } => outline.symbol(symbol),

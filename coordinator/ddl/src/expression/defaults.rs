@@ -11,6 +11,9 @@ use sqlparser::ast::{CastKind, DataType, Expr};
 use crate::expression::stored_expression::{self, stored_text};
 use crate::lookup::context::DdlContext;
 
+/// What errors call a default.
+pub(crate) const DEFAULT_CLAUSE: &str = "DEFAULT expressions";
+
 /// The text of a default of a column or a domain, once it is known to fit its type.
 pub(crate) fn default_text(
     expr: &Expr,
@@ -34,9 +37,8 @@ pub(crate) fn default_text(
         )
         .with_kind(ErrorKind::InvalidDefault));
     }
-    let bound =
-        binder::bind_expression_in("DEFAULT expressions", &text, &[], ty, &context.settings)
-            .map_err(|e| naming_column(e.report(), "default", name, ty))?;
+    let bound = binder::bind_expression_in(DEFAULT_CLAUSE, &text, &[], ty, &context.settings)
+        .map_err(|e| naming_column(e.report(), "default", name, ty))?;
     refuse_subquery(&bound.expr, "DEFAULT expression")
         .map_err(|report| report.with_kind(ErrorKind::InvalidDefault))?;
     let meaning = |text: &str, settings: &SessionSettings| {
