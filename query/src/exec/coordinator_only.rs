@@ -40,6 +40,8 @@ fn reads_session(name: &str) -> bool {
         "currval",
         "lastval",
         "setval",
+        functions::CURSOR_ROW_KEY,
+        functions::CURSOR_ROW_TABLE,
     ]
     .iter()
     .any(|part| name.contains(part))
