@@ -16,6 +16,7 @@ use crate::objects::{Index, IndexState, PartitionMap, Table};
 use crate::state::CatalogState;
 use crate::state::apply::apply_all;
 use crate::state::changes::Change;
+use crate::state::changes::claims::Claims;
 use crate::state::collection::Difference;
 use crate::state::contents::Contents;
 use crate::state::pending::{self, PendingChanges, PendingTable, hidden_name, transient_oid};
@@ -28,23 +29,56 @@ pub struct TransactionState {
     /// A public state.
     before: Arc<CatalogState>,
     after: Contents,
+    claims: Claims,
 }
 
 impl TransactionState {
     /// Without changes, on top of a public state.
     pub fn new(transaction: TransactionId, public: Arc<CatalogState>) -> Self {
-        Self { transaction, after: public.contents().clone(), before: public }
+        Self {
+            transaction,
+            after: public.contents().clone(),
+            before: public,
+            claims: Claims::default(),
+        }
     }
 
     /// The same with more changes.
     pub fn with(&self, changes: &[Change]) -> Result<Self, CatalogError> {
-        let mut after = self.after.clone();
-        // Epochs rise at the commit; until then the owners know the old ones.
-        apply_all(
-            &mut after,
-            changes.iter().filter(|change| !matches!(change, Change::RaiseEpochs(_))),
-        )?;
-        Ok(Self { transaction: self.transaction, before: Arc::clone(&self.before), after })
+        let after = applied(&self.after, changes)?;
+        let claims = self.claims.with(self.before.contents(), (&self.after, &after), changes);
+        Ok(Self { claims, ..self.between(Arc::clone(&self.before), after) })
+    }
+
+    /// Other changes on top of the same public state.
+    pub fn with_only(&self, changes: &[Change]) -> Result<Self, CatalogError> {
+        Self::new(self.transaction, Arc::clone(&self.before)).with(changes)
+    }
+
+    fn between(&self, before: Arc<CatalogState>, after: Contents) -> Self {
+        Self { transaction: self.transaction, before, after, claims: self.claims.clone() }
+    }
+
+    /// What the changes write and rely on.
+    pub fn claims(&self) -> &Claims {
+        &self.claims
+    }
+
+    /// The same on top of a later public state; `None` if others have committed a conflicting
+    /// change. `changes` are all of the transaction's, and `locked` the claims that it has locked.
+    pub fn validated_on(
+        &self,
+        public: Arc<CatalogState>,
+        changes: &[Change],
+        locked: &Claims,
+    ) -> Option<Self> {
+        if self.claims.conflict(self.before.contents(), public.contents(), locked) {
+            return None;
+        }
+        self.rebased(Arc::clone(&public)).or_else(|| {
+            let after = applied(public.contents(), changes).ok()?;
+            Some(self.between(public, after))
+        })
     }
 
     /// The same changes on top of a later public state, at the cost of what others have changed.
@@ -72,10 +106,7 @@ impl TransactionState {
             schemas, tables, indexes, maps, sequences, views, statistics, policies, comments
         );
         take_over!(privileges, login_settings, default_privileges, coordinators);
-        Some(
-            Self { transaction: self.transaction, before: Arc::clone(&self.before), after }
-                .at_version_of(public),
-        )
+        Some(self.between(Arc::clone(&self.before), after).at_version_of(public))
     }
 
     /// Whether the relations that others have changed leave alone the transaction's names, schemas
@@ -109,7 +140,7 @@ impl TransactionState {
     pub fn at_version_of(&self, public: Arc<CatalogState>) -> Self {
         let Contents { version, schema_version, made_at, .. } = *public.contents();
         let after = Contents { version, schema_version, made_at, ..self.after.clone() };
-        Self { transaction: self.transaction, before: public, after }
+        self.between(public, after)
     }
 
     /// The public state that it is based on.
@@ -240,6 +271,16 @@ impl TransactionState {
         Some(PendingTable { transaction: self.transaction, table: table.oid, columns, retired })
             .filter(|altered| !altered.is_unchanged())
     }
+}
+
+fn applied(contents: &Contents, changes: &[Change]) -> Result<Contents, CatalogError> {
+    let mut next = contents.clone();
+    // Epochs rise at the commit; until then the owners know the old ones.
+    apply_all(
+        &mut next,
+        changes.iter().filter(|change| !matches!(change, Change::RaiseEpochs(_))),
+    )?;
+    Ok(next)
 }
 
 /// The tables that differ themselves, in an index or in a map; and the maps that differ.

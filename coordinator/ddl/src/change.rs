@@ -6,6 +6,7 @@
 
 pub(crate) mod ids;
 pub(crate) mod name_locks;
+pub(crate) mod object_locks;
 pub(crate) mod proposal;
 pub(crate) mod table_locks;
 pub(crate) mod temporary_schema;

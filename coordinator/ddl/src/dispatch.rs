@@ -1,5 +1,5 @@
-//! The entry points: they open a transaction if there is none, check permissions, lock names, and
-//! call the module for the object.
+//! The entry points: they open a transaction if there is none, check permissions, and call the
+//! module for the object.
 //!
 //! The statements that apply to many kinds of object are here too: `drop`, `drop_owned`,
 //! `alter_relation` and `rename`. `error_positions` adds the position in the statement to an error.
@@ -19,7 +19,6 @@ use syntax::statement::alter_table::TableAction;
 use syntax::statement::object::ObjectStatement;
 use syntax::statement::role::RoleStatement;
 
-use crate::change::name_locks;
 use crate::change::transaction::{end_alone, refuse_in_block};
 use crate::database::extension;
 use crate::database::schemas::{create_schema_with, rename_schema};
@@ -93,7 +92,6 @@ async fn execute_open(
     tree: &Statement,
 ) -> Result<StatementResult, Report> {
     statement_checks::of_statement(session, prepared, tree)?;
-    name_locks::of_statement(session, tree).await?;
     let clause = prepared.statement.partitioning.clone();
     Ok(match tree {
         Statement::CreateTable(create)
@@ -173,7 +171,6 @@ async fn execute_object_open(
         session.begin_schema_changes().await?;
     }
     statement_checks::of_object(session, statement)?;
-    name_locks::of_object(session, statement).await?;
     match statement {
         ObjectStatement::CreateSequence { temporary, if_not_exists, name, options } => {
             sequence::create(session, *temporary, *if_not_exists, name, options).await

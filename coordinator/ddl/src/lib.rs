@@ -6,7 +6,7 @@
 //! | --- | --- |
 //! | `lookup/` | `DdlContext`: resolving names, and naming objects in messages |
 //! | `permissions/` | who may run a statement; the owner and privileges of new objects |
-//! | `change/` | proposing catalog changes; ids, table locks and name locks |
+//! | `change/` | proposing catalog changes; ids, table locks and object locks |
 //! | `expression/` | defaults, index expressions and queries in their stored form |
 //! | `dependency/` | what depends on an object, and what CASCADE drops with it |
 //! | `sequence`, `trigger`, `comment`, `cluster_settings` | sequences, triggers, COMMENT ON, ALTER SYSTEM |
@@ -33,7 +33,7 @@
 //!   other than rollback. CREATE INDEX and TRUNCATE outside a block propose their changes at once
 //!   instead; for CREATE INDEX this lets others keep writing to the table.
 //! - **Locks last until the transaction ends.** A changed table is locked ACCESS EXCLUSIVE, and
-//!   names that the transaction creates or removes are locked too.
+//!   whatever else a statement writes or refers to is locked at its end (`change::object_locks`).
 //! - **Partitioning survives a dump.** `pg_class.reloptions` shows it as storage parameters derived
 //!   from the catalog ([`schema::storage_parameters`]), pg_dump copies them into `WITH (…)`, and
 //!   `definition::storage_parameters` reads them back. docs/partitioning.md and docs/indexes.md

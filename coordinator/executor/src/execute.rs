@@ -2,7 +2,7 @@
 //!
 //! 1. opens a block for a statement with triggers or foreign keys, unless there is one;
 //! 2. runs it, by the point path or a plan, between its BEFORE triggers and [`end_statement`];
-//! 3. undoes it and starts again if it met a stale partition map;
+//! 3. undoes it and starts again if it met a stale partition map or a conflicting schema change;
 //! 4. ends its own block, and redacts the error.
 //!
 //! Utility statements go back to the dispatcher, through `StatementRunner`. A future is as large as
@@ -77,6 +77,9 @@ struct Running {
     origin: Origin,
     /// The transaction's writes before the statement.
     before: Mark,
+    /// How many schema changes and notices there were before it.
+    schema_changes: usize,
+    notices: usize,
     /// `None` while the statement has neither triggers nor foreign keys.
     block: Option<Block>,
 }
@@ -97,7 +100,15 @@ impl Running {
         origin: Origin,
     ) -> Self {
         let block = Block::for_statement(session, &prepared);
-        Self { prepared, parameters, origin, before: session.transaction.mark(), block }
+        Self {
+            prepared,
+            parameters,
+            origin,
+            before: session.transaction.mark(),
+            schema_changes: session.schema_changes.as_ref().map_or(0, |changes| changes.len()),
+            notices: session.notices.len(),
+            block,
+        }
     }
 
     async fn attempt_in_block(
@@ -141,6 +152,10 @@ impl Routed for Running {
     async fn reroute(&mut self, session: &mut SessionState, _: Report) -> Result<(), Report> {
         // One worker may have carried out its part where another refused.
         session.transaction.undo(&self.before).await?;
+        if let Some(changes) = &session.schema_changes {
+            changes.back_to(self.schema_changes).await?;
+        }
+        session.notices.truncate(self.notices);
         if let Some(block) = &self.block {
             session.transaction.forget_deferred(&block.deferred);
         }

@@ -5,9 +5,10 @@
 //! catalog changes ([`catalog::state::pending`]). The end of the transaction publishes all of it in
 //! one step, together with the rows, or discards it.
 //!
-//! Who changes a table has it locked (see the crate `ddl`); others that write it, or change it too,
-//! wait. What two transactions could change all the same gives the second to commit 40001. What
-//! only one of them changes does not disturb the other.
+//! The changes are validated against each later state of the catalog, by their claims
+//! ([`catalog::state::changes::claims`]). A statement locks them at its end, and runs again if they
+//! conflict by then (see the crate `ddl`). A later conflict, with a change that takes no such
+//! locks, fails the transaction with 40001.
 
 mod cleanup;
 
@@ -17,9 +18,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use catalog::error::CatalogError;
-use catalog::objects::{Index, Table};
+use catalog::objects::Table;
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
+use catalog::state::changes::claims::{Claims, is_redefined};
 use catalog::state::pending::{Prepared, Step};
 use catalog::transaction_state::TransactionState;
 use common::error::Report;
@@ -39,7 +41,7 @@ use crate::sequences::SequenceMemory;
 use crate::transaction::{Committed, Transaction};
 
 /// How often a change is proposed again when the catalog changes under it.
-const ATTEMPTS_MAX: usize = 50;
+const ATTEMPTS_MAX: usize = 1_000;
 /// Between two attempts to reach a catalog that does not answer.
 const CATALOG_PAUSE: Duration = Duration::from_millis(200);
 
@@ -55,8 +57,10 @@ pub struct SchemaChanges {
 #[derive(Default)]
 struct Changes {
     made: Vec<Change>,
-    /// Tables and indexes as they were when a change of them was worked out first.
-    bases: Bases,
+    /// The claims that are locked.
+    locked: Claims,
+    /// The tables that the running statement has locked, as they were committed then.
+    read: HashMap<Oid, Arc<Table>>,
     /// The newest version that `made` could be applied to.
     state: Option<Arc<TransactionState>>,
     /// The last view, and the state that it shows.
@@ -74,45 +78,6 @@ enum PendingStatus {
     Complete,
     /// The answer to a step did not arrive.
     Unknown,
-}
-
-#[derive(Default)]
-struct Bases {
-    tables: HashMap<Oid, Arc<Table>>,
-    indexes: HashMap<Oid, Arc<Index>>,
-}
-
-impl Bases {
-    fn note(&mut self, before: &CatalogState, changes: &[Change]) {
-        for change in changes {
-            match change {
-                Change::AlterTable(table) => {
-                    if let Some(base) = before.table(table.oid) {
-                        self.tables.entry(table.oid).or_insert(base);
-                    }
-                }
-                Change::AlterIndex(index) => {
-                    if let Some(base) = before.index(index.oid) {
-                        self.indexes.entry(index.oid).or_insert(base);
-                    }
-                }
-                _ => {}
-            }
-        }
-    }
-
-    /// Whether the changes still go from what they were worked out for.
-    fn hold(&self, before: &CatalogState) -> bool {
-        let same = |a: &Table, b: &Table| {
-            Table { indexes: Vec::new(), ..a.clone() } == Table { indexes: Vec::new(), ..b.clone() }
-        };
-        self.tables.iter().all(|(oid, base)| {
-            before.table(*oid).is_some_and(|now| Arc::ptr_eq(&now, base) || same(&now, base))
-        }) && self
-            .indexes
-            .iter()
-            .all(|(oid, base)| before.index(*oid).is_some_and(|now| now == *base))
-    }
 }
 
 /// Numbers for views that one session sees.
@@ -167,13 +132,45 @@ impl SchemaChanges {
         {
             return Ok(Arc::clone(state));
         }
-        let state =
-            match changes.state.as_ref().and_then(|state| state.rebased(Arc::clone(&public))) {
-                Some(state) => state,
-                None if !changes.bases.hold(&public) => return Err(concurrent_change()),
-                None => TransactionState::new(self.transaction, public).with(&changes.made)?,
-            };
+        let state = match &changes.state {
+            Some(state) => state
+                .validated_on(public, &changes.made, &changes.locked)
+                .ok_or_else(concurrent_change)?,
+            None => TransactionState::new(self.transaction, public),
+        };
         Ok(Arc::clone(changes.state.insert(Arc::new(state))))
+    }
+
+    /// All claims of the transaction, and those that are locked.
+    pub fn claims(&self) -> (Claims, Claims) {
+        let changes = self.changes.lock();
+        let all = changes.state.as_ref().map(|state| state.claims().clone());
+        (all.unwrap_or_default(), changes.locked.clone())
+    }
+
+    /// These claims are locked now.
+    pub fn set_locked(&self, claims: Claims) {
+        self.changes.lock().locked = claims;
+    }
+
+    /// The running statement relies on the present definition of a table. Its lock does not keep
+    /// that from changing through a type or a cascade.
+    pub fn note_read(&self, table: Oid) {
+        if let Some(committed) = self.coordinator.state().table(table) {
+            self.changes.lock().read.entry(table).or_insert(committed);
+        }
+    }
+
+    /// Ends a statement. Answers false if others have changed what it or the transaction relies on.
+    pub fn validate_statement(&self) -> bool {
+        let (public, read) =
+            (self.coordinator.state(), std::mem::take(&mut self.changes.lock().read));
+        let holds = |old: &Arc<Table>| {
+            public
+                .table(old.oid)
+                .is_some_and(|now| Arc::ptr_eq(old, &now) || !is_redefined(old, &now))
+        };
+        read.values().all(holds) && self.state_on(public).is_ok()
     }
 
     /// Whether nobody else sees the table's rows: the transaction itself made it, or has rewritten
@@ -190,16 +187,14 @@ impl SchemaChanges {
         added: &[Change],
     ) -> Result<Option<CatalogVersion>, Report> {
         let (whole, public) = self.newest();
+        let earlier = self.state_on(Arc::clone(&public))?;
         if base < whole.schema_version() {
             return Ok(None);
         }
-        let earlier = self.state_on(Arc::clone(&public))?;
         let made: Vec<Change> = added.iter().map(|change| as_made(&public, change)).collect();
         let version = self.put(&whole, Some(&earlier), earlier.with(&made)?).await?;
         if version.is_some() {
-            let mut changes = self.changes.lock();
-            changes.made.extend(made);
-            changes.bases.note(&public, added);
+            self.changes.lock().made.extend(made);
         }
         Ok(version)
     }
@@ -226,18 +221,23 @@ impl SchemaChanges {
     /// Undoes all but the first `length` changes.
     pub async fn back_to(&self, length: usize) -> Result<(), Report> {
         if length >= self.len() && self.changes.lock().status != PendingStatus::Unknown {
-            return Ok(());
+            return self.state_on(self.coordinator.state()).map(drop);
         }
         for _ in 0..ATTEMPTS_MAX {
             let (whole, public) = self.newest();
             let earlier = self.state_on(Arc::clone(&public)).ok();
-            let state = {
-                let made = &self.changes.lock().made;
-                TransactionState::new(self.transaction, public)
-                    .with(&made[..length.min(made.len())])?
+            let (state, locked) = {
+                let changes = self.changes.lock();
+                let Some(state) = &changes.state else { return Ok(()) };
+                let kept = &changes.made[..length.min(changes.made.len())];
+                let state = state.with_only(kept)?;
+                let locked = state.claims().shared_with(&changes.locked);
+                (state.validated_on(public, kept, &locked).ok_or_else(concurrent_change)?, locked)
             };
             if self.put(&whole, earlier.as_deref(), state).await?.is_some() {
-                self.changes.lock().made.truncate(length);
+                let mut changes = self.changes.lock();
+                changes.made.truncate(length);
+                changes.locked = locked;
                 return Ok(());
             }
         }
@@ -260,6 +260,7 @@ impl SchemaChanges {
         }
         let step = match earlier.filter(|_| status != PendingStatus::Unknown) {
             Some(earlier) => state.pending_since(earlier, node),
+            None if status == PendingStatus::Absent => None,
             None => Some(state.all_pending(whole, node)),
         };
         let mut version = whole.version();
@@ -423,9 +424,7 @@ impl SchemaChanges {
         for _ in 0..ATTEMPTS_MAX {
             let before = self.coordinator.state();
             let base = before.version();
-            if !self.changes.lock().bases.hold(&before) {
-                break;
-            }
+            self.state_on(before)?;
             match self.coordinator.propose(base, std::slice::from_ref(&change)).await {
                 Ok(_) => return Ok(()),
                 Err(error) if error.retryable => {
@@ -435,6 +434,28 @@ impl SchemaChanges {
             }
         }
         Err(concurrent_change())
+    }
+}
+
+impl Coordinator {
+    /// Waits until this coordinator sees the schema changes of every transaction that has released
+    /// its locks. One that has written rows releases them while its changes are only prepared.
+    pub async fn await_committed_changes(&self) -> Result<(), Report> {
+        self.catch_up().await?;
+        let prepared = || {
+            let state = self.cache.current();
+            state
+                .pending_changes()
+                .find(|(_, pending)| pending.prepared.is_some())
+                .map(|(id, _)| id)
+        };
+        let mut versions = self.cache.subscribe();
+        if let Some(id) = prepared() {
+            // Validation finds the conflicts with one that takes longer.
+            _ = tokio::time::timeout(CATALOG_WAIT, versions.wait_for(|_| prepared() != Some(id)))
+                .await;
+        }
+        Ok(())
     }
 }
 

@@ -22,6 +22,7 @@ mod pgbench;
 mod protocol;
 mod replication;
 mod restarts;
+mod schema_changes;
 mod schema_size;
 mod tls;
 mod upgrade;

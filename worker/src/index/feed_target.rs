@@ -254,7 +254,8 @@ impl Core {
             loop {
                 self.pass_gates(|gate| gate.seal.relations.contains(&storage)).await?;
                 let state = self.cache.current();
-                let index = state.index(index).ok_or(WorkerError::UnknownIndex(index))?;
+                // The reader of an index that was dropped or rebuilt reads the table instead.
+                let Some(index) = state.index(index) else { return Ok(false) };
                 if index.storage != storage || has_moved(&state, storage, version) {
                     return Ok(false);
                 }

@@ -16,7 +16,7 @@ use crate::permissions::new_objects::with_owners;
 use crate::permissions::type_usage;
 
 /// How often a statement begins again when the catalog changes under it.
-pub(crate) const ATTEMPTS_MAX: usize = 50;
+pub(crate) const ATTEMPTS_MAX: usize = 1_000;
 
 /// Proposes changes, or adds them to those of the open transaction; `None` when the catalog had
 /// moved on and the statement must look again.

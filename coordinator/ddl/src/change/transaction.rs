@@ -8,17 +8,36 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::transaction_control::end_implicit;
 
-/// Ends the transaction of a statement by itself.
+use crate::change::object_locks::{lock_claims, outdated};
+
+/// Ends a statement: locks what it has claimed, and ends its transaction if it stands alone.
 pub(crate) async fn end_alone(
     session: &mut SessionState,
     is_alone: bool,
     done: Result<StatementResult, Report>,
 ) -> Result<StatementResult, Report> {
+    let changes = session.schema_changes.clone();
+    let is_outdated = || changes.as_ref().is_some_and(|changes| !changes.validate_statement());
+    let done = match (done, &changes) {
+        (Ok(done), Some(changes)) => Box::pin(lock_claims(session, changes)).await.map(|()| done),
+        (Err(error), _) if is_outdated() && !is_interruption(&error) => Err(outdated()),
+        (done, _) => done,
+    };
     if !is_alone {
         return done;
     }
-    let ended = end_implicit(session, done.is_ok()).await;
+    let ended = end_implicit(session, done.is_ok()).await.map_err(|error| {
+        let is_conflict = error.sqlstate == SqlState::SERIALIZATION_FAILURE && is_outdated();
+        if is_conflict { outdated() } else { error }
+    });
     done.and_then(|done| ended.map(|()| done))
+}
+
+fn is_interruption(error: &Report) -> bool {
+    matches!(
+        error.sqlstate,
+        SqlState::QUERY_CANCELED | SqlState::LOCK_NOT_AVAILABLE | SqlState::DEADLOCK_DETECTED
+    )
 }
 
 /// 25001 for what cannot be undone.

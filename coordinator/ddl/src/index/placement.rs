@@ -4,7 +4,6 @@
 use catalog::objects::{Enforcement, Index, IndexScope, IndexState};
 use catalog::state::changes::Change;
 use common::error::Report;
-use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
 use schema::storage_parameters::{
@@ -12,6 +11,7 @@ use schema::storage_parameters::{
 };
 
 use crate::change::ids::Ids;
+use crate::change::object_locks::outdated;
 use crate::change::proposal::propose_now;
 use crate::change::table_locks::locked_as;
 use crate::definition::index_builder::IndexDraft;
@@ -39,9 +39,8 @@ pub(crate) async fn change(
     };
     let table = locked_as(session, index.table, mode).await?;
     let context = DdlContext::of(session);
-    let old = context.state.index(index.oid).ok_or_else(|| {
-        Report::new(SqlState::UNDEFINED_OBJECT, "the index was dropped meanwhile")
-    })?;
+    let old = context.state.index(index.oid).filter(|now| now.name == index.name);
+    let old = old.ok_or_else(outdated)?;
     refuse_unsupported(&table, &old)?;
     let given = parameters(options);
     let wanted = merged(shown::of_index(&context.state, &table, &old), &old, &given);

@@ -19,8 +19,8 @@ use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
-use executor::transaction_control::end_implicit;
 use rpc::worker_api::LockMode;
 use schema::built_in::lookup;
 use schema::names::{folded, split_name};
@@ -30,7 +30,7 @@ use syntax::statement::maintenance::ReindexTarget;
 use crate::change::ids::Ids;
 use crate::change::proposal::{propose_now, with_next_epochs};
 use crate::change::table_locks::locked_in;
-use crate::change::transaction::refuse_in_block;
+use crate::change::transaction::{end_alone, refuse_in_block};
 use crate::definition::inverted::with_tokens;
 use crate::index::build::build;
 use crate::index::partition_indexes;
@@ -105,8 +105,7 @@ async fn rebuild_all(
         let snapshot = session.transaction.exchange_snapshot(None);
         let done = rebuild_table(session, table, index, concurrently).await;
         session.transaction.exchange_snapshot(snapshot);
-        let ended = if is_alone { end_implicit(session, done.is_ok()).await } else { Ok(()) };
-        done.and(ended)?;
+        end_alone(session, is_alone, done.map(|()| StatementResult::Empty)).await?;
     }
     Ok(())
 }

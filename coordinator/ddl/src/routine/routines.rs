@@ -29,6 +29,7 @@ use syntax::statement::routine::{
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::temporary_schema::prepare_temporary_schema;
+use crate::change::transaction::end_alone;
 use crate::dependency::routine_dependents::{
     CalledObject, Removals, objects_built_on, triggers_calling,
 };
@@ -51,6 +52,17 @@ pub async fn execute(
         return Err(executor::read_only::refused(&tag));
     }
     statement_checks::of_routine(session, statement)?;
+    let is_alone = session.open_block(true);
+    let done = Box::pin(execute_open(session, prepared, statement, tag)).await;
+    end_alone(session, is_alone, done).await
+}
+
+async fn execute_open(
+    session: &mut SessionState,
+    prepared: &Prepared,
+    statement: &RoutineStatement,
+    tag: String,
+) -> Result<StatementResult, Report> {
     session.begin_schema_changes().await?;
     let is_temporary = match statement {
         RoutineStatement::Create(create) => {
