@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, WorkerId};
+use common::sqlstate::SqlState;
 
 use crate::error::CatalogError;
 use crate::objects::{ClusterSettings, Group, Worker, WorkerState};
@@ -24,6 +26,21 @@ impl CatalogState {
             .workers
             .values()
             .filter(|worker| !worker.is_removed || self.holds_replicas(worker.id))
+    }
+
+    /// Whether every node with a directory speaks this version of the rpc protocol, or a later one.
+    pub fn all_speak(&self, protocol: u32) -> bool {
+        self.hosts().all(|host| host.is_removed || host.protocol >= protocol)
+    }
+
+    /// Refuses a feature that nodes of an earlier protocol would misread.
+    pub fn require_protocol(&self, protocol: u32, feature: &str) -> Result<(), Report> {
+        if self.all_speak(protocol) {
+            return Ok(());
+        }
+        let message = format!("{feature} needs all nodes to run this release");
+        Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_hint("Upgrade all nodes first."))
     }
 
     /// Those of [`Self::hosts`] that store partitions.
