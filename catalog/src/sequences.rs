@@ -2,12 +2,13 @@
 //!
 //! What a sequence is ([`Sequence`]) is a part of the catalog state. Its state is not: it
 //! changes with every run of values, and no plan depends on it. The catalog node keeps it beside
-//! the state, durable before a run of values leaves the node, so that no value is given twice. A
-//! coordinator takes a run and hands out its values one by one; what it has left when it dies is a
-//! gap, as after a crash of PostgreSQL.
+//! the state, durable before a run of values leaves the node, so that no value is given twice. What
+//! a node has reserved and not handed out when it dies is a gap, as after a crash of PostgreSQL.
 //!
 //! A sequence's *generation* rises with each change of it; runs of an older generation are thrown
 //! away by whoever holds them.
+
+use std::time::Duration;
 
 use common::error::Report;
 use common::ids::Oid;
@@ -15,6 +16,31 @@ use common::sqlstate::SqlState;
 use serde::{Deserialize, Serialize};
 
 use crate::objects::{Sequence, SequencePosition};
+
+/// Values that are reserved at once: the one that is wanted, and as many ahead as PostgreSQL logs.
+const RUN_MIN: u32 = 33;
+/// The longest run, unless CACHE asks for more.
+const RUN_MAX: u32 = 8_192;
+/// A run that was used up within this time is followed by one of twice its length.
+const QUICK: Duration = Duration::from_millis(100);
+
+/// Decides how many values to reserve: more while they are used up quickly.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RunLength {
+    last: u32,
+    reserved_at: Duration,
+}
+
+impl RunLength {
+    /// The length of a run that is reserved now.
+    pub fn next(&mut self, sequence: &Sequence, now: Duration) -> u32 {
+        let least = RUN_MIN.max(u32::try_from(sequence.cache).unwrap_or(RUN_MAX));
+        let is_quick = now.saturating_sub(self.reserved_at) < QUICK;
+        let grown = if is_quick { self.last.saturating_mul(2).min(RUN_MAX) } else { 0 };
+        *self = Self { last: grown.max(least), reserved_at: now };
+        self.last
+    }
+}
 
 /// The state of a sequence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -53,7 +79,22 @@ pub struct Run {
 impl Run {
     /// The last value of the run.
     pub fn last(&self) -> i64 {
-        self.first.saturating_add(self.increment.saturating_mul(i64::from(self.count) - 1))
+        // The product may overflow where the sum does not.
+        self.first.wrapping_add(self.increment.wrapping_mul(i64::from(self.count) - 1))
+    }
+
+    /// Removes the first values, at most `count`, and returns them.
+    #[must_use]
+    pub fn split_off(&mut self, count: u32) -> Self {
+        let front = Self { count: count.min(self.count), ..*self };
+        self.first = front.last().wrapping_add(self.increment);
+        self.count -= front.count;
+        front
+    }
+
+    /// The values, in order.
+    pub fn values(self) -> impl Iterator<Item = i64> {
+        (1..=self.count).map(move |count| Self { count, ..self }.last())
     }
 }
 
@@ -117,13 +158,13 @@ pub fn missing(oid: Oid) -> Report {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use common::types::Scalar;
 
     use super::*;
     use crate::objects::SequenceRestart;
 
-    fn sequence(increment: i64, min: i64, max: i64, cycle: bool) -> Sequence {
+    pub(crate) fn sequence(increment: i64, min: i64, max: i64, cycle: bool) -> Sequence {
         let start = if increment > 0 { min } else { max };
         Sequence {
             oid: Oid(1),

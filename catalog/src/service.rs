@@ -7,6 +7,7 @@
 mod backups;
 mod horizon;
 mod replicas;
+mod sequences;
 mod workers;
 
 use rpc::host_api::Members;
@@ -38,9 +39,8 @@ use self::horizon::{Horizon, SNAPSHOT_SILENCE};
 
 use self::workers::{Nodes, WORKER_SILENCE};
 use crate::error::{CatalogError, Mismatch};
-use crate::objects::{ClusterSettings, Coordinator, Sequence, SequencePosition};
+use crate::objects::{ClusterSettings, Coordinator};
 use crate::oracle::Oracle;
-use crate::sequences::{self, SequenceState};
 use crate::state::CatalogState;
 use crate::state::changes::{self, Change};
 use crate::store::replicated::{Contents, Sink};
@@ -99,8 +99,7 @@ pub struct CatalogService {
     session_numbers: Mutex<Numbers>,
     /// Locked before `proposals`.
     nodes: Mutex<Nodes>,
-    /// The state of each sequence that was ever used.
-    sequence_states: Mutex<HashMap<Oid, SequenceState>>,
+    sequences: sequences::Counters,
     heard: Mutex<HashMap<WorkerId, Duration>>,
     /// When coordinators were heard of, and when this node looked last for silent ones.
     heard_coordinators: Mutex<(HashMap<String, Duration>, Duration)>,
@@ -150,7 +149,7 @@ impl CatalogService {
             ids: Numbers::new(&*store, Counter::Ids),
             session_numbers: Numbers::new(&*store, Counter::Sessions),
             nodes: Mutex::new(Nodes::new(nodes)),
-            sequence_states: Mutex::new(sequence_states),
+            sequences: sequences::Counters::new(sequence_states),
             heard: Mutex::default(),
             heard_coordinators: Mutex::default(),
             decided: Mutex::default(),
@@ -266,57 +265,6 @@ impl CatalogService {
             Ok(changes)
         })?;
         Ok(if moves_replicas { self.place_replicas().unwrap_or(version) } else { version })
-    }
-
-    fn sequence_call(&self, oid: Oid, call: &SequenceCall) -> Result<SequenceAnswer, Report> {
-        if let SequenceCall::Set { value, is_called } = call {
-            let known = self.state().sequence(oid).ok_or_else(|| sequences::missing(oid))?;
-            sequences::set(&known, *value, *is_called)?;
-            self.change(|state| {
-                let sequence = state.sequence(oid).ok_or(CatalogError::MissingObject(oid))?;
-                let position = SequencePosition { last: *value, is_called: *is_called };
-                Ok(vec![Change::PutSequence(Sequence::clone(&sequence).restarted(position))])
-            })?;
-        }
-        // The state is read under the lock, so that no sequence goes back to an older generation.
-        let mut sequence_states = self.sequence_states.lock();
-        let state = self.state();
-        let sequence = state.sequence(oid).ok_or_else(|| sequences::missing(oid))?;
-        let sequence_state = sequence_states
-            .get(&oid)
-            .copied()
-            .unwrap_or_else(|| SequenceState::first(&sequence))
-            .brought_up_to(&sequence);
-        let SequencePosition { last, is_called } = sequence_state.position;
-        let answer = SequenceAnswer {
-            version: state.version(),
-            generation: sequence.generation,
-            value: last,
-            is_called,
-            count: 0,
-            increment: sequence.increment,
-        };
-        match call {
-            SequenceCall::Set { .. } | SequenceCall::Read => Ok(answer),
-            SequenceCall::Take(count) => {
-                let (run, sequence_state) = sequences::take(&sequence, sequence_state, *count)?;
-                self.store.set_sequence_state(oid, sequence_state)?;
-                sequence_states.insert(oid, sequence_state);
-                Ok(SequenceAnswer { value: run.first, is_called: true, count: run.count, ..answer })
-            }
-            SequenceCall::GiveBack { generation, end, last: back } => {
-                if *generation != sequence.generation || !is_called || last != *end {
-                    return Ok(answer);
-                }
-                let sequence_state = SequenceState {
-                    position: SequencePosition { last: *back, is_called: true },
-                    ..sequence_state
-                };
-                self.store.set_sequence_state(oid, sequence_state)?;
-                sequence_states.insert(oid, sequence_state);
-                Ok(SequenceAnswer { value: *back, ..answer })
-            }
-        }
     }
 
     fn heard_of_coordinator(&self, name: String, address: String) -> Result<(), CatalogError> {

@@ -303,6 +303,8 @@ pub trait CatalogLookup:
     fn is_visible(&self, kind: Scalar, oid: u32) -> Option<bool>;
     /// Any other function that reads the catalog, by name: `pg_get_indexdef`, `pg_relation_size`, …
     fn call(&self, name: &str, args: &[Datum]) -> Result<Datum, Report>;
+    /// The settings with what the statement has changed so far.
+    fn live_settings(&self) -> Result<Box<SessionSettings>, Report>;
     /// A function for which other nodes are asked, or waited for: advisory locks,
     /// `pg_blocking_pids`.
     async fn ask(&self, name: &str, args: &[Datum]) -> Result<Datum, Report>;

@@ -26,7 +26,7 @@ use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use types::error::ValueError;
 use types::system::object_names;
@@ -140,6 +140,19 @@ impl VectorisedFunction {
             self.name = crate::udf_names::collated_name(&self.name, collation);
         }
         Self { collation, ..self }
+    }
+
+    /// The [live](crate::effects::live_settings) form of a stable built-in function. It equals the stable
+    /// one, so that a select list still matches its GROUP BY.
+    pub(crate) fn live(&self) -> Option<Self> {
+        (self.signature.volatility == Volatility::Stable && self.only_computes()).then(|| Self {
+            signature: Signature::user_defined(Volatility::Volatile),
+            ..self.clone()
+        })
+    }
+
+    pub(crate) fn is_live(&self) -> bool {
+        self.signature.volatility != self.definition.volatility
     }
 
     /// A call of it.
@@ -282,7 +295,7 @@ impl VectorisedFunction {
 
     /// Whether it may write or read the names of objects.
     pub(crate) fn names_objects(&self) -> bool {
-        self.definition.volatility != datafusion::logical_expr::Volatility::Immutable
+        self.definition.volatility != Volatility::Immutable
             && self.arg_types.iter().chain([&self.result]).any(|ty| object_names::are_in(*ty))
     }
 
@@ -298,7 +311,7 @@ impl VectorisedFunction {
         args: &ScalarFunctionArgs,
     ) -> DataFusionResult<ColumnarValue> {
         let constant = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)))
-            && self.definition.volatility != datafusion::logical_expr::Volatility::Volatile;
+            && self.definition.volatility != Volatility::Volatile;
         let rows = if constant { 1 } else { args.number_rows };
         let mut values = vec![Datum::Null; args.args.len()];
         let mut arrays = Vec::new();
@@ -353,7 +366,11 @@ impl VectorisedFunction {
     }
 
     fn invoke(&self, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
-        let call = self.call(&args.config_options);
+        let catalog = self.is_live().then(|| crate::context::catalog_of(&args.config_options));
+        let live = catalog.flatten().map(|catalog| catalog.live_settings()).transpose();
+        let live = live.map_err(|report| raise(crate::definition::from_report(report)))?;
+        let mut call = self.call(&args.config_options);
+        call.settings = live.as_deref().unwrap_or(call.settings);
         let names = || {
             self.names_objects()
                 .then(|| crate::context::catalog_of(call.config))
@@ -374,7 +391,7 @@ impl VectorisedFunction {
     /// Whether a call has no effect but its result, so that an interrupted statement may abandon
     /// it.
     fn only_computes(&self) -> bool {
-        self.definition.volatility != datafusion::logical_expr::Volatility::Volatile
+        self.definition.volatility != Volatility::Volatile
             && matches!(self.definition.body, Body::Row(_) | Body::Columns(..))
     }
 }

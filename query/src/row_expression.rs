@@ -213,6 +213,29 @@ impl RowExpression {
         into_datum(result, self.ty).map_err(|e| crate::errors::report(&e))
     }
 
+    /// The values of an expression without columns and parameters, for `count` rows.
+    pub fn evaluate_many(&self, count: usize) -> Result<Vec<Datum>, Report> {
+        let result = match &self.compiled {
+            Compiled::Value(_) | Compiled::Constant(_) => {
+                return Ok(vec![self.evaluate(&[], &[])?; count]);
+            }
+            Compiled::Direct { expr, .. } => {
+                let mut input = |_| Err(crate::errors::raise(Report::internal("no row is given")));
+                expr.evaluate(&mut Inputs { rows: count, session: None, value: &mut input })
+            }
+            Compiled::Computed { schema, expr, .. } => {
+                let options = RecordBatchOptions::new().with_row_count(Some(count));
+                RecordBatch::try_new_with_options(Arc::clone(schema), Vec::new(), &options)
+                    .map_err(Into::into)
+                    .and_then(|batch| expr.evaluate(&batch))
+            }
+        };
+        let column = result.and_then(|result| result.into_array(count));
+        let column = column.map_err(|e| crate::errors::report(&e))?;
+        let value = |row| common::columns::cell(&column, row, self.ty).map_err(|e| e.report());
+        (0..count).map(value).collect()
+    }
+
     /// Whether a condition holds: NULL does not.
     pub fn holds(&self, rows: &[&[Datum]], parameters: &[Datum]) -> Result<bool, Report> {
         Ok(self.evaluate(rows, parameters)? == Datum::Bool(true))

@@ -104,7 +104,8 @@ pub struct SequenceAnswer {
     /// first to.
     pub value: i64,
     pub is_called: bool,
-    /// For `Take`: how many values, and what lies between them.
+    /// For `Take`: how many values, and what lies between them. Otherwise the number of
+    /// further values that the stored position covers.
     pub count: u32,
     pub increment: i64,
 }

@@ -99,11 +99,11 @@ impl CatalogService {
         if entries.is_empty() && readings.is_empty() && is_preparing == from.is_preparing() {
             return None;
         }
-        let (old, new, known) = (old.contents(), new.contents(), self.sequence_states.lock());
+        let (old, new) = (old.contents(), new.contents());
         let sequence_states = new
             .sequences
             .changed_keys(&old.sequences)
-            .filter_map(|oid| Some((*oid, *known.get(oid)?)))
+            .filter_map(|oid| Some((*oid, self.sequences.state(*oid)?)))
             .collect();
         let dropped = new.maps.differences(&old.maps).filter(|difference| difference.new.is_none());
         let dropped_maps = dropped
@@ -205,12 +205,11 @@ impl CatalogService {
         let hold = state.hold(&name).filter(|hold| hold.version == version);
         let ((before, micros), hold) =
             before.filter(is_alone).zip(hold).ok_or(CatalogError::Preparing)?;
-        let sequence_states = self
-            .sequence_states
-            .lock()
-            .iter()
-            .filter(|(oid, _)| before.sequence(**oid).is_some())
-            .map(|(oid, sequence_state)| (*oid, *sequence_state))
+        let sequence_states = before
+            .contents()
+            .sequences
+            .values()
+            .filter_map(|sequence| Some((sequence.oid, self.sequences.state(sequence.oid)?)))
             .collect();
         let (objects, ids) = (backup::objects(before.public().snapshot()), self.ids.lock().next);
         let mut history = after

@@ -8,4 +8,5 @@ pub mod copy_in;
 pub mod copy_out;
 pub mod files;
 mod options;
+mod serial_batch;
 mod target;

@@ -20,8 +20,10 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::LogicalPlan;
 use functions::domains::checks_by_routines;
 use functions::routines::{Invocation, as_call};
+use parking_lot::Mutex;
 use query::context::StatementContext;
 use query::memory::Spool;
+use schema::settings::Settings;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 use txn::sequences;
@@ -39,12 +41,16 @@ static WAITING: AtomicUsize = AtomicUsize::new(0);
 pub struct Request {
     invocation: Invocation,
     rows: Vec<Vec<Datum>>,
-    answer: oneshot::Sender<Result<Vec<Datum>, Report>>,
+    /// The results, and the settings that the function has left.
+    answer: oneshot::Sender<Result<(Vec<Datum>, Settings), Report>>,
 }
 
 /// The kernels' side.
 #[derive(Clone)]
-pub struct Caller(mpsc::Sender<Request>);
+pub struct Caller {
+    requests: mpsc::Sender<Request>,
+    settings: Arc<Mutex<Option<Settings>>>,
+}
 
 struct WaitGuard;
 
@@ -55,6 +61,11 @@ impl Drop for WaitGuard {
 }
 
 impl Caller {
+    /// The session's settings after the last call.
+    pub fn settings(&self) -> Option<Settings> {
+        self.settings.lock().clone()
+    }
+
     /// Has a function run, and waits.
     pub fn call(
         &self,
@@ -78,8 +89,10 @@ impl Caller {
         let gone =
             || Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
         sequences::wait(async {
-            self.0.send(request).await.map_err(|_| gone())?;
-            answered.await.map_err(|_| gone())?
+            self.requests.send(request).await.map_err(|_| gone())?;
+            let (results, settings) = answered.await.map_err(|_| gone())??;
+            *self.settings.lock() = Some(settings);
+            Ok(results)
         })
     }
 }
@@ -104,7 +117,10 @@ pub fn expected(
         return None;
     }
     let (sender, receiver) = mpsc::channel(1);
-    session.hosts.catalog.route_calls(context, Caller(sender));
+    session
+        .hosts
+        .catalog
+        .route_calls(context, Caller { requests: sender, settings: Arc::default() });
     Some(receiver)
 }
 
@@ -129,7 +145,7 @@ pub async fn serve(
                 let Request { invocation, rows, answer } = request;
                 let answers = Box::pin(run_for_rows(session, &invocation, rows)).await;
                 // Whoever has asked may have been given up.
-                let _ = answer.send(answers);
+                let _ = answer.send(answers.map(|answers| (answers, session.shown_settings())));
             }
             read = &mut reading => {
                 let batches = read.map_err(|error| {

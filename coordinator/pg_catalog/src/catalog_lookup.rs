@@ -44,6 +44,10 @@ impl CatalogLookup for SystemContext {
         call::call(self, name, args)
     }
 
+    fn live_settings(&self) -> Result<Box<functions::context::SessionSettings>, Report> {
+        self.current_expression_settings().map(Box::new)
+    }
+
     async fn ask(&self, name: &str, args: &[Datum]) -> Result<Datum, Report> {
         let Some((coordinator, session)) = self.coordinator.as_ref().zip(self.locks.as_ref())
         else {

@@ -489,10 +489,8 @@ impl Settings {
                 return Err(unknown(name));
             }
             // The name stays known.
-            match Arc::make_mut(&mut self.values).get_mut(&key) {
-                Some(value) if !self.defaults.contains_key(&key) => value.clear(),
-                _ => drop(Arc::make_mut(&mut self.values).remove(&key)),
-            }
+            Arc::make_mut(&mut self.values).remove(&key);
+            self.know(&key);
             return Ok(());
         };
         if known.is_fixed() {

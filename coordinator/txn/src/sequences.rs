@@ -1,113 +1,36 @@
 //! The values of sequences: `nextval` and what goes with it.
 //!
-//! A coordinator takes runs of values from the catalog ([`catalog::sequences`]) and hands them out
-//! one by one: usually [`RUN`] at a time, as PostgreSQL logs 32 values ahead, and longer runs while
-//! they are used up quickly. What a session has seen of its sequences (`currval`, `lastval`) is in
-//! its [`SequenceMemory`].
+//! The catalog owns them ([`catalog::sequences`]), and `supply` fetches them. What a session has
+//! seen of its sequences (`currval`, `lastval`) is in its [`SequenceMemory`].
 //!
-//! Kernels cannot wait, and nearly always need not: [`SequenceReader::next`] draws from the
-//! reserved run. When that is used up in the middle of a statement, the kernel's thread is handed
-//! over to the runtime's other work until the next run is there.
+//! A kernel asks for the values of all its rows at once. If it has to wait for them, the other work
+//! of its thread is handed over to the runtime.
 //!
 //! A sequence that the session's own, uncommitted changes have made or altered is not known to the
 //! catalog; its values are counted in the session, and [`SequenceMemory::settle`] writes into the
 //! changes where it stands.
 
+mod supply;
+
 use std::collections::HashMap;
 use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
 
 use catalog::objects::{Sequence, SequencePosition};
-use catalog::sequences::{self, SequenceState};
+use catalog::sequences::{self, Run, SequenceState};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use rpc::catalog_api::{SequenceAnswer, SequenceCall};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::coordinator::{CATALOG_WAIT, Coordinator};
 
-/// Values that are taken at once: the one that is wanted, and as many ahead as PostgreSQL logs.
-const RUN: u32 = 33;
-/// The longest run.
-const RUN_MAX: u32 = 8_192;
-/// A run that was used up within this time is followed by one of twice its length.
-const QUICK: Duration = Duration::from_millis(100);
-
-/// A reserved run.
-#[derive(Clone, Copy, Debug)]
-struct ReservedRange {
-    generation: u64,
-    next: i64,
-    left: u32,
-    increment: i64,
-    /// The last value of the run.
-    end: i64,
-    length: u32,
-    taken_at: Duration,
-}
-
-/// A sequence's run, and who may fetch the next one.
-#[derive(Debug, Default)]
-struct Held {
-    reserved: Mutex<Option<ReservedRange>>,
-    fetching: tokio::sync::Mutex<()>,
-}
-
-impl Held {
-    /// The next value of the reserved run, unless it is used up or of an older generation.
-    fn draw(&self, generation: u64) -> Option<i64> {
-        let mut reserved = self.reserved.lock();
-        let reserved = reserved
-            .as_mut()
-            .filter(|reserved| reserved.left > 0 && reserved.generation >= generation)?;
-        let value = reserved.next;
-        reserved.left -= 1;
-        reserved.next = reserved.next.wrapping_add(reserved.increment);
-        Some(value)
-    }
-
-    /// How many values to take next.
-    fn wanted(&self, sequence: &Sequence, now: Duration) -> u32 {
-        let least = RUN.max(u32::try_from(sequence.cache).unwrap_or(RUN_MAX));
-        match *self.reserved.lock() {
-            Some(reserved) if now.saturating_sub(reserved.taken_at) < QUICK => {
-                (reserved.length * 2).clamp(least, RUN_MAX.max(least))
-            }
-            _ => least,
-        }
-    }
-}
-
-/// The runs that a coordinator has reserved.
-#[derive(Debug, Default)]
-pub struct Sequences(Mutex<HeldRuns>);
-
-#[derive(Debug, Default)]
-struct HeldRuns {
-    by_sequence: HashMap<Oid, Arc<Held>>,
-    /// How many were left by the last pruning.
-    pruned_to: usize,
-}
-
-impl Sequences {
-    fn held(&self, sequence: Oid) -> Arc<Held> {
-        Arc::clone(self.0.lock().by_sequence.entry(sequence).or_default())
-    }
-
-    /// Forgets the runs of sequences that are gone, each time that the number of runs has doubled.
-    fn prune(&self, state: &CatalogState) {
-        let mut runs = self.0.lock();
-        if runs.by_sequence.len() > 2 * runs.pruned_to {
-            runs.by_sequence.retain(|oid, _| state.sequence(*oid).is_some());
-            runs.pruned_to = runs.by_sequence.len();
-        }
-    }
-}
+pub use self::supply::Sequences;
 
 /// What one session has seen of sequences.
 #[derive(Debug, Default)]
@@ -194,6 +117,10 @@ impl SequenceReader {
         })
     }
 
+    fn supply(&self, sequence: &Sequence) -> Arc<supply::Supply> {
+        self.coordinator.sequences.supply(sequence.oid, &self.coordinator.state())
+    }
+
     /// Whether the catalog knows the sequence as this statement sees it.
     fn is_shared(&self, sequence: &Sequence) -> bool {
         self.coordinator
@@ -202,73 +129,69 @@ impl SequenceReader {
             .is_some_and(|known| known.generation >= sequence.generation)
     }
 
-    /// The next value without waiting; `None` when a run must be fetched first.
-    fn drawn(&self, sequence: &Sequence) -> Option<Result<i64, Report>> {
-        if self.is_shared(sequence) {
-            let known = self.coordinator.state().sequence(sequence.oid).map_or(0, |s| s.generation);
-            return self
-                .coordinator
-                .sequences
-                .held(sequence.oid)
-                .draw(known.max(sequence.generation))
-                .map(Ok);
+    /// The state of a sequence that this session's uncommitted changes have created or altered.
+    async fn own_state(&self, sequence: &Sequence) -> Result<SequenceState, Report> {
+        let counted = self.memory.0.lock().own.get(&sequence.oid).copied();
+        if let Some(counted) = counted {
+            return Ok(counted.brought_up_to(sequence));
         }
+        let known = self.coordinator.state().sequence(sequence.oid);
+        if known.is_none_or(|known| known.generation < sequence.restart.generation) {
+            return Ok(SequenceState::first(sequence));
+        }
+        let answer = self.coordinator.catalog.sequence(sequence.oid, SequenceCall::Read).await?;
+        let position = SequencePosition { last: answer.value, is_called: answer.is_called };
+        Ok(SequenceState { generation: sequence.generation, position })
+    }
+
+    async fn take_own(&self, sequence: &Sequence, count: u32) -> Result<Run, Report> {
+        let first = self.own_state(sequence).await?;
         let mut seen = self.memory.0.lock();
-        let sequence_state =
-            seen.own.get(&sequence.oid).copied().unwrap_or_else(|| SequenceState::first(sequence));
-        Some(sequences::take(sequence, sequence_state, 1).map(|(run, sequence_state)| {
-            seen.own.insert(sequence.oid, sequence_state);
-            run.first
-        }))
+        let state = seen.own.entry(sequence.oid).or_insert(first);
+        let (run, after) = sequences::take(sequence, *state, count)?;
+        *state = after;
+        Ok(run)
+    }
+
+    /// Between one and `count` values.
+    async fn take(&self, oid: Oid, count: u32) -> Result<Run, Report> {
+        let (sequence, coordinator) = (self.sequence(oid)?, &self.coordinator);
+        let state = coordinator.state();
+        let take = |count| async move {
+            let SequenceAnswer { generation, value, count, increment, .. } =
+                coordinator.catalog.sequence(oid, SequenceCall::Take(count)).await?;
+            Ok(Run { generation, first: value, count, increment })
+        };
+        let run = match state.sequence(oid).filter(|known| known.generation >= sequence.generation)
+        {
+            Some(known) if known.cache == 1 => {
+                coordinator.sequences.supply(oid, &state).ordered(count, take).await?
+            }
+            Some(known) => {
+                let now = || coordinator.clock.monotonic();
+                coordinator.sequences.supply(oid, &state).cached(&known, count, now, take).await?
+            }
+            None => Box::pin(self.take_own(&sequence, count)).await?,
+        };
+        self.memory.note(oid, run.last());
+        Ok(run)
     }
 
     /// `nextval`.
     pub async fn next(&self, oid: Oid) -> Result<i64, Report> {
-        let sequence = self.sequence(oid)?;
-        let value = match self.drawn(&sequence) {
-            Some(value) => value?,
-            None => self.fetched(&sequence).await?,
-        };
-        self.memory.note(oid, value);
-        Ok(value)
+        Ok(self.take(oid, 1).await?.first)
     }
 
-    /// `nextval` inside a kernel.
-    pub fn next_now(&self, oid: Oid) -> Result<i64, Report> {
-        let sequence = self.sequence(oid)?;
-        let value = match self.drawn(&sequence) {
-            Some(value) => value?,
-            None => wait(self.fetched(&sequence))?,
-        };
-        self.memory.note(oid, value);
-        Ok(value)
-    }
-
-    async fn fetched(&self, sequence: &Sequence) -> Result<i64, Report> {
-        let held = self.coordinator.sequences.held(sequence.oid);
-        // One fetches; the others then find what it has brought.
-        let _fetching = held.fetching.lock().await;
-        if let Some(value) = self.drawn(sequence) {
-            return value;
+    /// `nextval` for `count` rows, inside a kernel.
+    pub fn next_values(&self, oid: Oid, count: usize) -> Result<Vec<i64>, Report> {
+        let mut values = Vec::with_capacity(count);
+        while values.len() < count {
+            let missing = u32::try_from(count - values.len()).unwrap_or(u32::MAX);
+            let mut taking = std::pin::pin!(self.take(oid, missing));
+            let run = taking.as_mut().now_or_never().unwrap_or_else(|| wait(taking))?;
+            values.extend(run.values());
         }
-        self.coordinator.sequences.prune(&self.coordinator.state());
-        let now = self.coordinator.clock.monotonic();
-        let length = held.wanted(sequence, now);
-        let run =
-            self.coordinator.catalog.sequence(sequence.oid, SequenceCall::Take(length)).await?;
-        let end = run.value.wrapping_add(run.increment.wrapping_mul(i64::from(run.count) - 1));
-        let next = run.value.wrapping_add(run.increment);
-        let reserved = ReservedRange {
-            generation: run.generation,
-            next,
-            left: run.count - 1,
-            increment: run.increment,
-            end,
-            length,
-            taken_at: now,
-        };
-        *held.reserved.lock() = Some(reserved);
-        Ok(run.value)
+        Ok(values)
     }
 
     /// `currval`.
@@ -334,14 +257,7 @@ impl SequenceReader {
     /// Where a sequence stands, so far as this coordinator has handed out its values.
     pub async fn standing(&self, sequence: &Sequence) -> Result<Standing, Report> {
         if !self.is_shared(sequence) {
-            let sequence_state = self
-                .memory
-                .0
-                .lock()
-                .own
-                .get(&sequence.oid)
-                .copied()
-                .unwrap_or_else(|| SequenceState::first(sequence));
+            let sequence_state = self.own_state(sequence).await?;
             return Ok(Standing {
                 last: sequence_state.position.last,
                 ahead: 0,
@@ -349,14 +265,16 @@ impl SequenceReader {
             });
         }
         let answer = self.coordinator.catalog.sequence(sequence.oid, SequenceCall::Read).await?;
-        let reserved = *self.coordinator.sequences.held(sequence.oid).reserved.lock();
+        let reserved = *self.supply(sequence).reserved.lock();
         Ok(match reserved.filter(|reserved| is_newest(reserved, &answer)) {
             Some(reserved) => Standing {
-                last: reserved.next.wrapping_sub(reserved.increment),
-                ahead: reserved.left,
+                last: reserved.first.wrapping_sub(reserved.increment),
+                ahead: reserved.count,
                 is_called: true,
             },
-            None => Standing { last: answer.value, ahead: 0, is_called: answer.is_called },
+            None => {
+                Standing { last: answer.value, ahead: answer.count, is_called: answer.is_called }
+            }
         })
     }
 
@@ -372,11 +290,14 @@ impl SequenceReader {
         if !self.is_shared(sequence) {
             return Ok(());
         }
-        let reserved = self.coordinator.sequences.held(sequence.oid).reserved.lock().take();
-        if let Some(reserved) = reserved.filter(|reserved| reserved.left > 0) {
-            let last = reserved.next.wrapping_sub(reserved.increment);
-            let call =
-                SequenceCall::GiveBack { generation: reserved.generation, end: reserved.end, last };
+        let reserved = self.supply(sequence).reserved.lock().take();
+        if let Some(reserved) = reserved.filter(|reserved| reserved.count > 0) {
+            let last = reserved.first.wrapping_sub(reserved.increment);
+            let call = SequenceCall::GiveBack {
+                generation: reserved.generation,
+                end: reserved.last(),
+                last,
+            };
             self.coordinator.catalog.sequence(sequence.oid, call).await?;
         }
         Ok(())
@@ -390,8 +311,8 @@ impl SequenceReader {
 }
 
 /// Whether the catalog has given no run after the reserved one.
-fn is_newest(reserved: &ReservedRange, answer: &SequenceAnswer) -> bool {
-    reserved.generation == answer.generation && answer.is_called && reserved.end == answer.value
+fn is_newest(reserved: &Run, answer: &SequenceAnswer) -> bool {
+    reserved.generation == answer.generation && answer.is_called && reserved.last() == answer.value
 }
 
 /// Waits inside a kernel. The thread's other tasks go on elsewhere meanwhile.

@@ -5,5 +5,6 @@ pub(crate) mod catalog_records;
 pub(super) mod locking;
 pub(super) mod lsn;
 pub(super) mod notifications;
+mod sequences;
 pub(crate) mod session_information;
 pub(crate) mod transaction_ids;

@@ -7,17 +7,21 @@
 use std::fmt;
 use std::sync::Arc;
 
-use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_expr::{
     Distribution, EquivalenceProperties, LexOrdering, OrderingRequirements, PhysicalExpr,
+    ScalarFunctionExpr, create_physical_expr,
 };
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
@@ -27,6 +31,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning,
     PlanProperties,
 };
+use functions::effects::call_order::{RowCalls, are_columns};
 use futures::StreamExt;
 
 use crate::exec::coordinator_only::is_bound_to_coordinator;
@@ -38,10 +43,29 @@ pub(crate) fn compute_values(
     session: &dyn Session,
 ) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Values(mut values) = node else { return Ok(Transformed::no(node)) };
+    if values.values.len() > 1 && are_columns(&values.values, |expr| expr) {
+        compute_columns(&mut values.values, session)?;
+    }
     for expr in values.values.iter_mut().flatten().filter(|expr| expr.is_volatile()) {
         *expr = crate::optimizer::simplify::computed(expr, session.execution_props())?;
     }
     Ok(Transformed::yes(LogicalPlan::Values(values)))
+}
+
+/// Computes each volatile expression of the first row for all rows.
+fn compute_columns(rows: &mut [Vec<Expr>], session: &dyn Session) -> Result<()> {
+    let (schema, context) = (DFSchema::empty(), PhysicalPlanningContext::default());
+    let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+    let batch =
+        RecordBatch::try_new_with_options(Arc::clone(schema.inner()), Vec::new(), &options)?;
+    for (at, expr) in rows[0].clone().iter().enumerate().filter(|(_, expr)| expr.is_volatile()) {
+        let expr = create_physical_expr(expr, &schema, session.execution_props(), &context)?;
+        let column = expr.evaluate(&batch)?.into_array(rows.len())?;
+        for (number, row) in rows.iter_mut().enumerate() {
+            row[at] = lit(ScalarValue::try_from_array(&column, number)?);
+        }
+    }
+    Ok(())
 }
 
 /// Makes a [`CallsExec`] of each projection in which the order of calls shows.
@@ -58,10 +82,17 @@ impl PhysicalOptimizerRule for KeepCallOrder {
             let Some(projection) = node.downcast_ref::<ProjectionExec>() else {
                 return Ok(Transformed::no(node));
             };
-            let mut calls = 0;
+            let (mut calls, mut of_row) = (0, RowCalls::default());
             for output in projection.expr() {
                 output.expr.apply(|part| {
-                    calls += usize::from(part.is_volatile_node() && is_bound_to_coordinator(part));
+                    if let Some(call) = part.downcast_ref::<ScalarFunctionExpr>()
+                        && part.is_volatile_node()
+                        && is_bound_to_coordinator(part)
+                    {
+                        let constant = call.args().first().and_then(|arg| arg.downcast_ref());
+                        of_row.add(call.fun(), constant.map(Literal::value));
+                        calls += 1;
+                    }
                     Ok(TreeNodeRecursion::Continue)
                 })?;
             }
@@ -77,7 +108,7 @@ impl PhysicalOptimizerRule for KeepCallOrder {
                 outputs: projection.expr().to_vec(),
                 schema: node.schema(),
                 order,
-                are_several: calls > 1,
+                interleave: of_row.interleave(),
             };
             Ok(Transformed::yes(
                 Arc::new(CallsExec::new(input, Arc::new(calls))) as Arc<dyn ExecutionPlan>
@@ -110,12 +141,12 @@ struct Calls {
     /// In which the rows have to come.
     order: Option<LexOrdering>,
     /// One call by itself goes through a batch in the rows' order anyway.
-    are_several: bool,
+    interleave: bool,
 }
 
 impl Calls {
     fn of_rows(&self, batch: &RecordBatch) -> Result<RecordBatch> {
-        if self.are_several && batch.num_rows() > 1 {
+        if self.interleave && batch.num_rows() > 1 {
             let rows = (0..batch.num_rows())
                 .map(|row| self.of_rows(&batch.slice(row, 1)))
                 .collect::<Result<Vec<_>>>()?;

@@ -17,6 +17,7 @@ mod rebalancing;
 mod recipes;
 mod repair;
 mod routing;
+mod sequences;
 
 use std::time::Duration;
 

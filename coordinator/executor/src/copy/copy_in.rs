@@ -9,6 +9,7 @@ use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::{CatalogLookup, SessionSettings};
+use functions::effects::call_order::RowCalls;
 use query::row_expression::RowExpression;
 use schema::target_table::TargetTable;
 use schema::target_tree::Member;
@@ -21,6 +22,7 @@ use types::value::{binary, text_input};
 
 use crate::copy::files;
 use crate::copy::options::{CopyShape, copy_options};
+use crate::copy::serial_batch::{SerialBatch, WaitingRow};
 use crate::copy::target::CopyTable;
 use crate::execute::end_statement;
 use crate::prepared::Prepared;
@@ -46,6 +48,7 @@ pub struct CopyIn {
     pub file: Option<PathBuf>,
     reader: CopyReader,
     rows: RowDecoder,
+    batch: SerialBatch,
     writer: Writer,
     /// Foreign keys are checked at its end; it runs in a block of its own.
     ends_block: bool,
@@ -120,9 +123,7 @@ pub fn begin(
     }
     let table = CopyTable::find(session, table_name, columns, true)?;
     let settings = session.expression_settings();
-    let view = session.view();
-    let lookup: Arc<dyn CatalogLookup> = session.catalog_lookup(&view);
-    let sources = sources(&table, &settings, &lookup)?;
+    let lookup: Arc<dyn CatalogLookup> = session.catalog_lookup(&session.view());
     let fields = fields(&table);
     let names: Vec<&str> = fields.iter().map(|(name, _)| name.as_str()).collect();
     let all_columns: Vec<&str> =
@@ -139,7 +140,7 @@ pub fn begin(
     let mut options = copy_options(&clauses.options, &shape)?;
     let condition = clauses
         .condition
-        .map(|wanted| condition(&wanted, &table, &settings, lookup))
+        .map(|wanted| condition(&wanted, &table, &settings, Arc::clone(&lookup)))
         .transpose()?;
     let format = options.format;
     // A header that is looked at comes as a row.
@@ -148,21 +149,11 @@ pub fn begin(
     let reader = CopyReader::new(options, fields.len());
     session.statement.row_events.clear();
     session.statement.found_keys.clear();
-    let (target, writer, written, has_consequences) = match view.state().view(table.relation.oid) {
-        Some(view) => {
-            (None, Writer::View(Arc::clone(&view), 0), of_view(session, &view, Event::Insert), true)
-        }
-        None => {
-            let targets = view.target_tree(table.relation.oid, &[], &settings)?;
-            let target = Arc::clone(targets.root());
-            let written = of_table(&target, Event::Insert);
-            let has_consequences = has_more(&targets.members()[0])
-                || (targets.is_declaratively_partitioned()
-                    && targets.members().iter().any(has_more));
-            let writer = Writer::Table(Box::new(RowWriter::new(targets)));
-            (Some(target), writer, written, has_consequences)
-        }
-    };
+    let (target, writer, written, has_consequences) = writer(session, &table, &settings)?;
+    // A condition reads the defaults, and a trigger may ask for `currval`.
+    let may_wait = condition.is_none()
+        && target.as_ref().is_some_and(|target| target.table.triggers.is_empty());
+    let (sources, batch) = sources(&table, &settings, &lookup, may_wait)?;
     let transcoder = Transcoder::of(session);
     let rows = RowDecoder {
         name: table.relation.name.clone(),
@@ -176,15 +167,40 @@ pub fn begin(
         transcoder,
     };
     let ends_block = has_consequences && session.open_block(true);
-    Ok(CopyIn { file, reader, rows, writer, ends_block, written, has_begun: false })
+    Ok(CopyIn { file, reader, rows, batch, writer, ends_block, written, has_begun: false })
 }
 
-/// The source of each visible column: a field of the data, or its default.
+/// The table, what takes the rows, what has statement triggers, and whether there is more to do
+/// than to write.
+type Destination = (Option<Arc<TargetTable>>, Writer, Vec<Written>, bool);
+
+fn writer(
+    session: &SessionState,
+    table: &CopyTable,
+    settings: &SessionSettings,
+) -> Result<Destination, Report> {
+    let view = session.view();
+    if let Some(view) = view.state().view(table.relation.oid) {
+        let written = of_view(session, &view, Event::Insert);
+        return Ok((None, Writer::View(view, 0), written, true));
+    }
+    let targets = view.target_tree(table.relation.oid, &[], settings)?;
+    let target = Arc::clone(targets.root());
+    let written = of_table(&target, Event::Insert);
+    let has_consequences = has_more(&targets.members()[0])
+        || (targets.is_declaratively_partitioned() && targets.members().iter().any(has_more));
+    Ok((Some(target), Writer::Table(Box::new(RowWriter::new(targets))), written, has_consequences))
+}
+
+/// The source of each visible column: a field of the data, or its default. If rows `may_wait`,
+/// the batch takes the volatile defaults of a table that uses a sequence.
 fn sources(
     table: &CopyTable,
     settings: &SessionSettings,
     lookup: &Arc<dyn CatalogLookup>,
-) -> Result<Vec<Source>, Report> {
+    may_wait: bool,
+) -> Result<(Vec<Source>, SerialBatch), Report> {
+    let mut volatile = Vec::new();
     let reader = settings.for_definition();
     let mut sources = Vec::with_capacity(table.relation.columns.len());
     for (visible, column) in table.relation.columns.iter().enumerate() {
@@ -194,6 +210,9 @@ fn sources(
             (None, Some(text)) => {
                 let bound = binder::bind_expression(text, &[], column.ty, &reader)
                     .map_err(|e| e.report())?;
+                if bound.expr.is_volatile() {
+                    volatile.push((visible, bound.expr.clone()));
+                }
                 Source::Default(Some(RowExpression::compile_here(
                     &bound.expr,
                     &[],
@@ -205,7 +224,16 @@ fn sources(
             }
         });
     }
-    Ok(sources)
+    let mut batch = SerialBatch::default();
+    let calls = RowCalls::of(volatile.iter().map(|(_, expr)| expr));
+    if may_wait && calls.use_sequence() && !calls.interleave() {
+        for (at, _) in volatile {
+            if let Source::Default(default) = &mut sources[at] {
+                batch.defaults.extend(default.take().map(|default| (at, default)));
+            }
+        }
+    }
+    Ok((sources, batch))
 }
 
 /// The name and type of the column of each field of the data.
@@ -286,6 +314,29 @@ impl CopyIn {
     }
 
     async fn take_rows(&mut self, session: &mut SessionState, at_end: bool) -> Result<(), Report> {
+        let decoded = self.decode_rows(session, at_end).await;
+        // The error of an earlier line comes first.
+        if at_end || decoded.is_err() {
+            Box::pin(self.write_batch(session)).await?;
+        }
+        decoded
+    }
+
+    async fn write_batch(&mut self, session: &mut SessionState) -> Result<(), Report> {
+        for WaitingRow { visible, line_number, line } in self.batch.complete()? {
+            if let Err(report) = self.writer.add(session, visible).await {
+                let shown = context_of_line(&line, self.rows.format);
+                return Err(self.rows.with_line(report, line_number, Some(shown)));
+            }
+        }
+        Ok(())
+    }
+
+    async fn decode_rows(
+        &mut self,
+        session: &mut SessionState,
+        at_end: bool,
+    ) -> Result<(), Report> {
         if !std::mem::replace(&mut self.has_begun, true) {
             fire_for_statement(session, &self.written, true).await?;
         }
@@ -323,7 +374,14 @@ impl CopyIn {
                     return Err(self.rows.with_line(report, self.reader.line(), Some(context)));
                 }
             };
-            if let Err(report) = self.writer.add(session, visible).await {
+            if !self.batch.defaults.is_empty() {
+                let (bytes, line) = (row.line().len(), SerialBatch::excerpt(row.line()));
+                self.batch
+                    .push(WaitingRow { visible, line_number: self.reader.line(), line }, bytes);
+                if self.batch.is_full() {
+                    Box::pin(self.write_batch(session)).await?;
+                }
+            } else if let Err(report) = self.writer.add(session, visible).await {
                 let shown = context_of_line(row.line(), self.rows.format);
                 return Err(self.rows.with_line(report, self.reader.line(), Some(shown)));
             }

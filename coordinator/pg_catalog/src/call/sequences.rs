@@ -66,7 +66,11 @@ fn sequence_call(
 ) -> Result<Datum, Report> {
     let (reader, sequence) = (system.sequence_reader()?, Oid(args.oid(0)?));
     match name {
-        "nextval" => reader.next_now(sequence),
+        "nextval" => {
+            let values =
+                reader.next_values(sequence, usize::try_from(args.int8(1)?).unwrap_or_default())?;
+            return Ok(Datum::Array(values.into_iter().map(Datum::Int8).collect()));
+        }
         "currval" => reader.current(sequence),
         _ => reader.set_now(sequence, args.int8(1)?, args.is_true(2)),
     }

@@ -4,6 +4,8 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use executor::routine_calls::Caller;
+use functions::context::SessionSettings;
 use schema::session_roles::SessionRoles;
 use schema::settings::Settings;
 use schema::settings::scope::SetByFunction;
@@ -84,14 +86,29 @@ pub(super) fn shared_comment(system: &SystemContext, object: Oid, catalog: &str)
     database.and_then(|database| database.comment.clone()).map_or(Datum::Null, Datum::Text)
 }
 
-/// The settings with what this statement has set.
+/// The settings with what this statement and the functions that it calls have set.
 fn current(system: &SystemContext) -> Result<Settings, Report> {
-    let mut settings = system.parameters.clone();
-    let of_settings = |change: &&SetByFunction| !SessionRoles::is_setting(&change.name);
-    for change in system.set_by_functions.lock().iter().filter(of_settings) {
-        settings.set(&change.name, &change.value)?;
+    let after_calls = system.caller.lock().as_ref().and_then(Caller::settings);
+    let mut settings = after_calls.unwrap_or_else(|| system.parameters.clone());
+    for SetByFunction { name, value, .. } in system.set_by_functions.lock().iter() {
+        if SessionRoles::is_setting(name) {
+            settings.set_roles(settings.roles().with(&system.catalog, name, Some(value))?);
+        } else {
+            settings.set(name, value)?;
+        }
     }
     Ok(settings)
+}
+
+impl SystemContext {
+    /// The same settings as expressions read them.
+    pub(crate) fn current_expression_settings(&self) -> Result<SessionSettings, Report> {
+        let first = &self.settings;
+        let SessionSettings { format, user, role, session_user, search_path, .. } = current(self)?
+            .for_expressions(first.backend_pid, first.transaction_micros, first.statement_micros);
+        let (search_path, _) = self.schema_view().open_schemas(role, &search_path);
+        Ok(SessionSettings { format, user, role, session_user, search_path, ..first.clone() })
+    }
 }
 
 /// What SET ROLE and SET SESSION AUTHORIZATION do, as far as it is allowed.
@@ -101,7 +118,7 @@ fn set_roles(
     role: Option<&str>,
     is_local: bool,
 ) -> Result<Datum, Report> {
-    let roles = system.parameters.roles().with(&system.catalog, name, role)?;
+    let roles = current(system)?.roles().with(&system.catalog, name, role)?;
     let value = if name == "role" {
         roles.shown_role().to_owned()
     } else {
@@ -159,11 +176,10 @@ fn set_config(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Rep
     };
     settings.set(name, &value)?;
     check_modes(name, &before, &settings.show(name)?)?;
-    system.set_by_functions.lock().push(SetByFunction {
-        name: name.to_owned(),
-        value,
-        is_local: args.is_true(2),
-    });
+    let (mut changes, is_local) = (system.set_by_functions.lock(), args.is_true(2));
+    // A call for each row must not make the list grow.
+    changes.retain(|change| change.name != *name || change.is_local != is_local);
+    changes.push(SetByFunction { name: name.to_owned(), value, is_local });
     Ok(Datum::Text(settings.show(name)?))
 }
 

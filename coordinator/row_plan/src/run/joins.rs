@@ -191,10 +191,12 @@ impl Run<'_> {
     ) -> Result<Frame, Stop> {
         let mut frame = self.repeat(stage, rows.frame, values.len())?;
         let mut whole = Vec::with_capacity(slots.len());
-        let has_one_call =
-            values.iter().flatten().map(Expression::volatile_calls).sum::<usize>() <= values.len();
+        let is_order_free = values.iter().flatten().map(Expression::volatile_calls).sum::<usize>()
+            <= values.len()
+            || values.len() > 1
+                && functions::effects::call_order::are_columns(values, |cell| &cell.source);
         for at in 0..slots.len() {
-            whole.push(self.whole_column(values, at, has_one_call, (rows, &frame))?);
+            whole.push(self.whole_column(values, at, is_order_free, (rows, &frame))?);
         }
         let mut cells: Vec<Vec<ArrayRef>> = vec![Vec::new(); slots.len()];
         for (value, at) in values
@@ -217,13 +219,12 @@ impl Run<'_> {
     }
 
     /// A column of VALUES that need not be computed cell by cell: constants, or one expression in
-    /// all rows, as a default is. `has_one_call`: the rows have no more volatile calls than one
-    /// each.
+    /// all rows, as a default is. `is_order_free`: the order of volatile calls is not visible.
     fn whole_column(
         &mut self,
         values: &[Vec<Expression>],
         at: usize,
-        has_one_call: bool,
+        is_order_free: bool,
         (rows, repeated): (Rows<'_>, &Frame),
     ) -> Result<Option<ArrayRef>, Stop> {
         let mut cells = values.iter().map(|row| &row[at]);
@@ -242,7 +243,7 @@ impl Run<'_> {
             .ok());
         }
         let is_shared = first.slots.is_empty()
-            && (has_one_call || !first.is_volatile())
+            && (is_order_free || !first.is_volatile())
             && cells.all(|cell| cell.source == first.source);
         is_shared
             .then(|| self.evaluate(first, Rows { frame: repeated, seeds: rows.seeds }))

@@ -65,7 +65,8 @@
 //! | `current_setting` | text | text | 42704 for an unknown name |
 //! | `current_setting` | text, bool | text | NULL for an unknown name when true |
 //! | `set_config` | text?, text?, bool? | text | volatile |
-//! | `nextval`, `currval` | regclass | int8 | volatile |
+//! | `nextval` | regclass, int8 | int8[] | volatile; that many values |
+//! | `currval` | regclass | int8 | volatile |
 //! | `lastval` | | int8 | volatile |
 //! | `setval` | regclass, int8, bool | int8 | volatile; the third argument is true when it is not given |
 //! | `pg_postmaster_start_time`, `pg_conf_load_time` | | timestamptz | |
@@ -246,12 +247,9 @@ pub(crate) fn definitions() -> Vec<Definition> {
     out.push(row(CURSOR_ROW_KEY_SIGNATURE, ask_catalog).stable().hidden());
     out.push(row(CURSOR_ROW_TABLE_SIGNATURE, ask_catalog).stable().hidden());
     out.push(row("set_config(text,text,bool) text", ask_catalog).nullable().volatile());
-    for signature in [
-        "nextval(regclass) int8",
-        "currval(regclass) int8",
-        "lastval() int8",
-        "setval(regclass,int8,bool) int8",
-    ] {
+    out.push(super::sequences::nextval());
+    for signature in ["currval(regclass) int8", "lastval() int8", "setval(regclass,int8,bool) int8"]
+    {
         out.push(row(signature, ask_catalog).volatile());
     }
     out.push(

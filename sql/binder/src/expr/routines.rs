@@ -514,8 +514,16 @@ fn only_expression(text: &str) -> Option<Tree> {
     };
     let mut has_query = false;
     let _ = visit_expressions_mut(&mut tree, |part: &mut Tree| {
-        has_query |=
-            matches!(part, Tree::Subquery(_) | Tree::Exists { .. } | Tree::InSubquery { .. });
+        has_query |= matches!(
+            part,
+            Tree::Subquery(_)
+                | Tree::Exists { .. }
+                | Tree::InSubquery { .. }
+                | Tree::Function(Function {
+                    args: sqlparser::ast::FunctionArguments::Subquery(_),
+                    ..
+                })
+        );
         if let Tree::Value(value) = part
             && let Value::Placeholder(name) = &value.value
         {
