@@ -51,6 +51,13 @@ impl Array {
             .then_some(Self { dimensions, elements })
     }
 
+    /// The value of an `int2vector` or `oidvector`: its subscripts count from 0.
+    pub fn vector(elements: Vec<Datum>) -> Self {
+        let mut array = Self::from(elements);
+        array.dimensions.iter_mut().for_each(|dimension| dimension.lower = 0);
+        array
+    }
+
     /// The dimensions, the outermost first.
     pub fn dimensions(&self) -> &[Dimension] {
         &self.dimensions

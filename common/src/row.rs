@@ -393,6 +393,7 @@ impl<'a> RowReader<'a> {
             Scalar::Record | Scalar::Row(_) => Field::Bytea(self.take_bytes()?),
             Scalar::Array(_) => Field::Array(self.take_bytes()?),
             Scalar::Void
+            | Scalar::Cstring
             | Scalar::Text
             | Scalar::Varchar
             | Scalar::Bpchar

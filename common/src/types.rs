@@ -7,7 +7,7 @@
 //! | bool, int2/4/8, float4/8 | Boolean, Int16/32/64, Float32/64 | |
 //! | numeric(p,s), p <= 38, 0 <= s <= p | Decimal128(p, s) | NaN is the largest value, [`crate::numeric::Numeric::UNSCALED_NAN`] |
 //! | numeric, any other | Binary | [`crate::numeric::Numeric::to_sortable`]: byte order is numeric order |
-//! | text, varchar, bpchar, name, "char", json, jsonb, jsonpath, unknown | Utf8 | bpchar is blank-padded; jsonb and jsonpath are canonical text |
+//! | text, varchar, bpchar, name, "char", json, jsonb, jsonpath, cstring, unknown | Utf8 | bpchar is blank-padded; jsonb and jsonpath are canonical text |
 //! | bytea | Binary | |
 //! | record, row types | Binary | see [`crate::composites`] |
 //! | timetz, inet, cidr, macaddr, macaddr8, pg_lsn, tid, xid8, ranges, multiranges | Binary | byte order is their order (but see [`crate::ranges`]); see the crate `types` |
@@ -134,6 +134,8 @@ pub enum Scalar {
     Ltree,
     Lquery,
     Ltxtquery,
+    /// The pseudo-type that input functions take and output functions return.
+    Cstring,
 }
 
 /// The types of geometry.
@@ -224,6 +226,7 @@ pub const SCALARS: &[ScalarRow] = &[
     (Scalar::Regclass, 2205, 2210, "regclass", "regclass", 4, 'N', false),
     (Scalar::Regtype, 2206, 2211, "regtype", "regtype", 4, 'N', false),
     (Scalar::Record, 2249, 2287, "record", "record", -1, 'P', false),
+    (Scalar::Cstring, 2275, 1263, "cstring", "cstring", -2, 'P', false),
     (Scalar::Void, 2278, 0, "void", "void", 4, 'P', false),
     (Scalar::Uuid, 2950, 2951, "uuid", "uuid", 16, 'U', false),
     (Scalar::Jsonb, 3802, 3807, "jsonb", "jsonb", -1, 'U', false),
@@ -446,8 +449,8 @@ impl From<Scalar> for SqlType {
 }
 
 /// The modifier that makes `int2vector` of smallint[] and `oidvector` of oid[]: types of system
-/// catalogs that are arrays with subscripts from 0 and another text form. Without it, as an operand
-/// of whatever computes, the value is the array.
+/// catalogs that are arrays with subscripts from 0 and another text form. A vector casts
+/// implicitly to the array, but not the other way.
 const VECTOR: i32 = -2;
 /// Their oids and names, with their elements.
 const VECTORS: [(Scalar, u32, &str); 2] =
@@ -471,7 +474,12 @@ impl SqlType {
             .find(|vector| self.is_array && self.typmod == VECTOR && vector.0 == self.scalar)
     }
 
-    /// The modifier as the protocol and pg_attribute report it.
+    /// The modifier as the system catalogs show it: a domain or a vector has none.
+    pub fn declared_typmod(self) -> i32 {
+        if self.alias.is_some() { -1 } else { self.typmod.max(-1) }
+    }
+
+    /// The modifier as the protocol reports it.
     pub fn reported_typmod(self) -> i32 {
         match self.alias.map(TypeAlias::definition) {
             Some(domain) if !self.is_array || domain.of_arrays => {
@@ -573,9 +581,9 @@ impl SqlType {
         crate::composites::built_in(oid)
     }
 
-    /// The same type without its modifier.
+    /// The same type without its modifier. A vector stays one.
     pub fn without_typmod(self) -> Self {
-        Self { typmod: -1, ..self }
+        if self.typmod == VECTOR { self } else { Self { typmod: -1, ..self } }
     }
 
     /// Precision and scale of a `numeric(p, s)`; `None` for a bare numeric and any other type.
@@ -648,6 +656,7 @@ impl SqlType {
             Scalar::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
             Scalar::Oid | Scalar::Xid | Scalar::Cid | object_name!() => DataType::UInt32,
             Scalar::Void
+            | Scalar::Cstring
             | Scalar::Text
             | Scalar::Varchar
             | Scalar::Bpchar

@@ -89,6 +89,9 @@ impl ArgType {
 /// A type by its name in pg_type, with `[]` for its array. The names come from signatures in this
 /// crate only.
 pub(crate) fn parse_type(text: &str) -> SqlType {
+    if let Some(vector) = SqlType::vector_named(text) {
+        return vector;
+    }
     let (base, is_array) = text.strip_suffix("[]").map_or((text, false), |base| (base, true));
     let scalar = SCALARS.iter().find(|row| row.3 == base).map_or(Scalar::Void, |row| row.0);
     debug_assert!(

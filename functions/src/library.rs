@@ -14,13 +14,15 @@ pub(crate) mod extensions;
 pub(crate) mod geometry;
 pub(crate) mod geometry_subscripts;
 mod hashes;
+pub(crate) mod information_schema;
+mod io_functions;
 pub(crate) mod json;
 mod mathematics;
 pub(crate) mod money;
+mod monitoring;
 pub(crate) mod networks;
 mod operator_functions;
 mod random;
-mod send_functions;
 pub(crate) mod system;
 pub(crate) mod text;
 pub(crate) mod text_search;
@@ -52,7 +54,9 @@ pub(crate) fn definitions() -> Vec<Definition> {
         hashes::definitions(),
         money::definitions(),
         system::transaction_ids::definitions(),
-        send_functions::definitions(),
+        io_functions::definitions(),
+        information_schema::definitions(),
+        monitoring::definitions(),
         crate::aggregates::transition_functions::definitions(),
         text::patterns::definitions(),
         container::arrays::definitions(),

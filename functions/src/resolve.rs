@@ -60,6 +60,7 @@ pub use crate::domains::in_domain;
 pub use crate::library::container::records::{
     row_entries, row_field, row_fields, row_is_null, row_value, with_row_field,
 };
+pub use crate::library::information_schema::dimensions;
 pub use crate::library::text_search::objects::{search_object_named, search_objects};
 pub use crate::literals::{
     constant, is_open_parameter, literal, parameter, refreshed, scalar_value, unknown_literal,

@@ -64,7 +64,7 @@ pub(crate) fn write_type(ty: SqlType) -> String {
         made if made.is_made() => format!("made~{}", hex_of(&made)),
         scalar => scalar.internal_name().to_owned(),
     };
-    if ty.typmod < 0 { format!("{name}{array}") } else { format!("{name}{array}:{}", ty.typmod) }
+    if ty.typmod == -1 { format!("{name}{array}") } else { format!("{name}{array}:{}", ty.typmod) }
 }
 
 /// Reads what [`write_type`] wrote.

@@ -339,6 +339,7 @@ fn decode_value(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
         | Scalar::Text
         | Scalar::Bpchar
         | Scalar::Citext
+        | Scalar::Cstring
         | Scalar::Varchar
         | Scalar::Bit
         | Scalar::Varbit => {

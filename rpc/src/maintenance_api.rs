@@ -39,6 +39,8 @@ pub enum MaintenanceRequest {
     /// About that share of a table's rows here, from all over it, in no more than so many bytes.
     /// Since protocol 5.
     Sample { relation: RelationId, share: f64, bytes_max: u32 },
+    /// Where the retained part of the group's log begins and ends. Since protocol 6.
+    LogExtent,
 }
 
 /// The answer to an [`MaintenanceRequest`].
@@ -59,6 +61,8 @@ pub enum MaintenanceReply {
     /// By key space, and by whether whole partitions were read.
     Scanned(Vec<((RelationId, bool), u64)>),
     Sample(Vec<Bytes>),
+    /// In bytes since the group was created.
+    LogExtent(std::ops::Range<u64>),
 }
 
 /// The committed versions of some keys that a backup wants.

@@ -6,6 +6,7 @@
 //! - Any type: [`text_input`], [`text_output`], [`binary`], [`order`], [`hashing`], [`typmod`],
 //!   [`stored_size`], [`to_json`], [`from_json`]. `byte_forms` dispatches for the types other than
 //!   bytea that are represented as bytes.
+//! - Declarations: [`modified_types`].
 //! - Containers: [`mod@array`] and `array_text`, [`range`], [`range_text`] and [`multirange`],
 //!   [`record_text`].
 
@@ -15,6 +16,7 @@ pub mod binary;
 mod byte_forms;
 pub mod from_json;
 pub mod hashing;
+pub mod modified_types;
 pub mod multirange;
 pub mod order;
 pub mod range;

@@ -53,6 +53,9 @@ impl Core {
                     .await
                     .map(MaintenanceReply::Sample)
             }
+            MaintenanceRequest::LogExtent => {
+                Ok(MaintenanceReply::LogExtent(self.engine.log_start().0..self.engine.log_end().0))
+            }
             MaintenanceRequest::TakeScanned => Ok(MaintenanceReply::Scanned(
                 std::mem::take(&mut *self.activity.scanned.lock()).into_iter().collect(),
             )),

@@ -194,7 +194,6 @@ fn target(
         let bare = split_name(name).map(|(_, name)| name).unwrap_or_default();
         Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" is not {what}"))
     };
-    let relation = found(context, name)?;
     match kind {
         CommentObject::Schema => {
             let name = split_name(name)?.1;
@@ -212,7 +211,7 @@ fn target(
         | CommentObject::MaterializedView
         | CommentObject::Sequence
         | CommentObject::Index => {
-            let Some(oid) = relation else {
+            let Some(oid) = found(context, name)? else {
                 return built_in_objects::relation(name)
                     .map(|oid| Some((oid, 0)))
                     .ok_or_else(|| missing_relation(name));
@@ -250,9 +249,6 @@ fn target(
 }
 
 fn found(context: &DdlContext, name: &ObjectName) -> Result<Option<Oid>, Report> {
-    if name.0.len() > 2 {
-        return Ok(None);
-    }
     Ok(match context.named(name, CatalogState::relation_named)? {
         Some(oid) => Some(oid),
         None => key_constraint(context, name)?.map(|(_, oid)| oid),

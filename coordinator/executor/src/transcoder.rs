@@ -98,6 +98,7 @@ impl Conversion<'_> {
             | Scalar::Varchar
             | Scalar::Bpchar
             | Scalar::Citext
+            | Scalar::Cstring
             | Scalar::Name
             | Scalar::Unknown
             | Scalar::Enum(_)

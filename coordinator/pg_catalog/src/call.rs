@@ -7,12 +7,14 @@
 mod definitions;
 mod descriptions;
 mod identities;
+mod monitoring;
 mod partitions;
 mod privileges;
 mod sequences;
 mod server;
 mod size;
 mod transactions;
+mod updatability;
 
 use std::sync::Arc;
 
@@ -25,7 +27,6 @@ use common::types::SqlType;
 use schema::built_in::objects::{self, ListedIndex};
 use schema::built_in::pg_type;
 use schema::privileges::row_security;
-use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
 use crate::{definition_text, partition_constraint, roles, rows};
@@ -105,7 +106,7 @@ fn cursor_row(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Resul
 }
 
 fn format_type(system: &SystemContext, oid: Oid) -> Option<String> {
-    system.user_type_name(oid).or_else(|| pg_type::by_oid(oid).map(|ty| quote_ident(ty.name)))
+    system.user_type_name(oid).or_else(|| pg_type::sql_name(oid))
 }
 
 fn type_names(system: &SystemContext, types: &Datum) -> Datum {
@@ -163,7 +164,7 @@ fn other_object(
         "current_query" => Ok(text(system.query())),
         // Statistics are read when they are asked for.
         "pg_stat_clear_snapshot" => Ok(Datum::Null),
-        _ => return None,
+        _ => return monitoring::call(system, name, args),
     })
 }
 
@@ -184,13 +185,9 @@ fn relation_property(
         "pg_relation_is_publishable" => {
             Ok(exists(system, args)?.map_or(Datum::Null, |_| Datum::Bool(false)))
         }
-        // Bit 3: INSERT, bit 2: UPDATE, bit 4: DELETE.
-        "pg_relation_is_updatable" => {
-            Ok(Datum::Int4(if system.catalog.table(Oid(args.oid(0)?)).is_some() { 28 } else { 0 }))
-        }
-        "pg_column_is_updatable" => {
-            Ok(Datum::Bool(system.catalog.table(Oid(args.oid(0)?)).is_some()))
-        }
+        "pg_relation_is_updatable" => updatability::of_relation(system, args),
+        "pg_column_is_updatable" => updatability::of_column(system, args),
+        "_pg_index_position" => index_position(system, args),
         "pg_tablespace_location" => Ok(Datum::Text(String::new())),
         "pg_index_column_has_property" => index_column_property(system, args),
         "pg_index_has_property" => index_property(system, args),
@@ -309,7 +306,7 @@ fn comment(system: &SystemContext, object: u32, column: i32) -> Datum {
 }
 
 fn type_name(system: &SystemContext, oid: Oid) -> String {
-    let own = || SqlType::from_oid(oid).map(SqlType::display_name);
+    let own = || SqlType::from_oid(oid).map(SqlType::plain_name).or_else(|| pg_type::sql_name(oid));
     system.user_type_name(oid).or_else(own).unwrap_or_else(|| "???".to_owned())
 }
 
@@ -320,6 +317,15 @@ fn filenode(system: &SystemContext, oid: Oid) -> Result<Datum, Report> {
         .map(|t| t.storage)
         .or_else(|| system.catalog.index(oid).map(|i| i.storage));
     Ok(storage.map_or(Datum::Null, |storage| Datum::Oid(storage.0)))
+}
+
+/// Where a column of the table is in an index, counted from 1.
+fn index_position(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
+    let index = index(system, args.oid(0)?);
+    let keys = index.map(|index| rows::pg_catalog::relations::index_keys(&index).0);
+    let Some(Datum::Array(keys)) = keys else { return Ok(Datum::Null) };
+    let found = keys.iter().zip(1..).find(|(key, _)| *key == args.value(1));
+    Ok(found.map_or(Datum::Null, |(_, position)| Datum::Int4(position)))
 }
 
 fn index_column_property(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {

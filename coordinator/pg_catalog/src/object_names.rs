@@ -49,14 +49,7 @@ impl ObjectNames for SystemContext {
             Scalar::Regclass => self.relation_name(oid),
             Scalar::Regnamespace => objects::schema_name(&self.catalog, oid).map(quote_ident),
             Scalar::Regrole => roles::role_name(&self.catalog, oid).map(|name| quote_ident(&name)),
-            Scalar::Regtype => self.user_type_name(oid).or_else(|| {
-                let element = pg_type::by_oid(oid)
-                    .filter(|ty| ty.category == "A")
-                    .and_then(|ty| pg_type::pseudo_type_name(ty.element));
-                element
-                    .map(|name| format!("{name}[]"))
-                    .or_else(|| pg_type::pseudo_type_name(oid).map(quote_ident))
-            }),
+            Scalar::Regtype => self.user_type_name(oid).or_else(|| pg_type::sql_name(oid)),
             Scalar::Regproc => match self.catalog.routine(oid) {
                 Some(routine) => self.routine_name(routine),
                 None => functions::name(oid).map(str::to_owned),

@@ -11,7 +11,7 @@ use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use async_trait::async_trait;
 use binder::schema::TABLE_OID;
-use common::array::{Array, Dimension};
+use common::array::Array;
 use common::columns::array_from;
 use common::datum::Datum;
 use common::error::SqlError;
@@ -132,9 +132,7 @@ pub(super) fn source(schema: &str, name: &str) -> RowSource {
 /// A list as the value of an `int2vector` or `oidvector`: its subscripts count from 0.
 fn vector(list: &Datum) -> Datum {
     let Datum::Array(list) = list else { return list.clone() };
-    let length = i32::try_from(list.len()).unwrap_or(i32::MAX);
-    let shape = vec![Dimension { length, lower: 0 }];
-    Array::new(shape, list.to_vec()).map_or(Datum::Null, Datum::Array)
+    Datum::Array(Array::vector(list.to_vec()))
 }
 
 /// Rows as columns.

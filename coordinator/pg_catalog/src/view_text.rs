@@ -1,4 +1,4 @@
-//! The query of a view as SQL text: what `pg_get_viewdef` answers.
+//! The query of a view as text: SQL for `pg_get_viewdef`, and a node tree for `pg_rewrite`.
 
 use std::sync::Arc;
 
@@ -28,6 +28,34 @@ pub(super) fn definition(
 pub(super) fn of_view(system: &SystemContext, view: &View, pretty: bool) -> String {
     let columns: Vec<String> = view.columns.iter().map(|(name, _)| name.clone()).collect();
     definition(system, &view.query, &columns, pretty)
+}
+
+/// The query in the notation of `pg_node_tree`. It has only the target list, which tells programs
+/// where each column comes from.
+pub(super) fn node_tree(system: &SystemContext, query: &ViewQuery, columns: &[String]) -> String {
+    let deparser =
+        Deparser { view: system.schema_view(), settings: &system.settings, pretty: false };
+    let origins = deparser.column_origins(&Arc::new(schema_view::query_info(query)));
+    let entry = |(at, name): (usize, &String)| {
+        let origin = origins.get(at).copied().flatten();
+        let (table, attnum) = origin.map_or((0, 0), |(table, attnum)| (table.0, attnum));
+        format!(
+            "{{TARGETENTRY :resno {} :resname {} :resorigtbl {table} :resorigcol {attnum} \
+             :resjunk false}}",
+            at + 1,
+            node_token(name)
+        )
+    };
+    let entries: Vec<String> = columns.iter().enumerate().map(entry).collect();
+    let list =
+        if entries.is_empty() { "<>".to_owned() } else { format!("({})", entries.join(" ")) };
+    format!("({{QUERY :commandType 1 :targetList {list} :onConflict <>}})")
+}
+
+/// A name in a node tree, with a backslash before each character that would end it.
+fn node_token(name: &str) -> String {
+    let escape = |c: char| (c.is_ascii_whitespace() || "(){}\\".contains(c)).then_some('\\');
+    name.chars().flat_map(|c| escape(c).into_iter().chain([c])).collect()
 }
 
 /// The names of a materialized view's columns.

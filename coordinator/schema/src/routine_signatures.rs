@@ -47,7 +47,10 @@ fn with_changed(
         signature: operator_signature(operator, schema_name(operator.schema)),
         function: operator.function.as_ref().and_then(|function| callee(function.oid)),
     });
-    let casts = state.casts().filter_map(|cast| {
+    // A cast of a domain is only listed in pg_cast: its values are cast as those of its base type.
+    let casts =
+        state.casts().filter(|cast| cast.from.alias_oid().or(cast.to.alias_oid()).is_none());
+    let casts = casts.filter_map(|cast| {
         let method = match cast.method {
             CastMethod::Relabel => Method::Relabel,
             CastMethod::ThroughText => Method::ThroughText,

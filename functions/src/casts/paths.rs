@@ -25,6 +25,9 @@ use Path::{Catalog, Relabel, Settings, Value, Widen};
 /// The weakest context in which the cast is allowed, and its path; `None` where there is no such
 /// cast.
 pub(crate) fn find(from: SqlType, to: SqlType) -> Option<(CastContext, Path)> {
+    if from.is_array && to.is_vector() {
+        return (from == to).then_some((Implicit, Relabel));
+    }
     if from.is_array && to.is_array {
         return match find(from.element(), to.element())? {
             (context, Relabel) => Some((context, Relabel)),
@@ -151,7 +154,7 @@ pub(crate) fn is_text(ty: SqlType) -> bool {
 }
 
 fn texts(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
-    use Scalar::{Bpchar, Char, Citext, Int4, Name, Text, Varchar};
+    use Scalar::{Bpchar, Char, Citext, Cstring, Int4, Name, Text, Varchar};
     Some(match (from, to) {
         // Not a relabelling: a bare column in a comparison is taken to compare as its keys do.
         (Citext, Text | Varchar) => (Implicit, Value),
@@ -159,6 +162,8 @@ fn texts(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
         (Text, Varchar | Bpchar) | (Varchar, Text | Bpchar) | (Name, Text) => (Implicit, Relabel),
         (Bpchar, Text | Varchar | Name) | (Text | Varchar, Name) => (Implicit, Value),
         (Name, Varchar | Bpchar) => (Assignment, Relabel),
+        (Text | Varchar | Name, Cstring) => (Explicit, Relabel),
+        (Cstring, Text | Varchar) => (Assignment, Relabel),
         (Char, Text) => (Implicit, Relabel),
         (Char, Varchar | Bpchar) => (Assignment, Relabel),
         (Text, Char) => (Assignment, Value),

@@ -80,6 +80,7 @@ pub fn check_equality(ty: SqlType) -> Result<()> {
 fn is_unordered(scalar: Scalar) -> bool {
     use Scalar::{Geometry, Json, Jsonpath, Lquery, Ltxtquery, Snapshot, TxidSnapshot, Void};
     match scalar {
+        Scalar::Cstring => true,
         Scalar::Array(of) => is_unordered(of.definition().base.scalar),
         Scalar::Row(of) if !of.definition().is_anonymous() => {
             of.definition().visible().any(|(_, column)| is_unordered(column.ty.scalar))

@@ -65,6 +65,7 @@ pub fn array_constructor(cx: &ExprContext<'_>, elements: Vec<TypedExpr>) -> Resu
         }));
     }
     let element = common_type(cx, &elements, "ARRAY")?;
+    let element = if element.is_vector() { SqlType::array_of(element.element()) } else { element };
     let (ty, key) = if element.is_array && !element.is_domain_over_arrays() {
         (element, "array_of_arrays(variadic any) any")
     } else {

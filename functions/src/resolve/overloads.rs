@@ -5,6 +5,7 @@
 //! strings, or for the type category that all candidates agree on, or for the type of the arguments
 //! that are decided.
 
+use common::datum::Datum;
 use common::types::{Scalar, SqlType};
 
 use crate::casts::paths;
@@ -13,6 +14,7 @@ use crate::context::{CastContext, ExprContext};
 use crate::definition::{ArgType, Body, Build, Definition};
 use crate::error::Result;
 use crate::library::text_search;
+use crate::literals::constant;
 use crate::resolve::coercion::{coerce, leave_open};
 use crate::resolve::polymorphic_types::Polymorphs;
 use crate::typed_expr::TypedExpr;
@@ -340,7 +342,15 @@ pub(crate) fn cast_arguments(
     let inputs: Vec<SqlType> = args.iter().map(|a| a.ty).collect();
     let signature = Signature::of(candidate, &inputs)?;
     let mut cast = Vec::with_capacity(args.len());
+    let vector = inputs.iter().find(|ty| ty.is_vector());
+    let vector = vector.filter(|_| candidate.args == [ArgType::AnyArray; 2]);
     for (arg, target) in args.into_iter().zip(signature.args) {
+        let arg = match vector {
+            Some(vector) if arg.is_unknown() && !is_array_literal(&arg) => {
+                coerce(cx, arg, *vector, CastContext::Implicit)?
+            }
+            _ => arg,
+        };
         let Some(target) = target else {
             cast.push(leave_open(cx, arg)?);
             continue;
@@ -358,6 +368,11 @@ pub(crate) fn cast_arguments(
         });
     }
     Ok((cast, signature.result))
+}
+
+/// Whether a literal has the text form of an array, which a vector is compared with too.
+fn is_array_literal(arg: &TypedExpr) -> bool {
+    matches!(constant(&arg.expr, arg.ty), Some(Datum::Text(text)) if text.contains('{'))
 }
 
 /// Casts the arguments to the candidate's types and makes the call.

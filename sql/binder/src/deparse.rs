@@ -47,6 +47,7 @@ use types::text::quoting::quote_ident;
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
+use crate::context::relation::Output;
 use crate::context::scope::{Scope, ScopeTable};
 use crate::error::Result;
 use crate::schema::{CatalogView, ViewInfo};
@@ -101,9 +102,18 @@ impl Deparser<'_> {
         })
     }
 
-    /// The types of a query's columns; `None` when it is refused. Unless `is_stored`, its names
-    /// mean what they mean to the reader.
+    /// For each column of a view, the relation and column that it shows unchanged, if any.
+    pub fn column_origins(&self, view: &Arc<ViewInfo>) -> Vec<Option<(Oid, i16)>> {
+        self.columns(view, true).into_iter().flatten().map(|column| column.origin).collect()
+    }
+
     fn column_types(&self, view: &Arc<ViewInfo>, is_stored: bool) -> Option<Vec<Oid>> {
+        Some(self.columns(view, is_stored)?.iter().map(|column| column.value.ty.oid()).collect())
+    }
+
+    /// A query's columns; `None` when it is refused. Unless `is_stored`, its names mean what they
+    /// mean to the reader.
+    fn columns(&self, view: &Arc<ViewInfo>, is_stored: bool) -> Option<Vec<Output>> {
         let query = crate::view::query_of(view).ok()?;
         let parameters = ParameterTypes::default();
         let binder = Binder::new(self.view, self.settings, &parameters, "");
@@ -111,7 +121,7 @@ impl Deparser<'_> {
         let bind =
             || binder.query(&query, None, None).and_then(|relation| binder.settled(relation));
         let relation = if is_stored { binder.in_definition(bind) } else { bind() };
-        Some(relation.ok()?.columns.iter().map(|column| column.value.ty.oid()).collect())
+        Some(relation.ok()?.columns)
     }
 
     /// What `write` gives with implicit casts; without them where only that passes the check.

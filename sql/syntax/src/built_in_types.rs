@@ -8,14 +8,7 @@ use common::user_types::extensions::Extension;
 use sqlparser::ast::{
     CharacterLength, DataType, ExactNumberInfo, GeometricTypeKind, ObjectName, TimezoneInfo,
 };
-
-/// The greatest precision and scale of numeric, and the longest varchar.
-const NUMERIC_PRECISION_MAX: u64 = 1_000;
-
-const CHARACTERS_MAX: u64 = 10_485_760;
-
-/// The most bits of a bit string.
-const BITS_MAX: i32 = 83_886_080;
+use types::value::modified_types::{self, bit_string, invalid_modifier, seconds};
 
 /// The type of a name that is not an array.
 pub fn built_in(name: &DataType) -> Result<SqlType, Report> {
@@ -118,8 +111,7 @@ pub fn interval(
 /// The error for a name that means no type.
 pub fn unknown(name: &str) -> Report {
     /// Types that PostgreSQL has.
-    const MISSING: [&str; 6] =
-        ["int2vector", "oidvector", "xml", "aclitem", "refcursor", "cstring"];
+    const MISSING: [&str; 3] = ["xml", "aclitem", "refcursor"];
     if MISSING.contains(&name) {
         return Report::unsupported(format!("the type {name}"));
     }
@@ -144,6 +136,9 @@ pub fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, Report
     if let Some(element) = last.strip_prefix('_').filter(|element| scalar(element).is_some()) {
         return custom(&sqlparser::ast::Ident::new(element).into(), modifiers)
             .map(SqlType::array_of);
+    }
+    if let Some(vector) = SqlType::vector_named(last) {
+        return if modifiers.is_empty() { Ok(vector) } else { Err(no_modifier(last)) };
     }
     let ty = scalar(last);
     let modifier = modifiers.first().and_then(|m| m.parse::<u64>().ok());
@@ -178,11 +173,6 @@ fn no_modifier(name: &str) -> Report {
     Report::new(SqlState::SYNTAX_ERROR, format!("type modifier is not allowed for type \"{name}\""))
 }
 
-fn invalid_modifier(type_name: &str, message: impl Into<String>) -> Report {
-    Report::new(SqlState::INVALID_PARAMETER_VALUE, message)
-        .with_kind(ErrorKind::InvalidTypeModifier { type_name: type_name.to_owned() })
-}
-
 fn float(info: &ExactNumberInfo) -> Result<SqlType, Report> {
     match info {
         ExactNumberInfo::None => Ok(Scalar::Float8.into()),
@@ -201,19 +191,7 @@ fn numeric(info: &ExactNumberInfo) -> Result<SqlType, Report> {
         ExactNumberInfo::Precision(p) => (p, 0),
         ExactNumberInfo::PrecisionAndScale(p, s) => (p, s),
     };
-    if precision == 0 || precision > NUMERIC_PRECISION_MAX {
-        let message =
-            format!("NUMERIC precision {precision} must be between 1 and {NUMERIC_PRECISION_MAX}");
-        return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
-    }
-    if scale.unsigned_abs() > NUMERIC_PRECISION_MAX {
-        let message = format!("NUMERIC scale {scale} must be between -1000 and 1000");
-        return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
-    }
-    Ok(SqlType::numeric(
-        u16::try_from(precision).unwrap_or(u16::MAX),
-        i16::try_from(scale).unwrap_or(0),
-    ))
+    modified_types::numeric(precision, scale)
 }
 
 fn characters(
@@ -229,39 +207,5 @@ fn characters(
         }
         Some(CharacterLength::IntegerLength { length, .. }) => *length,
     };
-    if length == 0 {
-        return Err(invalid_modifier(name, format!("length for type {name} must be at least 1")));
-    }
-    if length > CHARACTERS_MAX {
-        return Err(invalid_modifier(
-            name,
-            format!("length for type {name} cannot exceed {CHARACTERS_MAX}"),
-        ));
-    }
-    Ok(SqlType::with_typmod(scalar, i32::try_from(length).unwrap_or(i32::MAX - 4) + 4))
-}
-
-fn bit_string(scalar: Scalar, length: Option<u64>) -> Result<SqlType, Report> {
-    let name = if scalar == Scalar::Bit { "bit" } else { "varbit" };
-    match length {
-        None => Ok(scalar.into()),
-        Some(0) => {
-            Err(invalid_modifier(name, format!("length for type {name} must be at least 1")))
-        }
-        Some(length) => match i32::try_from(length).ok().filter(|n| *n <= BITS_MAX) {
-            Some(length) => Ok(SqlType::with_typmod(scalar, length)),
-            None => Err(invalid_modifier(
-                name,
-                format!("length for type {name} cannot exceed {BITS_MAX}"),
-            )),
-        },
-    }
-}
-
-fn seconds(scalar: Scalar, precision: Option<u64>) -> Result<SqlType, Report> {
-    // A higher precision is lowered to six digits, as PostgreSQL does with a warning.
-    match precision {
-        None => Ok(scalar.into()),
-        Some(digits) => Ok(SqlType::with_typmod(scalar, i32::try_from(digits.min(6)).unwrap_or(6))),
-    }
+    modified_types::characters(scalar, length, name)
 }

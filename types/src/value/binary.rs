@@ -254,9 +254,12 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
         }
         Scalar::Jsonpath => Datum::Text(read_jsonpath(input)?),
         Scalar::Name => Datum::Text(text_input::truncate_name(read_text(input.all())?).to_owned()),
-        Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Citext | Scalar::Unknown => {
-            Datum::Text(read_text(input.all())?.to_owned())
-        }
+        Scalar::Text
+        | Scalar::Varchar
+        | Scalar::Bpchar
+        | Scalar::Citext
+        | Scalar::Cstring
+        | Scalar::Unknown => Datum::Text(read_text(input.all())?.to_owned()),
         Scalar::Timetz => Datum::Bytea(
             TimeTz::from_binary(input.i64()?, input.i32()?)?.to_bytes().to_vec().into(),
         ),
@@ -424,6 +427,10 @@ fn read_array(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> {
         }
         let length = usize::try_from(length).map_err(|_| insufficient())?;
         out.push(parse(input.slice(length)?, ty.element().without_typmod())?);
+    }
+    let is_list = matches!(shape[..], [] | [Dimension { lower: 0, .. }]);
+    if ty.is_vector() && (!is_list || out.iter().any(Datum::is_null)) {
+        return Err(incorrect(&format!("invalid {ty} data")));
     }
     array::build(shape, out).map(Datum::Array)
 }

@@ -1,6 +1,7 @@
 //! Reading values from text: literals, parameters in text format, fields of COPY.
 
 use bytes::Bytes;
+use common::array::Array;
 use common::datum::Datum;
 use common::enums::EnumType;
 use common::sqlstate::SqlState;
@@ -27,6 +28,11 @@ const NAME_BYTES_MAX: usize = 63;
 /// does.
 pub fn parse(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Datum, ValueError> {
     interrupt::tick();
+    if ty.is_vector() {
+        let elements =
+            text.split_ascii_whitespace().map(|word| parse(word, ty.element(), settings));
+        return Ok(Datum::Array(Array::vector(elements.collect::<Result<_, _>>()?)));
+    }
     if ty.is_array {
         return crate::value::array_text::parse(text, ty, settings);
     }
@@ -46,9 +52,12 @@ fn parse_scalar(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Da
         Scalar::Float4 => Datum::Float4(parse_float4(text)?),
         Scalar::Float8 => Datum::Float8(parse_float8(text)?),
         Scalar::Numeric => Datum::Numeric(parse_numeric(text)?),
-        Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Citext | Scalar::Unknown => {
-            Datum::Text(text.to_owned())
-        }
+        Scalar::Text
+        | Scalar::Varchar
+        | Scalar::Bpchar
+        | Scalar::Citext
+        | Scalar::Cstring
+        | Scalar::Unknown => Datum::Text(text.to_owned()),
         Scalar::Name => Datum::Text(truncate_name(text).to_owned()),
         Scalar::Char => Datum::Text(parse_char(text)),
         Scalar::Bytea => Datum::Bytea(parse_bytea(text)?),

@@ -385,7 +385,8 @@ pub(crate) fn dropped_with(context: &DdlContext, ty: &UserType) -> Vec<Change> {
 
 /// What drops the casts from and to a type.
 pub(crate) fn casts_of_type(context: &DdlContext, ty: Oid) -> impl Iterator<Item = Change> {
-    let is_of =
-        move |cast: &&Arc<Cast>| [cast.from, cast.to].iter().any(|side| side.element().oid() == ty);
+    let is_of = move |cast: &&Arc<Cast>| {
+        [cast.from, cast.to].iter().any(|side| side.oid() == ty || side.element().oid() == ty)
+    };
     context.state.casts().filter(is_of).map(|cast| Change::DropCast(cast.oid))
 }

@@ -52,6 +52,9 @@ pub(crate) fn routine_type(context: &DdlContext, ty: &DataType) -> Result<Routin
         "refcursor" => Scalar::Text.into(),
         _ => sql_type(ty, &context.settings).map_err(|error| error.report())?,
     };
+    if ty.scalar == Scalar::Cstring {
+        return Err(Report::unsupported(format!("the type {ty} in a signature")));
+    }
     Ok(RoutineType::Value(ty.without_typmod()))
 }
 
@@ -71,6 +74,7 @@ pub(crate) fn find_routine(
     kind: RoutineWord,
     wanted: &RoutineName,
 ) -> Result<Arc<Routine>, Report> {
+    context.refuse_other_database(&wanted.name)?;
     let (schema, name) = split_name(&wanted.name)?;
     let word = match kind {
         RoutineWord::Function => "function",

@@ -16,6 +16,7 @@ use crate::lookup::descriptions::plain_name;
 impl DdlContext {
     /// A type that a user made.
     pub(crate) fn user_type(&self, name: &ObjectName) -> Result<Option<Arc<UserType>>, Report> {
+        self.refuse_other_database(name)?;
         let (schema, name) = split_name(name)?;
         let types = self.state.user_types();
         Ok(match schema {

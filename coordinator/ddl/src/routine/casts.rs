@@ -45,14 +45,15 @@ pub(super) async fn changes(
                 let message = "must be superuser to create a cast WITHOUT FUNCTION";
                 return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
             }
-            if let Some(ignored) = domain_among(context, types) {
+            if let Some(ignored) = domain_among(from, to) {
                 let message =
                     format!("cast will be ignored because the {ignored} data type is a domain");
                 session.notices.push(Report::new(SqlState::WARNING, message));
                 if *method == CastMethodSyntax::WithoutFunction {
                     return Err(wrong("domain data types must not be marked binary-compatible"));
                 }
-                return Ok(Vec::new());
+                // A node of an earlier release would apply it to the base type.
+                context.state.require_protocol(6, "a cast of a domain")?;
             }
             let method = self::method(context, method, from, to)?;
             let names = format!(
@@ -122,11 +123,8 @@ fn value_type(context: &DdlContext, ty: &DataType, which: &str) -> Result<SqlTyp
     }
 }
 
-fn domain_among(context: &DdlContext, types: &CastTypes) -> Option<&'static str> {
-    let is_domain = |ty: &DataType| {
-        named_type(ty, &context.settings).is_ok_and(|named| named.domain_oid().is_some())
-    };
-    if is_domain(&types.from) { Some("source") } else { is_domain(&types.to).then_some("target") }
+fn domain_among(from: SqlType, to: SqlType) -> Option<&'static str> {
+    from.alias_oid().map(|_| "source").or(to.alias_oid().map(|_| "target"))
 }
 
 /// 42501 unless the current role owns one of the types: whoever uses the other would run what the
@@ -157,7 +155,11 @@ fn must_own_one(
 }
 
 fn cast_between(context: &DdlContext, from: SqlType, to: SqlType) -> Option<Arc<Cast>> {
-    context.state.casts().find(|cast| (cast.from, cast.to) == (from, to)).cloned()
+    context
+        .state
+        .casts()
+        .find(|cast| (cast.from.oid(), cast.to.oid()) == (from.oid(), to.oid()))
+        .cloned()
 }
 
 fn existing(context: &DdlContext, types: &CastTypes) -> Result<Arc<Cast>, Report> {
@@ -232,6 +234,7 @@ fn check(function: &Callee, from: SqlType, to: SqlType) -> Result<(), Report> {
         (RoutineType::Value(from), RoutineType::Value(to)) => is_coercible(*from, *to),
         _ => false,
     };
+    let is_same = from.oid() == to.oid();
     let (from, to) = (RoutineType::Value(from), RoutineType::Value(to));
     if function.types.is_empty() || function.types.len() > 3 {
         return Err(wrong("cast function must take one to three arguments"));
@@ -256,7 +259,7 @@ fn check(function: &Callee, from: SqlType, to: SqlType) -> Result<(), Report> {
     if function.returns_set {
         return Err(wrong("cast function must not return a set"));
     }
-    if from == to && function.types.len() < 2 {
+    if is_same && function.types.len() < 2 {
         return Err(wrong("source data type and target data type are the same"));
     }
     Ok(())

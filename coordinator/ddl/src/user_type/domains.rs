@@ -134,7 +134,12 @@ fn base_type(name: &DataType, context: &DdlContext) -> Result<NamedType, Report>
         false => Some(named_type(name, &context.settings).map_err(|e| e.report())?),
     };
     named
-        .filter(|named| !matches!(named.ty.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown))
+        .filter(|named| {
+            !matches!(
+                named.ty.scalar,
+                Scalar::Record | Scalar::Cstring | Scalar::Void | Scalar::Unknown
+            )
+        })
         .ok_or_else(|| {
             Report::new(
                 SqlState::DATATYPE_MISMATCH,

@@ -185,7 +185,7 @@ fn subtype(
 
 /// A subtype must be a concrete type with an ordering.
 fn check_subtype(subtype: SqlType) -> Result<(), Report> {
-    if matches!(subtype.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown) {
+    if matches!(subtype.scalar, Scalar::Record | Scalar::Cstring | Scalar::Void | Scalar::Unknown) {
         return Err(Report::new(
             SqlState::DATATYPE_MISMATCH,
             format!("range subtype cannot be {}", subtype.plain_name()),

@@ -15,6 +15,14 @@ const SESSIONS: i64 = 4_096;
 /// The transactions that made the system's own tables.
 const FIRST_NORMAL: i64 = 3;
 
+impl SystemContext {
+    /// The number of the running transaction.
+    pub(crate) fn current_transaction(&self) -> i64 {
+        self.settings.transaction_micros.saturating_mul(SESSIONS)
+            + i64::from(self.settings.backend_pid).rem_euclid(SESSIONS)
+    }
+}
+
 /// Answers `pg_current_xact_id`, `pg_xact_status` and their like; `None` for other names.
 pub(super) fn call(
     system: &SystemContext,
@@ -22,8 +30,7 @@ pub(super) fn call(
     args: &[Datum],
 ) -> Option<Result<Datum, Report>> {
     let began = system.settings.transaction_micros;
-    let current = began.saturating_mul(SESSIONS)
-        + i64::from(system.settings.backend_pid).rem_euclid(SESSIONS);
+    let current = system.current_transaction();
     let long = |number: i64| Datum::Bytea(number.to_be_bytes().to_vec().into());
     let has_number = || system.has_written || system.numbers.rolled_back(began).is_some();
     Some(Ok(match name {

@@ -42,6 +42,7 @@ pub fn language_named(name: &str) -> Option<Oid> {
 /// The oid of a type that the server is born with.
 pub fn own_type_named(name: &str) -> Option<Oid> {
     let name = name.to_ascii_lowercase();
+    let name = name.strip_suffix("[]").map(|element| format!("_{element}")).unwrap_or(name);
     pg_type::all().iter().find(|ty| ty.name == name && ty.extension().is_none()).map(|ty| ty.oid)
 }
 

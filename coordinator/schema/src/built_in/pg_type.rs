@@ -7,6 +7,7 @@ use catalog::objects::routines::RoutineType;
 use common::ids::Oid;
 use common::types::SqlType;
 use common::user_types::extensions::Extension;
+use types::text::quoting::quote_ident;
 
 /// PostgreSQL's row of a type; the numbers of functions are their oids.
 pub struct PgType {
@@ -78,6 +79,15 @@ fn read(line: &'static str) -> PgType {
 /// The name of a type that no value has.
 pub fn pseudo_type_name(oid: Oid) -> Option<&'static str> {
     by_oid(oid).map(|ty| ty.name)
+}
+
+/// The same as SQL writes it: `"any"`, `xml[]`.
+pub fn sql_name(oid: Oid) -> Option<String> {
+    let ty = by_oid(oid)?;
+    Some(match by_oid(ty.element).filter(|element| element.array == oid) {
+        Some(element) => format!("{}[]", quote_ident(element.name)),
+        None => quote_ident(ty.name),
+    })
 }
 
 /// The oid of a type in a signature.

@@ -47,8 +47,45 @@ const OBJECT: &[Given] =
     &[Given::One(Scalar::Oid), Given::One(Scalar::Oid), Given::One(Scalar::Int4)];
 const NAMES: &[Given] =
     &[Given::One(Scalar::Text), Given::Array(Scalar::Text), Given::Array(Scalar::Text)];
+const FILES: &[(&str, Given)] = &[
+    ("name", Given::One(Scalar::Text)),
+    ("size", Given::One(Scalar::Int8)),
+    ("modification", Given::One(Scalar::Timestamptz)),
+];
 
-const RECORDS: [CatalogRecord; 11] = [
+const RECORDS: [CatalogRecord; 14] = [
+    CatalogRecord { name: "pg_ls_waldir", arguments: &[], columns: FILES, is_set: true },
+    CatalogRecord { name: "pg_ls_archive_statusdir", arguments: &[], columns: FILES, is_set: true },
+    CatalogRecord {
+        name: "pg_stat_get_progress_info",
+        arguments: &[Given::One(Scalar::Text)],
+        columns: &[
+            ("pid", Given::One(Scalar::Int4)),
+            ("datid", Given::One(Scalar::Oid)),
+            ("relid", Given::One(Scalar::Oid)),
+            ("param1", Given::One(Scalar::Int8)),
+            ("param2", Given::One(Scalar::Int8)),
+            ("param3", Given::One(Scalar::Int8)),
+            ("param4", Given::One(Scalar::Int8)),
+            ("param5", Given::One(Scalar::Int8)),
+            ("param6", Given::One(Scalar::Int8)),
+            ("param7", Given::One(Scalar::Int8)),
+            ("param8", Given::One(Scalar::Int8)),
+            ("param9", Given::One(Scalar::Int8)),
+            ("param10", Given::One(Scalar::Int8)),
+            ("param11", Given::One(Scalar::Int8)),
+            ("param12", Given::One(Scalar::Int8)),
+            ("param13", Given::One(Scalar::Int8)),
+            ("param14", Given::One(Scalar::Int8)),
+            ("param15", Given::One(Scalar::Int8)),
+            ("param16", Given::One(Scalar::Int8)),
+            ("param17", Given::One(Scalar::Int8)),
+            ("param18", Given::One(Scalar::Int8)),
+            ("param19", Given::One(Scalar::Int8)),
+            ("param20", Given::One(Scalar::Int8)),
+        ],
+        is_set: true,
+    },
     CatalogRecord {
         name: "pg_last_committed_xact",
         arguments: &[],
@@ -191,6 +228,9 @@ const ROWS: [ArrowTypeFn; RECORDS.len()] = [
     rows_of::<8>,
     rows_of::<9>,
     rows_of::<10>,
+    rows_of::<11>,
+    rows_of::<12>,
+    rows_of::<13>,
 ];
 
 fn rows_of<const AT: usize>(_: &[DataType]) -> DataType {

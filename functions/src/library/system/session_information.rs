@@ -253,6 +253,7 @@ fn format_type(args: &Args<'_>) -> Result<Datum, ValueError> {
     if let Some(ty) = SqlType::from_oid(Oid(oid)).filter(is_own) {
         return text(match (ty.scalar, modifier) {
             (_, None) => ty.plain_name(),
+            _ if ty.is_vector() => ty.plain_name(),
             (scalar, Some(modifier @ 0..)) if shows_any_modifier(scalar) => {
                 format!(
                     "{}({modifier}){}",
@@ -260,7 +261,9 @@ fn format_type(args: &Args<'_>) -> Result<Datum, ValueError> {
                     if ty.is_array { "[]" } else { "" }
                 )
             }
-            (_, modifier) => SqlType { typmod: modifier.unwrap_or(-1), ..ty }.display_name(),
+            (_, modifier) => {
+                SqlType { typmod: modifier.unwrap_or(-1).max(-1), ..ty }.display_name()
+            }
         });
     }
     // Types of rows and others that values cannot have are the catalog's.

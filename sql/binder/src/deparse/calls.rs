@@ -184,6 +184,7 @@ impl Writer<'_, '_> {
                 name.to_ascii_uppercase()
             }
             _ if name.starts_with("partita.") => name.to_owned(),
+            _ if name.starts_with("_pg_") => format!("information_schema.{name}"),
             _ => self.extension_name(extensions_needed(name), quote_ident(name)),
         };
         let text = format!(

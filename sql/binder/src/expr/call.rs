@@ -46,6 +46,9 @@ fn variadic(arg: &FunctionArg) -> Option<&Tree> {
 /// `partita` keep it.
 pub(crate) fn function_name(name: &ObjectName, settings: &SessionSettings) -> Result<String> {
     let mut parts = syntax::ident::name_parts(name)?;
+    if parts.len() == 3 && *parts[0] == *settings.database {
+        parts.remove(0);
+    }
     match (parts.len(), parts.pop()) {
         (1, Some(name)) => Ok(name),
         (2, Some(name)) if parts[0] == "pg_catalog" || parts[0] == "information_schema" => Ok(name),

@@ -42,6 +42,16 @@ impl From<SqlType> for NamedType {
 /// made.
 pub fn named_type(name: &DataType, settings: &SessionSettings) -> Result<NamedType> {
     match name {
+        DataType::Custom(name, modifiers) if name.0.len() == 3 => {
+            let parts = syntax::ident::name_parts(name)?;
+            if *parts[0] != *settings.database {
+                let message =
+                    format!("cross-database references are not implemented: {}", parts.join("."));
+                return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message).into());
+            }
+            let local = ObjectName(name.0[1..].to_vec());
+            named_type(&DataType::Custom(local, modifiers.clone()), settings)
+        }
         DataType::Custom(name, modifiers) if modifiers.is_empty() => {
             let parts = syntax::ident::name_parts(name)?;
             match found(&parts, settings) {
@@ -107,6 +117,7 @@ fn found<'s>(name: &[String], settings: &'s SessionSettings) -> Option<(&'s Arc<
             Some(oid) => settings.types.by_either_oid(oid),
             None => settings.types.found_or_array(std::slice::from_ref(schema), single),
         },
+        [database, _, _] if **database == *settings.database => found(&name[1..], settings),
         _ => None,
     }
 }
@@ -160,6 +171,9 @@ pub(crate) fn made_type(name: &ObjectName, settings: &SessionSettings) -> Option
 fn array_of(element: NamedType) -> Result<NamedType> {
     if matches!(element.ty.scalar, Scalar::Void | Scalar::Unknown) {
         return Err(unknown(&format!("{}[]", element.ty)).into());
+    }
+    if element.ty.is_vector() && element.domain.is_none() {
+        return Err(Report::unsupported(format!("the type {}[]", element.ty)).into());
     }
     let of_elements = element.domain.is_some();
     Ok(NamedType { ty: SqlType::array_of(element.ty), domain: element.domain, of_elements })

@@ -235,7 +235,10 @@ impl Binder<'_> {
                 value = column;
             }
             let arrow = crate::context::relation::arrow_type(&value, &plan)?;
-            columns.push(ScopeColumn { name, value, arrow, origin: None, merged: false });
+            let mut sides = scope.tables.iter().flat_map(|table| &table.columns);
+            let origin =
+                sides.find(|side| side.value.expr == value.expr).and_then(|side| side.origin);
+            columns.push(ScopeColumn { name, value, arrow, origin, merged: false });
         }
         if let Some(first) = scope.tables.first_mut() {
             first.joined.splice(0..0, columns);

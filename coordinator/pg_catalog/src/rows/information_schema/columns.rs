@@ -8,15 +8,13 @@ use common::collations::Collation;
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
 use common::user_types::UserType;
+use functions::resolve::dimensions;
 use schema::built_in::objects::{self, Listed, ListedColumn};
 use schema::built_in::pg_type;
 
 use super::relations::relations;
 use crate::definition_text;
 use crate::rows::{NULL, Reading, Row, text, yes_or_no};
-
-/// The maximum bytes of a text, as PostgreSQL reports it.
-const TEXT_BYTES_MAX: i32 = 1 << 30;
 
 pub(crate) fn columns(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
@@ -155,8 +153,7 @@ pub(crate) fn data_type(ty: SqlType) -> String {
         _ if ty.is_array => "ARRAY".to_owned(),
         _ if ty.alias.is_some() => "USER-DEFINED".to_owned(),
         made if made.is_made() || Extension::of_type(made).is_some() => "USER-DEFINED".to_owned(),
-        Scalar::Bpchar => "character".to_owned(),
-        _ => ty.without_typmod().display_name(),
+        _ => ty.plain_name(),
     }
 }
 
@@ -179,48 +176,6 @@ pub(crate) fn collation(reading: &Reading<'_>, ty: SqlType, of: Option<Collation
         return [reading.database(), text("pg_catalog"), text("C")];
     }
     [NULL, NULL, NULL]
-}
-
-/// Length in characters and in bytes; numeric precision, radix and scale; precision of times;
-/// fields of an interval.
-pub(crate) fn dimensions(ty: SqlType) -> [Datum; 7] {
-    let some = Datum::Int4;
-    let number = |precision: i32, radix: i32, scale: Datum| {
-        [NULL, NULL, some(precision), some(radix), scale, NULL, NULL]
-    };
-    if ty.is_array || ty.alias.is_some() {
-        return [const { NULL }; 7];
-    }
-    match ty.scalar {
-        Scalar::Text => [NULL, some(TEXT_BYTES_MAX), NULL, NULL, NULL, NULL, NULL],
-        Scalar::Varchar | Scalar::Bpchar => {
-            let length = ty.char_length().and_then(|n| i32::try_from(n).ok());
-            // Four bytes are the most that a character takes in UTF-8.
-            let bytes = length.map_or(TEXT_BYTES_MAX, |n| n.saturating_mul(4));
-            [length.map_or(NULL, some), some(bytes), NULL, NULL, NULL, NULL, NULL]
-        }
-        Scalar::Int2 => number(16, 2, some(0)),
-        Scalar::Int4 => number(32, 2, some(0)),
-        Scalar::Int8 => number(64, 2, some(0)),
-        Scalar::Float4 => number(24, 2, NULL),
-        Scalar::Float8 => number(53, 2, NULL),
-        Scalar::Numeric => match ty.numeric_precision_scale() {
-            Some((precision, scale)) => number(i32::from(precision), 10, some(i32::from(scale))),
-            None => [NULL, NULL, NULL, some(10), NULL, NULL, NULL],
-        },
-        Scalar::Date => [NULL, NULL, NULL, NULL, NULL, some(0), NULL],
-        Scalar::Time | Scalar::Timestamp | Scalar::Timestamptz => {
-            let precision = if ty.typmod < 0 { 6 } else { ty.typmod };
-            [NULL, NULL, NULL, NULL, NULL, some(precision), NULL]
-        }
-        Scalar::Interval => {
-            // The low half of the modifier is the precision; all ones for none.
-            let precision =
-                if ty.typmod < 0 || ty.typmod & 0xffff == 0xffff { 6 } else { ty.typmod & 0xffff };
-            [NULL, NULL, NULL, NULL, NULL, some(precision), NULL]
-        }
-        _ => [const { NULL }; 7],
-    }
 }
 
 /// The element types of columns that are arrays; the modifier of an element is not reported, as in

@@ -8,9 +8,10 @@ use common::datum::Datum;
 use common::ids::Oid;
 use common::types::SqlType;
 use common::user_types::{Domain, UserType};
+use functions::resolve::dimensions;
 use schema::privileges::allowed;
 
-use super::columns::{beneath_domain, collation, data_type, dimensions, udt_name, user_schema};
+use super::columns::{beneath_domain, collation, data_type, udt_name, user_schema};
 use super::relations::is_own;
 use crate::definition_text;
 use crate::rows::{NULL, Reading, Row, text, yes_or_no};

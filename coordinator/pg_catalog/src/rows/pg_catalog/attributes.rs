@@ -157,7 +157,7 @@ fn attribute(relation: Oid, name: &str, ty: SqlType, attnum: i16, shape: Attribu
         Datum::Int2(attnum),
         Datum::Int4(i32::from(ty.is_array)),
         Datum::Int4(-1), // attcacheoff
-        Datum::Int4(if ty.alias.is_some() { -1 } else { ty.typmod }),
+        Datum::Int4(ty.declared_typmod()),
         Datum::Bool(pg_type.map_or(is_enum, |f| f.by_value)),
         text(pg_type.map_or("i", |f| f.align)),
         text(pg_type.map_or(if is_enum { "p" } else { "x" }, |f| f.storage)),

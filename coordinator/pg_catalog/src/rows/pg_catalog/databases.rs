@@ -29,8 +29,9 @@ pub(crate) fn pg_database(reading: &Reading<'_>) -> Vec<Row> {
             Datum::Bool(database.is_template),
             Datum::Bool(database.allows_connections),
             Datum::Int4(database.connection_limit),
-            Datum::Oid(0), // datfrozenxid
-            Datum::Oid(0), // datminmxid
+            // Nothing wraps around, so datfrozenxid and datminmxid have the age 0.
+            Datum::Oid(reading.system.current_transaction() as u32),
+            Datum::Oid(1),
             oid(PG_DEFAULT),
             text(&database.collate),
             text(&database.ctype),

@@ -356,12 +356,16 @@ pub(crate) fn pg_views(reading: &Reading<'_>) -> Vec<Row> {
 
 /// A view's query appears as a rule that replaces its rows.
 pub(crate) fn pg_rewrite(reading: &Reading<'_>) -> Vec<Row> {
-    let materialized = reading
-        .catalog
-        .tables()
-        .filter(|table| table.materialized.is_some())
-        .map(|table| table.oid);
-    let row = |view: Oid| {
+    let views = reading.catalog.views().map(|view| {
+        let columns: Vec<String> = view.columns.iter().map(|(name, _)| name.clone()).collect();
+        (view.oid, view_text::node_tree(reading.system, &view.query, &columns))
+    });
+    let materialized = reading.catalog.tables().filter_map(|table| {
+        let query = &table.materialized.as_ref()?.query;
+        let columns = view_text::column_names(table);
+        Some((table.oid, view_text::node_tree(reading.system, query, &columns)))
+    });
+    let row = |(view, tree): (Oid, String)| {
         let of = [
             oid(objects::rule_oid(view)),
             text("_RETURN"),
@@ -370,10 +374,9 @@ pub(crate) fn pg_rewrite(reading: &Reading<'_>) -> Vec<Row> {
             text("O"),
             Datum::Bool(true),
         ];
-        // pg_get_viewdef returns the query: there is no node tree here.
-        of.into_iter().chain([text("<>"), text("<>")]).collect()
+        of.into_iter().chain([text("<>"), text(tree)]).collect()
     };
-    reading.catalog.views().map(|view| view.oid).chain(materialized).map(row).collect()
+    views.chain(materialized).map(row).collect()
 }
 
 pub(crate) fn pg_matviews(reading: &Reading<'_>) -> Vec<Row> {

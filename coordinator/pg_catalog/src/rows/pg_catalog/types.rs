@@ -204,7 +204,7 @@ fn domain_row(reading: &Reading<'_>, ty: &UserType, common: &list::PgType) -> Op
         ..row
     });
     own[25] = oid(domain.base.oid());
-    own[26] = Datum::Int4(domain.base.typmod);
+    own[26] = Datum::Int4(domain.base.declared_typmod());
     own[27] = Datum::Int4(i32::from(domain.base.is_array));
     own[24] = Datum::Bool(domain.not_null);
     let shown = |stored: &str| {

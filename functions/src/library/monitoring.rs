@@ -1,0 +1,28 @@
+//! What monitoring programs ask about the write-ahead log and about recovery.
+
+use common::datum::Datum;
+
+use super::system::catalog_information::ask_catalog;
+use crate::definition::{Definition, row};
+
+/// Row locks need no multixacts here, so the next one is always the first.
+const NEXT_MULTIXACT: u32 = 1;
+
+pub(crate) fn definitions() -> Vec<Definition> {
+    let all = [
+        row("pg_current_wal_lsn() pg_lsn", ask_catalog),
+        row("pg_current_wal_insert_lsn() pg_lsn", ask_catalog),
+        row("pg_current_wal_flush_lsn() pg_lsn", ask_catalog),
+        // These are NULL on a server that has never been a standby.
+        row("pg_last_wal_receive_lsn() pg_lsn", |_| Ok(Datum::Null)),
+        row("pg_last_wal_replay_lsn() pg_lsn", |_| Ok(Datum::Null)),
+        row("pg_last_xact_replay_timestamp() timestamptz", |_| Ok(Datum::Null)),
+        row("mxid_age(xid) int4", |a| {
+            Ok(Datum::Int4(match a.oid(0)? {
+                0 => i32::MAX,
+                number => NEXT_MULTIXACT.wrapping_sub(number).cast_signed(),
+            }))
+        }),
+    ];
+    all.map(Definition::stable).into()
+}
