@@ -13,6 +13,7 @@
 //! | [`typed_expr`], `literals`, [`collation`], `set_returning` | expressions with their SQL types and collations |
 //! | [`context`], [`routines`], [`user_casts`] | the session's settings and parameters, and its user-defined functions, operators and casts |
 //! | [`effects`] | which expressions may fail or have side effects |
+//! | [`barrier`] | security barriers in plans, and the leakproof expressions that may pass them |
 //! | [`large_values`] | single values between DataFusion's form and ours, and how a statement is interrupted while it computes with one huge value |
 //! | `kernels`, [`sizes`], [`error`] | loops over columns, limits on the size of results, errors |
 //!
@@ -28,6 +29,7 @@
 
 mod aggregates;
 pub mod answers;
+pub mod barrier;
 mod casts;
 pub mod collation;
 pub mod context;

@@ -9,6 +9,7 @@
 //! - `decorrelation` and `correlated_names` turn correlated subqueries into joins. Any other
 //!   becomes a dependent join (`apply`), which runs only for the outer rows that need it
 //!   (`apply_placement`).
+//! - `barriers` keeps all but leakproof conditions from the rows that a policy or a view hides.
 //! - `build_sides` chooses which input of a join is held in memory.
 //! - Evaluating a batch at a time would compute operands for rows that AND, OR and CASE exclude.
 //!   [`short_circuit`] guards those that may fail or have side effects. Calls that wait (advisory
@@ -19,6 +20,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod apply_placement;
+pub(crate) mod barriers;
 pub(crate) mod build_sides;
 pub(crate) mod correlated_names;
 pub(crate) mod decorrelation;

@@ -17,6 +17,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
 use datafusion::optimizer::{Analyzer, Optimizer};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
+use functions::barrier::Barrier;
 use functions::context::CatalogExtension;
 use functions::effects::plan_has_part;
 use functions::{large_values, resolve};
@@ -170,7 +171,9 @@ impl Planner {
     ) -> Result<Arc<dyn ExecutionPlan>, Report> {
         let tables = if has_keyed_join(plan) { tables(plan) } else { BTreeSet::new() };
         let (plan_statistics, mut state) = (
-            self.statistics.plan_statistics(context, tables, false).await,
+            self.statistics
+                .plan_statistics(context, tables, hidden_tables(plan).as_ref(), false)
+                .await,
             self.state_for(context),
         );
         state.config_mut().options_mut().extensions.insert(plan_statistics);
@@ -183,7 +186,10 @@ impl Planner {
         plan: &LogicalPlan,
         context: &Arc<StatementContext>,
     ) -> Result<Vec<String>, Report> {
-        let plan_statistics = self.statistics.plan_statistics(context, tables(plan), true).await;
+        let plan_statistics = self
+            .statistics
+            .plan_statistics(context, tables(plan), hidden_tables(plan).as_ref(), true)
+            .await;
         Ok(explain::estimated_lines(&self.physical(plan, context).await?, &plan_statistics))
     }
 
@@ -225,6 +231,18 @@ fn tables(plan: &LogicalPlan) -> BTreeSet<Oid> {
         Ok(TreeNodeRecursion::Continue)
     });
     tables
+}
+
+/// The tables beneath a plan's security barriers, if it has any.
+fn hidden_tables(plan: &LogicalPlan) -> Option<BTreeSet<Oid>> {
+    let mut hidden: Option<BTreeSet<Oid>> = None;
+    let _never_fails = plan.apply_with_subqueries(|node| {
+        if let Some(beneath) = Barrier::beneath(node) {
+            hidden.get_or_insert_default().extend(tables(beneath));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    });
+    hidden
 }
 
 /// Whether an optimised plan means the same at another time: optimising computes functions such as
@@ -318,7 +336,7 @@ mod tests {
             "sort_where_order_is_lost",
             "CombinePartialFinalAggregate",
             "OptimizeAggregateOrder",
-            "ProjectionPushdown",
+            "push_projections",
             "OutputRequirements",
             "LimitAggregation",
             "LimitPushPastWindows",

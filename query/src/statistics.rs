@@ -42,6 +42,8 @@ pub(crate) struct PlanStatistics {
     pub(crate) joins: JoinSettings,
     /// Whether a table has [`JoinSettings::large_rows`].
     pub(crate) is_large: bool,
+    /// Whether the plan has security barriers.
+    pub(crate) has_barriers: bool,
     /// If workers may exchange rows: those that know the statement's transaction.
     pub(crate) exchanges: Option<Vec<GroupId>>,
 }
@@ -53,11 +55,13 @@ impl Statistics {
         self.samples.forget(storage);
     }
 
-    /// Tables are sampled if one is large, or if `is_explained`.
+    /// Tables are sampled if one is large, or if `is_explained`. If the plan has security barriers,
+    /// `hidden` has the tables beneath them.
     pub(crate) async fn plan_statistics(
         &self,
         context: &StatementContext,
         tables: BTreeSet<Oid>,
+        hidden: Option<&BTreeSet<Oid>>,
         is_explained: bool,
     ) -> PlanStatistics {
         let (reader, joins, catalog) = (&context.reader(), context.joins, &context.catalog);
@@ -75,9 +79,10 @@ impl Statistics {
                 .collect();
         let is_large = sized.iter().any(|(rows, _)| *rows >= joins.large_rows);
         let sample = |(rows, table): (u64, Arc<Table>)| async move {
-            // An estimate would reveal rows that a policy hides.
-            let is_wanted =
-                (is_large || is_explained) && !catalog.row_security(table.oid).is_enabled;
+            // An estimate would reveal rows that a policy or a view hides.
+            let is_wanted = (is_large || is_explained)
+                && !catalog.row_security(table.oid).is_enabled
+                && hidden.is_none_or(|hidden| !hidden.contains(&table.oid));
             (
                 table.storage,
                 (
@@ -101,6 +106,7 @@ impl Statistics {
             tables,
             joins,
             is_large,
+            has_barriers: hidden.is_some(),
             exchanges: exchanges
                 .then(|| context.read.own.iter().flat_map(|own| own.known_at.clone()).collect()),
         }

@@ -30,6 +30,14 @@ pub(crate) fn assigned_by(prepared: &Prepared) -> impl Fn(Oid, &ShownValue) -> b
 /// The error of a statement without the values that the role may not read. An error of a nested
 /// statement passes through here at each level, until one has redacted it.
 pub(crate) fn redact(session: &SessionState, error: Report, is_assigned: IsAssigned<'_>) -> Report {
+    let is_of_view =
+        error.sqlstate == SqlState::WITH_CHECK_OPTION_VIOLATION && error.violation().is_some();
+    let error = without_secrets(session, error, is_assigned);
+    // A view's error does not name the table beneath it.
+    if is_of_view { Report { schema: None, table: None, ..error } } else { error }
+}
+
+fn without_secrets(session: &SessionState, error: Report, is_assigned: IsAssigned<'_>) -> Report {
     let role = session.role();
     if role == BOOTSTRAP || error.detail.is_none() || error.table.is_none() {
         return error;

@@ -21,6 +21,7 @@ use datafusion::datasource::{MemTable, source_as_provider};
 use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection, TableScan, lit};
+use functions::barrier::Barrier;
 use query::access::table::PartitaTable;
 use query::system::SystemTable;
 
@@ -190,6 +191,10 @@ impl Lowering<'_> {
             LogicalPlan::Union(union) => self.union(union),
             LogicalPlan::Unnest(unnest) => self.unnest(unnest),
             LogicalPlan::RecursiveQuery(recursion) => self.recursion(recursion),
+            _ if let Some(beneath) = Barrier::beneath(plan) => {
+                let Query { relation, outputs } = self.query(beneath)?;
+                Ok(Query { relation: relation.behind_barrier(), outputs })
+            }
             _ => not_covered("this operator"),
         }
     }
@@ -307,7 +312,7 @@ impl Lowering<'_> {
             outputs.push(lit(ScalarValue::UInt32(Some(oid.0))));
         }
         let mut block = Relation::unit().into_block();
-        block.items.push(Item::Table(TableItem { table, first, positions }));
+        block.items.push(Item::Table(TableItem { table, first, positions, barriers: Vec::new() }));
         Ok(Query { relation: Relation::Join(block), outputs })
     }
 

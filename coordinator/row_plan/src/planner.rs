@@ -242,6 +242,7 @@ impl Planner<'_> {
     ) -> Result<Sorted> {
         let step = match relation {
             Relation::Join(block) => return self.block(block, line, wanted),
+            Relation::Barrier { input } => return self.relation(input, line, wanted),
             Relation::Compute { input, values } => {
                 let sorted = self.relation(input, line, wanted)?;
                 let step = Step::Compute(self.named(line, values)?);

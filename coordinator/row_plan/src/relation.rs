@@ -39,6 +39,10 @@ pub(crate) enum Relation {
         skip: Option<Expr>,
         fetch: Option<Expr>,
     },
+    /// A security barrier over anything but one table: only leakproof conditions move into it.
+    Barrier {
+        input: Box<Self>,
+    },
     /// `row_number()`.
     Number {
         input: Box<Self>,
@@ -82,6 +86,19 @@ pub(crate) struct Block {
     pub(crate) conditions: Vec<Expr>,
 }
 
+impl Block {
+    /// Its conditions, followed by those of its semi joins.
+    pub(crate) fn all_conditions(&self) -> Vec<&Expr> {
+        let mut all: Vec<&Expr> = self.conditions.iter().collect();
+        for item in &self.items {
+            if let Item::Semi { exists, equalities, .. } = item {
+                all.extend(equalities.iter().chain([exists]));
+            }
+        }
+        all
+    }
+}
+
 /// A factor of a block. It may name the slots of others, and then comes after them.
 #[derive(Clone, Debug)]
 pub(crate) enum Item {
@@ -112,6 +129,8 @@ pub(crate) struct TableItem {
     pub(crate) first: Slot,
     /// For each visible column its position in the stored row.
     pub(crate) positions: Vec<usize>,
+    /// For each security barrier over it alone, the conditions of its block that are beneath.
+    pub(crate) barriers: Vec<Vec<Expr>>,
 }
 
 impl TableItem {
@@ -276,7 +295,7 @@ impl<'a> Usage<'a> {
                 self.relation(input);
                 self.exprs(keys.iter().map(|key| &key.expr));
             }
-            Relation::Limit { input, .. } => self.relation(input),
+            Relation::Limit { input, .. } | Relation::Barrier { input } => self.relation(input),
             Relation::Number { input, partition, order, slot } => {
                 self.relation(input);
                 self.exprs(partition.iter().chain(order.iter().map(|key| &key.expr)));
@@ -310,6 +329,22 @@ impl Relation {
         match self {
             Self::Join(block) => block,
             other => Block { items: vec![Item::Derived(other)], conditions: Vec::new() },
+        }
+    }
+
+    /// The same behind a security barrier. One table stays an item of its block, so that it can be
+    /// looked up by the rows of others, and read in the order of an index.
+    pub(crate) fn behind_barrier(self) -> Self {
+        let mut block = self.into_block();
+        let beneath = block.all_conditions().into_iter().cloned().collect();
+        match block.items.as_mut_slice() {
+            [Item::Table(table), others @ ..]
+                if others.iter().all(|item| matches!(item, Item::Semi { .. })) =>
+            {
+                table.barriers.push(beneath);
+                Self::Join(block)
+            }
+            _ => Self::Barrier { input: Box::new(Self::Join(block)) },
         }
     }
 

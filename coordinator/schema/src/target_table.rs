@@ -388,8 +388,11 @@ impl TargetTable {
         for check in &self.view_checks {
             if !check.condition.holds(&[visible], &[])? {
                 let message = format!("new row violates check option for view \"{}\"", check.name);
-                return Err(Report::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message)
-                    .with_violation(self.failing_row(visible, format)));
+                let error = Report::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message);
+                // Redaction needs the table.
+                return Err(
+                    self.named(error.with_violation(self.failing_row(visible, format)), None)
+                );
             }
         }
         Ok(())

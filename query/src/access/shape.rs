@@ -6,6 +6,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
+use functions::barrier::Barrier;
 use rpc::coordinator_api::Shape;
 
 use crate::access::table::PartitaTable;
@@ -96,6 +97,6 @@ fn output(node: &LogicalPlan, at: usize) -> Option<(Oid, i16)> {
         LogicalPlan::Filter(_) | LogicalPlan::Sort(_) | LogicalPlan::Join(_) => {
             in_inputs(node, &node.schema().qualified_field(at).into())
         }
-        _ => None,
+        other => output(Barrier::beneath(other)?, at),
     }
 }

@@ -40,6 +40,7 @@ use crate::exec::call_order::compute_values;
 use crate::exec::recursion::scan_of_task;
 use crate::memory::batch_sizes::{compacted, slices, total_bytes};
 use crate::optimizer::apply::{Apply, ApplyKind, seal};
+use crate::optimizer::barriers::remove_barrier;
 use crate::optimizer::join_keys::last_keys;
 use crate::optimizer::short_circuit::guard_operands;
 use crate::optimizer::waiting_calls::lower_waiting_calls;
@@ -543,7 +544,8 @@ impl datafusion::execution::context::QueryPlanner for QueryPlanner {
                 .transform_data(last_keys)?
                 .transform_data(guard_operands)?
                 .transform_data(scan_of_task)?
-                .transform_data(|node| compute_values(node, session))
+                .transform_data(|node| compute_values(node, session))?
+                .transform_data(remove_barrier)
         };
         let plan = seal(plan.clone())?.transform_up_with_subqueries(last_steps)?.data;
         self.planner.create_physical_plan(&plan, session).await

@@ -17,9 +17,11 @@ use datafusion::logical_expr::{Expr, Filter, LogicalPlan, lit};
 use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::simplify_expressions::simplify_predicates;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+use functions::barrier::Barrier;
 use functions::effects::{has_part, needs_guard};
 
 use crate::optimizer::apply::Apply;
+use crate::optimizer::barriers::place_around;
 
 /// The rule, which replaces DataFusion's.
 #[derive(Debug)]
@@ -46,6 +48,9 @@ impl OptimizerRule for PlaceFilters {
         // DataFusion would make FALSE of `x = 1 AND x = 3`, which names no column.
         if simplify_predicates(conditions.clone())?.contains(&lit(false)) {
             conditions = vec![lit(false)];
+        }
+        if let Some(beneath) = Barrier::beneath(&input) {
+            return place_around(beneath.clone(), conditions).map(Transformed::yes);
         }
         let (moving, staying): (Vec<Expr>, Vec<Expr>) =
             conditions.into_iter().partition(|condition| may_pass(condition, &input));

@@ -1,17 +1,48 @@
-//! Moves projections down once more, after limits have been placed.
+//! Moves projections down: once before limits are placed, and once after.
 //!
 //! By then a filter may choose its own output columns. DataFusion's rule would move a projection
-//! below it as if it gave all of them, and take other ones.
+//! below it as if it gave all of them, and take other ones. It would also compute values for rows
+//! that a filter hides, so in a plan with security barriers only plain columns move.
 
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::{ProjectionExec, remove_unnecessary_projections};
+
+use crate::statistics::PlanStatistics;
+
+/// The first run: DataFusion's rule, unless the plan has security barriers.
+#[derive(Debug)]
+pub(crate) struct PushProjections;
+
+impl PhysicalOptimizerRule for PushProjections {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        config: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        if PlanStatistics::of(config)?.has_barriers {
+            PlaceProjections.optimize(plan, config)
+        } else {
+            ProjectionPushdown::new().optimize(plan, config)
+        }
+    }
+
+    fn name(&self) -> &str {
+        "push_projections"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
 
 /// The rule, which replaces the second run of DataFusion's.
 #[derive(Debug)]
@@ -21,10 +52,11 @@ impl PhysicalOptimizerRule for PlaceProjections {
     fn optimize(
         &self,
         plan: Arc<dyn ExecutionPlan>,
-        _: &ConfigOptions,
+        config: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        let has_barriers = PlanStatistics::of(config)?.has_barriers;
         let moved = |node| {
-            if ends_at_choosing_filter(&node) {
+            if ends_at_choosing_filter(&node) || has_barriers && computes(&node) {
                 Ok(Transformed::no(node))
             } else {
                 remove_unnecessary_projections(node)
@@ -40,6 +72,14 @@ impl PhysicalOptimizerRule for PlaceProjections {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+/// Whether one of the projections that a plan ends with does more than pick columns.
+fn computes(node: &Arc<dyn ExecutionPlan>) -> bool {
+    node.downcast_ref::<ProjectionExec>().is_some_and(|projection| {
+        projection.expr().iter().any(|output| !output.expr.is::<Column>())
+            || computes(projection.input())
+    })
 }
 
 fn ends_at_choosing_filter(node: &Arc<dyn ExecutionPlan>) -> bool {

@@ -32,7 +32,7 @@ use crate::optimizer::filter_placement::PlaceFilters;
 use crate::optimizer::functional_dependencies::ForgetDependencies;
 use crate::optimizer::join_keys::KeysOfEqualities;
 use crate::optimizer::join_order::OrderJoins;
-use crate::optimizer::projection_placement::PlaceProjections;
+use crate::optimizer::projection_placement::{PlaceProjections, PushProjections};
 use crate::optimizer::simplify::Simplify;
 use crate::optimizer::sort_order::{KeepWrittenSorts, SortWhereOrderIsLost};
 
@@ -105,7 +105,8 @@ pub(crate) fn physical() -> Result<Vec<PhysicalRule>, Report> {
             Arc::new(SortWhereOrderIsLost),
         ]
     })?;
-    let [_, second] = list.positions("ProjectionPushdown")?;
+    let [first, second] = list.positions("ProjectionPushdown")?;
+    list.rules[first] = Arc::new(PushProjections);
     list.rules[second] = Arc::new(PlaceProjections);
     // It runs earlier; see below.
     list.remove("SanityCheckPlan")?;

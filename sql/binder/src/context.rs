@@ -71,8 +71,6 @@ pub(crate) struct Binder<'a> {
     /// Their oids.
     pub(crate) owners: RefCell<Vec<common::ids::Oid>>,
     pub(crate) accesses: RefCell<Accesses>,
-    /// The plan contains security barriers.
-    pub(crate) has_barriers: Cell<bool>,
     /// The tables whose policies are being bound.
     pub(crate) securing: RefCell<Vec<common::ids::Oid>>,
     /// Whether rows of a query are being locked: simple views then give their tables' rows.
@@ -135,7 +133,6 @@ impl<'a> Binder<'a> {
             views: RefCell::default(),
             owners: RefCell::default(),
             accesses: RefCell::default(),
-            has_barriers: Cell::new(false),
             securing: RefCell::default(),
             locks_rows: Cell::default(),
             locked_names: RefCell::default(),

@@ -43,7 +43,7 @@ fn bind_with(
         missing_rows,
         ..Binder::new(view, settings, &parameters, statement.source())
     };
-    let mut bound = match &statement.syntax {
+    let bound = match &statement.syntax {
         Syntax::Empty => BoundStatement::Empty,
         Syntax::Maintenance(tag) => BoundStatement::Maintenance(tag),
         Syntax::Object(object) => BoundStatement::Object(Arc::clone(object)),
@@ -59,11 +59,9 @@ fn bind_with(
     if binder.missing_rows.get() == MissingRows::Wanted {
         return bind_with(statement, view, settings, declared, MissingRows::Marked);
     }
-    let mut locking = binder.locking.take();
-    binder.settle_barriers(&mut bound, &mut locking)?;
     Ok(Bound {
         statement: bound,
-        locking,
+        locking: binder.locking.take(),
         parameters: parameters.decided()?,
         accesses: binder.accesses.take(),
         // Casts are done in many places.

@@ -1,12 +1,12 @@
 //! Condition placement. A condition goes into a block, and from there as far into a derived item as
 //! it keeps its meaning.
 //!
-//! No condition passes a limit, and so none passes the security barrier around rows that a policy
-//! hides.
+//! No condition passes a limit, and only a leakproof one passes a security barrier.
 
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, lit};
+use functions::barrier::is_leakproof;
 
 use super::Lowering;
 use crate::relation::{Block, Item, Query, Relation, Usage};
@@ -146,6 +146,9 @@ impl Lowering<'_> {
         };
         match relation {
             Relation::Sort { input, .. } => into(input, condition.clone()),
+            Relation::Barrier { input } if passes_barrier(condition) => {
+                into(input, condition.clone())
+            }
             Relation::Aggregate { input, keys, calls } => {
                 let slots = slots_in(condition);
                 if keys.is_empty() || calls.iter().any(|(slot, _)| slots.contains(slot)) {
@@ -172,6 +175,17 @@ impl Lowering<'_> {
             }
             _ => Ok(false),
         }
+    }
+}
+
+/// Whether a condition is leakproof, apart from a compared value that is the same for all rows.
+fn passes_barrier(condition: &Expr) -> bool {
+    use Operator::{Eq, Gt, GtEq, Lt, LtEq};
+    match condition {
+        Expr::BinaryExpr(BinaryExpr { left, op: Eq | Lt | LtEq | Gt | GtEq, right }) => {
+            [left, right].into_iter().all(|side| !side.any_column_refs() || is_leakproof(side))
+        }
+        other => is_leakproof(other),
     }
 }
 

@@ -7,6 +7,7 @@
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use functions::barrier::is_leakproof;
 use functions::effects::needs_guard;
 
 use super::{PipelineBuilder, Planner, Variation};
@@ -25,6 +26,9 @@ const FEW_ROWS: f64 = 10.0;
 struct Conditions<'a> {
     exprs: Vec<&'a Expr>,
     needs: Vec<SlotSet>,
+    /// How many security barriers each may not pass. The conditions beneath a table's barrier need
+    /// no other item, so they can all be asked as soon as it is read, before any of a higher level.
+    levels: Vec<usize>,
 }
 
 struct Entry<'a> {
@@ -187,13 +191,24 @@ struct JoinState<'a> {
 
 impl<'a> Planner<'a> {
     fn conditions<'b>(&self, block: &'b Block) -> Conditions<'b> {
-        let mut exprs: Vec<&Expr> = block.conditions.iter().collect();
-        for item in &block.items {
-            if let Item::Semi { exists, equalities, .. } = item {
-                exprs.extend(equalities.iter().chain([exists]));
+        let exprs = block.all_conditions();
+        let needs: Vec<SlotSet> = exprs.iter().map(|expr| self.symbols.needs(expr)).collect();
+        let levels =
+            exprs.iter().zip(&needs).map(|(expr, needs)| self.level(block, expr, needs)).collect();
+        Conditions { exprs, needs, levels }
+    }
+
+    fn level(&self, block: &Block, condition: &Expr, needs: &SlotSet) -> usize {
+        let barriers = |item: &Item| match item {
+            Item::Table(table) if needs.iter().any(|slot| table.slots().contains(slot)) => {
+                table.barriers.iter().filter(|beneath| !beneath.contains(condition)).count()
             }
+            _ => 0,
+        };
+        match block.items.iter().map(barriers).sum::<usize>() {
+            1.. if is_leakproof(condition) && !self.symbols.has_subquery(condition) => 0,
+            level => level,
         }
-        Conditions { needs: exprs.iter().map(|expr| self.symbols.needs(expr)).collect(), exprs }
     }
 
     fn entries<'b>(
@@ -260,6 +275,7 @@ impl<'a> Planner<'a> {
             Relation::Compute { input, .. }
             | Relation::Aggregate { input, .. }
             | Relation::Sort { input, .. }
+            | Relation::Barrier { input }
             | Relation::Number { input, .. } => self.guess(input, outer)?,
             Relation::Union { branches, .. } => branches
                 .iter()
@@ -328,12 +344,25 @@ impl<'a> Planner<'a> {
         Ok(sorted.unwrap_or(Sorted::Wholly))
     }
 
-    /// Asks the conditions that can be asked by now: first those that cannot fail, last those with
-    /// subqueries.
+    /// Asks the conditions that can be asked by now.
     fn filter(&mut self, line: &mut PipelineBuilder, joined: &mut JoinState<'_>) -> Result<()> {
+        let highest = joined.conditions.levels.iter().max().copied().unwrap_or(0);
+        (0..=highest).try_for_each(|level| self.filter_at(level, line, joined))
+    }
+
+    /// Those of one level: first those that cannot fail, last those with subqueries.
+    fn filter_at(
+        &mut self,
+        level: usize,
+        line: &mut PipelineBuilder,
+        joined: &mut JoinState<'_>,
+    ) -> Result<()> {
         let (mut safe, mut others) = (Vec::new(), Vec::new());
         for (at, expr) in joined.conditions.exprs.iter().enumerate() {
-            if !joined.holds[at] && joined.conditions.needs[at].is_subset(&line.available) {
+            if !joined.holds[at]
+                && joined.conditions.levels[at] == level
+                && joined.conditions.needs[at].is_subset(&line.available)
+            {
                 joined.holds[at] = true;
                 if needs_guard(expr) || self.symbols.has_subquery(expr) {
                     others.push(Expr::clone(expr))
@@ -370,7 +399,8 @@ impl<'a> Planner<'a> {
         }
         let mut body = PipelineBuilder::default();
         self.item(&mut body, entry, access.map(Access::whole).as_ref(), joined)?;
-        self.filter(&mut body, joined)?;
+        // A tie may be a policy's condition, which holds only after the join.
+        self.filter_at(0, &mut body, joined)?;
         let keys = ties
             .into_iter()
             .map(|(outer, own)| Ok((self.value(line, outer)?, self.value(&mut body, own)?)))
@@ -391,9 +421,9 @@ impl<'a> Planner<'a> {
                 .is_some_and(|needs| !needs.is_empty() && needs.is_subset(slots))
         };
         let mut ties = Vec::new();
-        for (condition, holds) in
-            joined.conditions.exprs.iter().zip(&mut joined.holds).filter(|(_, holds)| !**holds)
-        {
+        let Conditions { exprs, levels, .. } = joined.conditions;
+        let all = exprs.iter().zip(levels).zip(&mut joined.holds);
+        for ((condition, _), holds) in all.filter(|((_, level), holds)| **level == 0 && !**holds) {
             let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else {
                 continue;
             };

@@ -65,31 +65,37 @@ impl Binder<'_> {
                     .as_ref()
                     .map(|tree| self.condition(tree, &env, "WHERE"))
                     .transpose()?;
-                self.conflict_update(info, assignments, filter)?
+                self.conflict_update(info, assignments, None, filter)?
             }
         };
         Ok(Some(OnConflict { arbiter, action }))
     }
 
     /// DO UPDATE; with a plan where its parts hold subqueries, or calls that do more than compute.
-    /// That gives the new values, or no row.
+    /// That gives the new values, or no row. Nothing sees the existing row before `guard`, with
+    /// which row security refuses a hidden one.
     pub(crate) fn conflict_update(
         &self,
         info: &RelationInfo,
         assignments: Vec<(usize, Expr)>,
+        guard: Option<Expr>,
         filter: Option<Expr>,
     ) -> Result<ConflictAction> {
-        if !assignments
-            .iter()
-            .map(|(_, value)| value)
-            .chain(&filter)
-            .any(|part| crate::context::needs_plan(part) || part.is_volatile())
+        if guard.is_none()
+            && !assignments
+                .iter()
+                .map(|(_, value)| value)
+                .chain(&filter)
+                .any(|part| crate::context::needs_plan(part) || part.is_volatile())
         {
             return Ok(ConflictAction::Update { assignments, filter, plan: None });
         }
         let types: Vec<SqlType> = info.columns.iter().map(|c| c.ty).collect();
         let rows = self.written_rows(&[("t", &types), ("excluded", &types)])?;
-        let rows = filter.iter().cloned().try_fold(rows, crate::context::relation::filter)?;
+        let rows = guard.iter().chain(&filter).try_fold(rows, |rows, condition| {
+            let rows = crate::context::relation::filter(rows, condition.clone())?;
+            if guard.is_some() { self.security_barrier(rows) } else { Ok(rows) }
+        })?;
         let output = |(at, value): &(usize, Expr)| Output {
             name: String::new(),
             value: TypedExpr::new(value.clone(), types[*at]),

@@ -8,6 +8,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use functions::effects::{has_part, subquery_of};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{SetExpr, Statement, TableFactor};
@@ -107,12 +108,26 @@ impl Binder<'_> {
             new[*at].expr = value.clone();
         }
         let mut demands = self.demands(info, &old, 'w', Purpose::Check("new", true))?;
-        demands.extend(self.demands(info, &old, 'r', Purpose::Check("new", true))?);
+        let visible = self.demands(info, &old, 'r', Purpose::Check("new", true))?;
+        // Whether WHERE holds for a hidden row would tell of its values, however it is computed.
+        let reads_old = |part: &Expr| {
+            subquery_of(part).is_some()
+                || part.try_as_col().is_some_and(|column| {
+                    column.relation.as_ref().is_none_or(|row| row.table() != "excluded")
+                })
+        };
+        let guard = match given {
+            Some(given) if !has_part(given, reads_old) => {
+                demands.extend(visible);
+                lit(true)
+            }
+            _ => demanded(lit(true), visible),
+        };
         demands.extend(self.demands(info, &new, 'w', Purpose::Check("new", false))?);
         demands.extend(self.demands(info, &new, 'r', Purpose::Check("new", false))?);
         let filter = Some(demanded(given.clone().unwrap_or_else(|| lit(true)), demands));
         Ok(OnConflict {
-            action: self.conflict_update(info, assignments.clone(), filter)?,
+            action: self.conflict_update(info, assignments.clone(), Some(guard), filter)?,
             ..conflict
         })
     }

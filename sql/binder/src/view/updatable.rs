@@ -101,8 +101,8 @@ pub(crate) struct ViewTarget {
     pub(crate) checks: Vec<ViewCheck>,
     /// Each view with what is beneath it, the innermost first.
     pub(crate) chain: Vec<(Oid, Oid)>,
-    /// One of the views is a `security_barrier`.
-    is_barrier: bool,
+    /// For each view with `security_barrier`, how many of the innermost conditions it protects.
+    barriers: Vec<usize>,
 }
 
 impl ViewTarget {
@@ -200,6 +200,7 @@ impl ViewTarget {
         let action = binder.conflict_update(
             &self.base,
             assignments,
+            None,
             filter.map(|filter| self.over_base(filter)).transpose()?,
         )?;
         Ok(OnConflict { action, ..conflict })
@@ -266,16 +267,11 @@ impl ViewTarget {
         plan: LogicalPlan,
         scanned: &[TypedExpr],
     ) -> Result<LogicalPlan> {
-        let all = self
-            .conditions
-            .iter()
-            .map(|(_, condition)| of_scan(condition.clone(), scanned))
-            .collect::<Result<Vec<Expr>>>()?;
-        let plan = match datafusion::logical_expr::utils::conjunction(all) {
-            Some(condition) => crate::context::relation::filter(plan, condition)?,
-            None => plan,
-        };
-        if self.is_barrier { binder.security_barrier(plan) } else { Ok(plan) }
+        self.conditions.iter().rev().zip(1..).try_fold(plan, |plan, ((_, condition), count)| {
+            let plan =
+                crate::context::relation::filter(plan, of_scan(condition.clone(), scanned)?)?;
+            if self.barriers.contains(&count) { binder.security_barrier(plan) } else { Ok(plan) }
+        })
     }
 }
 
@@ -402,9 +398,9 @@ impl Binder<'_> {
         let checks = view_checks(view, &conditions, beneath.as_ref());
         conditions.extend(inner_conditions.iter().cloned());
         let shape = Arc::new(shape(info, &base, &columns));
-        let is_barrier =
-            view.is_barrier || beneath.as_ref().is_some_and(|beneath| beneath.is_barrier);
-        let mut chain = beneath.map(|beneath| beneath.chain).unwrap_or_default();
+        let (mut chain, mut barriers) =
+            beneath.map(|beneath| (beneath.chain, beneath.barriers)).unwrap_or_default();
+        barriers.extend(view.is_barrier.then_some(conditions.len()));
         chain.push((info.oid, inner.oid));
         Ok(ViewTarget {
             base,
@@ -414,7 +410,7 @@ impl Binder<'_> {
             conditions,
             checks,
             chain,
-            is_barrier,
+            barriers,
         })
     }
 
