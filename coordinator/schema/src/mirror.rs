@@ -67,11 +67,14 @@ impl Mirror {
         partitioning.key.key(&values).map(Bytes::from).map_err(|error| error.report())
     }
 
-    /// Adds a row, whose bytes are `row`, and its entries.
+    /// Adds a row, whose bytes are `row`, and its entries. It adds nothing if it fails, so it can
+    /// be repeated with the result of a user-defined function.
     pub fn put(&self, writes: &mut WriteSet, stored: &[Datum], row: Bytes) -> Result<(), Report> {
         let key = self.key(stored)?;
-        for index in &self.sync_indexes {
-            index.entry(stored, &key)?.into_iter().for_each(|entry| {
+        let entries = self.sync_indexes.iter().map(|index| index.entry(stored, &key));
+        let entries = entries.collect::<Result<Vec<_>, Report>>()?;
+        for (index, entry) in self.sync_indexes.iter().zip(entries) {
+            entry.into_iter().for_each(|entry| {
                 writes.add_copy(index.destination(), entry.key, Some(entry.value))
             });
         }

@@ -8,11 +8,14 @@ use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use catalog::state::databases::DatabaseCopy;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{CatalogVersion, Oid};
 use executor::session::SessionState;
 use functions::context::SessionSettings;
 use rpc::catalog_api::SequenceCall;
+use rpc::worker_api::Precondition;
 use schema::schema_view::SchemaView;
+use schema::sync_index::SyncIndex;
+use schema::target_table::TargetTable;
 use schema::write_set::WriteSet;
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
@@ -120,6 +123,27 @@ async fn renew_indexes(
     Err(too_many_attempts())
 }
 
+async fn copy_entries(
+    session: &mut SessionState,
+    mut entries: RowBatches<'_>,
+    copy: &SyncIndex,
+    version: CatalogVersion,
+) -> Result<(), Report> {
+    let wait = session.lock_wait();
+    loop {
+        let mut writes = WriteSet::default();
+        for (key, value) in entries.next(session).await? {
+            writes.add(copy.destination(), key, Some(value), Precondition::Absent);
+        }
+        if writes.is_empty() {
+            return Ok(());
+        }
+        if session.write(version, &mut writes, wait).await?.is_some() {
+            return Err(Report::internal("an index entry of the template is there twice"));
+        }
+    }
+}
+
 async fn copy_rows(
     session: &mut SessionState,
     (source, old): (&DatabaseView, Oid),
@@ -127,7 +151,17 @@ async fn copy_rows(
 ) -> Result<(), Report> {
     let missing = || Report::internal("a table that is copied has gone");
     let from = source.view.target_table(old, &source.settings)?.ok_or_else(missing)?;
-    let to = target.view.target_table(new, &target.settings)?.ok_or_else(missing)?;
+    let state = target.view.state();
+    let mut to = TargetTable::new(state, &state.table(new).ok_or_else(missing)?, &target.settings)?;
+    // No user's function runs for a copy: the entries that one has computed are taken as they are.
+    let computed: Vec<SyncIndex> =
+        to.sync_indexes.extract_if(.., |sync| sync.index.calls_routines()).collect();
+    for copy in &computed {
+        let is_it = |sync: &&SyncIndex| sync.index.name == copy.index.name;
+        let original = from.sync_indexes.iter().find(is_it).ok_or_else(missing)?;
+        let entries = RowBatches::of(original.destination(), from.version);
+        copy_entries(session, entries, copy, to.version).await?;
+    }
     let wait = session.lock_wait();
     let mut pieces = RowBatches::new(&from);
     loop {

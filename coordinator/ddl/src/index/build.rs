@@ -19,6 +19,7 @@ use common::sqlstate::SqlState;
 use executor::constraints::unique_keys::duplicated;
 use executor::locks::lock_rows::try_lock_keys;
 use executor::session::SessionState;
+use executor::session::definer::AsOwner;
 use rpc::worker_api::{
     FoundRow, GetRequest, LockMode, LockWait, LockedRow, PartitionRef, Precondition, ReadAt,
     ReadContext, WaitLimit,
@@ -195,7 +196,8 @@ async fn not_unique(
     index: &Index,
 ) -> Report {
     let report = could_not_create(&index.name);
-    match duplicated(session, state, table, index, "true").await {
+    let Ok(mut owner) = AsOwner::of(session, table.oid) else { return report };
+    match duplicated(&mut owner, state, table, index, "true").await {
         Ok(Some(key)) => report.with_violation(Violation::Duplicate { key, is_new: false }),
         Ok(None) | Err(_) => report.with_detail("The rows of the table have the same key twice."),
     }
@@ -270,6 +272,7 @@ async fn write_entries(
     keys: Vec<bytes::Bytes>,
     wait: LockWait,
 ) -> Result<Vec<bytes::Bytes>, Report> {
+    let session = &mut *AsOwner::of(session, target.table.oid)?;
     let mut own = Transaction::begin(&session.coordinator).await?;
     let rows = try_lock_keys(
         &mut own,

@@ -7,12 +7,14 @@ use bytes::Bytes;
 use catalog::objects::{Index, Table};
 use catalog::state::CatalogState;
 use common::error::Report;
+use common::ids::CatalogVersion;
 use executor::routine_calls::answering;
 use executor::session::SessionState;
+use executor::session::definer::AsOwner;
 use rpc::worker_api::{Precondition, RangeRequest, ReadAt};
 use schema::sync_index::SyncIndex;
 use schema::target_table::TargetTable;
-use schema::write_set::{Refusal, WriteSet};
+use schema::write_set::{Destination, Refusal, WriteSet};
 
 use crate::index::build::duplicate_in_build;
 
@@ -21,7 +23,8 @@ const ROWS_AT_ONCE: u32 = 2_000;
 
 /// A table's rows as the transaction sees them, piece by piece.
 pub(crate) struct RowBatches<'a> {
-    target: &'a TargetTable,
+    source: Destination<'a>,
+    version: CatalogVersion,
     /// The partition that is read, and from which key on.
     at: (usize, Option<Bytes>),
 }
@@ -29,7 +32,12 @@ pub(crate) struct RowBatches<'a> {
 impl<'a> RowBatches<'a> {
     /// From the first row.
     pub(crate) fn new(target: &'a TargetTable) -> Self {
-        Self { target, at: (0, None) }
+        Self::of(target.destination(), target.version)
+    }
+
+    /// The same for any key space, such as the entries of a global index.
+    pub(crate) fn of(source: Destination<'a>, version: CatalogVersion) -> Self {
+        Self { source, version, at: (0, None) }
     }
 
     /// The next rows, by key; none at the end.
@@ -37,13 +45,11 @@ impl<'a> RowBatches<'a> {
         &mut self,
         session: &SessionState,
     ) -> Result<Vec<(Bytes, Bytes)>, Report> {
-        while let Some(partition) = self.target.map.partitions.get(self.at.0) {
-            let range = self.target.bounds.range(self.at.0);
+        while let Some(partition) = self.source.map.partitions.get(self.at.0) {
+            let range = self.source.bounds.range(self.at.0);
             let request = RangeRequest {
-                context: session
-                    .reading(self.target.version, ReadAt::Newest)
-                    .at_group(partition.group),
-                relation: self.target.table.storage,
+                context: session.reading(self.version, ReadAt::Newest).at_group(partition.group),
+                relation: self.source.relation,
                 partition: query::access::paths::partition_ref(partition),
                 lo: self.at.1.take().unwrap_or(range.lo),
                 hi: range.hi,
@@ -75,6 +81,7 @@ pub(super) async fn write_again(
     index: &Index,
 ) -> Result<(), Report> {
     let target = TargetTable::new(state, table, &session.expression_settings())?;
+    let session = &mut *AsOwner::of(session, table.oid)?;
     let wait = session.lock_wait();
     let mut pieces = RowBatches::new(&target);
     loop {
@@ -113,6 +120,7 @@ pub(super) async fn write_entries(
 ) -> Result<(), Report> {
     let target = TargetTable::new(state, table, &session.expression_settings())?;
     let maker = SyncIndex::new(state, index, table, &session.expression_settings())?;
+    let session = &mut *AsOwner::of(session, table.oid)?;
     let wait = session.lock_wait();
     let mut pieces = RowBatches::new(&target);
     loop {

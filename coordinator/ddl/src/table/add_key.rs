@@ -12,6 +12,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::constraints::exclusion;
 use executor::session::SessionState;
+use executor::session::definer::AsOwner;
 use schema::storage_parameters::{IndexShape, OF_INDEXES};
 use sqlparser::ast::AlterColumnOperation;
 
@@ -134,6 +135,7 @@ async fn add_indexed(
             if !is_built {
                 build(session, version, oid, "CREATE INDEX").await?;
             }
+            let session = &mut *AsOwner::of(session, table)?;
             if unique.exclusion.is_some() {
                 return exclusion::validate(session, table, oid).await;
             }

@@ -15,6 +15,7 @@ use executor::constraints::foreign_keys::violation_of_existing;
 use executor::inner_queries::rows_of;
 use executor::locks::lock_table::lock_table;
 use executor::session::SessionState;
+use executor::session::definer::AsOwner;
 use rpc::worker_api::LockMode;
 use sqlparser::ast::ConstraintCharacteristics;
 use types::text::quoting::quote_ident;
@@ -277,7 +278,8 @@ pub(super) async fn check_rows(
     );
     let types: Vec<_> =
         key.columns.iter().filter_map(|attnum| child.column(*attnum)).map(|c| c.ty).collect();
-    match rows_of(session, &text, &types).await?.into_iter().next() {
+    let rows = rows_of(&mut *AsOwner::of(session, child.oid)?, &text, &types).await?;
+    match rows.into_iter().next() {
         Some(values) => Err(violation_of_existing(&session.state(), child, key, &values, session)?),
         None => Ok(()),
     }

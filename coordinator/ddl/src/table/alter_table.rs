@@ -9,6 +9,7 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use executor::inner_queries::has_row;
 use executor::session::SessionState;
+use executor::session::definer::AsOwner;
 use query::row_expression::RowExpression;
 use schema::names::folded;
 use schema::target_table::{check_domain, guard};
@@ -551,7 +552,7 @@ pub(super) async fn validate_check(
         quote_ident(&table.name),
         check.expression
     );
-    if has_row(session, &probe).await? {
+    if has_row(&mut *AsOwner::of(session, table.oid)?, &probe).await? {
         let message = format!(
             "check constraint \"{}\" of relation \"{}\" is violated by some row",
             check.name, table.name

@@ -13,7 +13,9 @@ use catalog::objects::Table;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::locks::lock_rows::try_lock_keys;
+use executor::routine_calls::answering;
 use executor::session::SessionState;
+use executor::session::definer::AsOwner;
 use query::access::paths::partition_ref;
 use rpc::worker_api::{LockMode, LockWait, LockedRow, RangeRequest, ReadAt, WaitLimit};
 use schema::target_table::TargetTable;
@@ -37,7 +39,7 @@ const ATTEMPTS_MAX: u32 = 40;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Copies all rows, at no more than `partita.rebalance_rate`.
-pub(super) async fn copy(session: &SessionState, table: &Table) -> Result<(), Report> {
+pub(super) async fn copy(session: &mut SessionState, table: &Table) -> Result<(), Report> {
     let (mut from, mut failures) = (Some(Bytes::new()), 0);
     let (mut is_busy, mut look_at) = (true, Instant::now() + LOOK_PAUSE);
     while let Some(lo) = &from {
@@ -101,7 +103,7 @@ fn is_transient(error: &Report) -> bool {
 
 /// Copies the next rows from `lo` on; answers where to go on, and their bytes.
 async fn piece(
-    session: &SessionState,
+    session: &mut SessionState,
     target: &TargetTable,
     lo: &Bytes,
     limit: u32,
@@ -139,11 +141,12 @@ async fn piece(
 
 /// Copies rows in one transaction; answers those that were skipped.
 async fn batch(
-    session: &SessionState,
+    session: &mut SessionState,
     target: &TargetTable,
     keys: Vec<Bytes>,
     wait: LockWait,
 ) -> Result<Vec<Bytes>, Report> {
+    let session = &mut *AsOwner::of(session, target.table.oid)?;
     let (mirror, coordinator) =
         (target.mirror.as_ref().ok_or_else(changed)?, Arc::clone(&session.coordinator));
     let (mut transaction, mut writes, mut skipped) =
@@ -160,7 +163,9 @@ async fn batch(
     for (key, row) in keys.into_iter().zip(rows) {
         match row {
             LockedRow::Found(found) => {
-                mirror.put(&mut writes, &target.decode(&found.row)?, found.row)?
+                let stored = target.decode(&found.row)?;
+                answering(session, target, |_| mirror.put(&mut writes, &stored, found.row.clone()))
+                    .await?;
             }
             LockedRow::Skipped => skipped.push(key),
             LockedRow::Missing => {}

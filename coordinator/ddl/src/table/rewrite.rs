@@ -23,7 +23,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use executor::session::definer::prepare_as_server;
+use executor::session::definer::{AsOwner, prepare_as_server};
 use partition::key::{KeyColumn, KeySchema};
 use types::format_settings::FormatSettings;
 use types::text::quoting::quote_ident;
@@ -265,6 +265,7 @@ async fn fill(
         .next()
         .ok_or_else(|| Report::internal("no statement"))?
         .own();
+    let session = &mut *AsOwner::of(session, old.oid)?;
     // The table's own rows are all there, whatever its owner may see of them.
     let insert = match rewrite.source {
         Some(_) => session.prepare(&parsed, Vec::new())?,

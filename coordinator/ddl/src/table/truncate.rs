@@ -231,6 +231,7 @@ async fn delete_from(
             .into_iter()
             .next()
             .ok_or_else(|| Report::internal("no statement"))?;
+        let session = &mut *definer::AsOwner::of(session, table.oid)?;
         let delete = definer::prepare_as_server(session, &parsed, Vec::new())?;
         executor::execute::execute_inside(session, &delete).await?;
     }

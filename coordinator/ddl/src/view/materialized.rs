@@ -13,7 +13,8 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
-use executor::session::{SessionState, definer};
+use executor::session::SessionState;
+use executor::session::definer::AsOwner;
 use schema::names::split_name;
 use sqlparser::ast::helpers::stmt_create_table::CreateTableBuilder;
 use sqlparser::ast::{ColumnDef, CreateView, DataType, ObjectName};
@@ -89,13 +90,7 @@ pub(crate) async fn refresh(
 
 /// Recomputes the rows as the view's owner, whoever the caller is, and returns their number.
 async fn refill(session: &mut SessionState, oid: Oid, with_data: bool) -> Result<u64, Report> {
-    let _acting = definer::act_restricted(session, oid)?;
-    let done = refill_here(session, oid, with_data).await;
-    definer::leave(session);
-    done
-}
-
-async fn refill_here(session: &mut SessionState, oid: Oid, with_data: bool) -> Result<u64, Report> {
+    let session = &mut *AsOwner::of(session, oid)?;
     let nothing = if with_data { "" } else { " WHERE false" };
     let source = format!("SELECT * FROM \"{}\"{nothing}", defining_query(oid));
     rewrite::rewrite(session, oid, |_, old| {

@@ -6,6 +6,7 @@
 //! far, so the session restores what remains before it runs its next statement. Running code holds
 //! a [`Depth`], by which the session knows that there is nothing to restore yet.
 
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use catalog::objects::routines::Routine;
@@ -68,10 +69,47 @@ pub fn act_as_owner(session: &mut SessionState, object: Oid) -> Result<Depth, Re
     act(session, object, false)
 }
 
-/// The same for code whose execution another role causes: it may leave nothing that would later run
-/// with that role's privileges.
-pub fn act_restricted(session: &mut SessionState, object: Oid) -> Result<Depth, Report> {
-    act(session, object, true)
+/// A session while it maintains a table: builds its indexes, copies or validates its rows.
+///
+/// Whoever has asked for that, the functions in the table's definition run as its owner. They
+/// cannot change the role, nor leave anything that would later run with the caller's privileges.
+pub struct AsOwner<'a> {
+    session: &'a mut SessionState,
+    /// How many contexts the session was in before.
+    outer: usize,
+    _depth: Depth,
+}
+
+impl<'a> AsOwner<'a> {
+    /// Takes on the role of a table's owner, until this is dropped.
+    pub fn of(session: &'a mut SessionState, table: Oid) -> Result<Self, Report> {
+        let outer = session.entered.len();
+        let depth = act(session, table, true)?;
+        Ok(Self { session, outer, _depth: depth })
+    }
+}
+
+impl Deref for AsOwner<'_> {
+    type Target = SessionState;
+
+    fn deref(&self) -> &SessionState {
+        self.session
+    }
+}
+
+impl DerefMut for AsOwner<'_> {
+    fn deref_mut(&mut self) -> &mut SessionState {
+        self.session
+    }
+}
+
+impl Drop for AsOwner<'_> {
+    fn drop(&mut self) {
+        // A cancelled function has not left its own.
+        while self.session.entered.len() > self.outer {
+            leave(self.session);
+        }
+    }
 }
 
 fn act(session: &mut SessionState, object: Oid, is_restricted: bool) -> Result<Depth, Report> {
