@@ -119,7 +119,8 @@ where
     /// Where the leader of a key serves clients, as far as is known.
     pub async fn address(&mut self, table: &str, key: &[&str]) -> Result<Option<String>, Error> {
         if self.is_stale.swap(false, Ordering::Relaxed) {
-            self.maps.clear();
+            // A map has no addresses if the role may not see its split points.
+            self.maps.retain(|_, (map, _)| map.addresses.is_empty());
         }
         if !self.maps.contains_key(table) {
             let row = self

@@ -216,7 +216,8 @@ impl CatalogState {
     }
 
     /// A relation with those that are co-located with it: linked to it, and still partitioned and
-    /// placed as it is. In the order of their key spaces.
+    /// placed as it is. In the order of their key spaces. They split, merge and move together, so
+    /// they have one owner: nobody cuts another's table, or learns its keys from the bounds.
     pub fn family(&self, relation: RelationId) -> Vec<RelationId> {
         let Some(table) = self.table_of_storage(relation).filter(|table| table.storage == relation)
         else {
@@ -233,7 +234,10 @@ impl CatalogState {
                 );
             }
         }
-        let members = linked.into_iter().filter_map(|oid: Oid| self.table(oid));
+        let members = linked
+            .into_iter()
+            .filter(|oid| self.owner(*oid) == self.owner(table.oid))
+            .filter_map(|oid: Oid| self.table(oid));
         let alike = members
             .filter(|other| other.oid == table.oid || self.is_partitioned_alike(&table, other));
         alike.map(|member| member.storage).collect::<BTreeSet<_>>().into_iter().collect()

@@ -4,19 +4,20 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::objects::privileges::{Members, ObjectClass, Privileges};
-use catalog::objects::{IndexScope, PartitionMap, Table};
+use catalog::objects::privileges::Members;
+use catalog::objects::{IndexScope, PartitionMap, Partitioning, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{Oid, PartitionId, WorkerId};
 use common::sqlstate::SqlState;
 use executor::hosts::SaltChange;
+use partition::bounds::Bounds;
 use partition::hash::HASH_PREFIX_LEN;
 use partition::routing_map::RoutingMap;
 use schema::built_in::objects;
 use schema::partition_value;
-use schema::privileges::{allowed, row_security};
+use schema::privileges::{may_see_bounds, may_see_keys};
 use txn::coordinator::Coordinator;
 use txn::maintenance::index_check::Pace;
 
@@ -49,10 +50,10 @@ pub(crate) async fn call(
     })
 }
 
-/// Whether a role may read all rows of a table, and so may see its keys.
-pub(crate) fn may_see_keys(state: &CatalogState, role: Oid, table: Oid) -> bool {
-    !allowed(state, role, ObjectClass::Table, table, Privileges::SELECT).is_empty()
-        && matches!(row_security(state, role, table, None, true), Ok(None))
+/// The part of a bound that holds no value of a row: its hash, if it has one.
+pub(crate) fn without_values(partitioning: &Partitioning, bound: &Bytes) -> Bytes {
+    let hash = if partitioning.key.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 };
+    bound.slice(..hash.min(bound.len()))
 }
 
 fn wrong_kind(state: &CatalogState, oid: Oid, kind: &str) -> Report {
@@ -162,6 +163,34 @@ async fn addresses(coordinator: &Coordinator, map: &PartitionMap) -> Vec<Option<
     map.partitions.iter().map(|partition| address(partition.group)).collect()
 }
 
+/// A table's routing map, without the keys that the role may not see. If that leaves no bound of
+/// several partitions, it has no addresses.
+async fn shown_map(
+    system: &SystemContext,
+    coordinator: &Coordinator,
+    table: &Table,
+    map: &PartitionMap,
+) -> RoutingMap {
+    let (state, role, partitioning) = (&system.catalog, system.settings.role, &table.partitioning);
+    let mut key = partitioning.key.clone();
+    key.salts.retain(|_| may_see_keys(state, role, table.oid));
+    let mut routes: Vec<(Bytes, Option<String>)> = Vec::new();
+    let is_shown = may_see_bounds(state, role, table);
+    for (address, partition) in addresses(coordinator, map).await.into_iter().zip(&map.partitions) {
+        let lower = &partition.lower;
+        routes.push((
+            if is_shown { lower.clone() } else { without_values(partitioning, lower) },
+            address,
+        ));
+    }
+    routes.dedup_by(|(one, _), (other, _)| one == other);
+    let (lowers, mut addresses): (Vec<_>, Vec<_>) = routes.into_iter().unzip();
+    if lowers.len() == 1 && map.partitions.len() > 1 {
+        addresses.clear();
+    }
+    RoutingMap { key, columns: partitioning.columns.len(), lowers, addresses }
+}
+
 /// Where no node is better than another, the answer is the one that was asked.
 async fn route(
     system: &SystemContext,
@@ -170,12 +199,17 @@ async fn route(
     key: &str,
 ) -> Result<Datum, Report> {
     let (table, map) = stored_table(&system.catalog, oid)?;
-    let key = partition_value::parse(&table.partitioning, key, &system.settings.format)?;
-    let position = system.catalog.bounds(table.storage).map_or(0, |bounds| bounds.route(&key));
+    // By the whole map, a search over keys would find the split points.
+    let shown = shown_map(system, coordinator, &table, &map).await;
+    let partitioning = Partitioning { key: shown.key, ..table.partitioning.clone() };
+    let key = partition_value::parse(&partitioning, key, &system.settings.format)?;
+    let position = Bounds::new(shown.lowers).route(&key);
     let own = || system.connected.as_ref().map(|session| session.server_address.clone());
-    Ok(addresses(coordinator, &map)
-        .await
-        .swap_remove(position)
+    Ok(shown
+        .addresses
+        .get(position)
+        .cloned()
+        .flatten()
         .or_else(own)
         .map_or(Datum::Null, Datum::Text))
 }
@@ -186,11 +220,7 @@ async fn routing_map(
     oid: Oid,
 ) -> Result<Datum, Report> {
     let (table, map) = stored_table(&system.catalog, oid)?;
-    let (mut key, columns) = (table.partitioning.key.clone(), table.partitioning.columns.len());
-    key.salts.retain(|_| may_see_keys(&system.catalog, system.settings.role, oid));
-    let lowers = map.partitions.iter().map(|partition| partition.lower.clone()).collect();
-    let routing =
-        RoutingMap { key, columns, lowers, addresses: addresses(coordinator, &map).await };
+    let routing = shown_map(system, coordinator, &table, &map).await;
     rmp_serde::to_vec_named(&routing)
         .map(|bytes| Datum::Bytea(bytes.into()))
         .map_err(|error| Report::internal(error.to_string()))

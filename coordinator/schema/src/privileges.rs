@@ -12,10 +12,10 @@ use std::sync::Arc;
 use binder::accesses::{Access, AccessKind, Accesses};
 use binder::bound::Bound;
 use binder::schema::{RowPolicy, RowSecurity};
-use catalog::objects::ViewQuery;
 use catalog::objects::policies::Policy;
 use catalog::objects::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
 use catalog::objects::roles::{BOOTSTRAP, FIRST_USER_OID, READ_ALL_DATA, WRITE_ALL_DATA};
+use catalog::objects::{Table, ViewQuery};
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
@@ -326,6 +326,23 @@ pub fn row_security(
     };
     let policies = state.policies_of(table).into_iter().filter(counts).map(policy).collect();
     Ok(Some(Arc::new(RowSecurity { policies })))
+}
+
+/// Whether a role may read all rows of a table, and so may see its keys.
+pub fn may_see_keys(state: &CatalogState, role: Oid, table: Oid) -> bool {
+    !allowed(state, role, ObjectClass::Table, table, Privileges::SELECT).is_empty()
+        && matches!(row_security(state, role, table, None, true), Ok(None))
+}
+
+/// Whether a role may see the split points of a table and of its indexes. They may be keys of its
+/// rows, or of the rows of a co-located table.
+pub fn may_see_bounds(state: &CatalogState, role: Oid, table: &Table) -> bool {
+    let is_open = |storage| {
+        state.table_of_storage(storage).is_some_and(|member| may_see_keys(state, role, member.oid))
+    };
+    state.has_privileges_of(role, state.owner(table.oid))
+        || may_see_keys(state, role, table.oid)
+            && state.family(table.storage).into_iter().all(is_open)
 }
 
 /// The schemas that a role may not look into.

@@ -29,7 +29,7 @@ fn outcome(command: &mut Command) -> Result<String, String> {
 }
 
 /// The status and the body of an answer; status 0 if none has come.
-fn curl(url: &str, arguments: &[&str]) -> (u16, String) {
+pub(crate) fn curl(url: &str, arguments: &[&str]) -> (u16, String) {
     let output = Command::new("curl")
         .args([
             "--silent",

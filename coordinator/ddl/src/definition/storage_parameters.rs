@@ -9,6 +9,7 @@ use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use partition::hash::buckets_to_grow;
+use schema::privileges::{denied, may_see_bounds};
 use schema::storage_parameters::colocation::ColocationGroups;
 use schema::storage_parameters::{
     BUCKETS, COLOCATE_WITH, COLOCATION_GROUP, IndexShape, KEY_COLUMNS, MAINTENANCE, OF_INDEXES,
@@ -117,6 +118,14 @@ pub(crate) fn partition_options<'a>(
         wish.colocate_with = ColocationGroups::of(&context.state)
             .member(group)
             .and_then(|member| context.state.table(member));
+    }
+    // The new table gets the partner's split points, where its owner can read them.
+    if let Some(partner) = &wish.colocate_with
+        && !may_see_bounds(&context.state, context.settings.role, partner)
+    {
+        return Err(denied("table", &partner.name).with_detail(
+            "Co-location needs the privilege to read all rows of the tables in the group.",
+        ));
     }
     refuse_contradictions(&wish, &context.state)?;
     if wish.colocate_with.is_none() && clause.is_none_or(|clause| clause.method == Method::Hash) {

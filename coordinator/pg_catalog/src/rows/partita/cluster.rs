@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use bytes::Bytes;
 use catalog::objects::{PartitionMap, PartitionMethod, Partitioning, WorkerState};
 use common::datum::Datum;
 use common::ids::{Oid, PartitionId, WorkerId};
@@ -10,11 +11,13 @@ use common::types::SqlType;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use partition::hash::HASH_PREFIX_LEN;
+use schema::privileges::may_see_bounds;
 use txn::replicas::Survey;
 use types::format_settings::FormatSettings;
 use types::value::text_output;
 
 use super::{group_number, worker_number};
+use crate::hot_spots::without_values;
 use crate::rows::{NULL, Reading, Row, big, oid, text};
 use crate::sizes::{self, Sizes};
 
@@ -25,10 +28,11 @@ pub(crate) fn partitions(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
         let (format, sizes) = (&reading.system.settings.format, (sizes, load.by_partition()));
         let mut rows = Vec::new();
         for table in reading.catalog.tables().filter(|table| !table.is_mirror()) {
+            let shows_keys = may_see_bounds(reading.catalog, reading.system.settings.role, table);
             if let Some(map) = reading.catalog.partition_map(table.storage) {
                 rows.extend(partition_rows(
                     table.oid,
-                    &table.partitioning,
+                    (&table.partitioning, shows_keys),
                     &map,
                     &sizes,
                     &leaders,
@@ -41,7 +45,7 @@ pub(crate) fn partitions(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
                 {
                     rows.extend(partition_rows(
                         index.oid,
-                        partitioning,
+                        (partitioning, shows_keys),
                         &map,
                         &sizes,
                         &leaders,
@@ -57,15 +61,18 @@ pub(crate) fn partitions(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
 
 fn partition_rows(
     relation: Oid,
-    partitioning: &Partitioning,
+    (partitioning, shows_keys): (&Partitioning, bool),
     map: &PartitionMap,
     (sizes, rates): &(Sizes, HashMap<PartitionId, [f64; 2]>),
     leaders: &Survey,
     format: &FormatSettings,
 ) -> Vec<Row> {
     let mut rows = Vec::new();
+    let shown = |lower: &Bytes| {
+        if shows_keys { lower.clone() } else { without_values(partitioning, lower) }
+    };
     let mut bounds =
-        map.partitions.iter().map(|p| bound(partitioning, &p.lower, format)).chain([NULL]);
+        map.partitions.iter().map(|p| bound(partitioning, &shown(&p.lower), format)).chain([NULL]);
     let mut lower = bounds.next().unwrap_or(NULL);
     for (partition, upper) in map.partitions.iter().zip(bounds) {
         let size = sizes.partition(partition.id);

@@ -7,9 +7,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use partition::hot_keys::{HotKey, Kind};
 use schema::partition_value;
+use schema::privileges::may_see_keys;
 use types::text::quoting::{quote_ident, quote_literal};
 
-use crate::hot_spots::may_see_keys;
 use crate::rows::{NULL, Reading, Row, big, oid, text};
 
 /// Advice spreads a key over so many partitions at most, and gives a table so many at least.

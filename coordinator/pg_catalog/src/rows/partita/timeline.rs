@@ -7,8 +7,8 @@ use futures::future::BoxFuture;
 use partition::hash::HASH_PREFIX_LEN;
 use rpc::statistics::{LoadCell, StatisticsCall, Throughput};
 use schema::partition_value;
+use schema::privileges::may_see_keys;
 
-use crate::hot_spots::may_see_keys;
 use crate::rows::{NULL, Reading, Row, big, oid, text};
 
 fn rounded(number: f64) -> Datum {
