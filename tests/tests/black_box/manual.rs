@@ -5,6 +5,7 @@
 //! that differ.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod access;
 mod reference;
 
 use std::collections::BTreeSet;

@@ -35,7 +35,7 @@ fn the_reference_has_every_view_with_its_columns() {
 }
 
 #[test]
-fn the_reference_has_every_function_with_its_signature_and_callers() {
+fn the_reference_has_every_function_with_its_signature() {
     let directory = tempfile::tempdir().unwrap();
     let server = Partita::start(directory.path(), 1).unwrap();
     let mut client = Client::connect(server.address()).unwrap();
@@ -47,8 +47,6 @@ fn the_reference_has_every_function_with_its_signature_and_callers() {
         for row in rows(&text, "function") {
             let signature = format!("{} {}", row[0], row[1]).replace('`', "");
             page.insert(normalised(&mut client, &signature));
-            let callers = ["any role", "superusers", "the table's owner"];
-            assert!(callers.contains(&row[2]), "who may call {signature}?");
         }
     }
     assert_same(&product, &page);
@@ -111,7 +109,7 @@ fn assert_same(product: &Names, page: &Names) {
 }
 
 /// The signatures in the crate `functions`, such as `partita.route(regclass,text) text`.
-fn defined_functions() -> Names {
+pub(super) fn defined_functions() -> Names {
     let source = source("functions/src");
     let mut signatures = Names::new();
     for found in Regex::new(r#""(partita\.[^"]*)""#).unwrap().captures_iter(&source) {
@@ -175,14 +173,14 @@ fn subsections(heading: &str) -> Vec<(String, String)> {
 }
 
 /// The cells of the table whose first column has this title.
-fn rows<'a>(text: &'a str, title: &str) -> Vec<Vec<&'a str>> {
+pub(super) fn rows<'a>(text: &'a str, title: &str) -> Vec<Vec<&'a str>> {
     let header = format!("| {title} |");
     let lines = text.lines().skip_while(|line| !line.starts_with(&header)).skip(2);
     let lines = lines.map_while(|line| line.strip_prefix('|'));
     lines.map(|line| line.split('|').map(str::trim).collect()).collect()
 }
 
-fn quoted(cell: &str) -> Names {
+pub(super) fn quoted(cell: &str) -> Names {
     captures(r"`([^`]+)`", cell)
 }
 
@@ -194,7 +192,7 @@ fn only(pattern: &str, text: &str) -> String {
 }
 
 /// The Rust files below a directory, without their unit tests.
-fn source(directory: &str) -> String {
+pub(super) fn source(directory: &str) -> String {
     let mut source = String::new();
     for path in files(&format!("{directory}/*.rs")) {
         let text = std::fs::read_to_string(path).unwrap();
