@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use catalog::state::CatalogState;
 use common::ids::{GroupId, PartitionId, RelationId};
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use parking_lot::Mutex;
 use rpc::directory::WorkerDirectory;
 use tokio::time::Instant;
@@ -19,6 +20,9 @@ use crate::context::Reader;
 const AGE_MAX: Duration = Duration::from_secs(2);
 /// How long a statement waits for a table's first number.
 const FIRST_WAIT: Duration = Duration::from_millis(250);
+/// How often [`await_counts`] asks, and the pause after each time.
+const COUNT_POLLS_MAX: usize = 6_000;
+const COUNT_POLL_PAUSE: Duration = Duration::from_millis(100);
 /// With more tables than this, all are forgotten.
 const TABLES_MAX: usize = 16_384;
 
@@ -62,10 +66,8 @@ impl TableSizes {
             );
             before
         };
-        let mut groups: BTreeMap<GroupId, Vec<(RelationId, PartitionId)>> = BTreeMap::new();
-        for partition in &reader.catalog.partition_map(storage)?.partitions {
-            groups.entry(partition.group).or_default().push((storage, partition.id));
-        }
+        reader.catalog.partition_map(storage)?;
+        let groups = by_group(reader.catalog, &[storage]);
         let asking = common::tasks::spawn(
             "table_size",
             Arc::clone(self).ask(Arc::clone(reader.directory), storage, groups),
@@ -93,4 +95,37 @@ impl TableSizes {
             known.rows = Some(sizes.iter().flatten().map(|size| size.rows).sum());
         }
     }
+}
+
+/// Waits until the workers have counted the rows of these key spaces. One that does not answer is
+/// left out, since only estimates depend on it.
+pub async fn await_counts(
+    state: &CatalogState,
+    directory: &Arc<dyn WorkerDirectory>,
+    spaces: &[RelationId],
+) {
+    let counts = by_group(state, spaces).into_iter().map(|(group, partitions)| async move {
+        for _ in 0..COUNT_POLLS_MAX {
+            let Ok(leader) = directory.leader(group) else { return };
+            match tokio::time::timeout(2 * AGE_MAX, leader.sizes(partitions.clone())).await {
+                Ok(Ok(sizes)) if sizes.iter().any(|size| size.is_counting) => {}
+                _ => return,
+            }
+            tokio::time::sleep(COUNT_POLL_PAUSE).await;
+        }
+    });
+    join_all(counts).await;
+}
+
+fn by_group(
+    state: &CatalogState,
+    spaces: &[RelationId],
+) -> BTreeMap<GroupId, Vec<(RelationId, PartitionId)>> {
+    let mut groups: BTreeMap<GroupId, Vec<_>> = BTreeMap::new();
+    for map in spaces.iter().filter_map(|space| state.partition_map(*space)) {
+        for partition in &map.partitions {
+            groups.entry(partition.group).or_default().push((map.relation, partition.id));
+        }
+    }
+    groups
 }

@@ -529,6 +529,15 @@ pub struct IndexFeedChange {
 pub struct PartitionSize {
     pub rows: u64,
     pub bytes: u64,
+    /// What open transactions have added or removed.
+    #[serde(default)]
+    pub uncommitted_rows: i64,
+    /// What they have added.
+    #[serde(default)]
+    pub uncommitted_bytes: u64,
+    /// The partition is being counted, so a later answer will be better.
+    #[serde(default)]
+    pub is_counting: bool,
 }
 
 /// What an operator asks of a group's disk.
@@ -627,7 +636,7 @@ pub trait WorkerApi: Send + Sync {
 
     /// Reports, checks or waits for the maintenance of the group's tables.
     async fn maintenance(&self, request: MaintenanceRequest) -> Answer<MaintenanceReply>;
-    /// Sizes of partitions (estimates).
+    /// Sizes of partitions (estimates). A local index is named with a partition of its table.
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>)
     -> Answer<Vec<PartitionSize>>;
     /// Carries out a task on the group's disk, and returns when it is done.

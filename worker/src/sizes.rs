@@ -1,14 +1,17 @@
-//! How many rows and bytes each partition has, for the planner and the balancer.
+//! How many rows and bytes each partition has, for the planner, the balancer and the catalog.
 //!
 //! A partition is counted by a scan when a caller first asks, and every commit adds its difference
 //! from then on. A write that did not read what it replaced cannot compute its difference; when
 //! such writes have become many, the partition is counted again. A count is an estimate: changes
 //! that are committed while it runs may be counted once, twice or not at all.
+//!
+//! Commits do not track local indexes. One is counted again when a caller asks for it after
+//! writes to its partition that amount to a tenth of its entries.
 
 pub(crate) mod count;
 pub(crate) mod sample;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +25,7 @@ use rpc::worker_api::PartitionSize;
 pub(crate) struct SizeChange {
     rows: i64,
     bytes: i64,
+    writes: u64,
     /// Writes that did not know what was there before.
     uncertain: u64,
 }
@@ -40,25 +44,40 @@ impl SizeChange {
         };
         self.rows += i64::from(new.is_some()) - i64::from(old.is_some());
         self.bytes += size(new) - size(old);
+        self.writes += 1;
         self.uncertain += u64::from(!old_is_known);
     }
 }
 
+/// The size of one key space in a partition: its own, or that of a local index.
 #[derive(Clone, Copy, Default, Debug)]
 struct Known {
-    relation: RelationId,
     size: PartitionSize,
     uncertain: u64,
-    counting: bool,
     complete: bool,
     /// Not counted again before.
     next: Duration,
 }
 
+#[derive(Default, Debug)]
+struct KnownPartition {
+    relation: RelationId,
+    own: Known,
+    local_indexes: BTreeMap<RelationId, Known>,
+}
+
+/// What is counted.
+#[derive(Clone, Copy, Debug)]
+struct Counted {
+    relation: RelationId,
+    partition: PartitionId,
+    local_index: Option<RelationId>,
+}
+
 /// The sizes that callers have asked for.
 #[derive(Debug, Default)]
 pub(crate) struct Sizes {
-    known: Mutex<HashMap<PartitionId, Known>>,
+    known: Mutex<HashMap<PartitionId, KnownPartition>>,
 }
 
 impl Sizes {
@@ -69,34 +88,45 @@ impl Sizes {
             return;
         }
         for (partition, change) in changes {
-            if let Some(known) = known.get_mut(partition) {
-                known.size.rows = known.size.rows.saturating_add_signed(change.rows);
-                known.size.bytes = known.size.bytes.saturating_add_signed(change.bytes);
-                known.uncertain += change.uncertain;
+            if let Some(KnownPartition { own, local_indexes, .. }) = known.get_mut(partition) {
+                own.size.rows = own.size.rows.saturating_add_signed(change.rows);
+                own.size.bytes = own.size.bytes.saturating_add_signed(change.bytes);
+                own.uncertain += change.uncertain;
+                local_indexes.values_mut().for_each(|index| index.uncertain += change.writes);
             }
         }
     }
 
-    /// Forgets partitions that are gone.
+    /// Forgets partitions and indexes that are gone.
     pub(crate) fn forget_dropped(&self, state: &CatalogState) {
-        self.known
-            .lock()
-            .retain(|partition, known| state.partition(known.relation, *partition).is_some());
+        self.known.lock().retain(|partition, known| {
+            known.local_indexes.retain(|index, _| state.table_of_storage(*index).is_some());
+            state.partition(known.relation, *partition).is_some()
+        });
     }
 
-    /// Whether the partition must be counted; marks that it is being.
-    fn claim(&self, relation: RelationId, partition: PartitionId, now: Duration) -> bool {
+    /// Whether it must be counted; marks that it is being.
+    fn claim(&self, counted: Counted, now: Duration) -> bool {
+        self.update(counted, |known| {
+            let is_due =
+                !known.complete || (known.uncertain > known.size.rows / 10 && now >= known.next);
+            let claimed = is_due && !known.size.is_counting;
+            known.size.is_counting |= claimed;
+            claimed
+        })
+    }
+
+    fn update<T>(&self, counted: Counted, change: impl FnOnce(&mut Known) -> T) -> T {
         let mut known = self.known.lock();
-        let known = known.entry(partition).or_default();
-        known.relation = relation;
-        let is_due =
-            !known.complete || (known.uncertain > known.size.rows / 10 && now >= known.next);
-        let claimed = is_due && !known.counting;
-        known.counting |= claimed;
-        claimed
+        let partition = known.entry(counted.partition).or_default();
+        partition.relation = counted.relation;
+        change(match counted.local_index {
+            Some(index) => partition.local_indexes.entry(index).or_default(),
+            None => &mut partition.own,
+        })
     }
 
     fn get(&self, partition: PartitionId) -> Known {
-        self.known.lock().get(&partition).copied().unwrap_or_default()
+        self.known.lock().get(&partition).map(|known| known.own).unwrap_or_default()
     }
 }

@@ -2,13 +2,14 @@
 //!
 //! Workers remove old row versions by themselves, and rows are always in the order of their key. So
 //! VACUUM and CLUSTER check what they name; VACUUM and ANALYZE also make this coordinator take new
-//! samples of it. VACUUM FULL compacts the workers' files, which all tables share.
+//! samples of it, and wait until its rows are counted. VACUUM FULL compacts the workers' files,
+//! which all tables share.
 
 use catalog::objects::Table;
 use catalog::objects::privileges::Members;
 use catalog::objects::roles::CHECKPOINT;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{Oid, RelationId};
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
@@ -38,11 +39,11 @@ pub async fn execute(
     match statement {
         MaintenanceStatement::Vacuum { is_full, tables } => {
             refuse_in_block(session, "VACUUM")?;
-            if check_tables(session, tables, "vacuum")? && *is_full {
+            if analyze(session, tables, "vacuum").await? && *is_full {
                 session.coordinator.compact_storage().await?;
             }
         }
-        MaintenanceStatement::Analyze(tables) => _ = check_tables(session, tables, "analyze")?,
+        MaintenanceStatement::Analyze(tables) => _ = analyze(session, tables, "analyze").await?,
         MaintenanceStatement::Cluster { table: None, .. } => refuse_in_block(session, "CLUSTER")?,
         MaintenanceStatement::Cluster { table: Some(table), index } => {
             cluster(session, table, index.as_ref())?
@@ -65,30 +66,42 @@ pub async fn execute(
     Ok(StatementResult::Command(statement.tag().to_owned()))
 }
 
+/// Renews the estimates of tables; answers whether one was not skipped.
+async fn analyze(
+    session: &mut SessionState,
+    tables: &[TableColumns],
+    verb: &str,
+) -> Result<bool, Report> {
+    let mut spaces = Vec::new();
+    let is_any_left = check_tables(session, tables, verb, &mut spaces)?;
+    let (state, coordinator) = (DdlContext::of(session).state, &session.coordinator);
+    query::table_sizes::await_counts(&state, &coordinator.directory, &spaces).await;
+    spaces.into_iter().for_each(|space| coordinator.planner.statistics.forget(space));
+    Ok(is_any_left)
+}
+
 /// Checks the tables of a VACUUM or an ANALYZE, and warns of those that it skips; answers whether
-/// one is left.
+/// one is left. Adds their key spaces to `spaces`.
 fn check_tables(
     session: &mut SessionState,
     tables: &[TableColumns],
     verb: &str,
+    spaces: &mut Vec<RelationId>,
 ) -> Result<bool, Report> {
     let (context, role) = (DdlContext::of(session), session.role());
     let state = &context.state;
     let owns = |object: Oid| state.has_privileges_of(role, state.owner(object));
     let may = |table: Oid| owns(state.own_database()) || owns(table);
-    let statistics = &session.coordinator.planner.statistics;
     if tables.is_empty() {
-        state
-            .tables()
-            .filter(|table| may(table.oid))
-            .for_each(|table| statistics.forget(table.storage));
+        spaces.extend(state.tables().filter(|table| may(table.oid)).map(|table| table.storage));
         return Ok(owns(state.own_database()) || state.tables().any(|table| owns(table.oid)));
     }
     let mut is_any_left = false;
     for TableColumns { table: name, columns } in tables {
         let reason = match find_relation(&context, name)? {
             Relation::Table(table) if may(table.oid) => {
-                statistics.forget(table.storage);
+                spaces.push(table.storage);
+                spaces.extend(state.descendants(table.oid).iter().map(|below| below.storage));
                 check_columns(&table, columns).map(|()| None)?
             }
             Relation::Catalog(oid) if may(oid) => None,

@@ -388,7 +388,14 @@ impl WorkerApi for FakeWorker {
         &self,
         partitions: Vec<(RelationId, PartitionId)>,
     ) -> Answer<Vec<PartitionSize>> {
-        Ok(partitions.iter().map(|(r, p)| PartitionSize { rows: r.0.into(), bytes: p.0 }).collect())
+        Ok(partitions
+            .iter()
+            .map(|(r, p)| PartitionSize {
+                rows: r.0.into(),
+                bytes: p.0,
+                ..PartitionSize::default()
+            })
+            .collect())
     }
 
     async fn maintain(&self, task: StorageTask) -> Answer<()> {

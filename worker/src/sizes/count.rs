@@ -1,17 +1,22 @@
 //! Answers requests for partition sizes, and counts a partition by a scan when its size is unknown
 //! or too uncertain.
 
+use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use catalog::objects::IndexState;
+use catalog::state::CatalogState;
 use common::ids::{OwnWrites, PartitionId, RelationId, Timestamp};
 use rpc::worker_api::PartitionSize;
 use storage::{ScanEnd, ScanRange};
 
+use super::Counted;
 use crate::core::{Core, OwnedPartition};
 use crate::error::{Result, WorkerError};
+use crate::index::entries::with_prefix;
 use crate::read::after;
 
 /// How long an asker waits for a first count before it gets what has been counted so far.
@@ -32,58 +37,106 @@ pub(crate) async fn sizes(
     asked: Vec<(RelationId, PartitionId)>,
 ) -> Vec<PartitionSize> {
     let state = core.cache.current();
-    let mut counts = Vec::new();
-    for &(relation, partition) in &asked {
-        let Some(own) = state.partition(relation, partition).filter(|own| own.group == core.id)
-        else {
-            continue;
-        };
-        let Some(range) = state.range_of(relation, partition) else { continue };
-        let owned = OwnedPartition { id: partition, shard: own.shard, range };
-        if core.sizes.claim(relation, partition, core.clock.monotonic()) {
+    let (mut counts, mut found) = (Vec::new(), Vec::with_capacity(asked.len()));
+    for &(space, partition) in &asked {
+        let own = locate(core, &state, space, partition);
+        found.push(own.as_ref().map(|(counted, _)| *counted));
+        if let Some((counted, owned)) = own
+            && core.sizes.claim(counted, core.clock.monotonic())
+        {
             let core = Arc::clone(core);
-            counts.push(common::tasks::spawn_blocking(move || count(&core, relation, &owned)));
+            counts.push(common::tasks::spawn_blocking(move || count(&core, counted, &owned)));
         }
     }
     if !counts.is_empty() {
         // Not in time: what has been counted so far is answered.
         let _late = tokio::time::timeout(FIRST_COUNT_WAIT, futures::future::join_all(counts)).await;
     }
-    asked.into_iter().map(|(_, partition)| core.sizes.get(partition).size).collect()
+    let uncommitted = uncommitted(core);
+    let size = |counted: Counted| {
+        let open = uncommitted.get(&counted.partition).filter(|_| counted.local_index.is_none());
+        let (uncommitted_rows, uncommitted_bytes) = open.copied().unwrap_or_default();
+        let committed = core.sizes.update(counted, |known| known.size);
+        PartitionSize { uncommitted_rows, uncommitted_bytes, ..committed }
+    };
+    found.into_iter().map(|counted| counted.map(size).unwrap_or_default()).collect()
 }
 
-fn count(core: &Core, relation: RelationId, partition: &OwnedPartition) {
+/// The keys that a key space has in a partition of this worker.
+fn locate(
+    core: &Core,
+    state: &CatalogState,
+    space: RelationId,
+    partition: PartitionId,
+) -> Option<(Counted, OwnedPartition)> {
+    let mut counted = Counted { relation: space, partition, local_index: None };
+    if state.partition(space, partition).is_none() {
+        let table = state.table_of_storage(space)?;
+        // A build adds entries without any write that would outdate their count.
+        state
+            .indexes_of(&table)
+            .find(|index| index.storage == space && index.state == IndexState::Ready)?;
+        counted = Counted { relation: table.storage, partition, local_index: Some(space) };
+    }
+    let own = state.partition(counted.relation, partition).filter(|own| own.group == core.id)?;
+    let mut range = state.range_of(counted.relation, partition)?;
+    if counted.local_index.is_some() {
+        range.lo = with_prefix(partition, &[]);
+        range.hi = Some(with_prefix(PartitionId(partition.0 + 1), &[]));
+    }
+    Some((counted, OwnedPartition { id: partition, shard: own.shard, range }))
+}
+
+/// The rows and bytes that open transactions have written to each partition.
+fn uncommitted(core: &Core) -> HashMap<PartitionId, (i64, u64)> {
+    let mut sums: HashMap<PartitionId, (i64, u64)> = HashMap::new();
+    for participant in core.participants.all() {
+        participant.visit_sizes(|(partition, change)| {
+            let (rows, bytes) = sums.entry(*partition).or_default();
+            *rows += change.rows;
+            *bytes += change.bytes.max(0).cast_unsigned();
+        });
+    }
+    sums
+}
+
+fn count(core: &Core, counted: Counted, partition: &OwnedPartition) {
     let began = core.clock.monotonic();
-    core.sizes.known.lock().entry(partition.id).or_default().uncertain = 0;
-    let first = !core.sizes.get(partition.id).complete;
-    let mut size = PartitionSize::default();
+    let first = core.sizes.update(counted, |known| {
+        known.uncertain = 0;
+        !known.complete
+    });
+    let space = counted.local_index.unwrap_or(counted.relation);
+    let mut size = PartitionSize { is_counting: true, ..PartitionSize::default() };
     let mut lo = Some(partition.range.lo.clone());
     while let Some(from) = lo {
-        let (chunk, next) = match count_chunk(core, relation, partition, &from) {
-            Ok(counted) => counted,
+        let (chunk, next) = match count_chunk(core, space, partition, &from) {
+            Ok(chunk) => chunk,
             Err(error) => {
                 tracing::warn!(
                     %error,
                     partition = %partition.id,
                     "a partition could not be counted"
                 );
-                core.sizes.known.lock().entry(partition.id).or_default().counting = false;
+                core.sizes.update(counted, |known| known.size.is_counting = false);
                 return;
             }
         };
         size.rows += chunk.rows;
         size.bytes += chunk.bytes;
         if first || next.is_none() {
-            core.sizes.known.lock().entry(partition.id).or_default().size = size;
+            core.sizes.update(counted, |known| known.size = size);
         }
         lo = next;
     }
     let now = core.clock.monotonic();
-    let mut known = core.sizes.known.lock();
-    let known = known.entry(partition.id).or_default();
-    known.counting = false;
-    known.complete = true;
-    known.next = now + now.saturating_sub(began) * PAUSE_FACTOR;
+    // A count of one chunk is cheap enough to repeat at once.
+    let pause = if size.rows < PUBLISH_ROWS { 0 } else { PAUSE_FACTOR };
+    core.sizes.update(counted, |known| {
+        known.size.is_counting = false;
+        known.complete = true;
+        known.next = now + now.saturating_sub(began) * pause;
+    });
 }
 
 /// Counts some rows; answers where to go on. A transaction that is not decided is taken as

@@ -236,6 +236,11 @@ impl Participant {
         self.resources.lock().sizes.push((at, sizes));
     }
 
+    /// Visits what its commit would change of partitions' sizes.
+    pub(crate) fn visit_sizes(&self, visit: impl FnMut(&(PartitionId, SizeChange))) {
+        self.resources.lock().sizes.iter().flat_map(|(_, sizes)| sizes).for_each(visit);
+    }
+
     /// Remembers keys for the validation.
     pub(crate) fn remember(&self, plan: &Plan) {
         plan.add_keys(&mut self.resources.lock().written);
