@@ -18,6 +18,7 @@ pub mod rebalancing;
 pub mod roles;
 pub mod routines;
 pub mod statistics;
+pub mod storage_hints;
 pub mod triggers;
 
 mod columns;

@@ -116,7 +116,7 @@ impl CatalogState {
 
     /// The state of other contents, at the cost of their difference from this one's.
     pub(crate) fn successor(&self, contents: Contents) -> Self {
-        let derived = self.derived.updated(&self.contents, &contents);
+        let derived = self.derived.updated(&self.contents, &contents, self.own_database);
         Self {
             contents: Arc::new(contents),
             own_database: self.own_database,

@@ -227,6 +227,8 @@ pub struct UserTypes {
     /// The relations' row types by the relations' oids.
     relations: Directory<LazyType>,
     collations: Directory<Collation>,
+    /// The database's collation, unless it sorts by code points.
+    pub default_collation: Option<Collation>,
     extensions: Directory<Extension>,
     text_search: Directory<Arc<SearchObject>>,
     log: Option<Arc<LookupLog>>,

@@ -4,10 +4,13 @@
 //! wins over a column's, and two that contradict each other are an error as soon as an operation
 //! needs to know. Where texts are sorted by a locale's rules, keys replace them
 //! ([`types::text::collation`]); by code points, nothing changes.
+//!
+//! The database's collation is deterministic, so it is put in only where order or case depends on
+//! it ([`Derivation::in_database`]). Equality stays a comparison of bare values, which keys serve.
 
 use std::sync::Arc;
 
-use common::collations::{Collation, CollationDefinition, of_names};
+use common::collations::{Collation, CollationDefinition, DEFAULT, folded, has_texts, of_names};
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -18,11 +21,13 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, lit};
 use types::error::ValueError;
 use types::text::collation::{Rules, text_of_key};
 
+use crate::context::SessionSettings;
 use crate::definition::{Args, Definition, columns, fail, row, text};
 use crate::error::{FunctionError, Result, internal, raise};
 use crate::family::Family;
 use crate::kernels::on_array;
 use crate::literals::{literal, null};
+use crate::operators::keys::{collated_key, write_key_by};
 use crate::typed_expr::TypedExpr;
 
 /// How an expression came to its collation.
@@ -102,6 +107,37 @@ impl Derivation {
             }
             together => Ok(together.of_column()),
         }
+    }
+
+    /// What sorts values of a type: the database's collation, if no other was derived.
+    #[must_use]
+    pub fn in_database(self, ty: SqlType, settings: &SessionSettings) -> Self {
+        let is_default = self == Self::Default
+            || self.collation().is_some_and(|own| own.definition().oid == DEFAULT);
+        settings
+            .types
+            .default_collation
+            .filter(|_| is_default && has_texts(ty))
+            .map_or(self, Self::Implicit)
+    }
+
+    /// What a function or operator works with, if this is derived from its arguments.
+    pub(crate) fn for_call(
+        self,
+        name: &str,
+        args: &[TypedExpr],
+        settings: &SessionSettings,
+    ) -> Self {
+        let (Some(default), Some(first)) = (settings.types.default_collation, args.first()) else {
+            return self;
+        };
+        let depends = match name {
+            "<" | "<=" | ">" | ">=" | "width_bucket" => true,
+            "lower" | "upper" | "initcap" | "~~*" | "!~~*" => default.definition().has_own_case(),
+            _ if name.contains("pattern") => false,
+            _ => ["cmp", "_larger", "_smaller"].iter().any(|end| name.ends_with(end)),
+        };
+        if depends { self.in_database(first.ty, settings) } else { self }
     }
 
     /// Whether different texts may be equal.
@@ -192,7 +228,9 @@ pub(crate) fn in_language(
     derivation: Derivation,
     args: &[TypedExpr],
 ) -> Option<TypedExpr> {
-    let (rules, [arg]) = (derivation.rules()?, args) else { return None };
+    let (rules, [arg]) = (derivation.rules().filter(|rules| rules.has_own_case())?, args) else {
+        return None;
+    };
     let key = match name {
         "lower" => "lower_of(text,text) text",
         "upper" => "upper_of(text,text) text",
@@ -240,6 +278,35 @@ pub(crate) fn compared(text: &TypedExpr, rules: &CollationDefinition) -> TypedEx
         "collation_class(text,text) bytea"
     };
     by_rules(key, text, rules, Scalar::Bytea)
+}
+
+/// The expression by which `=` compares values in a nondeterministic collation.
+pub fn class_expr(value: Expr, ty: SqlType, collation: Collation) -> Expr {
+    let value = TypedExpr::new(value, ty).collated(Derivation::Implicit(collation));
+    collated_key(value, collation.definition()).expr
+}
+
+/// What [`class_expr`] makes of a value: the same bytes for all that are equal. Without a
+/// collation, a value stands for itself.
+pub fn class_of(
+    value: Datum,
+    ty: SqlType,
+    collation: Option<Collation>,
+) -> Result<Datum, ValueError> {
+    let Some(locale) = collation.and_then(|of| of.definition().locale.as_ref()) else {
+        return Ok(value);
+    };
+    let (rules, mut class) = (Rules::of(locale)?, Vec::new());
+    match (&value, ty.scalar) {
+        (Datum::Null, _) => return Ok(value),
+        (Datum::Text(text), Scalar::Bpchar) => {
+            rules.write_class(text.trim_end_matches(' '), &mut class)
+        }
+        (Datum::Text(text), Scalar::Citext) => rules.write_class(&folded(text), &mut class),
+        (Datum::Text(text), _) => rules.write_class(text, &mut class),
+        _ => write_key_by(&value, ty, collation, &mut class)?,
+    }
+    Ok(Datum::Bytea(class.into()))
 }
 
 /// A key that sorts as a text does, and contains the text; see [`text_of`].

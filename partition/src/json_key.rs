@@ -28,7 +28,15 @@ const OBJECT: u8 = 5;
 
 /// Appends the bytes of a canonical text; `None` when it is none.
 pub fn encode(text: &str, out: &mut Vec<u8>) -> Option<()> {
-    let mut reader = Reader { rest: text };
+    encode_by(text, None, out)
+}
+
+/// Appends the bytes that a string sorts by, with their end.
+pub type WriteString<'a> = &'a dyn Fn(&str, &mut Vec<u8>) -> Option<()>;
+
+/// The same with strings in another order than that of code points; this cannot be decoded.
+pub fn encode_by(text: &str, strings: Option<WriteString<'_>>, out: &mut Vec<u8>) -> Option<()> {
+    let mut reader = Reader { rest: text, strings };
     match text.as_bytes().first()? {
         b'{' => {
             out.push(2);
@@ -48,6 +56,7 @@ pub fn encode(text: &str, out: &mut Vec<u8>) -> Option<()> {
 
 struct Reader<'a> {
     rest: &'a str,
+    strings: Option<WriteString<'a>>,
 }
 
 impl Reader<'_> {
@@ -125,12 +134,17 @@ impl Reader<'_> {
 
     fn string(&mut self, out: &mut Vec<u8>) -> Option<()> {
         self.take("\"").then_some(())?;
+        let start = out.len();
         loop {
             let end = self.rest.find(['"', '\\'])?;
             out.extend_from_slice(&self.rest.as_bytes()[..end]);
             let is_end = self.rest.as_bytes()[end] == b'"';
             self.rest = &self.rest[end + 1..];
             if is_end {
+                if let Some(write) = self.strings {
+                    let string = out.split_off(start);
+                    return write(std::str::from_utf8(&string).ok()?, out);
+                }
                 out.extend_from_slice(&[0, 0]);
                 return Some(());
             }

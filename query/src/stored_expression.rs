@@ -11,9 +11,10 @@ use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
-use catalog::objects::{Index, RowComputation, Table};
+use catalog::objects::{Index, IndexScope, RowComputation, Table};
+use common::collations::Collation;
 use common::datum::Datum;
-use common::error::Report;
+use common::error::{Report, SqlError};
 use common::types::{Scalar, SqlType};
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
@@ -23,6 +24,7 @@ use datafusion::execution::TaskContext;
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan, ScalarUDF, lit};
 use datafusion_proto::logical_plan::{LogicalExtensionCodec, from_proto, to_proto};
 use datafusion_proto::protobuf::LogicalExprNode;
+use functions::collation::class_of;
 use functions::context::SessionSettings;
 use functions::resolve::registry;
 use prost::Message;
@@ -138,6 +140,8 @@ enum Source {
 #[derive(Clone)]
 pub struct IndexedValues {
     sources: Vec<Source>,
+    /// For each of them, if keys have classes of any.
+    classes: Vec<(SqlType, Option<Collation>)>,
     predicate: Option<Source>,
     is_unique: bool,
     nulls_distinct: bool,
@@ -174,6 +178,7 @@ impl IndexedValues {
             None => Ok(Source::Stored(usize::try_from(column.attnum - 1).unwrap_or(0))),
             Some(computation) => computed(computation, computation.ty),
         });
+        let classes = index.columns.iter().filter(|_| index.has_classes());
         Ok(Self {
             sources: sources.collect::<Result<_, Report>>()?,
             predicate: index
@@ -181,6 +186,7 @@ impl IndexedValues {
                 .as_ref()
                 .map(|predicate| computed(predicate, Scalar::Bool.into()))
                 .transpose()?,
+            classes: classes.map(|column| (column.ty(table), column.classes)).collect(),
             is_unique: index.unique,
             nulls_distinct: !index.nulls_not_distinct,
         })
@@ -202,8 +208,29 @@ impl IndexedValues {
         }
     }
 
-    /// The indexed values of a stored row.
+    /// The indexed values of a stored row, as keys have them.
     pub fn of(&self, stored: &[Datum]) -> Result<Vec<Datum>, Report> {
+        let mut values = self.originals(stored)?;
+        for (value, (ty, collation)) in values.iter_mut().zip(&self.classes) {
+            *value = class_of(std::mem::replace(value, Datum::Null), *ty, *collation)
+                .map_err(|e| e.report())?;
+        }
+        Ok(values)
+    }
+
+    /// The types of [`Self::kept`].
+    pub fn kept_types(&self) -> impl Iterator<Item = SqlType> {
+        self.classes.iter().filter(|_| self.is_unique).map(|(ty, _)| *ty)
+    }
+
+    /// What an entry's value ends with. The error for a duplicate names the indexed values, and
+    /// classes cannot be decoded.
+    pub fn kept(&self, stored: &[Datum]) -> Result<Vec<Datum>, Report> {
+        if self.kept_types().next().is_some() { self.originals(stored) } else { Ok(Vec::new()) }
+    }
+
+    /// The indexed values of a stored row, as statements see them.
+    pub fn originals(&self, stored: &[Datum]) -> Result<Vec<Datum>, Report> {
         self.sources.iter().map(|source| source.value(stored)).collect()
     }
 
@@ -234,4 +261,18 @@ impl Source {
 pub fn compiled(expr: &Expr, ty: SqlType, types: &[SqlType]) -> Result<RowExpression, Report> {
     // What is immutable depends on no setting.
     RowExpression::compile(expr, &[(ROW, types)], &[], ty, &SessionSettings::default())
+}
+
+/// The key of an index's entry with these values.
+pub fn entry_key(table: &Table, index: &Index, values: &[Datum]) -> Result<Bytes, Report> {
+    let schema = match &index.scope {
+        IndexScope::Local => &index.key,
+        IndexScope::Global { partitioning, .. } => &partitioning.key,
+    };
+    let classes = values
+        .iter()
+        .zip(&index.columns)
+        .map(|(value, column)| class_of(value.clone(), column.ty(table), column.classes));
+    let classes: Vec<Datum> = classes.collect::<Result<_, _>>().map_err(|e| e.report())?;
+    schema.key(&classes).map(Bytes::from).map_err(|e| e.report())
 }

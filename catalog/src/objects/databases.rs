@@ -1,5 +1,6 @@
 //! Databases, and the three that every cluster starts with.
 
+use common::collations::{Collation, CollationDefinition};
 use common::ids::Oid;
 use serde::{Deserialize, Serialize};
 
@@ -35,12 +36,15 @@ pub struct Database {
     /// Sessions at once; -1 for as many as come, [`BEING_DROPPED`] for a database whose end has
     /// begun.
     pub connection_limit: i32,
-    /// As it was named: the order of texts is that of code points in any case.
+    /// The operating system's locale that sorts texts, unless there is an `icu_locale`.
     pub collate: String,
     pub ctype: String,
     pub comment: Option<String>,
     /// What ALTER DATABASE … SET gives each new session, by name.
     pub settings: Vec<(String, String)>,
+    /// Of a database whose locale provider is ICU.
+    #[serde(default)]
+    pub icu_locale: Option<String>,
 }
 
 impl Database {
@@ -57,7 +61,14 @@ impl Database {
             ctype: FIRST_CTYPE.to_owned(),
             comment: None,
             settings: Vec::new(),
+            icu_locale: None,
         }
+    }
+
+    /// Its collation, unless it sorts by code points.
+    pub fn collation(&self) -> Option<Collation> {
+        CollationDefinition::of_database(&self.collate, self.icu_locale.as_deref())
+            .map(Collation::intern)
     }
 }
 

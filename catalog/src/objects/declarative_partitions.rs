@@ -6,7 +6,9 @@
 
 use std::cmp::Ordering;
 
+use common::collations::Collation;
 use common::datum::Datum;
+use common::types::SqlType;
 use partition::error::KeyError;
 use partition::hash::hash_of;
 use partition::key::{KeyColumn, KeySchema};
@@ -38,6 +40,15 @@ impl PartitionStrategy {
 pub struct RowKey {
     pub values: Vec<Datum>,
     hash: u64,
+    orders: Vec<LocaleOrder>,
+}
+
+/// A part of a range key that a locale sorts.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+pub struct LocaleOrder {
+    pub position: usize,
+    pub ty: SqlType,
+    pub collation: Collation,
 }
 
 /// The key by which a table's rows are assigned to partitions.
@@ -52,6 +63,9 @@ pub struct PartitionKey {
     pub is_declaratively_partitioned: bool,
     #[serde(default)]
     pub expressions: Vec<super::RowComputation>,
+    /// Determined when the table gets its first partition.
+    #[serde(default)]
+    pub orders: Vec<LocaleOrder>,
 }
 
 /// A column or an expression of a partition key.
@@ -60,8 +74,8 @@ pub struct KeyPart<'a> {
     /// The column's name, or the expression's text.
     pub name: &'a str,
     pub is_expression: bool,
-    pub ty: common::types::SqlType,
-    pub collation: Option<common::collations::Collation>,
+    pub ty: SqlType,
+    pub collation: Option<Collation>,
 }
 
 impl PartitionKey {
@@ -88,7 +102,7 @@ impl PartitionKey {
     /// The key of a row of `table`, from the values of the key's columns.
     pub fn of_row(&self, table: &Table, values: Vec<Datum>) -> Result<RowKey, KeyError> {
         if self.strategy != PartitionStrategy::Hash {
-            return Ok(RowKey { values, hash: 0 });
+            return Ok(RowKey { values, hash: 0, orders: self.orders.clone() });
         }
         let types = self.parts(table).into_iter().map(|part| KeyColumn::ascending(part.ty));
         let schema = KeySchema {
@@ -98,7 +112,7 @@ impl PartitionKey {
             salts: Vec::new(),
         };
         let hash = hash_of(&schema.key(&values)?);
-        Ok(RowKey { values, hash })
+        Ok(RowKey { values, hash, orders: Vec::new() })
     }
 }
 
@@ -111,20 +125,24 @@ pub enum RangeEnd {
 }
 
 impl RangeEnd {
-    fn compare(&self, value: &Datum) -> Ordering {
+    fn compare(&self, value: &Datum, order: Option<&LocaleOrder>) -> Ordering {
         match self {
             Self::Min => Ordering::Less,
-            Self::Value(end) => end.sql_cmp(value),
+            Self::Value(end) => order
+                .and_then(|by| {
+                    types::value::order::compare(end, value, by.ty, Some(by.collation)).ok()
+                })
+                .unwrap_or_else(|| end.sql_cmp(value)),
             Self::Max => Ordering::Greater,
         }
     }
 
     /// Which of two ends comes first.
-    pub fn compare_end(&self, other: &Self) -> Ordering {
+    pub fn compare_end(&self, other: &Self, order: Option<&LocaleOrder>) -> Ordering {
         match (self, other) {
             (Self::Min, Self::Min) | (Self::Max, Self::Max) => Ordering::Equal,
-            (_, Self::Value(value)) => self.compare(value),
-            (Self::Value(value), _) => other.compare(value).reverse(),
+            (_, Self::Value(value)) => self.compare(value, order),
+            (Self::Value(value), _) => other.compare(value, order).reverse(),
             (Self::Min, Self::Max) => Ordering::Less,
             (Self::Max, Self::Min) => Ordering::Greater,
         }
@@ -155,8 +173,8 @@ impl PartitionBound {
             Self::Range { from, to } => {
                 let is_whole = !key.values.iter().any(Datum::is_null);
                 is_whole
-                    && compare_key(from, &key.values) != Ordering::Greater
-                    && compare_key(to, &key.values) == Ordering::Greater
+                    && compare_key(from, key) != Ordering::Greater
+                    && compare_key(to, key) == Ordering::Greater
             }
             Self::Hash { modulus, remainder } => key.hash % modulus == *remainder,
             Self::Default => false,
@@ -164,14 +182,14 @@ impl PartitionBound {
     }
 
     /// Whether a row may belong to both.
-    pub fn overlaps(&self, other: &Self) -> bool {
+    pub fn overlaps(&self, other: &Self, orders: &[LocaleOrder]) -> bool {
         match (self, other) {
             (Self::List(values), Self::List(others)) => {
                 values.iter().any(|value| others.iter().any(|other| is_same(value, other)))
             }
             (Self::Range { from, to }, Self::Range { from: other_from, to: other_to }) => {
-                compare_ends(from, other_to) == Ordering::Less
-                    && compare_ends(other_from, to) == Ordering::Less
+                compare_ends(from, other_to, orders) == Ordering::Less
+                    && compare_ends(other_from, to, orders) == Ordering::Less
             }
             (
                 Self::Hash { modulus, remainder },
@@ -186,8 +204,8 @@ impl PartitionBound {
     }
 
     /// Whether a range has no row in it.
-    pub fn is_empty(&self) -> bool {
-        matches!(self, Self::Range { from, to } if compare_ends(from, to) != Ordering::Less)
+    pub fn is_empty(&self, orders: &[LocaleOrder]) -> bool {
+        matches!(self, Self::Range { from, to } if compare_ends(from, to, orders) != Ordering::Less)
     }
 }
 
@@ -199,18 +217,22 @@ fn is_same(a: &Datum, b: &Datum) -> bool {
 }
 
 /// How an end of a range compares with a key.
-fn compare_key(end: &[RangeEnd], key: &[Datum]) -> Ordering {
+fn compare_key(end: &[RangeEnd], key: &RowKey) -> Ordering {
     end.iter()
-        .zip(key)
-        .map(|(end, value)| end.compare(value))
+        .zip(&key.values)
+        .enumerate()
+        .map(|(at, (end, value))| {
+            end.compare(value, key.orders.iter().find(|by| by.position == at))
+        })
         .find(|order| order.is_ne())
         .unwrap_or(Ordering::Equal)
 }
 
-fn compare_ends(a: &[RangeEnd], b: &[RangeEnd]) -> Ordering {
+fn compare_ends(a: &[RangeEnd], b: &[RangeEnd], orders: &[LocaleOrder]) -> Ordering {
     a.iter()
         .zip(b)
-        .map(|(a, b)| a.compare_end(b))
+        .enumerate()
+        .map(|(at, (a, b))| a.compare_end(b, orders.iter().find(|by| by.position == at)))
         .find(|order| order.is_ne())
         .unwrap_or(Ordering::Equal)
 }
@@ -230,22 +252,22 @@ mod tests {
     #[test]
     fn a_range_has_its_first_end_and_not_its_second() {
         let bound = range(at(1), at(5));
-        let key = |value| RowKey { values: vec![value], hash: 0 };
+        let key = |value| RowKey { values: vec![value], hash: 0, orders: Vec::new() };
         let accepts = |value| bound.accepts(&key(value));
         assert!(accepts(Datum::Int4(1)) && accepts(Datum::Int4(4)));
         assert!(!accepts(Datum::Int4(0)) && !accepts(Datum::Int4(5)) && !accepts(Datum::Null));
         assert!(range(RangeEnd::Min, at(5)).accepts(&key(Datum::Int4(i32::MIN))));
-        assert!(range(at(3), at(3)).is_empty() && !bound.is_empty());
+        assert!(range(at(3), at(3)).is_empty(&[]) && !bound.is_empty(&[]));
     }
 
     #[test]
     fn neighbours_do_not_overlap() {
-        assert!(!range(at(1), at(5)).overlaps(&range(at(5), RangeEnd::Max)));
-        assert!(range(at(1), at(5)).overlaps(&range(at(4), RangeEnd::Max)));
-        assert!(!range(RangeEnd::Min, at(1)).overlaps(&range(at(1), at(2))));
+        assert!(!range(at(1), at(5)).overlaps(&range(at(5), RangeEnd::Max), &[]));
+        assert!(range(at(1), at(5)).overlaps(&range(at(4), RangeEnd::Max), &[]));
+        assert!(!range(RangeEnd::Min, at(1)).overlaps(&range(at(1), at(2)), &[]));
         let hash = |modulus, remainder| PartitionBound::Hash { modulus, remainder };
-        assert!(hash(4, 1).overlaps(&hash(2, 1)) && !hash(4, 1).overlaps(&hash(2, 0)));
+        assert!(hash(4, 1).overlaps(&hash(2, 1), &[]) && !hash(4, 1).overlaps(&hash(2, 0), &[]));
         let list = |value| PartitionBound::List(vec![Datum::Null, Datum::Int4(value)]);
-        assert!(list(1).overlaps(&list(2)));
+        assert!(list(1).overlaps(&list(2), &[]));
     }
 }

@@ -58,9 +58,13 @@ pub struct IndexColumn {
     /// The operator class as it was named, which changes nothing.
     #[serde(default)]
     pub operator_class: Option<String>,
-    /// The collation as it was named. The entries are in the order of code points in any case.
+    /// The collation as it was named.
     #[serde(default)]
     pub collation: Option<Collation>,
+    /// The nondeterministic collation whose classes the keys have in place of the values: the same
+    /// bytes for all values that are equal. Otherwise texts are in the order of code points.
+    #[serde(default)]
+    pub classes: Option<Collation>,
 }
 
 impl IndexColumn {
@@ -74,6 +78,21 @@ impl IndexColumn {
             .unwrap_or(common::types::Scalar::Unknown.into())
     }
 
+    /// The type of what keys have of its values.
+    pub fn key_type(&self, table: &super::Table) -> SqlType {
+        if self.classes.is_some() { common::types::Scalar::Bytea.into() } else { self.ty(table) }
+    }
+
+    /// The collation that it names, or else that of the table's column.
+    pub fn collation_in(&self, table: &super::Table) -> Option<Collation> {
+        self.collation.or_else(|| table.column(self.attnum)?.collation)
+    }
+
+    /// Whether equal values of a plain column are equal in the table's key too.
+    pub fn compares_bytes(&self, table: &super::Table) -> bool {
+        self.collation_in(table).is_none_or(|collation| collation.definition().compares_bytes())
+    }
+
     /// A column in ascending order.
     pub fn plain(attnum: i16) -> Self {
         Self {
@@ -83,6 +102,7 @@ impl IndexColumn {
             expression: None,
             operator_class: None,
             collation: None,
+            classes: None,
         }
     }
 }
@@ -96,7 +116,7 @@ pub enum IndexState {
 }
 
 /// An index. The value of an entry is a row of this shape: the table key (bytea), then the
-/// `include` columns.
+/// `include` columns, then the indexed values if it is unique and its keys have classes.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Index {
     pub oid: Oid,
@@ -147,6 +167,11 @@ impl Index {
     pub fn has_entries(&self) -> bool {
         (self.is_ordered || Self::has_entries_by(self.method.as_deref()))
             && (self.unique || !self.calls_routines())
+    }
+
+    /// Whether keys have [classes](IndexColumn::classes) of some values.
+    pub fn has_classes(&self) -> bool {
+        self.columns.iter().any(|column| column.classes.is_some())
     }
 
     /// Whether rows can be found by their values in it.

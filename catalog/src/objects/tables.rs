@@ -6,6 +6,7 @@ use common::types::SqlType;
 use serde::{Deserialize, Serialize};
 
 use crate::objects::declarative_partitions::{PartitionBound, PartitionKey};
+use crate::objects::storage_hints::StorageHints;
 use crate::objects::triggers::{ConstraintTiming, Trigger};
 use crate::objects::{
     Check, Column, ForeignKey, Materialized, Partitioning, UniqueConstraint, View,
@@ -61,6 +62,8 @@ pub struct Table {
     /// While its partitioning is changed online.
     #[serde(default)]
     pub mirroring: Option<Mirroring>,
+    #[serde(default)]
+    pub hints: Box<StorageHints>,
 }
 
 /// A table's part in an online change of partitioning. The mirror has the same columns and rows

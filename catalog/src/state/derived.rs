@@ -36,7 +36,7 @@ pub(crate) struct Derived {
 
 impl Derived {
     /// What belongs to `new`, given that this belongs to `old`.
-    pub(crate) fn updated(&self, old: &Contents, new: &Contents) -> Self {
+    pub(crate) fn updated(&self, old: &Contents, new: &Contents, database: Oid) -> Self {
         let mut next = Self { stamp: new_stamp(), ..self.clone() };
         for Difference { key, old, new } in new.maps.differences(&old.maps) {
             old.iter()
@@ -67,6 +67,10 @@ impl Derived {
             };
         }
         update_user_types(&mut next.user_types, old, new);
+        if new.databases.changed_keys(&old.databases).any(|oid| *oid == database) {
+            Arc::make_mut(&mut next.user_types).default_collation =
+                new.databases.get(&database).and_then(|own| own.collation());
+        }
         if changes_shared_definitions(old, new) {
             next.shared_stamp = next.stamp;
         }

@@ -137,6 +137,11 @@ impl CatalogState {
         self.contents().policies.find(Term::mentions(object))
     }
 
+    /// The tables with a plain PARTITION BY that have never had a declarative partition.
+    pub fn partitionable_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.contents().tables.find(Term::PARTITIONABLE)
+    }
+
     /// The tables of CREATE TABLE … OF.
     pub fn typed_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
         self.contents().tables.find(Term::TYPED)

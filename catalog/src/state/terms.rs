@@ -56,6 +56,8 @@ impl Term {
     pub(crate) const TYPED: Self = Self::new(Kind::Flag, 1);
     /// A session's schema.
     pub(crate) const TEMPORARY: Self = Self::new(Kind::Flag, 2);
+    /// A table that stores its rows itself, and could get declarative partitions.
+    pub(crate) const PARTITIONABLE: Self = Self::new(Kind::Flag, 3);
 
     const fn new(kind: Kind, value: u64) -> Self {
         Self((kind as u64) << 56 | value & (u64::MAX >> 8))
@@ -157,6 +159,8 @@ impl Indexed for Table {
         terms.extend(self.foreign_keys.iter().map(|key| Term::references(key.referenced)));
         terms.extend(self.materialized.iter().flat_map(|view| reads(&view.query)));
         terms.extend(self.of_type.map(|_| Term::TYPED));
+        let is_partitionable = self.partition_key.is_some() && !self.is_declaratively_partitioned();
+        terms.extend(is_partitionable.then_some(Term::PARTITIONABLE));
         terms
     }
 }

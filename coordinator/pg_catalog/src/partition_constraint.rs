@@ -62,7 +62,7 @@ fn compare(a: &PartitionBound, b: &PartitionBound) -> Ordering {
         (PartitionBound::Range { from: a, .. }, PartitionBound::Range { from: b, .. }) => a
             .iter()
             .zip(b)
-            .map(|(a, b)| a.compare_end(b))
+            .map(|(a, b)| a.compare_end(b, None))
             .find(|order| order.is_ne())
             .unwrap_or(Ordering::Equal),
         _ => Ordering::Equal,
@@ -183,7 +183,7 @@ fn listed(column: &KeyPart<'_>, values: Vec<Datum>) -> Vec<String> {
 /// further column that counts.
 fn within(columns: &[KeyPart<'_>], from: &[RangeEnd], to: &[RangeEnd]) -> Vec<String> {
     let same = |(from, to): &(&RangeEnd, &RangeEnd)| {
-        matches!(from, RangeEnd::Value(_)) && from.compare_end(to).is_eq()
+        matches!(from, RangeEnd::Value(_)) && from.compare_end(to, None).is_eq()
     };
     let equal = from.iter().zip(to).take_while(same).count();
     let is = |position: usize, operator: &str, end: &RangeEnd| match end {

@@ -159,10 +159,16 @@ fn declared_type(
                         format!("syntax error at or near \"{}\"", parts.join(".")),
                     )
                 })?;
+            if let Some(row) = composite(table, settings).and_then(|ty| ty.row_definition()) {
+                let found =
+                    row.named(column).ok_or_else(|| missing_column(column, &table.join(".")))?;
+                return plain(found.1.ty);
+            }
             let relation = relation(session, table, settings)?;
             let found = relation.columns.iter().find(|known| known.name == *column);
             plain(found.ok_or_else(|| missing_column(column, &relation.name))?.ty)?
         }
+        DeclaredType::RowOf(parts) if let Some(ty) = composite(parts, settings) => plain(ty)?,
         DeclaredType::RowOf(parts) => {
             let relation = relation(session, parts, settings)?;
             let ty =
@@ -172,6 +178,21 @@ fn declared_type(
             })?)?
         }
     })
+}
+
+/// The composite type that a name means in the place of a relation, if it means one.
+fn composite(parts: &[String], settings: &SessionSettings) -> Option<SqlType> {
+    let named = |schema: &str, name: &str| {
+        settings.types.named(schema, name).filter(|ty| ty.rows().is_some())
+    };
+    let found = match parts {
+        [name] => settings.relation_schemas().find_map(|schema| named(schema, name)),
+        [schema, name] if !settings.barred_schemas.contains(schema) => {
+            named(settings.schema_meant(schema), name)
+        }
+        _ => None,
+    }?;
+    common::composites::relation_of_row_type(found.oid).is_none().then(|| found.value_type())
 }
 
 fn missing_column(column: &str, relation: &str) -> Report {

@@ -5,8 +5,9 @@ use catalog::state::CatalogState;
 use catalog::state::pending::own_name;
 use common::datum::Datum;
 use common::error::{Report, ShownKey, Violation};
+use common::row::decode_row;
 use common::sqlstate::SqlState;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use query::stored_expression::IndexedValues;
 use types::format_settings::FormatSettings;
 
@@ -75,6 +76,18 @@ impl TargetTable {
             None => of_table(column.attnum),
         };
         let (shown, values): (Option<Vec<(String, SqlType)>>, _) = match (index, &refusal.row) {
+            (Some(index), Some(entry))
+                if index.storage == refusal.relation && index.has_classes() =>
+            {
+                let mut types: Vec<SqlType> = vec![Scalar::Bytea.into()];
+                types.extend(index.include.iter().filter_map(|attnum| Some(of_table(*attnum)?.1)));
+                let before = types.len();
+                types.extend(index.columns.iter().map(|column| column.ty(&self.table)));
+                (
+                    index.columns.iter().map(of_index).collect(),
+                    decode_row(&types, &[], entry).ok()?.split_off(before),
+                )
+            }
             (Some(index), _) if index.storage == refusal.relation => {
                 let IndexScope::Global { partitioning, .. } = &index.scope else { return None };
                 (
@@ -86,7 +99,7 @@ impl TargetTable {
                 let indexed = IndexedValues::new(&self.table, index).ok()?;
                 (
                     index.columns.iter().map(of_index).collect(),
-                    indexed.of(&self.decode(row).ok()?).ok()?,
+                    indexed.originals(&self.decode(row).ok()?).ok()?,
                 )
             }
             _ if refusal.relation == self.table.storage => {

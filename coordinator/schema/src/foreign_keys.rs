@@ -1,16 +1,19 @@
 //! A table's foreign keys, compiled: the columns that they compare, the conversions between them,
 //! and their error messages.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::{ForeignKey, Table};
 use catalog::state::CatalogState;
+use common::collations::Collation;
 use common::datum::Datum;
 use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use functions::collation::class_of;
 use functions::context::SessionSettings;
 use functions::resolve::casts_implicitly;
 use partition::key::{KeyColumn, KeySchema};
@@ -40,6 +43,8 @@ pub struct CompiledKey {
     pub parent_columns: Columns,
     pub child_types: Vec<SqlType>,
     pub parent_types: Vec<SqlType>,
+    /// The collations of the referenced columns that are nondeterministic.
+    pub collations: Vec<Option<Collation>>,
     pub conversions: Vec<Conversion>,
     /// From a referenced value to the referencing column's type, for ON UPDATE CASCADE.
     pub assigned: Vec<RowExpression>,
@@ -94,8 +99,18 @@ impl CompiledKey {
             });
             assigned.push(cast(*to, *from)?);
         }
+        let collations: Vec<_> = parent_columns
+            .iter()
+            .map(|(at, _)| {
+                parent.columns[*at].collation.filter(|of| !of.definition().compares_bytes())
+            })
+            .collect();
+        let types = parent_types
+            .iter()
+            .zip(&collations)
+            .map(|(ty, collation)| collation.map_or(*ty, |_| Scalar::Bytea.into()));
         let canonical = KeySchema {
-            columns: parent_types.iter().map(|ty| KeyColumn::ascending(*ty)).collect(),
+            columns: types.map(KeyColumn::ascending).collect(),
             hash_columns: 0,
             hash_buckets: 0,
             salts: Vec::new(),
@@ -110,6 +125,7 @@ impl CompiledKey {
             parent_columns,
             child_types,
             parent_types,
+            collations,
             conversions,
             assigned,
             canonical,
@@ -156,7 +172,12 @@ impl CompiledKey {
 
     /// Values of the referenced columns as bytes that are equal when the values are.
     pub fn canonical(&self, values: &[Datum]) -> Result<Bytes, Report> {
-        self.canonical.key(values).map(Bytes::from).map_err(|e| e.report())
+        let mut values = Cow::Borrowed(values);
+        for (at, collation) in self.collations.iter().enumerate().filter(|(_, of)| of.is_some()) {
+            let class = class_of(values[at].clone(), self.parent_types[at], *collation);
+            values.to_mut()[at] = class.map_err(|e| e.report())?;
+        }
+        self.canonical.key(&values).map(Bytes::from).map_err(|e| e.report())
     }
 
     /// What referencing values, none of them NULL, reference, as [`Self::canonical`] has it.

@@ -1,6 +1,8 @@
 //! Names of objects as SQL text (folding, quoting and splitting), and two adjustments of SQL text
 //! and positions for error messages.
 
+use catalog::state::CatalogState;
+use common::collations::Collation;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use sqlparser::ast::{Expr, Ident, ObjectName};
@@ -89,6 +91,15 @@ pub fn in_statement(mut error: Report, body: &str, source: &str) -> Report {
     let index = before.and_then(|before| u32::try_from(before).ok());
     error.position = error.position.zip(index).map(|(position, before)| position + before);
     error
+}
+
+/// A COLLATE clause that every session reads alike, after a space; nothing for no collation.
+pub fn collate_clause(state: &CatalogState, collation: Option<Collation>) -> String {
+    let Some(collation) = collation.map(Collation::definition) else { return String::new() };
+    let schema = state
+        .schema(collation.schema)
+        .map_or_else(|| "pg_catalog".to_owned(), |schema| schema.name.clone());
+    format!(" COLLATE {}", qualified(&schema, &collation.name))
 }
 
 #[cfg(test)]

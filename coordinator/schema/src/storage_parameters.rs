@@ -98,10 +98,10 @@ impl IndexShape<'_> {
     /// A local unique index is sound only if equal keys are in the same partition.
     pub fn can_be_local(self, table: &Table) -> bool {
         !self.unique
-            || table
-                .partitioning
-                .routing_columns()
-                .iter()
-                .all(|attnum| self.columns.iter().any(|column| column.attnum == *attnum))
+            || table.partitioning.routing_columns().iter().all(|attnum| {
+                self.columns
+                    .iter()
+                    .any(|column| column.attnum == *attnum && column.compares_bytes(table))
+            })
     }
 }

@@ -75,10 +75,12 @@ impl SyncIndex {
         let include: Vec<usize> = index.include.iter().map(|a| position(*a)).collect();
         let mut value_types = vec![Scalar::Bytea.into()];
         value_types.extend(include.iter().map(|&at| table.columns[at].ty));
+        let indexed = indexed_values(table, index, settings)?;
+        value_types.extend(indexed.kept_types());
         Ok(Self {
             map: state.partition_map(index.storage).ok_or_else(missing_map)?,
             bounds: state.bounds(index.storage).ok_or_else(missing_map)?,
-            indexed: indexed_values(table, index, settings)?,
+            indexed,
             include,
             value_types,
             index: Arc::clone(index),
@@ -113,6 +115,7 @@ impl SyncIndex {
         }
         let mut value = vec![Datum::Bytea(table_key.clone())];
         value.extend(self.include.iter().map(|&at| stored[at].clone()));
+        value.extend(self.indexed.kept(stored)?);
         let mut out = Vec::with_capacity(32);
         row::encode_row(&self.value_types, &value, &mut out).map_err(|e| e.report())?;
         Ok(Some(IndexEntry { key: key.into(), value: out.into(), is_unique }))

@@ -133,6 +133,10 @@ fn settings(state: &CatalogState, login: &Login, database: Oid) -> Result<Settin
     // Stored settings are applied as a superuser: privileges were checked when they were stored.
     let mut settings = Settings::new(&login.role.name, &login.database);
     let mut roles = SessionRoles::of_login(Identity::of(&login.role));
+    if let Some(database) = state.database(database) {
+        settings.set_fixed("lc_collate", database.collate.clone());
+        settings.set_fixed("lc_ctype", database.ctype.clone());
+    }
     settings.set_fixed("ssl", if login.offers_tls { "on" } else { "off" }.to_owned());
     let mut set = |settings: &mut Settings, name: &str, value: &str| {
         if !name.eq_ignore_ascii_case("role") {

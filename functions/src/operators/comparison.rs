@@ -122,17 +122,18 @@ fn comparable(
     right: TypedExpr,
     op: Operator,
 ) -> Result<(TypedExpr, TypedExpr)> {
+    let collation = left.collation;
     let (left, right) = same_type(build, left, right)?;
     let is_equality = matches!(
         op,
         Operator::Eq | Operator::NotEq | Operator::IsDistinctFrom | Operator::IsNotDistinctFrom
     );
-    let (left, right) = match left.collation.rules() {
+    let (left, right) = match collation.rules() {
         // Only texts of the same bytes are equal.
         Some(rules) if is_equality && rules.is_deterministic => {
             (by_code_points(left), by_code_points(right))
         }
-        Some(_) => return keyed(left, right),
+        Some(_) => return keyed(TypedExpr { collation, ..left }, TypedExpr { collation, ..right }),
         None => (left, right),
     };
     if left.ty.is_array {

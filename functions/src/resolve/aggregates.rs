@@ -3,6 +3,7 @@
 use std::convert::identity;
 use std::sync::Arc;
 
+use common::collations::CollationDefinition;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::functions_aggregate::count::count_udaf;
@@ -98,6 +99,7 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
         if matches!(&*call.name, "min" | "max") { "<" } else { &call.name },
         &args,
     )?;
+    let rules = collation.for_call("<", &args, cx.settings).rules();
     let implementation = table::implementation(&definition.key);
     let given = args.clone();
     let args = prepare(cx, implementation, args)?;
@@ -116,24 +118,17 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
             };
             let result =
                 TypedExpr { expr: arg.expr.clone(), ty: result, decimal: arg.decimal, collation };
-            Ok(native_extreme(*function, arg, result))
+            Ok(native_extreme(*function, arg, result, rules))
         }
-        Implementation::Rows(_)
-            if matches!(&*call.name, "min" | "max") && collation.rules().is_some() =>
-        {
-            Err(FunctionError::Unsupported(format!(
-                "{} of arrays in the order of a locale",
-                call.name
-            )))
+        Implementation::Rows(_) if matches!(&*call.name, "min" | "max") && rules.is_some() => {
+            sorted_extreme(cx, call, given)
         }
         Implementation::Rows(kind) => {
             // Sums of floats round at each step.
             let is_float = matches!(result.scalar, Scalar::Float4 | Scalar::Float8);
             let mut order = if kind.ordered || is_float { call.order_by } else { Vec::new() };
             let distinct = call.distinct && kind.counts_duplicates;
-            if distinct
-                && (!order.is_empty() || kind.document.is_some() || collation.rules().is_some())
-            {
+            if distinct && (!order.is_empty() || kind.document.is_some() || rules.is_some()) {
                 // The values are ordered and deduplicated, not what is made of them.
                 order.extend(given.into_iter().map(|expr| SortKey {
                     expr,
@@ -168,13 +163,28 @@ fn select_overload(cx: &ExprContext<'_>, call: &AggregateCall) -> Result<Candida
     Ok(candidate)
 }
 
+/// `min` or `max` of values that their sort keys do not contain: the first of them in an order.
+fn sorted_extreme(
+    cx: &ExprContext<'_>,
+    call: AggregateCall,
+    args: Vec<TypedExpr>,
+) -> Result<Resolved> {
+    let descending = call.name == "max";
+    let order_by =
+        args.into_iter().map(|expr| SortKey { expr, descending, nulls_first: false }).collect();
+    let (name, args) =
+        ("percentile_disc".into(), vec![TypedExpr::new(lit(0.0_f64), Scalar::Float8)]);
+    resolve(cx, AggregateCall { name, args, order_by, within_group: true, distinct: false, ..call })
+}
+
 /// DataFusion's `min` or `max`, over a key that sorts as PostgreSQL sorts the argument.
 fn native_extreme(
     function: fn() -> Arc<AggregateUDF>,
     arg: TypedExpr,
     result: TypedExpr,
+    rules: Option<&CollationDefinition>,
 ) -> Resolved {
-    let (key, shown): (_, fn(Expr) -> Expr) = match (result.collation.rules(), arg.ty.scalar) {
+    let (key, shown): (_, fn(Expr) -> Expr) = match (rules, arg.ty.scalar) {
         (Some(rules), _) => {
             (crate::collation::extreme_key(&arg, rules).expr, crate::collation::text_of)
         }

@@ -191,7 +191,7 @@ fn extreme_of(cx: &ExprContext<'_>, args: Vec<TypedExpr>, name: &str) -> Result<
         if name == "greatest" { "greatest(variadic any) any" } else { "least(variadic any) any" };
     let expr = call_collated(
         key,
-        collation,
+        collation.in_database(ty, cx.settings),
         vec![ty; args.len()],
         ty,
         args.into_iter().map(|arg| arg.expr).collect(),

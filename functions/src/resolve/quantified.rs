@@ -74,7 +74,11 @@ pub fn any_all(
         let message = "op ANY/ALL (array) requires array on right side".to_owned();
         return Err(FunctionError::WrongUse { sqlstate: SqlState::WRONG_OBJECT_TYPE, message });
     }
-    let collation = of_call(op, &[left.clone(), array.clone()])?;
+    let collation = of_call(op, &[left.clone(), array.clone()])?.for_call(
+        op,
+        std::slice::from_ref(&array),
+        cx.settings,
+    );
     if let Some(list) = as_list(cx, &left, op, &array, all)? {
         return Ok(list);
     }

@@ -18,7 +18,10 @@ pub fn sort_key_expr(cx: &ExprContext<'_>, expr: TypedExpr) -> Result<TypedExpr>
     let ty = expr.ty;
     // These are equal or not, and no more.
     let has_order = !matches!(ty.scalar, Scalar::Xid | Scalar::Cid);
-    order_key(expr).filter(|_| has_order).ok_or(FunctionError::Unordered(ty))
+    let collation = expr.collation.in_database(ty, cx.settings);
+    order_key(TypedExpr { collation, ..expr })
+        .filter(|_| has_order)
+        .ok_or(FunctionError::Unordered(ty))
 }
 
 /// The key that identifies equal values in GROUP BY, DISTINCT and the like; 42883 for types without

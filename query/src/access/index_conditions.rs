@@ -18,6 +18,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction;
+use functions::collation::class_expr;
 
 use crate::access::constraints::Constraints;
 use crate::errors::report;
@@ -45,7 +46,10 @@ impl IndexConditions {
     ) -> Result<Self, Report> {
         let indexes: Vec<&Arc<Index>> = state
             .indexes_of(table)
-            .filter(|index| index.is_searchable() && index.computations().next().is_some())
+            .filter(|index| {
+                index.is_searchable()
+                    && (index.computations().next().is_some() || index.has_classes())
+            })
             .collect();
         if indexes.is_empty() || filters.is_empty() {
             let unusable = indexes
@@ -65,14 +69,13 @@ impl IndexConditions {
         let mut exposed = filters.to_vec();
         for index in &indexes {
             for (at, column) in index.columns.iter().enumerate() {
-                let Some(expression) = &column.expression else { continue };
-                let target = reading.expr(expression)?;
+                let Some(target) = reading.computed(column)? else { continue };
                 let name = format!("\u{1}{target}");
                 exposed = exposed
                     .into_iter()
                     .map(|filter| replaced(filter, &target, &name))
                     .collect::<Result<_, Report>>()?;
-                computed.insert(name.clone(), expression.ty);
+                computed.insert(name.clone(), column.key_type(table));
                 found.names.insert((index.oid, at), name);
             }
         }
@@ -107,10 +110,10 @@ impl IndexConditions {
         at: usize,
         column: &IndexColumn,
     ) -> Option<&'a str> {
-        match column.expression {
-            Some(_) => self.names.get(&(index.oid, at)).map(String::as_str),
-            None => table.column(column.attnum).map(|column| column.name.as_str()),
+        if column.expression.is_some() || column.classes.is_some() {
+            return self.names.get(&(index.oid, at)).map(String::as_str);
         }
+        table.column(column.attnum).map(|column| column.name.as_str())
     }
 }
 
@@ -120,6 +123,18 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
+    /// What keys have for a column of an index, unless that is a column of the table.
+    fn computed(&self, column: &IndexColumn) -> Result<Option<Expr>, Report> {
+        let computed =
+            column.expression.as_ref().map(|computation| self.expr(computation)).transpose()?;
+        let Some(collation) = column.classes else { return Ok(computed) };
+        let plain = self
+            .table
+            .column(column.attnum)
+            .map(|c| Expr::Column(Column::new_unqualified(&c.name)));
+        Ok(computed.or(plain).map(|value| class_expr(value, column.ty(self.table), collation)))
+    }
+
     /// What an index computes, in the form that filters have.
     fn expr(&self, computation: &RowComputation) -> Result<Expr, Report> {
         let named = stored_expression::decode(&computation.code)?.transform(|part| {

@@ -97,7 +97,10 @@ impl<'a> KeyConstraints<'a> {
                 first.is_none_or(|known| values.iter().any(|value| allows(known, value)))
             }
             (PartitionBound::Range { from, to }, None) => {
-                first.is_none_or(|known| meets(known, from, to))
+                // Constraints are in the order of code points.
+                let mut orders = self.table.partition_key.iter().flat_map(|key| &key.orders);
+                orders.any(|by| by.position == 0)
+                    || first.is_none_or(|known| meets(known, from, to))
             }
             (PartitionBound::Default | PartitionBound::Hash { .. }, None) => true,
         }

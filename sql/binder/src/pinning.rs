@@ -245,7 +245,8 @@ impl Names<'_> {
         let has_it = |schema: &&String| {
             self.settings.types.collation(self.settings.schema_meant(schema), &only).is_some()
         };
-        if common::collations::built_in_named(&only).is_none()
+        if common::collations::built_in_named(&only)
+            .is_none_or(|built_in| built_in.definition().system_locale.is_some())
             && let Some(schema) = self.settings.search_path.iter().find(has_it)
         {
             *name = qualified(schema, &only);

@@ -96,7 +96,8 @@ impl Binder<'_> {
             Some(at) => outputs[at].value.clone(),
             None => self.expression(tree, env).ok()?,
         };
-        let is_bytewise = value.collation.rules().is_none() && !value.ty.scalar.is_row();
+        let is_bytewise = value.collation.in_database(value.ty, &self.settings).rules().is_none()
+            && !value.ty.scalar.is_row();
         env.scope.tables[0].columns.iter().position(|column| is_bytewise && column.value == value)
     }
 

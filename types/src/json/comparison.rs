@@ -30,8 +30,12 @@ fn numbers(a: &str, b: &str) -> Ordering {
     }
 }
 
-/// The order of two jsonb, as btree indexes and `ORDER BY` have it.
-pub fn compare(a: &str, b: &str) -> Result<Ordering, ValueError> {
+/// The order of two jsonb, as btree indexes and `ORDER BY` have it, given that of strings.
+pub fn compare(
+    a: &str,
+    b: &str,
+    strings: &impl Fn(&str, &str) -> Ordering,
+) -> Result<Ordering, ValueError> {
     if a == b {
         return Ok(Ordering::Equal);
     }
@@ -44,21 +48,25 @@ pub fn compare(a: &str, b: &str) -> Result<Ordering, ValueError> {
         (scalar, Json::Array(array)) if rank(scalar) < 4 => {
             1.cmp(&array.len()).then(Ordering::Less)
         }
-        (a, b) => order(a, b),
+        (a, b) => order(a, b, strings),
     })
 }
 
-fn order(a: &Json, b: &Json) -> Ordering {
+fn order(a: &Json, b: &Json, strings: &impl Fn(&str, &str) -> Ordering) -> Ordering {
     match (a, b) {
-        (Json::String(a), Json::String(b)) => a.as_bytes().cmp(b.as_bytes()),
+        (Json::String(a), Json::String(b)) => strings(a, b),
         (Json::Number(a), Json::Number(b)) => numbers(a, b),
         (Json::Bool(a), Json::Bool(b)) => a.cmp(b),
         (Json::Array(a), Json::Array(b)) => a.len().cmp(&b.len()).then_with(|| {
-            a.iter().zip(b).map(|(x, y)| order(x, y)).find(|o| o.is_ne()).unwrap_or(Ordering::Equal)
+            a.iter()
+                .zip(b)
+                .map(|(x, y)| order(x, y, strings))
+                .find(|o| o.is_ne())
+                .unwrap_or(Ordering::Equal)
         }),
         (Json::Object(a), Json::Object(b)) => {
             let by_member = |((ka, va), (kb, vb)): (&(String, Json), &(String, Json))| {
-                ka.as_bytes().cmp(kb.as_bytes()).then_with(|| order(va, vb))
+                strings(ka, kb).then_with(|| order(va, vb, strings))
             };
             a.len().cmp(&b.len()).then_with(|| {
                 a.iter().zip(b).map(by_member).find(|o| o.is_ne()).unwrap_or(Ordering::Equal)
@@ -74,7 +82,7 @@ pub fn contains(a: &str, b: &str) -> Result<bool, ValueError> {
     Ok(match (&a, &b) {
         // At the top an array contains its scalar elements on their own.
         (Json::Array(elements), scalar) if rank(scalar) < 4 => {
-            elements.iter().any(|e| order(e, scalar).is_eq())
+            elements.iter().any(|e| order(e, scalar, &str::cmp).is_eq())
         }
         (a, b) => contains_deep(a, b),
     })
@@ -90,7 +98,7 @@ fn contains_deep(a: &Json, b: &Json) -> bool {
             b.iter().all(|wanted| a.iter().any(|value| contains_deep(value, wanted)))
         }
         (Json::Object(_) | Json::Array(_), _) | (_, Json::Object(_) | Json::Array(_)) => false,
-        (a, b) => order(a, b).is_eq(),
+        (a, b) => order(a, b, &str::cmp).is_eq(),
     }
 }
 

@@ -12,7 +12,7 @@ use arc_swap::ArcSwap;
 use common::sqlstate::SqlState;
 use icu_casemap::options::TitlecaseOptions;
 use icu_casemap::{CaseMapper, TitlecaseMapper};
-use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, Strength};
+use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
 use icu_collator::{Collator, CollatorBorrowed};
 use icu_locale_core::Locale;
 use icu_locale_core::extensions::unicode::key;
@@ -46,7 +46,7 @@ impl Rules {
         };
         let locale: Locale =
             modern_tag(tag).parse().map_err(|_| unknown("U_ILLEGAL_ARGUMENT_ERROR"))?;
-        if let Some(key) = [key!("kb"), key!("kr"), key!("kv")]
+        if let Some(key) = [key!("kb"), key!("kr")]
             .into_iter()
             .find(|key| locale.extensions.unicode.keywords.get(key).is_some())
         {
@@ -175,6 +175,12 @@ fn options(locale: &Locale) -> CollatorOptions {
     options.alternate_handling = keyword(key!("ka")).map(|how| match how.as_str() {
         "shifted" => AlternateHandling::Shifted,
         _ => AlternateHandling::NonIgnorable,
+    });
+    options.max_variable = keyword(key!("kv")).map(|group| match group.as_str() {
+        "space" => MaxVariable::Space,
+        "symbol" => MaxVariable::Symbol,
+        "currency" => MaxVariable::Currency,
+        _ => MaxVariable::Punctuation,
     });
     options.case_level = keyword(key!("kc"))
         .map(|is_on| if is_on == "false" { CaseLevel::Off } else { CaseLevel::On });

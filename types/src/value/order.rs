@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use common::collations::{Collation, folded};
+use common::collations::{Collation, folded, in_effect};
 use common::datum::Datum;
 use common::interrupt;
 use common::types::{Scalar, SqlType};
@@ -12,8 +12,8 @@ use crate::json::comparison;
 use crate::text::collation::Rules;
 use crate::value::{multirange, range, record_text, text_input};
 
-/// How ORDER BY sorts two values of a type; texts in them by a collation, if it is not the
-/// database's. Fails for malformed values only.
+/// How ORDER BY sorts two values of a type; texts in them by a collation, or else by code
+/// points. A field's own collation takes precedence. Fails for malformed values only.
 pub fn compare(
     a: &Datum,
     b: &Datum,
@@ -32,7 +32,9 @@ pub fn compare(
             )
         }
         (Datum::Text(a), Datum::Text(b)) => match ty.scalar {
-            Scalar::Jsonb => comparison::compare(a, b),
+            Scalar::Jsonb => comparison::compare(a, b, &|a, b| {
+                texts(a, b, collation).unwrap_or_else(|_| a.cmp(b))
+            }),
             Scalar::Char => Ok(text_input::byte_of_char(a).cmp(&text_input::byte_of_char(b))),
             Scalar::Bpchar => texts(a.trim_end_matches(' '), b.trim_end_matches(' '), collation),
             Scalar::Citext => texts(&folded(a), &folded(b), collation),
@@ -42,9 +44,9 @@ pub fn compare(
             let (a, b) =
                 (record_text::collated_columns(a, ty)?, record_text::collated_columns(b, ty)?);
             first_difference(
-                a.iter()
-                    .zip(&b)
-                    .map(|((ty, a, collation), (_, b, _))| compare(a, b, *ty, *collation)),
+                a.iter().zip(&b).map(|((ty, a, own), (_, b, _))| {
+                    compare(a, b, *ty, in_effect(*own, *ty, collation))
+                }),
                 a.len().cmp(&b.len()),
             )
         }

@@ -111,6 +111,7 @@ impl EntryMaker {
         let row_types = table.row_types();
         let value_types = std::iter::once(Scalar::Bytea.into())
             .chain(include.iter().map(|&position| row_types[position]))
+            .chain(indexed.kept_types())
             .collect();
         let mut read = Vec::new();
         for position in indexed.positions().chain(include.iter().copied()) {
@@ -206,6 +207,7 @@ impl EntryMaker {
         let included = self.include.iter().map(|&position| values[position].clone());
         let fields: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::copy_from_slice(table_key)))
             .chain(included)
+            .chain(self.indexed.kept(values)?)
             .collect();
         let mut value = Vec::with_capacity(table_key.len() + 8 * fields.len());
         encode_row(&self.value_types, &fields, &mut value)?;

@@ -292,6 +292,7 @@ impl Cluster {
             partition_key: None,
             partition_bound: None,
             mirroring: None,
+            hints: Default::default(),
         };
         self.change(&[Change::CreateTable(table), Change::PutPartitionMap(map)]).await;
         TestTable { oid, storage, key }

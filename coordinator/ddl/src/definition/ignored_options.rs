@@ -49,6 +49,12 @@ const OF_AUTOVACUUM: [&str; 15] = [
     "multixact_freeze_table_age",
 ];
 
+/// Whether this is one of PostgreSQL's parameters of tables.
+pub(crate) fn is_of_tables(name: &str) -> bool {
+    OF_TABLES.contains(&name)
+        || name.strip_prefix("autovacuum_").is_some_and(|rest| OF_AUTOVACUUM.contains(&rest))
+}
+
 /// Whether an index may have this parameter. Those of bloom are the length of its signature and the
 /// bits of each column.
 pub(crate) fn is_of_indexes(name: &str) -> bool {
@@ -93,13 +99,7 @@ pub(crate) fn check_table(
         TableAction::Options(options) => check_parameters(
             options,
             |name| can_be_set(name) || SWITCHES.contains(&name),
-            |name| {
-                let name = name.strip_prefix("toast.").unwrap_or(name);
-                OF_TABLES.contains(&name)
-                    || name
-                        .strip_prefix("autovacuum_")
-                        .is_some_and(|rest| OF_AUTOVACUUM.contains(&rest))
-            },
+            |name| is_of_tables(name.strip_prefix("toast.").unwrap_or(name)),
         ),
         TableAction::Storage { column: Some(column), hint, .. } => {
             column_index(table, &folded(column)).and_then(|_| check_column(hint))
@@ -213,9 +213,10 @@ fn check_column(hint: &StorageHint) -> Result<(), Report> {
         StorageHint::Compression(method) if !is_among(method, &["default", "pglz", "lz4"]) => {
             Err(invalid(format!("invalid compression method \"{}\"", folded(method))))
         }
-        StorageHint::ColumnOptions(names) => {
-            match names.iter().find(|name| !is_among(name, &["n_distinct", "n_distinct_inherited"]))
-            {
+        StorageHint::ColumnOptions(options) => {
+            let mut names =
+                options.iter().filter(|(_, value)| value.is_some()).map(|(name, _)| name);
+            match names.find(|name| !is_among(name, &["n_distinct", "n_distinct_inherited"])) {
                 Some(name) => Err(unrecognized(&folded(name))),
                 None => Ok(()),
             }

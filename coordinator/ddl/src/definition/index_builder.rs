@@ -6,25 +6,27 @@ use catalog::objects::{
     PartitionPolicy, Partitioning, RowComputation, Table,
 };
 use catalog::placement;
+use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use functions::collation::is_collatable;
+use functions::context::SessionSettings;
 use partition::hash::{buckets_for, buckets_to_grow};
 use partition::key::{KeyColumn, KeySchema};
 use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::definition::partition_policy;
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
-use crate::definition::table_builder::{TableBuilder, key_column, ordered};
-use crate::expression::index_expression::{bound_again, index_column_name};
+use crate::definition::table_builder::{TableBuilder, ordered};
+use crate::expression::index_expression::{bound_again, collation_of, index_column_name};
 
 impl TableBuilder<'_> {
     /// An index with its map, if it has one of its own.
     pub(crate) fn index(
         &mut self,
         table: &Table,
-        draft: IndexDraft<'_>,
+        mut draft: IndexDraft<'_>,
     ) -> Result<(Index, Option<PartitionMap>), Report> {
-        let mut key_columns = Vec::with_capacity(draft.columns.len());
         let mut computations = draft
             .columns
             .iter()
@@ -34,17 +36,11 @@ impl TableBuilder<'_> {
             !draft.unique && computations.any(|computation| computation.calls_routines);
         let has_entries =
             !is_definition && (draft.is_ordered || Index::has_entries_by(draft.method.as_deref()));
-        for column in draft.columns.iter().filter(|_| has_entries) {
-            let plain = match &column.expression {
-                Some(expression) => ordered(expression.ty)?,
-                None => key_column(&table.columns, column.attnum)?,
-            };
-            key_columns.push(KeyColumn {
-                descending: column.descending,
-                nulls_first: column.nulls_first,
-                ..plain
-            });
+        if has_entries && !draft.is_ordered {
+            assign_classes(self.state, self.settings, table, &mut draft.columns, draft.unique)?;
         }
+        let key_columns =
+            if has_entries { key_columns(table, &draft.columns)? } else { Vec::new() };
         let key = KeySchema {
             columns: key_columns.clone(),
             hash_columns: 0,
@@ -148,6 +144,42 @@ impl TableBuilder<'_> {
     }
 }
 
+/// Gives [`IndexColumn::classes`] to the columns with a nondeterministic collation. Unless it is
+/// unique, an index does without them while some node cannot compute them.
+pub(crate) fn assign_classes(
+    state: &CatalogState,
+    settings: &SessionSettings,
+    table: &Table,
+    columns: &mut [IndexColumn],
+    is_unique: bool,
+) -> Result<(), Report> {
+    for column in columns {
+        let collation = match (column.collation_in(table), &column.expression) {
+            _ if !is_collatable(column.ty(table)) => None,
+            (None, Some(expression)) => collation_of(&expression.text, &table.columns, settings)?,
+            (named, _) => named,
+        };
+        column.classes = collation
+            .filter(|of| !of.definition().compares_bytes() && (is_unique || state.all_speak(6)));
+        if column.classes.is_some() {
+            state.require_protocol(6, "a unique key with a nondeterministic collation")?;
+        }
+    }
+    Ok(())
+}
+
+/// How the columns of an index are encoded.
+pub(crate) fn key_columns(
+    table: &Table,
+    columns: &[IndexColumn],
+) -> Result<Vec<KeyColumn>, Report> {
+    let encoded = |column: &IndexColumn| {
+        let IndexColumn { descending, nulls_first, .. } = *column;
+        Ok(KeyColumn { descending, nulls_first, ..ordered(column.key_type(table))? })
+    };
+    columns.iter().map(encoded).collect()
+}
+
 /// An index as written.
 pub(crate) struct IndexDraft<'a> {
     pub(crate) name: String,
@@ -185,8 +217,11 @@ pub(crate) fn copied_index<'a>(
         copy.columns.iter().filter_map(|column| index_column_name(to, column)).collect();
     let name =
         builder.constraint_name(None, &shown.iter().map(String::as_str).collect::<Vec<_>>(), "idx");
-    let has_partition_columns =
-        to.partitioning.columns.iter().all(|a| copy.columns.iter().any(|c| c.attnum == *a));
+    let has_partition_columns = to
+        .partitioning
+        .columns
+        .iter()
+        .all(|a| copy.columns.iter().any(|c| c.attnum == *a && c.compares_bytes(to)));
     let maintenance = match &index.scope {
         IndexScope::Local => Maintenance::Sync,
         IndexScope::Global { maintenance, .. } => *maintenance,

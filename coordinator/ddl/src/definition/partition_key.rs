@@ -1,11 +1,12 @@
 //! The key of a declaratively partitioned table, and the rule that its unique keys must include it.
 
 use crate::definition::table_builder::ordered;
-use crate::expression::index_expression::computation;
+use crate::expression::index_expression::{collation_of, computation};
 use crate::expression::stored_expression::unqualified;
 use binder::IndexPart;
-use catalog::objects::declarative_partitions::{PartitionKey, PartitionStrategy};
+use catalog::objects::declarative_partitions::{LocaleOrder, PartitionKey, PartitionStrategy};
 use catalog::objects::{Generated, IndexColumn, RowComputation, Table, UniqueConstraint};
+use common::collations::in_effect;
 use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
@@ -67,9 +68,33 @@ pub(crate) fn partition_key(
         columns: columns.collect::<Result<_, _>>()?,
         expressions,
         is_declaratively_partitioned: clause.is_declarative(),
+        orders: Vec::new(),
     };
     refuse_keys(table, &key)?;
     Ok(Some(key))
+}
+
+/// The parts of a key whose bounds are compared by the rules of a locale.
+pub(crate) fn locale_orders(
+    table: &Table,
+    key: &PartitionKey,
+    settings: &SessionSettings,
+) -> Result<Vec<LocaleOrder>, Report> {
+    let mut orders = Vec::new();
+    for (position, part) in key.parts(table).into_iter().enumerate() {
+        let own = if part.is_expression {
+            collation_of(part.name, &table.columns, settings)?
+        } else {
+            part.collation
+        };
+        if let Some(collation) = in_effect(own, part.ty, settings.types.default_collation)
+            && collation.definition().locale.is_some()
+            && key.strategy == PartitionStrategy::Range
+        {
+            orders.push(LocaleOrder { position, ty: part.ty, collation });
+        }
+    }
+    Ok(orders)
 }
 
 fn key_expression(
@@ -139,7 +164,7 @@ pub(crate) fn refuse_unique_index(table: &Table, columns: &[IndexColumn]) -> Res
     let Some(key) = &table.partition_key else { return Ok(()) };
     let plain = columns
         .iter()
-        .filter(|column| column.expression.is_none())
+        .filter(|column| column.expression.is_none() && column.compares_bytes(table))
         .filter_map(|column| table.column(column.attnum));
     refuse_key(table, key, false, &plain.map(|column| column.name.clone()).collect::<Vec<_>>())
 }

@@ -25,12 +25,11 @@ use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::change::ids::Ids;
 use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
-use crate::definition::index_builder::{IndexDraft, copied_index};
+use crate::definition::index_builder::{IndexDraft, assign_classes, copied_index};
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
 use crate::definition::storage_parameters::index_placement;
 use crate::expression::defaults::check_generated;
 use crate::expression::stored_expression;
-use crate::lookup::collation_names::refuse_loose_key;
 use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::{constraint_names, generated_name, is_name_taken};
@@ -101,7 +100,7 @@ impl<'a> TableBuilder<'a> {
         for attnum in primary.iter().flatten() {
             draft.columns[usize::try_from(attnum - 1).unwrap_or(0)].not_null = true;
         }
-        let primary = primary.filter(|_| is_kept_by_it);
+        let primary = primary.filter(|key| is_kept_by_it && compare_bytes(&draft.columns, key));
         let (partitioning, lowers) = self.partitioning(&mut draft, primary.as_deref())?;
         let map = self.table_map(storage, &partitioning, &lowers)?;
         let mut table = Table {
@@ -129,6 +128,7 @@ impl<'a> TableBuilder<'a> {
             partition_key: None,
             partition_bound: None,
             mirroring: None,
+            hints: Default::default(),
         };
         check_generated(&mut table.columns, |_| true, self.settings)?;
         let sequences = draft
@@ -392,7 +392,8 @@ impl<'a> TableBuilder<'a> {
         let enforced_by = if is_key {
             Enforcement::TableKey
         } else {
-            let plain: Vec<IndexColumn> = columns.iter().map(|a| IndexColumn::plain(*a)).collect();
+            let mut plain: Vec<_> = columns.iter().map(|a| IndexColumn::plain(*a)).collect();
+            assign_classes(self.state, self.settings, &new.table, &mut plain, true)?;
             let shape = IndexShape { columns: &plain, unique: true, has_entries: true };
             let placement = index_placement(&new.table, shape, None, &draft.parameters)?;
             let included = |name: &String| {
@@ -469,6 +470,13 @@ fn shape(partitioning: &Partitioning) -> String {
     format!("by {method} ({})", types.collect::<Vec<_>>().join(", "))
 }
 
+/// Whether a table's own key can keep these columns unique. It has the bytes of texts, so a
+/// nondeterministic collation needs an index.
+pub(crate) fn compare_bytes(columns: &[Column], attnums: &[i16]) -> bool {
+    let named = columns.iter().filter(|column| attnums.contains(&column.attnum));
+    named.filter_map(|column| column.collation).all(|of| of.definition().compares_bytes())
+}
+
 pub(crate) fn sorted(attnums: &[i16]) -> Vec<i16> {
     let mut sorted = attnums.to_vec();
     sorted.sort_unstable();
@@ -513,7 +521,6 @@ pub(crate) fn attnums(
             .iter()
             .find(|c| c.name == *name && !c.dropped && !c.hidden)
             .ok_or_else(|| missing_key_column(name))?;
-        refuse_loose_key(column.collation)?;
         if found.contains(&column.attnum) {
             return Err(Report::new(
                 SqlState::DUPLICATE_COLUMN,

@@ -4,6 +4,7 @@ use binder::IndexPart;
 use binder::expr::collation::named_collation;
 use binder::pinning::pinned_text;
 use catalog::objects::{Column, Index, IndexColumn, RowComputation, Table};
+use common::collations::Collation;
 use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
@@ -68,6 +69,7 @@ fn element(
             .map(|name| if is_ordered { ordering_class(name) } else { bare_name(name) })
             .transpose()?,
         collation,
+        classes: None,
     };
     if let Expr::Identifier(ident) = expression {
         let name = schema::names::folded(ident);
@@ -223,6 +225,17 @@ pub(crate) fn computation(
         code: stored_expression::encode(&bound.expr)?,
         calls_routines: has_call(&bound.expr),
     })
+}
+
+/// The collation of a stored expression, if it is another than the database's.
+pub(crate) fn collation_of(
+    text: &str,
+    columns: &[Column],
+    settings: &SessionSettings,
+) -> Result<Option<Collation>, Report> {
+    let (stored, reader) = (schema::sync_index::stored_columns(columns), settings.for_definition());
+    let bound = binder::bind_index_part(text, &stored, IndexPart::Expression, &reader);
+    Ok(bound.map_err(|e| e.report())?.collation.collation())
 }
 
 /// The index over other columns at the same positions: of other types, or with other names in the

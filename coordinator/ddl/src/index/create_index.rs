@@ -31,7 +31,6 @@ use crate::definition::table_builder::TableBuilder;
 use crate::expression::index_expression;
 use crate::index::build::build;
 use crate::index::partition_indexes;
-use crate::lookup::collation_names::refuse_loose_key;
 use crate::lookup::columns::folded_names;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
@@ -247,11 +246,6 @@ fn define(
     let method = access_method(create, context)?;
     let (columns, shown) =
         index_expression::elements(&create.columns, table, &context.settings, method.as_deref())?;
-    for column in columns.iter().filter(|_| create.unique) {
-        refuse_loose_key(
-            column.collation.or(table.column(column.attnum).and_then(|column| column.collation)),
-        )?;
-    }
     let predicate = create
         .predicate
         .as_ref()

@@ -1,14 +1,10 @@
-//! Resolving the COLLATE clause of a column, and the collations that a key may have.
+//! Resolving the COLLATE clause of a column.
 
 use binder::expr::collation::named_collation;
-use common::collations::Collation;
+use common::collations::{Collation, DEFAULT};
 use common::error::{ErrorKind, Report, SqlError};
-use common::ids::Oid;
 use common::sqlstate::SqlState;
 use sqlparser::ast::ObjectName;
-
-/// The database's collation, which is not kept.
-const DEFAULT: Oid = Oid(100);
 
 /// The collation of a column that COLLATE names; 42804 for a type without.
 pub(crate) fn column_collation(
@@ -24,14 +20,4 @@ pub(crate) fn column_collation(
         );
     }
     Ok(Some(collation).filter(|collation| collation.definition().oid != DEFAULT))
-}
-
-/// Keys are compared by bytes: they cannot be over texts of which different ones are equal.
-pub(crate) fn refuse_loose_key(collation: Option<Collation>) -> Result<(), Report> {
-    match collation {
-        Some(collation) if !collation.definition().compares_bytes() => {
-            Err(Report::unsupported("a unique key over a column with a nondeterministic collation"))
-        }
-        _ => Ok(()),
-    }
 }

@@ -117,6 +117,7 @@ async fn define(
         let map = maps.iter().find(|map| map.relation == table.storage);
         switches::settle(&context.state, &mut table, map.map_or(1, |map| map.partitions.len()))?;
         (table.on_commit, table.of_type) = (on_commit, of_type);
+        table.hints.is_unlogged = create.unlogged && context.state.all_speak(6);
         table.partition_key =
             partition_key(declared.as_ref(), &options, &table, &context.settings)?;
         let of_parent = ancestry.settle(&context, &mut table, &mut ids)?;

@@ -83,6 +83,7 @@ impl Definition {
             of_type: None,
             parents: Vec::new(),
             partition_key: None,
+            hints: Default::default(),
             partition_bound: None,
         };
         let index = |(at, index): (usize, &Index)| {

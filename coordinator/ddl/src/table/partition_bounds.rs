@@ -37,8 +37,9 @@ pub(super) async fn bound(
         parent,
         tree.ok_or_else(|| Report::new(SqlState::SYNTAX_ERROR, "syntax error at end of input"))?,
     )?;
+    let orders = parent.partition_key.as_ref().map_or(&[][..], |key| &key.orders);
     if let PartitionBound::Range { from, to } = &bound
-        && bound.is_empty()
+        && bound.is_empty(orders)
     {
         let detail = format!(
             "Specified lower bound {} is greater than or equal to upper bound {}.",
@@ -56,7 +57,7 @@ pub(super) async fn bound(
     let mut default = None;
     for other in context.state.children(parent.oid) {
         let Some(existing) = &other.partition_bound else { continue };
-        if bound.overlaps(existing) {
+        if bound.overlaps(existing, orders) {
             let message = match existing {
                 PartitionBound::Default => format!(
                     "partition \"{name}\" conflicts with existing default partition \"{}\"",
@@ -140,12 +141,8 @@ fn read(context: &DdlContext, parent: &Table, tree: &ForValues) -> Result<Partit
         .as_ref()
         .ok_or_else(|| Report::internal("the table is not partitioned"))?;
     let columns = key.parts(parent);
-    // Bounds are compared by code points.
-    let has_other_order = |collation: Collation| match key.strategy {
-        PartitionStrategy::Range => collation.definition().locale.is_some(),
-        _ => !collation.definition().is_deterministic,
-    };
-    if columns.iter().filter_map(|column| column.collation).any(has_other_order) {
+    let is_loose = |collation: Collation| !collation.definition().compares_bytes();
+    if columns.iter().filter_map(|column| column.collation).any(is_loose) {
         return Err(Report::unsupported("a partition of a key in this collation"));
     }
     let constant = |expr: &Expr, ty: SqlType| -> Result<Datum, Report> {

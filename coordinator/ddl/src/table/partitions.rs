@@ -28,7 +28,7 @@ use crate::change::proposal::{redefine, with_next_epochs};
 use crate::change::table_locks::locked;
 use crate::definition::draft::{TableDraft, UniqueDraft};
 use crate::definition::like;
-use crate::definition::partition_key::{refuse_keys, refuse_unique_index};
+use crate::definition::partition_key::{locale_orders, refuse_keys, refuse_unique_index};
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
 use crate::table::add_key::add_unique;
@@ -45,11 +45,19 @@ pub(super) async fn prepare(session: &mut SessionState, table: Oid) -> Result<Ar
             format!("\"{}\" is not partitioned", table.name),
         ));
     };
+    let context = DdlContext::of(session);
+    let mut key = key.clone();
+    if context.state.children(table.oid).next().is_none() {
+        key.orders = locale_orders(&table, &key, &context.settings)?;
+    }
+    if !key.orders.is_empty() {
+        context.state.require_protocol(6, "a range partition in the order of a locale")?;
+    }
+    let table = Arc::new(Table { partition_key: Some(key.clone()), ..Table::clone(&table) });
     if key.is_declaratively_partitioned {
         return Ok(table);
     }
-    refuse_keys(&table, &PartitionKey { is_declaratively_partitioned: true, ..key.clone() })?;
-    let context = DdlContext::of(session);
+    refuse_keys(&table, &PartitionKey { is_declaratively_partitioned: true, ..key })?;
     for index in context.state.indexes_of(&table).filter(|index| index.unique) {
         refuse_unique_index(&table, &index.columns)?;
     }
@@ -96,8 +104,8 @@ pub(super) fn refuse_persistence(
 
 /// The changes of a partitioned table that gets another partition.
 pub(super) fn mark_partitioned(context: &DdlContext, table: &Table) -> Result<Vec<Change>, Report> {
-    let Some(key) = table.partition_key.clone().filter(|key| !key.is_declaratively_partitioned)
-    else {
+    let is_first = context.state.children(table.oid).next().is_none();
+    let Some(key) = table.partition_key.clone().filter(|_| is_first) else {
         // Who has planned to write to the default partition plans again.
         let state = &context.state;
         let default = state
@@ -194,7 +202,7 @@ pub(super) async fn attach(
 }
 
 /// Gives a table the keys, indexes and foreign keys of a partitioned table that it lacks.
-async fn add_missing(
+pub(super) async fn add_missing(
     session: &mut SessionState,
     parent: &Table,
     table: &Table,

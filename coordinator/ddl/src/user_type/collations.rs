@@ -2,7 +2,7 @@
 
 use binder::expr::collation::named_collation;
 use catalog::state::changes::Change;
-use common::collations::{Collation, CollationDefinition};
+use common::collations::{Collation, CollationDefinition, DEFAULT, is_system_locale, system_tag};
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
@@ -22,6 +22,7 @@ struct Rule {
     locale: Option<String>,
     is_deterministic: bool,
     is_ascii: bool,
+    system_locale: Option<String>,
 }
 
 pub(crate) async fn create(
@@ -42,18 +43,24 @@ pub(crate) async fn create(
             }
             return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
         }
-        let Rule { locale, is_deterministic, is_ascii } = match &create.definition {
+        let Rule { locale, is_deterministic, is_ascii, system_locale } = match &create.definition {
             CreateCollationDefinition::From(other) => {
                 let other =
                     named_collation(other, &context.settings).map_err(|e| e.report())?.definition();
+                let own = context.settings.types.default_collation.filter(|_| other.oid == DEFAULT);
+                let other = own.map_or(other, Collation::definition);
                 Rule {
                     locale: other.locale.clone(),
                     is_deterministic: other.is_deterministic,
                     is_ascii: other.is_ascii,
+                    system_locale: other.system_locale.clone(),
                 }
             }
             CreateCollationDefinition::Options(options) => rule(options)?,
         };
+        if system_locale.is_some() {
+            context.state.require_protocol(6, "a collation with this locale")?;
+        }
         let oid = Ids::take(session, 1).await?.oid()?;
         let definition = CollationDefinition {
             oid,
@@ -62,6 +69,7 @@ pub(crate) async fn create(
             locale,
             is_deterministic,
             is_ascii,
+            system_locale,
         };
         if propose(session, context.state.version(), &[Change::CreateCollation(definition)])
             .await?
@@ -76,6 +84,7 @@ pub(crate) async fn create(
 fn rule(options: &[SqlOption]) -> Result<Rule, Report> {
     let invalid = |message: String| Report::new(SqlState::INVALID_OBJECT_DEFINITION, message);
     let (mut provider, mut locale, mut is_deterministic) = ("libc".to_owned(), None, true);
+    let mut ctype = None;
     for option in options {
         let SqlOption::KeyValue { key, value } = option else {
             return Err(Report::unsupported(format!("the option {option}")));
@@ -89,7 +98,8 @@ fn rule(options: &[SqlOption]) -> Result<Rule, Report> {
         };
         match folded(key).as_str() {
             "provider" => provider = text.to_lowercase(),
-            "locale" | "lc_collate" | "lc_ctype" => locale = Some(text),
+            "locale" | "lc_collate" => locale = Some(text),
+            "lc_ctype" => ctype = Some(text),
             "deterministic" => {
                 is_deterministic =
                     !matches!(text.to_lowercase().as_str(), "false" | "off" | "0" | "no")
@@ -103,10 +113,15 @@ fn rule(options: &[SqlOption]) -> Result<Rule, Report> {
             }
         }
     }
-    match (provider.as_str(), locale) {
+    match (provider.as_str(), locale.or_else(|| ctype.clone())) {
         ("icu", Some(locale)) => {
             Rules::of(&locale).map_err(|e| e.report())?;
-            Ok(Rule { locale: Some(locale), is_deterministic, is_ascii: false })
+            Ok(Rule {
+                locale: Some(locale),
+                is_deterministic,
+                is_ascii: false,
+                system_locale: None,
+            })
         }
         ("icu", None) => Err(invalid("parameter \"locale\" must be specified".to_owned())),
         ("libc", None) => Err(invalid("parameter \"lc_collate\" must be specified".to_owned())),
@@ -115,11 +130,19 @@ fn rule(options: &[SqlOption]) -> Result<Rule, Report> {
             "nondeterministic collations not supported with this provider",
         )),
         ("libc", Some(locale))
-            if matches!(locale.as_str(), "C" | "POSIX" | "C.utf8" | "C.UTF-8") =>
+            if is_system_locale(&locale) && ctype.as_deref().is_none_or(is_system_locale) =>
         {
-            Ok(Rule { locale: None, is_deterministic, is_ascii: !locale.contains('.') })
+            let is_ascii = matches!(ctype.as_deref().unwrap_or(&locale), "C" | "POSIX");
+            let tag = system_tag(&locale);
+            Ok(Rule {
+                system_locale: tag.is_some().then_some(locale),
+                locale: tag,
+                is_deterministic,
+                is_ascii,
+            })
         }
         ("libc", Some(locale)) => {
+            let locale = ctype.filter(|_| is_system_locale(&locale)).unwrap_or(locale);
             let message =
                 format!("could not create locale \"{locale}\": No such file or directory");
             Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message).with_detail(format!(

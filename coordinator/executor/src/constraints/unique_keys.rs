@@ -13,7 +13,7 @@ use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
-use query::stored_expression::IndexedValues;
+use query::stored_expression::{IndexedValues, entry_key};
 use rpc::worker_api::{LockMode, LockWait};
 use schema::names;
 use schema::sync_index::{SyncIndex, table_key};
@@ -235,13 +235,11 @@ async fn lock_slots(
     wait: LockWait,
 ) -> Result<(), Report> {
     let mode = LockMode::ForUpdate;
-    if let IndexScope::Global { partitioning, .. } = &index.scope {
+    if let IndexScope::Global { .. } = &index.scope {
         let sync = target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid);
         let sync = sync
             .ok_or_else(|| Report::internal("the index of a deferrable key is not synchronous"))?;
-        let keys = written.iter().map(|(_, values)| {
-            partitioning.key.key(values).map(Bytes::from).map_err(|e| e.report())
-        });
+        let keys = written.iter().map(|(_, values)| entry_key(&target.table, index, values));
         let keys = keys.collect::<Result<Vec<_>, Report>>()?;
         return lock_keys(transaction, target.version, sync.destination(), keys, mode, wait)
             .await
@@ -250,8 +248,7 @@ async fn lock_slots(
     for (row, values) in written {
         let at = target.destination().route(row);
         let position =
-            [&at.1.id.0.to_be_bytes()[..], &index.key.key(values).map_err(|e| e.report())?]
-                .concat();
+            [&at.1.id.0.to_be_bytes()[..], &entry_key(&target.table, index, values)?].concat();
         lock_at(
             transaction,
             target.version,
@@ -281,6 +278,11 @@ pub async fn duplicated(
         None => table.column(column.attnum).map(|c| (c.name.clone(), quote_ident(&c.name))),
     });
     let (names, quoted): (Vec<String>, Vec<String>) = parts.unzip();
+    let collated = quoted
+        .iter()
+        .zip(&index.columns)
+        .map(|(sql, column)| format!("({sql}{})", names::collate_clause(state, column.collation)));
+    let quoted: Vec<String> = collated.collect();
     let schema = state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
     let (list, schema, name) = (quoted.join(", "), quote_ident(&schema), quote_ident(&table.name));
     let not_null =

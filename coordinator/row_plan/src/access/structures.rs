@@ -11,6 +11,7 @@ use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
+use functions::collation::class_expr;
 use partition::key::KeySchema;
 use query::errors::raise;
 use query::inverted::{is_inverted, searched_type};
@@ -73,9 +74,13 @@ pub(crate) fn structures(
         };
         let mut subjects = Vec::with_capacity(index.columns.len());
         for indexed in &index.columns {
-            subjects.push(match &indexed.expression {
+            let value = match &indexed.expression {
                 Some(expression) => Some(over_slots(expression, item, props)?),
                 None => item.column(indexed.attnum),
+            };
+            subjects.push(match indexed.classes {
+                Some(by) => value.map(|value| class_expr(value, indexed.ty(table), by)),
+                None => value,
             });
         }
         let predicate = index

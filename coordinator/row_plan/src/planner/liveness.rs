@@ -138,8 +138,15 @@ fn covered(read: &Read) -> Option<Vec<InEntry>> {
             index.include.iter().position(|other| *other == attnum).map(InEntry::Included);
         included
             .or_else(|| {
-                in_key(attnum, &mut index.columns.iter().map(|column| column.attnum))
-                    .map(InEntry::Key)
+                in_key(
+                    attnum,
+                    &mut index
+                        .columns
+                        .iter()
+                        .take_while(|c| c.classes.is_none())
+                        .map(|column| column.attnum),
+                )
+                .map(InEntry::Key)
             })
             .or_else(|| {
                 in_key(attnum, &mut partitioning.key_columns.iter().copied()).map(InEntry::TableKey)

@@ -1,5 +1,6 @@
 //! The direction and collation of an ORDER BY item, in a query, an aggregate call or a window.
 
+use common::collations::of_names;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use functions::collation::Derivation;
@@ -38,7 +39,7 @@ pub(crate) fn direction(item: &sqlparser::ast::OrderByExpr) -> Result<(bool, boo
 pub(crate) fn sorted_by(value: TypedExpr, item: &sqlparser::ast::OrderByExpr) -> TypedExpr {
     let is_pattern_order = matches!(&item.options.sort, Some(sqlparser::ast::OrderBySort::Using(by))
         if by.to_string().ends_with('~'));
-    if is_pattern_order { TypedExpr { collation: Derivation::Default, ..value } } else { value }
+    if is_pattern_order { value.collated(Derivation::Implicit(of_names())) } else { value }
 }
 
 /// Whether the aggregate's result depends on the order of its rows.

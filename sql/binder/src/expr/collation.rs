@@ -1,6 +1,6 @@
 //! Names of collations.
 
-use common::collations::{Collation, built_in_named};
+use common::collations::{Collation, built_in_named, unqualified};
 use common::error::ErrorKind;
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
@@ -13,12 +13,13 @@ use crate::error::{BindError, Result};
 pub fn named_collation(name: &ObjectName, settings: &SessionSettings) -> Result<Collation> {
     let parts = syntax::ident::name_parts(name)?;
     let found = match parts.as_slice() {
-        [single] => built_in_named(single).or_else(|| {
+        [single] => unqualified(
+            single,
             settings
                 .search_path
                 .iter()
-                .find_map(|schema| settings.types.collation(settings.schema_meant(schema), single))
-        }),
+                .find_map(|schema| settings.types.collation(settings.schema_meant(schema), single)),
+        ),
         [schema, single] if schema == "pg_catalog" => built_in_named(single),
         [schema, single] => settings.types.collation(settings.schema_meant(schema), single),
         _ => None,

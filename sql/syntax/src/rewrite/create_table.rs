@@ -316,5 +316,10 @@ pub(crate) fn into_table(statement: Statement) -> Statement {
             return Statement::Query(query);
         }
     };
-    CreateTableBuilder::new(name).temporary(into.temporary).query(Some(query)).build().into()
+    CreateTableBuilder::new(name)
+        .temporary(into.temporary)
+        .unlogged(into.unlogged)
+        .query(Some(query))
+        .build()
+        .into()
 }

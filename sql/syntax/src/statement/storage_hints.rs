@@ -9,11 +9,11 @@ use crate::statement::alter_table::{Parsed, StorageHint, TableAction, is_ahead, 
 
 /// What is said of the storage of a whole table.
 pub(super) fn storage(parser: &mut Parser<'_>) -> Parsed<Option<TableAction>> {
-    const BARE: [(&str, &[&str]); 4] = [
-        ("SET WITHOUT CLUSTER", &["SET", "WITHOUT", "CLUSTER"]),
-        ("SET WITHOUT OIDS", &["SET", "WITHOUT", "OIDS"]),
-        ("SET LOGGED", &["SET", "LOGGED"]),
-        ("SET UNLOGGED", &["SET", "UNLOGGED"]),
+    const BARE: [(&str, &[&str], StorageHint); 4] = [
+        ("SET WITHOUT CLUSTER", &["SET", "WITHOUT", "CLUSTER"], StorageHint::WithoutCluster),
+        ("SET WITHOUT OIDS", &["SET", "WITHOUT", "OIDS"], StorageHint::Bare),
+        ("SET LOGGED", &["SET", "LOGGED"], StorageHint::Unlogged(false)),
+        ("SET UNLOGGED", &["SET", "UNLOGGED"], StorageHint::Unlogged(true)),
     ];
     type WithName = (&'static str, &'static [&'static str], fn(Ident) -> StorageHint);
     const WITH_NAME: [WithName; 4] = [
@@ -27,9 +27,9 @@ pub(super) fn storage(parser: &mut Parser<'_>) -> Parsed<Option<TableAction>> {
         ),
     ];
     let action = |words, hint| Ok(Some(TableAction::Storage { words, column: None, hint }));
-    for (name, words) in BARE {
+    for (name, words, hint) in BARE {
         if takes(parser, words) {
-            return action(name, StorageHint::Bare);
+            return action(name, hint);
         }
     }
     for (name, words, hint) in WITH_NAME {
@@ -38,8 +38,9 @@ pub(super) fn storage(parser: &mut Parser<'_>) -> Parsed<Option<TableAction>> {
         }
     }
     if takes(parser, &["REPLICA", "IDENTITY"]) {
-        parser.expect_one_of_keywords(&[Keyword::NOTHING, Keyword::FULL, Keyword::DEFAULT])?;
-        return action("REPLICA IDENTITY", StorageHint::Bare);
+        let word =
+            parser.expect_one_of_keywords(&[Keyword::NOTHING, Keyword::FULL, Keyword::DEFAULT])?;
+        return action("REPLICA IDENTITY", StorageHint::ReplicaColumns(word));
     }
     let is_set = is_ahead(parser, &["SET"]) || is_ahead(parser, &["RESET"]);
     if !is_set || parser.peek_nth_token_ref(1).token != Token::LParen {
@@ -81,11 +82,11 @@ pub(super) fn column_storage(
     if (resets || is_ahead(parser, &["SET"])) && parser.peek_nth_token_ref(1).token == Token::LParen
     {
         parser.next_token();
-        let names = options(parser)?.into_iter().map(|(name, _)| name).collect();
-        return Ok(Some(match resets {
-            true => ("ALTER COLUMN ... RESET", StorageHint::Bare),
-            false => ("ALTER COLUMN ... SET", StorageHint::ColumnOptions(names)),
-        }));
+        let given = options(parser)?.into_iter().map(|(name, value)| {
+            (name, (!resets).then(|| value.unwrap_or_else(|| Expr::value(Value::Boolean(true)))))
+        });
+        let words = if resets { "ALTER COLUMN ... RESET" } else { "ALTER COLUMN ... SET" };
+        return Ok(Some((words, StorageHint::ColumnOptions(given.collect()))));
     }
     Ok(None)
 }

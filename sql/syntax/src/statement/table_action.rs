@@ -106,7 +106,7 @@ pub enum TableAction {
     },
     /// `SET ( … )`; without a value, `RESET ( … )`.
     Options(Vec<(Ident, Option<Expr>)>),
-    /// How and where PostgreSQL is to store a table or a column: a hint that is checked and has no
+    /// How and where PostgreSQL is to store a table or a column: a hint that is recorded and has no
     /// effect.
     Storage {
         words: &'static str,
@@ -117,10 +117,14 @@ pub enum TableAction {
     ForeignOptions(&'static str),
 }
 
-/// What there is to check of a [`TableAction::Storage`].
+/// What a [`TableAction::Storage`] says.
 #[derive(Clone, PartialEq, Debug)]
 pub enum StorageHint {
     Bare,
+    Unlogged(bool),
+    WithoutCluster,
+    /// REPLICA IDENTITY with DEFAULT, FULL or NOTHING.
+    ReplicaColumns(sqlparser::keywords::Keyword),
     Tablespace(Ident),
     AccessMethod(Ident),
     ClusterOn(Ident),
@@ -128,8 +132,8 @@ pub enum StorageHint {
     Statistics(i64),
     Storage(Ident),
     Compression(Ident),
-    /// The names in `ALTER COLUMN … SET ( … )`.
-    ColumnOptions(Vec<Ident>),
+    /// `ALTER COLUMN … SET ( … )`; without values, `RESET ( … )`.
+    ColumnOptions(Vec<(Ident, Option<Expr>)>),
 }
 
 impl TableAction {

@@ -9,6 +9,7 @@ use arrow::datatypes::UInt64Type;
 use binder::bound::{BoundStatement, ROW_IDENTITY};
 use bytes::Bytes;
 use catalog::objects::ReferentialAction;
+use catalog::state::CatalogState;
 use common::columns;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -20,6 +21,7 @@ use query::freshness::IndexFreshness;
 use rpc::worker_api::{LockMode, ReadAt};
 use schema::foreign_keys::{CompiledKey, Conversion, as_integer};
 use schema::isolation::concurrent_change;
+use schema::names::collate_clause;
 use schema::target_table::TargetTable;
 use types::text::quoting::quote_ident;
 
@@ -149,7 +151,9 @@ pub(super) async fn find(
     let mut in_order: Vec<&RemovedParent> = gone.iter().collect();
     in_order.sort_by(|a, b| a.canonical.cmp(&b.canonical));
     for chunk in in_order.chunks(at_once) {
-        let Some((text, parameters)) = search(&target, key, chunk)? else { continue };
+        let Some((text, parameters)) = search(&context.catalog, &target, key, chunk)? else {
+            continue;
+        };
         let declared: Vec<_> = parameters.iter().map(|(ty, _)| Some(*ty)).collect();
         let values: Vec<Datum> = parameters.into_iter().map(|(_, value)| value).collect();
         let statements = session.hosts.statements.parse(&text)?;
@@ -197,6 +201,7 @@ type Parameters = Vec<(SqlType, Datum)>;
 /// A statement whose source has the rows that reference these keys, and maybe more; `None` when no
 /// row can.
 fn search(
+    state: &CatalogState,
     target: &TargetTable,
     key: &CompiledKey,
     gone: &[&RemovedParent],
@@ -235,6 +240,7 @@ fn search(
             Conversion::Cast(_) => (format!("CAST({name} AS {parent})"), parent),
             Conversion::Same | Conversion::Integers(_) => (name, child),
         };
+        let column = column + &collate_clause(state, key.collations[at]);
         let numbers: Vec<String> = (parameters.len() + 1..=parameters.len() + values.len())
             .map(|n| format!("${n}"))
             .collect();

@@ -114,6 +114,11 @@ async fn lock_in(
                 {
                     rows[at] = Some(found);
                 }
+                // An index with a collation of its own has found a value that only it holds equal.
+                Some(found)
+                    if let Some(index) = &lookup.index
+                        && lookup.entry_key(index, &values(target.decode(&found.row)?))?
+                            == lookup.entry_key(index, &wanted[at].values)? => {}
                 // By its own key a row is there or not; an entry may have changed since it was
                 // read.
                 _ if lookup.index.is_some() => again.push(at),
@@ -264,8 +269,8 @@ impl<'a> Lookup<'a> {
         Ok(Self { target, order: order.collect::<Option<_>>().ok_or_else(gone)?, index })
     }
 
-    fn ordered(&self, wanted: &ParentKey) -> Vec<Datum> {
-        self.order.iter().map(|at| wanted.values[*at].clone()).collect()
+    fn ordered(&self, values: &[Datum]) -> Vec<Datum> {
+        self.order.iter().map(|at| values[*at].clone()).collect()
     }
 
     /// The keys of the rows in their table; `None` for one that is not there. Those that are found
@@ -313,13 +318,13 @@ impl<'a> Lookup<'a> {
     ) -> Result<Vec<Option<FoundRow>>, Report> {
         let reading = session.reading(self.target.version, at);
         let locations = match &index.scope {
-            IndexScope::Global { partitioning, .. } => {
+            IndexScope::Global { .. } => {
                 let global =
                     self.target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid);
                 let global =
                     global.ok_or_else(|| Report::internal("a unique index is not synchronous"))?;
                 let location = |wanted: &&ParentKey| {
-                    let key = self.encoded(&partitioning.key, wanted)?;
+                    let key = self.entry_key(index, &wanted.values)?;
                     let (group, partition) = global.destination().route(&key);
                     Ok(Some(Location { group, partition, key }))
                 };
@@ -350,9 +355,13 @@ impl<'a> Lookup<'a> {
             .ok_or_else(|| Report::internal("a local unique index lacks a partition column"))?;
         let prefix = partitioning.key.key(&values).map_err(|e| e.report())?;
         let (group, partition) = self.target.destination().route(&prefix);
-        let entry = self.encoded(&index.key, wanted)?;
+        let entry = self.entry_key(index, &wanted.values)?;
         let key = [&partition.id.0.to_be_bytes()[..], &entry].concat().into();
         Ok(Some(Location { group, partition, key }))
+    }
+
+    fn entry_key(&self, index: &Index, values: &[Datum]) -> Result<Bytes, Report> {
+        query::stored_expression::entry_key(&self.target.table, index, &self.ordered(values))
     }
 
     fn encoded(
@@ -360,7 +369,7 @@ impl<'a> Lookup<'a> {
         schema: &partition::key::KeySchema,
         wanted: &ParentKey,
     ) -> Result<Bytes, Report> {
-        schema.key(&self.ordered(wanted)).map(Bytes::from).map_err(|e| e.report())
+        schema.key(&self.ordered(&wanted.values)).map(Bytes::from).map_err(|e| e.report())
     }
 }
 

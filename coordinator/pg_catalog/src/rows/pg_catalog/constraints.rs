@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use catalog::objects::storage_hints::ReplicaIdentity;
 use catalog::objects::{
     Check, Enforcement, ForeignKey, ReferentialAction, Table, UniqueConstraint,
 };
@@ -31,9 +32,12 @@ fn index_row(system: &SystemContext, index: &ListedIndex<'_>) -> Row {
     let expressions: Vec<String> =
         index.columns.iter().filter_map(|c| Some(shown(&c.expression.as_ref()?.text))).collect();
     let predicate = index.index.and_then(|index| index.predicate.as_ref());
-    let collations = column_types
-        .iter()
-        .map(|ty| pg_type::by_oid(ty.without_alias().oid()).map_or(NONE, |f| oid(f.collation)));
+    let collations = column_types.iter().zip(&index.columns).map(|(ty, column)| {
+        match column.collation_in(index.table) {
+            Some(collation) => oid(collation.definition().oid),
+            None => pg_type::by_oid(ty.without_alias().oid()).map_or(NONE, |f| oid(f.collation)),
+        }
+    });
     let named = index.columns.iter().map(|column| column.operator_class.as_deref());
     let classes = column_types
         .iter()
@@ -49,12 +53,12 @@ fn index_row(system: &SystemContext, index: &ListedIndex<'_>) -> Row {
         Datum::Bool(index.is_primary()),
         Datum::Bool(index.constraint.is_some_and(|constraint| constraint.is_exclusion())),
         Datum::Bool(index.constraint.is_none_or(|unique| index.table.timing_of(unique).is_none())),
-        FALSE, // indisclustered
+        Datum::Bool(index.table.hints.clustered_on == Some(index.oid)),
         Datum::Bool(index.ready),
         FALSE, // indcheckxmin
         TRUE,  // indisready: every write maintains it
         TRUE,  // indislive
-        FALSE, // indisreplident
+        Datum::Bool(index.table.hints.replica_identity == ReplicaIdentity::Index(index.oid)),
         keys,
         Datum::Array(collations.collect()),
         Datum::Array(classes.collect()),
