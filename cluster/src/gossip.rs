@@ -81,7 +81,7 @@ pub(crate) async fn run(
     load: impl Fn() -> f64,
 ) {
     let (own, reports) = (
-        Member { worker: context.peer.worker, run: context.environment.clock.unix_micros() },
+        Member { worker: context.peer.worker, run: first_run(&context).await },
         Reports::default(),
     );
     let config = Config { periodic_gossip: None, probe_period: ROUND, ..Config::new_lan(NODES) };
@@ -134,6 +134,19 @@ pub(crate) async fn run(
             });
         }
         while gossip.wanted.to_notify().is_some() {}
+    }
+}
+
+/// A number above that of each earlier run of this node. It is a timestamp of the oracle, which
+/// never goes back, whatever the clocks do. That is also above the microseconds by which nodes of
+/// protocol 5 number their runs.
+async fn first_run(context: &Context) -> i64 {
+    loop {
+        match context.view.catalog().timestamps(1).await {
+            Ok(now) => return now.0.cast_signed(),
+            Err(error) => tracing::debug!(%error, "gossip waits for the catalog"),
+        }
+        tokio::time::sleep(ROUND).await;
     }
 }
 
