@@ -6,9 +6,10 @@
 //! only for the oracle's own mark.
 
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use catalog::service::CatalogService;
 use catalog::state::delta::Entry;
 use catalog::store::Store as CatalogStore;
@@ -33,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::context::{CATALOG_ADDRESSES, Context};
 use crate::leader_slot::{LeaderService, LeaderSlot};
+use crate::replica_slot::{ReplicaSlot, Service};
 use crate::steering;
 
 const PREFIX: &str = "catalog/";
@@ -84,12 +86,12 @@ pub(crate) struct CatalogSlot {
     pub(crate) key: ReplicaKey,
     pub(crate) leader_slot: LeaderSlot<Serving>,
     /// Empty until the catalog is replicated.
-    pub(crate) replica: OnceLock<Arc<Replica>>,
+    pub(crate) replica: ReplicaSlot,
 }
 
 impl CatalogSlot {
     pub(crate) fn new(key: ReplicaKey) -> Arc<Self> {
-        Arc::new(Self { key, leader_slot: LeaderSlot::new(GROUP), replica: OnceLock::new() })
+        Arc::new(Self { key, leader_slot: LeaderSlot::new(GROUP), replica: ReplicaSlot::default() })
     }
 
     /// Serves from a store of its own until a second copy is wanted, and then as [`Self::run`].
@@ -178,22 +180,9 @@ impl CatalogSlot {
         peer: Peer,
         stop: &CancellationToken,
     ) -> Result<(), Report> {
-        let replica = Replica::open(
-            &around.store,
-            Arc::clone(&around.transport),
-            Options { stored, engine, peer, memory_bytes: 0 },
-        )
-        .await?;
-        let replica = self.replica.get_or_init(|| replica);
-        let mut result = Ok(());
-        while result.is_ok()
-            && let Some(leadership) = stop.run_until_cancelled(replica.lead()).await
-        {
-            result = self.serve(around, replica, &leadership, stop).await;
-            leadership.end();
-        }
-        replica.close(true).await;
-        result
+        let options = Options { stored, engine, peer, memory_bytes: 0 };
+        let service = Replicated { slot: self, around };
+        self.replica.run(&around.store, &around.transport, options, &service, stop).await
     }
 
     /// One term.
@@ -267,6 +256,9 @@ impl CatalogSlot {
         let leader = self.leader_slot.current()?;
         let service = &leader.service.service;
         let is_timestamp = matches!(call, CatalogCall::Timestamps { .. });
+        if let Some(leadership) = leader.leadership.as_ref().filter(|_| !is_timestamp) {
+            leadership.room().await.map_err(|_| RpcError::NotLeader(GROUP))?;
+        }
         let may_repeat = !matches!(
             call,
             CatalogCall::Sequence {
@@ -315,6 +307,33 @@ impl CatalogSlot {
             }
         });
         Ok(committed.boxed())
+    }
+}
+
+/// The catalog as its replica slot sees it.
+struct Replicated<'a> {
+    slot: &'a CatalogSlot,
+    around: &'a ReplicaContext,
+}
+
+#[async_trait]
+impl Service for Replicated<'_> {
+    async fn serve(
+        &self,
+        replica: &Replica,
+        leadership: &Arc<Leadership>,
+        stop: &CancellationToken,
+    ) -> Result<(), Report> {
+        self.slot.serve(self.around, replica, leadership, stop).await
+    }
+
+    /// From the journal: the process may need this copy in order to join.
+    fn addresses(&self) -> Vec<String> {
+        self.around.store.journal().get(CATALOG_ADDRESSES).ok().flatten().unwrap_or_default()
+    }
+
+    fn keeps_copy(&self) -> bool {
+        true
     }
 }
 

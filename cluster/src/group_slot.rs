@@ -3,7 +3,7 @@
 
 mod calls;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,6 +20,7 @@ use worker::{ReplicatedLog, Worker, WorkerError};
 use self::calls::{Follower, Serving};
 use crate::context::Context;
 use crate::leader_slot::LeaderSlot;
+use crate::replica_slot::{ReplicaSlot, Service};
 use crate::steering::{self, DRAIN_FIRST, MOVE_PAUSE, MOVE_PAUSE_MAX};
 
 /// Between closed timestamps.
@@ -34,7 +35,7 @@ pub(crate) struct GroupSlot {
     context: Arc<Context>,
     pub(crate) leader_slot: LeaderSlot<Serving>,
     /// Empty until the group is replicated.
-    pub(crate) replica: OnceLock<Arc<Replica>>,
+    pub(crate) replica: ReplicaSlot,
     follower: Follower,
 }
 
@@ -44,7 +45,7 @@ impl GroupSlot {
             key,
             context,
             leader_slot: LeaderSlot::new(key.group),
-            replica: OnceLock::new(),
+            replica: ReplicaSlot::default(),
             follower: Follower::default(),
         })
     }
@@ -86,27 +87,20 @@ impl GroupSlot {
         engine: Option<Arc<Engine>>,
         stop: &CancellationToken,
     ) -> Result<(), Report> {
-        let Context { store, transport, peer, leaving, .. } = &*self.context;
+        let Context { store, transport, peer, .. } = &*self.context;
         let memory_bytes = self.context.memory_share();
-        let replica = Replica::open(
-            store,
-            Arc::clone(transport),
-            Options { stored, engine, peer: peer.clone(), memory_bytes },
-        )
-        .await?;
-        let replica = self.replica.get_or_init(|| replica);
-        let mut result = Ok(());
-        while result.is_ok()
-            && let Some(leadership) = stop.run_until_cancelled(replica.lead()).await
-        {
-            result = self.serve(replica, &leadership, stop).await;
-            leadership.end();
-        }
-        replica.close(leaving.is_cancelled()).await;
-        result
+        let options = Options { stored, engine, peer: peer.clone(), memory_bytes };
+        self.replica.run(store, transport, options, self, stop).await
     }
 
-    /// One term.
+    /// Whether a node that is leaving has nothing to hand over here.
+    pub(crate) fn has_left(&self) -> bool {
+        self.replica.get().is_none_or(|replica| !replica.is_leader() || self.leader_slot.stays())
+    }
+}
+
+#[async_trait]
+impl Service for GroupSlot {
     async fn serve(
         &self,
         replica: &Replica,
@@ -148,9 +142,14 @@ impl GroupSlot {
         Ok(())
     }
 
-    /// Whether a node that is leaving has nothing to hand over here.
-    pub(crate) fn has_left(&self) -> bool {
-        self.replica.get().is_none_or(|replica| !replica.is_leader() || self.leader_slot.stays())
+    fn addresses(&self) -> Vec<String> {
+        let state = self.context.view.cache.current();
+        let replicas = state.group(self.key.group).into_iter().flat_map(|group| group.replicas());
+        replicas.filter_map(|replica| Some(state.worker(replica.worker)?.address.clone())).collect()
+    }
+
+    fn keeps_copy(&self) -> bool {
+        self.context.leaving.is_cancelled()
     }
 }
 
@@ -175,7 +174,14 @@ struct TermLog {
 #[async_trait]
 impl ReplicatedLog for TermLog {
     async fn append(&self, frames: Vec<Frame>) -> Result<(), WorkerError> {
-        let ticket = self.leadership.propose(frames.into_iter().filter(|frame| !frame.is_empty()));
+        let mut frames = frames.into_iter();
+        while !frames.as_slice().is_empty() {
+            self.leadership.room().await.map_err(|_| WorkerError::Deposed(self.group))?;
+            let portion =
+                std::iter::from_fn(|| self.leadership.has_room().then(|| frames.next())?);
+            self.leadership.propose(portion.filter(|frame| !frame.is_empty()));
+        }
+        let ticket = self.leadership.propose([]);
         self.leadership.applied(ticket).await.map_err(|_| WorkerError::Deposed(self.group))
     }
 

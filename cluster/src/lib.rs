@@ -7,6 +7,7 @@
 //! | [`view`] | what any node keeps of the cluster: the catalog's state, and the routes |
 //! | `group_slot` | a replica of a group, and the worker that serves it while it leads |
 //! | `catalog_slot` | a copy of the catalog, and the service that runs while it leads |
+//! | `replica_slot` | what both do with their Raft replica: running it, and rebuilding a damaged copy |
 //! | `context` | what the slots share once the host has joined |
 //! | `gossip` | the health and load of all nodes |
 //! | `leader_slot` | the door between calls and whoever serves a group now |
@@ -28,6 +29,7 @@ mod group_slot;
 pub mod host;
 mod leader_slot;
 pub mod recovery;
+mod replica_slot;
 mod steering;
 pub mod view;
 

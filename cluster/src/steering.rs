@@ -2,7 +2,7 @@
 //! wants, reports it, and finds the moment to hand over.
 //!
 //! The leadership moves only while no transaction holds anything in the group, so clients see no
-//! error. Only a node that stops, or cannot write, gives up waiting for that.
+//! error. Only a node that stops, cannot write, or has a damaged copy gives up waiting for that.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -73,7 +73,7 @@ async fn follow_catalog(replica: &Replica, view: &View, drain: Drain<'_>) -> Rep
                 continue;
             }
             let is_unwanted = group.wanted.iter().all(|wanted| wanted.id != replica.key().id);
-            if replica.problem().is_some()
+            if (replica.problem().is_some() || replica.damage().is_some())
                 && let Some(successor) = replica.successor(ranked(view, &state, group, None)).await
             {
                 return successor;

@@ -2,8 +2,7 @@
 //! marker and its handling of a full disk: Raft's entries are opaque records in that engine's log,
 //! and everything else is its metadata.
 //!
-//! One task writes all that is queued with one sync. The queue is bounded by Raft, which has a
-//! limited number of appends in flight for each replica.
+//! One task writes all that is queued with one sync. Writers wait while the queue is full.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,14 +16,20 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use storage::{Engine, EngineOptions, Frame, Record};
-use tokio::sync::{SetOnce, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce, mpsc, oneshot};
+use tokio::time::Instant;
 
 use crate::raft::{blocking, pack, unpack};
+use crate::timing::STALL;
 
 const SHARD: ShardId = ShardId(0);
 /// Writes that share one sync, and their bytes, at most.
 const WRITES_MAX: usize = 1_024;
 const WRITE_BYTES_MAX: usize = 32 << 20;
+/// The bytes that are queued or being written, at most. A larger frame goes alone.
+pub(crate) const QUEUE_BYTES_MAX: usize = 2 * WRITE_BYTES_MAX;
+/// What a write takes in the queue beside its frame, about.
+const WRITE_OVERHEAD: usize = 256;
 /// Between attempts to write to a full disk.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
 /// A checkpoint, which lets old segments go, is run once this many of them are not needed.
@@ -33,11 +38,19 @@ const UNNEEDED_SEGMENTS: u64 = 2;
 /// Called when a write is durable, or never will be.
 pub(crate) type Done = Box<dyn FnOnce(Result<(), Report>) + Send>;
 
+/// A frame that has room in the queue.
+pub(crate) struct Admitted {
+    frame: Frame,
+    room: OwnedSemaphorePermit,
+}
+
 /// The shared log.
 #[derive(Debug)]
 pub struct Journal {
     engine: Arc<Engine>,
-    queue: mpsc::UnboundedSender<(Frame, Done)>,
+    queue: mpsc::UnboundedSender<(Admitted, Done)>,
+    /// The free bytes of the queue.
+    room: Arc<Semaphore>,
     health: Arc<Health>,
     /// From where each reader needs the log.
     holds: Mutex<BTreeMap<String, LogPosition>>,
@@ -48,6 +61,10 @@ struct Health {
     /// Why the write at the head of the queue waits.
     problem: Mutex<Option<String>>,
     failure: SetOnce<Report>,
+    /// When the write in progress began.
+    writing_since: Mutex<Option<Instant>>,
+    /// How long the last one took.
+    last_write: Mutex<Duration>,
 }
 
 impl Journal {
@@ -60,7 +77,8 @@ impl Journal {
             "journal",
             write_all(Arc::clone(&engine), writes, Arc::clone(&health)),
         );
-        Ok(Arc::new(Self { engine, queue, health, holds: Mutex::default() }))
+        let room = Arc::new(Semaphore::new(QUEUE_BYTES_MAX));
+        Ok(Arc::new(Self { engine, queue, room, health, holds: Mutex::default() }))
     }
 
     /// Its engine, whose metadata has room for the keys of others.
@@ -90,12 +108,19 @@ impl Journal {
     /// Writes a frame after all that are queued, and waits until it is durable.
     pub(crate) async fn write(&self, frame: Frame) -> Result<(), Report> {
         let (done, written) = oneshot::channel();
-        self.enqueue(frame, Box::new(move |result| _ = done.send(result)));
+        self.enqueue(self.admit(frame).await, Box::new(move |result| _ = done.send(result)));
         written.await.unwrap_or_else(|_| Err(storage::StorageError::ShutDown.report()))
     }
 
-    /// Likewise without waiting. The frame will lie at or after the present end of the log.
-    pub(crate) fn enqueue(&self, frame: Frame, done: Done) {
+    /// Waits until the queue has room for a frame.
+    pub(crate) async fn admit(&self, frame: Frame) -> Admitted {
+        let bytes = (storage::body_bound(&frame) + WRITE_OVERHEAD).min(QUEUE_BYTES_MAX);
+        let room = Arc::clone(&self.room).acquire_many_owned(bytes as u32).await;
+        Admitted { frame, room: room.expect("the semaphore is never closed") }
+    }
+
+    /// Queues a frame, which will lie at or after the present end of the log.
+    pub(crate) fn enqueue(&self, frame: Admitted, done: Done) {
         if let Err(unsent) = self.queue.send((frame, done)) {
             (unsent.0.1)(Err(storage::StorageError::ShutDown.report()));
         }
@@ -133,6 +158,20 @@ impl Journal {
         blocking(move || engine.checkpoint()).await
     }
 
+    /// How long a write with its sync takes: the last one, or the present one if that is slower.
+    pub(crate) fn sync_time(&self) -> Duration {
+        self.writing_for().max(*self.health.last_write.lock())
+    }
+
+    /// Whether the disk hangs, or stays full.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.writing_for() > STALL
+    }
+
+    fn writing_for(&self) -> Duration {
+        self.health.writing_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     /// Why it cannot write now, if so.
     pub fn problem(&self) -> Option<String> {
         self.health.problem.lock().clone()
@@ -166,16 +205,16 @@ pub(crate) fn put(key: &str, value: Option<Bytes>) -> (ShardId, Record) {
 
 async fn write_all(
     engine: Arc<Engine>,
-    mut queue: mpsc::UnboundedReceiver<(Frame, Done)>,
+    mut queue: mpsc::UnboundedReceiver<(Admitted, Done)>,
     health: Arc<Health>,
 ) {
     while let Some(first) = queue.recv().await {
         let (mut frames, mut waiting, mut bytes, mut next) =
             (Vec::new(), Vec::new(), 0, Some(first));
-        while let Some((frame, done)) = next {
-            bytes += storage::body_bound(&frame);
+        while let Some((Admitted { frame, room }, done)) = next {
+            bytes += room.num_permits();
             frames.extend((!frame.is_empty()).then_some(frame));
-            waiting.push(done);
+            waiting.push((done, room));
             next = if waiting.len() < WRITES_MAX && bytes < WRITE_BYTES_MAX {
                 queue.try_recv().ok()
             } else {
@@ -187,12 +226,14 @@ async fn write_all(
         if let Err(error) = &written {
             _ = health.failure.set(error.clone());
         }
-        waiting.into_iter().for_each(|done| done(written.clone()));
+        waiting.into_iter().for_each(|(done, _room)| done(written.clone()));
     }
 }
 
 /// Appends frames, however long the disk is full: Raft cannot skip an entry.
 async fn append(engine: &Arc<Engine>, frames: Arc<[Frame]>, health: &Health) -> Result<(), Report> {
+    let began = Instant::now();
+    *health.writing_since.lock() = Some(began);
     loop {
         let (engine, frames) = (Arc::clone(engine), Arc::clone(&frames));
         match blocking(move || engine.append(&frames)).await {
@@ -204,6 +245,8 @@ async fn append(engine: &Arc<Engine>, frames: Arc<[Frame]>, health: &Health) -> 
             }
             appended => {
                 *health.problem.lock() = None;
+                *health.last_write.lock() = began.elapsed();
+                *health.writing_since.lock() = None;
                 return appended.map(drop);
             }
         }

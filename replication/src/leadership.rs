@@ -4,33 +4,39 @@
 //! committed. It ends for good when the vote changes, the lease stays lost, a proposal is not known
 //! to be committed, or its owner says so. It ends *before* any caller hears of such a failure.
 //!
-//! One entry is in flight at a time, and what is proposed meanwhile becomes the next one. The queue
-//! is bounded by the callers, who each wait.
+//! One entry is in flight at a time, and what is proposed meanwhile becomes the next one. Callers
+//! wait for [room](Leadership::room) in that queue.
 
 use openraft::type_config::alias;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use common::simulation::{self, InjectedBug};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
-use openraft::{Instant, ServerState};
+use openraft::{Instant as _, ServerState};
 use storage::Frame;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
-use crate::clock::{TICK, tick_after};
+use crate::clock::{Instant, TICK, tick_after};
+use crate::contacts::Contacts;
 use crate::machine::Raft;
-use crate::raft::{LEASE, Metrics, Payload, Types, Vote};
+use crate::raft::{Metrics, Payload, Types, Vote, is_majority};
 
 /// The largest frame: an entry must fit into one message.
 pub const FRAME_BYTES_MAX: usize = rpc::grpc::MESSAGE_MAX - (8 << 20);
 /// An entry takes no further frames beyond this size.
 const ENTRY_BYTES: usize = 1 << 20;
-/// A leader whose lease has lapsed for this long gives up.
+/// The queue has room while its frames, with those in flight, have fewer bytes than this.
+const QUEUE_BYTES: usize = 32 << 20;
+/// Callers that cannot wait may fill it up to this. One more frame ends the term.
+const QUEUE_BYTES_MAX: usize = 2 * QUEUE_BYTES + FRAME_BYTES_MAX;
+/// A leader whose lease has lapsed for this long and two round trips gives up.
 const LEASE_WAIT: Duration = Duration::from_secs(1);
-/// Between attempts to propose without a lease.
+/// Between attempts to propose an entry that Raft refuses.
 const PROPOSE_PAUSE: Duration = Duration::from_millis(10);
 
 /// The term has ended. What was proposed and not answered may still be committed.
@@ -44,8 +50,8 @@ pub struct Ticket(u64);
 /// One term as leader.
 pub struct Leadership {
     term: Arc<Term>,
-    /// The ticket of the last frame that was queued, and the queue.
-    queue: parking_lot::Mutex<(Ticket, mpsc::UnboundedSender<Frame>)>,
+    /// The ticket of the last frame that was queued, and the queue of frames with their sizes.
+    queue: parking_lot::Mutex<(Ticket, mpsc::UnboundedSender<(Frame, usize)>)>,
     applied: watch::Receiver<Ticket>,
 }
 
@@ -53,6 +59,9 @@ struct Term {
     raft: Raft,
     metrics: alias::WatchReceiverOf<Types, Metrics>,
     vote: Vote,
+    contacts: watch::Receiver<Contacts>,
+    /// Of the frames that are proposed and not applied.
+    queued_bytes: AtomicUsize,
     ended: CancellationToken,
 }
 
@@ -67,11 +76,19 @@ impl Leadership {
     pub(crate) async fn begin(
         raft: Raft,
         vote: Vote,
+        contacts: watch::Receiver<Contacts>,
         proposing: &Arc<Mutex<()>>,
         ended: CancellationToken,
     ) -> Result<Arc<Self>, Deposed> {
         let proposing = Arc::clone(proposing).lock_owned().await;
-        let term = Arc::new(Term { metrics: raft.metrics(), raft, vote, ended });
+        let term = Arc::new(Term {
+            metrics: raft.metrics(),
+            raft,
+            vote,
+            contacts,
+            queued_bytes: AtomicUsize::new(0),
+            ended,
+        });
         let ((queue, frames), (applied_sender, applied)) =
             (mpsc::unbounded_channel(), watch::channel(Ticket::default()));
         let running = Arc::clone(&term);
@@ -94,14 +111,34 @@ impl Leadership {
         Ok(leadership)
     }
 
+    /// Whether the queue has room for another frame.
+    pub fn has_room(&self) -> bool {
+        self.term.queued_bytes.load(Ordering::SeqCst) < QUEUE_BYTES
+    }
+
+    /// Waits until it has.
+    pub async fn room(&self) -> Result<(), Deposed> {
+        if self.has_room() || self.applied.clone().wait_for(|_| self.has_room()).await.is_ok() {
+            return Ok(());
+        }
+        self.end();
+        Err(Deposed)
+    }
+
     /// Queues frames after all earlier ones. Each takes effect as a whole. The ticket stands for
     /// them and all earlier ones.
     pub fn propose(&self, frames: impl IntoIterator<Item = Frame>) -> Ticket {
         let (last, queue) = &mut *self.queue.lock();
         for frame in frames {
             last.0 += 1;
-            // Without a receiver the term has ended, and the ticket is never applied.
-            _ = queue.send(frame);
+            let bytes = storage::body_bound(&frame);
+            if self.term.queued_bytes.fetch_add(bytes, Ordering::SeqCst) > QUEUE_BYTES_MAX {
+                self.end();
+            }
+            // After the end of the term the ticket is never applied.
+            if !self.term.ended.is_cancelled() {
+                _ = queue.send((frame, bytes));
+            }
         }
         *last
     }
@@ -123,7 +160,7 @@ impl Leadership {
         if self.has_lease() {
             return Ok(());
         }
-        let mut changes = self.term.metrics.clone();
+        let mut changes = self.term.contacts.clone();
         while !self.has_lease() {
             self.term
                 .ended
@@ -138,9 +175,7 @@ impl Leadership {
     /// Whether the term goes on, and no other replica can have been elected.
     pub fn has_lease(&self) -> bool {
         // In this order: a handover begins only after the end of the term.
-        (self.term.lease_age().is_some_and(|age| age < LEASE)
-            || simulation::has_bug(InjectedBug::LeaseNeverExpires))
-            && !self.term.ended.is_cancelled()
+        self.term.has_lease() && !self.term.ended.is_cancelled()
     }
 
     /// Ends the term.
@@ -173,51 +208,42 @@ impl Term {
             && metrics.running_state.is_ok()
     }
 
-    /// Since the last message was sent that a majority has answered under this vote. The only voter
-    /// is a majority by itself.
-    fn lease_age(&self) -> Option<Duration> {
+    /// The only voter needs no promise.
+    fn has_lease(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
-        let is_alone = metrics
-            .membership_config
-            .membership()
-            .get_joint_config()
-            .iter()
-            .flatten()
-            .all(|voter| *voter == metrics.id);
-        let age = if is_alone {
-            Some(Duration::ZERO)
-        } else {
-            metrics.last_quorum_acked.map(|sent| sent.into_inner().elapsed())
-        };
-        age.filter(|_| self.is_current(&metrics))
+        let members = &metrics.membership_config;
+        let is_promised = is_majority(members, |id| id == metrics.id)
+            || self.contacts.borrow().has_lease(self.vote.leader_id, members, Instant::now());
+        (is_promised && self.is_current(&metrics))
+            || simulation::has_bug(InjectedBug::LeaseNeverExpires)
     }
 
     /// Returns when the vote has changed, or the lease has lapsed for too long.
     async fn watch_lease(&self) {
+        let limit = || LEASE_WAIT + self.contacts.borrow().worst_latency().allowing(2, 0);
         let mut looks = 0;
-        while self.is_current(&self.metrics.borrow_watched()) && TICK * looks < LEASE_WAIT {
+        while self.is_current(&self.metrics.borrow_watched()) && TICK * looks < limit() {
             tick_after(tokio::time::Instant::now()).await;
             // Looks are counted, and not time: a process that stood still may find that nobody has
             // missed it.
-            let is_valid = self.lease_age().is_some_and(|age| age < LEASE)
-                || simulation::has_bug(InjectedBug::LeaseNeverExpires);
-            looks = if is_valid { 0 } else { looks + 1 };
+            looks = if self.has_lease() { 0 } else { looks + 1 };
         }
     }
 
     async fn propose_all(
         &self,
-        mut frames: mpsc::UnboundedReceiver<Frame>,
+        mut frames: mpsc::UnboundedReceiver<(Frame, usize)>,
         applied: watch::Sender<Ticket>,
     ) -> Result<(), Deposed> {
         while let Some(first) = frames.recv().await {
-            let (mut body, mut count, mut next) = (Vec::new(), 0, Some(first));
-            while let Some(frame) = next {
+            let (mut body, mut count, mut bytes, mut next) = (Vec::new(), 0, 0, Some(first));
+            while let Some((frame, size)) = next {
                 storage::encode_body(&frame, &mut body);
-                count += 1;
+                (count, bytes) = (count + 1, bytes + size);
                 next = if body.len() < ENTRY_BYTES { frames.try_recv().ok() } else { None };
             }
             self.write(Payload(body.into())).await?;
+            self.queued_bytes.fetch_sub(bytes, Ordering::SeqCst);
             applied.send_modify(|applied| applied.0 += count);
         }
         Ok(())
@@ -225,6 +251,11 @@ impl Term {
 
     async fn write(&self, payload: Payload) -> Result<(), Deposed> {
         loop {
+            // An entry that no majority hears of would leave its outcome open for no reason.
+            let mut changes = self.contacts.clone();
+            while !self.has_lease() {
+                changes.changed().await.map_err(|_| Deposed)?;
+            }
             let (responder, written) = ProgressResponder::complete_only();
             self.raft
                 .write(payload.clone())
@@ -234,8 +265,8 @@ impl Term {
                 .map_err(|_| Deposed)?;
             match written.await {
                 Ok(Ok(_)) => return Ok(()),
-                // Under the same vote Raft discards nothing: it has refused the entry, for lack of
-                // a lease.
+                // Under the same vote Raft discards nothing: it has refused the entry, because no
+                // majority has answered it yet.
                 Ok(Err(ClientWriteError::ForwardToLeader(_)))
                     if self.is_current(&self.metrics.borrow_watched()) => {}
                 Ok(Err(_)) | Err(_) => return Err(Deposed),
@@ -244,3 +275,6 @@ impl Term {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

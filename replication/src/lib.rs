@@ -7,37 +7,43 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | [`replica`] | opening a replica, its messages, its membership, and the trimming of its log |
+//! | [`replica`] | opening a replica, its messages, heartbeats, elections and membership, and the trimming of its log |
 //! | [`leadership`] | one term as leader: proposals and the lease |
+//! | `promise`, `contacts` | the two sides of a lease: what a member has promised, and what its leader has heard |
+//! | `timing` | the timeouts, from the measured round trip and sync time |
 //! | `progress` | what a leader sends its followers outside of the log: closed timestamps and horizons |
 //! | [`store`] | a process's replicas on disk |
 //! | `journal`, `log_store` | the shared log, and one replica's part of it |
 //! | `machine` | applying entries to the engine |
 //! | `network`, `snapshots` | messages to other replicas; sending and receiving snapshots |
+//! | [`rebuild`] | replacing a damaged engine by a snapshot of another copy |
 //! | [`recovery`] | making a replica the only member of its group, offline |
-//! | `raft`, `clock` | the types, the runtime, the timing and the clock that `openraft` is given |
+//! | `raft`, `clock` | the types, the runtime and the clock that `openraft` is given |
 //!
 //! Invariants:
 //! - A group begins with data that is not in its log, so a new replica always begins with a
 //!   snapshot.
 //! - A replica id is never used again after the loss of its log.
-//! - A follower grants no vote within the election timeout of its leader's last message, nor that
-//!   soon after its own start. The leader's lease is shorter than that by a fifth, which covers
-//!   clocks whose rates differ by as much. A sole voter needs no vote, so it waits as long before
-//!   it serves.
+//! - A replica neither votes nor campaigns before its promise to a leader has ended, nor within the
+//!   longest promise after its own start. The leader relies on four fifths of what each member has
+//!   promised in its answer, so no measurement is needed for safety.
 
 mod clock;
+mod contacts;
 mod journal;
 pub mod leadership;
 mod log_store;
 mod machine;
 mod network;
 mod progress;
+mod promise;
 mod raft;
+pub mod rebuild;
 pub mod recovery;
 pub mod replica;
 mod snapshots;
 pub mod store;
+mod timing;
 
 pub use journal::Journal;
 pub use leadership::{Deposed, Leadership};

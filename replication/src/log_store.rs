@@ -221,6 +221,10 @@ impl LogStore {
         Ok(())
     }
 
+    pub(crate) fn purged(&self) -> Option<LogId> {
+        self.state.lock().purged
+    }
+
     pub(crate) fn last_id(&self) -> Option<LogId> {
         let state = self.state.lock();
         state.entries.slots.back().map(|slot| slot.id).or(state.purged)
@@ -379,10 +383,14 @@ impl RaftLogStorage<Types> for LogStore {
             before.is_none_or(|before| before.leader_id.term <= vote.leader_id.term),
             "the term of a replica's vote only rises",
         );
-        self.journal
-            .write(vec![put(&format!("vote/{}", self.key), Some(pack(vote)))])
-            .await
-            .map_err(io::Error::other)
+        let frame = vec![put(&format!("vote/{}", self.key), Some(pack(vote)))];
+        if before.is_some_and(|before| before.leader_id == vote.leader_id) {
+            // The vote is durable, and that its candidate has won may be forgotten. Not waiting
+            // saves an election two syncs in a row.
+            self.journal.enqueue(self.journal.admit(frame).await, Box::new(drop));
+            return Ok(());
+        }
+        self.journal.write(frame).await.map_err(io::Error::other)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
@@ -390,7 +398,11 @@ impl RaftLogStorage<Types> for LogStore {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        let (mut frame, mut last) = (Frame::new(), None);
+        let entries = Vec::from_iter(entries);
+        let frame: Frame =
+            entries.iter().map(|entry| opaque(&Logged::Entry(self.key, entry.clone()))).collect();
+        let frame = self.journal.admit(frame).await;
+        let last = entries.last().map(|entry| entry.log_id);
         let mut state = self.state.lock();
         let position = if state.entries.slots.is_empty() {
             self.journal.hold_end(&self.key.to_string())
@@ -398,8 +410,6 @@ impl RaftLogStorage<Types> for LogStore {
             self.journal.engine().log_end()
         };
         for entry in entries {
-            frame.push(opaque(&Logged::Entry(self.key, entry.clone())));
-            last = Some(entry.log_id);
             state.entries.push(entry, position);
         }
         self.journal.assert_invariant(state.entries.is_contiguous(), "a Raft log has no gaps");
@@ -422,6 +432,8 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn purge(&mut self, up_to: LogId) -> io::Result<()> {
+        let frame = vec![put(&format!("purged/{}", self.key), Some(pack(&up_to)))];
+        let frame = self.journal.admit(frame).await;
         let mut state = self.state.lock();
         self.journal.assert_invariant(
             state.purged <= Some(up_to),
@@ -438,10 +450,7 @@ impl RaftLogStorage<Types> for LogStore {
                 log.hold(&state);
             }
         };
-        self.journal.enqueue(
-            vec![put(&format!("purged/{}", self.key), Some(pack(&up_to)))],
-            Box::new(done),
-        );
+        self.journal.enqueue(frame, Box::new(done));
         Ok(())
     }
 }

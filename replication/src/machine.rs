@@ -102,34 +102,24 @@ impl Machine {
         };
         let engine = match open {
             Some(engine) => Some(engine),
-            None => machine.open_engine(stored).await?,
+            None => machine.store.open_copy(stored, memory_bytes).await?,
         };
         if let Some(engine) = engine {
+            machine.require_own(&engine, stored)?;
             machine.adopt(engine)?;
         }
         Ok(Arc::new(machine))
     }
 
-    async fn open_engine(&self, stored: Stored) -> Result<Option<Arc<Engine>>, Report> {
-        let Some(path) = stored.path(self.store.root()) else { return Ok(None) };
-        if !self.store.exists(&path) {
-            return Err(StorageError::Missing { path }.report());
-        }
-        let engine = self
-            .store
-            .open_engine(stored.key.group, path.clone(), stored.shards, self.memory_bytes)
-            .await?;
+    /// Refuses the engine of another group.
+    fn require_own(&self, engine: &Engine, stored: Stored) -> Result<(), Report> {
         let group: Option<GroupId> = engine
             .metadata(ShardId(0), GROUP.as_bytes())
             .map(|bytes| unpack(&bytes))
             .transpose()?;
-        match group.filter(|group| *group != stored.key.group) {
-            Some(group) => {
-                Err(StorageError::Foreign { path, what: format!("it holds group {group}") }
-                    .report())
-            }
-            None => Ok(Some(engine)),
-        }
+        let Some(group) = group.filter(|group| *group != stored.key.group) else { return Ok(()) };
+        let path = stored.path(self.store.root()).unwrap_or_default();
+        Err(StorageError::Foreign { path, what: format!("it holds group {group}") }.report())
     }
 
     /// Goes on with an engine, all of which is durable. Returns the one before.
@@ -147,6 +137,10 @@ impl Machine {
 
     pub(crate) fn applied(&self) -> Option<LogId> {
         self.applied.lock().last_log_id
+    }
+
+    pub(crate) fn durable(&self) -> Option<LogId> {
+        self.durable.lock().last_log_id
     }
 
     pub(crate) fn membership(&self) -> Membership {
@@ -189,8 +183,8 @@ impl Machine {
 
     pub(crate) async fn apply_entry(&self, Entry { log_id, payload }: Entry) -> Result<(), Report> {
         self.store.journal().assert_invariant(
-            self.applied().is_none_or(|applied| applied.index < log_id.index),
-            "Raft entries are applied in order, and once",
+            self.applied().is_none_or(|applied| applied.index + 1 == log_id.index),
+            "Raft entries are applied in order, once, and without a gap",
         );
         let (mut frame, members) = match payload {
             EntryPayload::Blank => (Frame::new(), None),
@@ -251,9 +245,11 @@ impl Machine {
         let before = *self.stored.lock();
         let stored = Stored { generation: Some(generation), ..before };
         let engine = self
-            .open_engine(stored)
+            .store
+            .open_copy(stored, self.memory_bytes)
             .await?
             .ok_or_else(|| Report::internal("a generation without a directory"))?;
+        self.require_own(&engine, stored)?;
         self.store.put(stored).await?;
         *self.stored.lock() = stored;
         if let Some((old, path)) = self.adopt(engine)?.zip(before.path(self.store.root())) {

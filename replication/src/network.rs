@@ -17,17 +17,21 @@ use openraft::raft::{
 };
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
+use rpc::error::RpcError;
 use rpc::host_api::{ReplicaMessage, Transport};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
+use crate::contacts::Contacts;
 use crate::machine::{Data, Machine};
 use crate::progress::Progress;
-use crate::raft::{Peer, SnapshotMeta, Types, Vote, pack, unpack};
+use crate::raft::{LeaderId, LogId, Peer, SnapshotMeta, Types, Vote, pack, unpack};
 use crate::snapshots;
+use crate::timing::STALL;
 
-/// A message is given up after this long, and one second more for each so many bytes.
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
+/// A message is given up after this long, a round trip, and one second for each so many bytes.
+pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(2);
 const BYTES_PER_SECOND_MIN: usize = 1 << 20;
 
 /// The body of a [`ReplicaMessage`]. Each has its own kind of answer.
@@ -53,6 +57,25 @@ pub(crate) enum Message {
     MayLead,
     /// That replica is not where the membership says. Without a leader, nobody else could say so.
     Moved(u64, Peer),
+    /// Asks for a promise of that length, or only for an answer. Since protocol 6.
+    Heartbeat {
+        leader: LeaderId,
+        promise: Option<Duration>,
+    },
+    /// Asks for a chunk of a snapshot that includes the entry `needed`. Since protocol 6.
+    Fetch {
+        transfer: u64,
+        number: u64,
+        needed: Option<LogId>,
+    },
+}
+
+/// The answer to [`Message::Heartbeat`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct HeartbeatReply {
+    pub(crate) promised: Option<Duration>,
+    /// How long the member's journal takes to sync.
+    pub(crate) sync: Duration,
 }
 
 /// The way to the other replicas of one group.
@@ -64,9 +87,15 @@ pub(crate) struct Links {
     pub(crate) addresses: Mutex<HashMap<WorkerId, String>>,
     /// Where workers have said that they are, for as long as they answer there.
     pub(crate) moved: Mutex<HashMap<WorkerId, String>>,
+    pub(crate) contacts: watch::Sender<Contacts>,
 }
 
 impl Links {
+    pub(crate) fn new(group: GroupId, transport: Arc<dyn Transport>) -> Self {
+        let (addresses, moved, contacts) = Default::default();
+        Self { group, transport, addresses, moved, contacts }
+    }
+
     pub(crate) async fn send<T: DeserializeOwned>(
         &self,
         to: u64,
@@ -79,7 +108,9 @@ impl Links {
             moved.as_ref().or(self.addresses.lock().get(&peer.worker)).unwrap_or(&peer.address),
         )?;
         let body = pack(message);
-        let wait = wait + Duration::from_secs((body.len() / BYTES_PER_SECOND_MIN) as u64);
+        let round_trip = self.contacts.borrow().latency(to).round_trip;
+        let wait =
+            wait + round_trip + Duration::from_secs((body.len() / BYTES_PER_SECOND_MIN) as u64);
         let answer = tokio::time::timeout(
             wait,
             host.deliver(ReplicaMessage { group: self.group, to: ReplicaId(to), body }),
@@ -129,8 +160,12 @@ impl Link {
         self.network.links.send(self.to, &self.peer, &message, wait).await
     }
 
-    async fn call<T: DeserializeOwned>(&self, message: Message) -> Result<T, RPCError<Types>> {
-        self.send(message, ANSWER_WAIT)
+    async fn call<T: DeserializeOwned>(
+        &self,
+        message: Message,
+        disk_time: Duration,
+    ) -> Result<T, RPCError<Types>> {
+        self.send(message, ANSWER_WAIT + disk_time)
             .await
             .map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
@@ -144,7 +179,14 @@ impl RaftNetworkV2<Types> for Link {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        self.call(Message::Append(request)).await
+        let links = &self.network.links;
+        if links.contacts.borrow().is_muted {
+            let error = Report::from(RpcError::NotLeader(links.group));
+            return Err(RPCError::Unreachable(Unreachable::new(&error)));
+        }
+        // The follower may have to write a vote and a truncation first.
+        let disk_time = links.contacts.borrow().latency(self.to).allowing(0, 3);
+        self.call(Message::Append(request), disk_time).await
     }
 
     async fn vote(
@@ -152,15 +194,7 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(Message::Vote(request)).await
-    }
-
-    async fn pre_vote(
-        &mut self,
-        request: VoteRequest<Types>,
-        _: RPCOption,
-    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(Message::PreVote(request)).await
+        self.call(Message::Vote(request), STALL).await
     }
 
     async fn transfer_leader(
@@ -168,7 +202,7 @@ impl RaftNetworkV2<Types> for Link {
         request: TransferLeaderRequest<Types>,
         _: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        self.call(Message::Transfer(request)).await
+        self.call(Message::Transfer(request), STALL).await
     }
 
     async fn full_snapshot(

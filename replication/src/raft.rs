@@ -1,5 +1,4 @@
-//! The configuration of `openraft`: types, a runtime whose tasks the simulation can see, and the
-//! timing.
+//! The configuration of `openraft`: types, and a runtime whose tasks the simulation can see.
 
 use openraft::type_config::alias;
 use std::fmt;
@@ -15,16 +14,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::{Instant, tick_after, true_time};
 
-/// Between a leader's heartbeats, at least: they go with every second [tick](crate::clock::TICK).
-const HEARTBEAT_MS: u64 = 75;
-/// A follower refuses votes for the larger of these after its leader's last message, and campaigns
-/// a random time between them after that.
-const ELECTION_MIN_MS: u64 = 100;
-const ELECTION_MAX_MS: u64 = 320;
-/// How long a follower refuses votes.
-pub(crate) const VOTE_SILENCE: Duration = Duration::from_millis(ELECTION_MAX_MS);
-/// How long a leader serves after it has sent a message that a majority has answered.
-pub(crate) const LEASE: Duration = Duration::from_millis(ELECTION_MAX_MS * 4 / 5);
+/// The timers of `openraft` cannot follow measurements, so [`crate::timing`] replaces them. It also
+/// uses its heartbeat interval and its shortest election timeout as limits of calls, and its
+/// longest one as a lease. These values are too long to get in the way.
+const CALL_LIMIT_MS: u64 = 10_000;
+const OWN_LEASE_MS: u64 = 600_000;
 
 openraft::declare_raft_types!(
     pub(crate) Types:
@@ -36,6 +30,7 @@ openraft::declare_raft_types!(
 
 pub(crate) type Entry = alias::EntryOf<Types>;
 pub(crate) type LogId = alias::LogIdOf<Types>;
+pub(crate) type LeaderId = alias::LeaderIdOf<Types>;
 pub(crate) type Vote = alias::VoteOf<Types>;
 pub(crate) type Membership = alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
@@ -79,16 +74,12 @@ pub struct Peer {
 
 pub(crate) fn config() -> Config {
     Config {
-        heartbeat_interval: HEARTBEAT_MS,
-        election_timeout_min: ELECTION_MIN_MS,
-        election_timeout_max: ELECTION_MAX_MS,
-        enable_pre_vote: Some(true),
-        enable_leader_restore: Some(false),
-        // Until the replica has been running for `VOTE_SILENCE`.
+        heartbeat_interval: CALL_LIMIT_MS,
+        election_timeout_min: CALL_LIMIT_MS + 1,
+        election_timeout_max: OWN_LEASE_MS,
+        enable_heartbeat: false,
         enable_elect: false,
-        // A leader that is heard but hears nobody must fall silent, or its followers never elect
-        // another.
-        quorum_loss_probe_interval: Some(3 * ELECTION_MAX_MS),
+        enable_leader_restore: Some(false),
         // A handover must end the lease first, so Raft starts none by itself.
         removed_leader_step_down: StepDownPolicy::Never,
         // `Replica::trim` decides on both.
@@ -100,6 +91,13 @@ pub(crate) fn config() -> Config {
         api_batch_capacity: 64,
         ..Config::default()
     }
+}
+
+/// Whether most voters satisfy a condition: during a change, of the old ones and of the new ones.
+pub(crate) fn is_majority(members: &Membership, holds: impl Fn(u64) -> bool) -> bool {
+    let sets = members.membership().get_joint_config();
+    !sets.is_empty()
+        && sets.iter().all(|set| 2 * set.iter().filter(|id| holds(**id)).count() > set.len())
 }
 
 pub(crate) fn pack(value: &impl Serialize) -> Bytes {

@@ -1,6 +1,9 @@
 //! One copy of a group: its Raft instance, its engine, and its answers to the other copies.
 
+mod elections;
+mod heartbeats;
 pub(crate) mod members;
+mod repair;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -28,9 +31,12 @@ use crate::log_store::LogStore;
 use crate::machine::{Data, Handle, Machine, Raft};
 use crate::network::{Links, Message, Network};
 use crate::progress::{Announced, Progress};
-use crate::raft::{self, Metrics, Peer, SnapshotMeta, VOTE_SILENCE, Vote, blocking, pack, unpack};
+use crate::promise::Promise;
+use crate::raft::{self, LeaderId, Metrics, Peer, SnapshotMeta, Vote, blocking, pack, unpack};
+use crate::rebuild::Outgoing;
 use crate::snapshots::Incoming;
 use crate::store::{ReplicaKey, Store, Stored};
+use crate::timing::{PROMISE_MAX, PROMISE_MIN};
 
 /// Between syncs of the engine, after each of which the log is trimmed.
 const TRIM: Duration = Duration::from_secs(1);
@@ -66,11 +72,14 @@ pub struct Replica {
     log: LogStore,
     links: Arc<Links>,
     opened: Instant,
-    /// When it may last have renewed another leader's lease.
-    followed: Mutex<Option<Instant>>,
+    promise: Mutex<Promise>,
+    /// The term for which it sends no more heartbeats.
+    resigned: Mutex<Option<LeaderId>>,
     /// It does not want to lead any more.
     is_leaving: AtomicBool,
+    /// Held by whoever writes the directory of the next generation.
     incoming: tokio::sync::Mutex<Option<Incoming>>,
+    outgoing: tokio::sync::Mutex<Option<Outgoing>>,
     announced: Mutex<Announced>,
     announcements: AtomicU64,
     commits: Mutex<Commits>,
@@ -116,17 +125,13 @@ impl Replica {
         if let Some(applied) = machine.applied() {
             log.continue_from(applied).await.map_err(failure)?;
         }
-        let has_followed = log
-            .read_vote()
-            .await
-            .map_err(failure)?
-            .is_some_and(|vote| vote.leader_id.node_id != key.id.0);
-        let links = Arc::new(Links {
-            group: key.group,
-            transport,
-            addresses: Mutex::default(),
-            moved: Mutex::default(),
-        });
+        let vote = log.read_vote().await.map_err(failure)?.map(|vote| vote.leader_id);
+        let has_led_alone = vote.is_some_and(|vote| vote.node_id == key.id.0)
+            && machine.membership().voter_ids().eq([key.id.0])
+            && log.last_id() == machine.applied();
+        // Otherwise it may have given a promise before its restart.
+        let is_free = has_led_alone || simulation::has_bug(InjectedBug::VotesAfterRestart);
+        let links = Arc::new(Links::new(key.group, transport));
         let network = Network { links: Arc::clone(&links), machine: Arc::clone(&machine) };
         let config = Arc::new(raft::config().validate().map_err(failure)?);
         let raft = Box::pin(Raft::new(
@@ -149,7 +154,9 @@ impl Replica {
             log,
             links,
             opened,
-            followed: Mutex::new(has_followed.then_some(opened)),
+            promise: Promise::new(vote, if is_free { opened } else { opened + PROMISE_MAX }).into(),
+            resigned: Mutex::default(),
+            outgoing: tokio::sync::Mutex::default(),
             is_leaving,
             incoming,
             announced,
@@ -158,16 +165,25 @@ impl Replica {
             proposing,
             stop,
         });
-        let running = Arc::clone(&replica);
-        common::tasks::spawn("replica", async move {
-            if let Some(Err(error)) = running.stop.run_until_cancelled(running.tend()).await {
-                running.machine.store.journal().fail(Report::new(
-                    error.sqlstate,
-                    format!("replica {key} has failed: {error}"),
-                ));
-            }
-        });
+        common::tasks::spawn("replica", Arc::clone(&replica).run());
         Ok(replica)
+    }
+
+    /// Its background work. A failure of Raft stops the process, unless the cause may be damage
+    /// that another copy can repair.
+    async fn run(self: Arc<Self>) {
+        let tended = async {
+            let Err(error) = self.tend().await else { return };
+            let error =
+                Report::new(error.sqlstate, format!("replica {} has failed: {error}", self.key));
+            if self.damage().is_some() && self.peers().len() > 1 {
+                tracing::error!(%error, "a damaged copy is stopped until it is rebuilt");
+            } else {
+                self.machine.store.journal().fail(error);
+            }
+        };
+        let work = futures::future::join3(self.keep_a_leader(), tended, self.scrub());
+        self.stop.run_until_cancelled(Box::pin(work)).await;
     }
 
     /// Its name.
@@ -203,13 +219,11 @@ impl Replica {
             let vote = Some(changes.borrow_watched().clone())
                 .filter(|now| now.state == ServerState::Leader)
                 .map(|now| now.vote);
-            if vote.is_some() {
-                self.outwait_lease().await;
-            }
             match vote {
                 Some(vote) => match Leadership::begin(
                     self.raft.clone(),
                     vote,
+                    self.links.contacts.subscribe(),
                     &self.proposing,
                     self.stop.child_token(),
                 )
@@ -224,16 +238,6 @@ impl Replica {
         }
     }
 
-    /// A group's only voter elects itself at once, also while it follows a leader that a change of
-    /// the membership has left out. That leader's lease must end before this one serves.
-    async fn outwait_lease(&self) {
-        let is_alone = self.metrics(|now| now.membership_config.voter_ids().eq([self.key.id.0]));
-        let followed = self.followed.lock().filter(|_| is_alone);
-        if let Some(followed) = followed {
-            tokio::time::sleep_until((followed + VOTE_SILENCE).0).await;
-        }
-    }
-
     /// Whether Raft has it as the leader, whether or not it serves.
     pub fn is_leader(&self) -> bool {
         self.raft.is_leader()
@@ -242,7 +246,6 @@ impl Replica {
     /// From now on it does not campaign, and declines a handover.
     pub fn leave(&self) {
         self.is_leaving.store(true, Ordering::SeqCst);
-        self.raft.runtime_config().elect(false);
     }
 
     /// Sends all members a closed timestamp that this replica has confirmed as their leader, and
@@ -273,21 +276,20 @@ impl Replica {
 
     /// Answers a message of another replica.
     pub async fn handle(self: &Arc<Self>, body: &[u8]) -> Result<Bytes, Report> {
+        if self.metrics(|now| now.running_state.is_err()) {
+            return Err(RpcError::Stopping.into());
+        }
         Ok(match unpack(body)? {
             Message::Append(request) => {
-                *self.followed.lock() = Some(Instant::now());
+                self.follow(request.vote.leader_id)?;
                 pack(&self.raft.append_entries(request).await.map_err(stopped)?)
             }
-            // Before its restart it may have promised a leader to grant no vote.
-            Message::Vote(request) | Message::PreVote(request)
-                if self.is_silent() && !request.leadership_transfer =>
-            {
-                return Err(RpcError::NotLeader(self.key.group).into());
-            }
-            Message::Vote(request) => pack(&self.raft.vote(request).await.map_err(stopped)?),
-            Message::PreVote(request) => pack(&self.raft.pre_vote(request).await.map_err(stopped)?),
-            Message::Transfer(request) => {
-                pack(&self.raft.handle_transfer_leader(request).await.map_err(stopped)?)
+            Message::Heartbeat { leader, promise } => pack(&self.answer_heartbeat(leader, promise)),
+            Message::Vote(request) => pack(&self.answer_vote(request).await?),
+            Message::PreVote(request) => pack(&self.answer_poll(&request)),
+            Message::Transfer(request) => pack(&self.answer_transfer(request).await?),
+            Message::Fetch { transfer, number, needed } => {
+                pack(&self.answer_fetch(transfer, number, needed).await?)
             }
             Message::Progress(progress) => {
                 if let Some((engine, applied)) =
@@ -299,7 +301,8 @@ impl Replica {
             }
             Message::MayLead => pack(
                 &(!self.is_leaving.load(Ordering::SeqCst)
-                    && !self.is_silent()
+                    && self.opened.elapsed() >= PROMISE_MIN
+                    && self.damage().is_none()
                     && self.problem().is_none()),
             ),
             Message::Moved(id, peer) => pack(&self.note_moved(id, peer).await),
@@ -319,7 +322,15 @@ impl Replica {
             _ if self.stop.is_cancelled() => Err(RpcError::Stopping.into()),
             Message::Chunk { transfer, number, bytes } => {
                 *incoming = Some(
-                    Incoming::add(incoming.take(), &self.machine, transfer, number, bytes).await?,
+                    Incoming::add(
+                        incoming.take(),
+                        &self.machine.store,
+                        self.stored(),
+                        transfer,
+                        number,
+                        bytes,
+                    )
+                    .await?,
                 );
                 Ok(pack(&()))
             }
@@ -338,7 +349,7 @@ impl Replica {
     ) -> Result<Bytes, Report> {
         let snapshot =
             Snapshot { meta, snapshot: Data::Received(received.generation.unwrap_or_default()) };
-        *self.followed.lock() = Some(Instant::now());
+        self.follow(vote.leader_id)?;
         let answer = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
         if let Some(unused) =
             received.path(self.machine.store.root()).filter(|_| self.stored() != received)
@@ -348,24 +359,12 @@ impl Replica {
         Ok(pack(&answer))
     }
 
-    fn is_silent(&self) -> bool {
-        self.opened.elapsed() < VOTE_SILENCE && !simulation::has_bug(InjectedBug::VotesAfterRestart)
-    }
-
     fn metrics<T>(&self, read: impl FnOnce(&Metrics) -> T) -> T {
         read(&self.raft.metrics().borrow_watched())
     }
 
-    /// Lets it campaign, and then trims its log every second. Returns why Raft has stopped.
+    /// Trims its log every second. Returns why Raft has stopped.
     async fn tend(&self) -> Result<(), Report> {
-        let is_alone = self.machine.membership().voter_ids().eq([self.key.id.0])
-            && self.log.last_id() == self.machine.applied();
-        if is_alone {
-            self.raft.trigger().elect(false).await.map_err(failure)?;
-        } else {
-            tokio::time::sleep(VOTE_SILENCE).await;
-        }
-        self.raft.runtime_config().elect(!self.is_leaving.load(Ordering::SeqCst));
         let mut durable = VecDeque::new();
         loop {
             tokio::time::sleep(TRIM).await;
@@ -374,6 +373,7 @@ impl Replica {
             let long_ago =
                 if durable.len() > FOLLOWER_ROUNDS { durable.pop_front().flatten() } else { None };
             self.trim(long_ago).await?;
+            self.drop_idle_export();
             self.announce_address().await;
         }
     }
@@ -383,6 +383,10 @@ impl Replica {
     async fn trim(&self, long_ago: Option<u64>) -> Result<(), Report> {
         let now = self.metrics(Metrics::clone);
         let Some(engine) = self.engine() else { return Ok(()) };
+        // The log must reach back to the snapshot that is being fetched.
+        if engine.damage().is_some() && self.incoming.try_lock().is_err() {
+            return Ok(());
+        }
         let matched = now
             .replication
             .as_ref()
@@ -415,6 +419,7 @@ impl Replica {
             tracing::warn!(replica = %self.key, %error, "Raft did not stop cleanly");
         }
         drop(self.incoming.lock().await.take());
+        drop(self.outgoing.lock().await.take());
         let Some(engine) = self.engine() else { return };
         let closed = blocking(move || {
             engine.stop();

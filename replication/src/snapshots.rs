@@ -16,17 +16,17 @@ use rpc::identity::RunId;
 use storage::{Export, Import};
 use tokio::time::Instant;
 
-use crate::machine::{Machine, position};
+use crate::machine::position;
 use crate::network::{Link, Message};
 use crate::raft::{Types, Vote, blocking};
-use crate::store::Stored;
+use crate::store::{Store, Stored};
 
 /// What repair may take of disks and network.
 const BYTES_PER_SECOND: f64 = (64 << 20) as f64;
 /// How long the receiver may take to answer whether it is there, to write a chunk, and to open the
 /// engine.
-const PROBE_WAIT: Duration = Duration::from_secs(1);
-const WRITE_WAIT: Duration = Duration::from_secs(30);
+pub(crate) const PROBE_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const WRITE_WAIT: Duration = Duration::from_secs(60);
 /// After a failure on either disk, which the next attempt is likely to meet again.
 const FAILURE_PAUSE: Duration = Duration::from_secs(2);
 
@@ -76,10 +76,15 @@ async fn transfer(link: &Link, vote: Vote) -> Result<SnapshotResponse<Types>, Re
         let Some(bytes) = chunk else { break };
         sent += bytes.len();
         link.send::<()>(Message::Chunk { transfer, number, bytes }, WRITE_WAIT).await?;
-        tokio::time::sleep_until(began + Duration::from_secs_f64(sent as f64 / BYTES_PER_SECOND))
-            .await;
+        pace(began, sent).await;
     }
     link.send(Message::Install { transfer, vote, meta }, WRITE_WAIT).await
+}
+
+/// Waits until a transfer may have moved so many bytes.
+pub(crate) async fn pace(began: Instant, bytes: usize) {
+    tokio::time::sleep_until(began + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND))
+        .await;
 }
 
 /// A snapshot that is being received.
@@ -96,20 +101,17 @@ impl Incoming {
     /// Takes a chunk. The first one of a transfer ends any other transfer.
     pub(crate) async fn add(
         known: Option<Self>,
-        machine: &Machine,
+        store: &Store,
+        current: Stored,
         transfer: u64,
         number: u64,
         bytes: Bytes,
     ) -> Result<Self, Report> {
         if number == 0 {
             drop(known);
-            let current = *machine.stored.lock();
-            let stored =
-                Stored { generation: Some(current.generation.unwrap_or(0) + 1), ..current };
-            let (disk, path) = (
-                Arc::clone(machine.store.disk()),
-                stored.path(machine.store.root()).unwrap_or_default(),
-            );
+            let stored = current.next();
+            let (disk, path) =
+                (Arc::clone(store.disk()), stored.path(store.root()).unwrap_or_default());
             let import = blocking(move || Import::begin(disk, &path, &bytes)).await?;
             return Ok(Self { transfer, next: 1, stored, import });
         }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use common::error::Report;
+use common::error::{Report, SqlError};
 use common::ids::{GroupId, LogPosition};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -43,6 +43,11 @@ pub struct Stored {
 }
 
 impl Stored {
+    /// The replica as it is after its next snapshot.
+    pub(crate) fn next(self) -> Self {
+        Self { generation: Some(self.generation.unwrap_or(0) + 1), ..self }
+    }
+
     /// The directory of its engine in a data directory.
     pub fn path(&self, root: &Path) -> Option<PathBuf> {
         self.generation.map(|generation| match generation {
@@ -58,10 +63,12 @@ pub struct Store {
     /// What engines are opened with; `dir` is the data directory.
     template: EngineOptions,
     journal: Arc<Journal>,
-    /// What the journal had at the start, until each replica takes its part.
-    replayed: Mutex<BTreeMap<ReplicaKey, LogStore>>,
+    /// Each replica's part of the journal.
+    logs: Mutex<BTreeMap<ReplicaKey, LogStore>>,
     /// Held while a snapshot is sent, so that they go one at a time.
     pub(crate) sending: tokio::sync::Mutex<()>,
+    /// Held while a copy is scrubbed, likewise.
+    pub(crate) scrubbing: tokio::sync::Mutex<()>,
 }
 
 impl Store {
@@ -79,8 +86,9 @@ impl Store {
         let store = Self {
             template,
             journal,
-            replayed: Mutex::default(),
+            logs: Mutex::default(),
             sending: tokio::sync::Mutex::default(),
+            scrubbing: tokio::sync::Mutex::default(),
         };
         let stored = store.replicas()?;
         for Stored { key, .. } in &stored {
@@ -89,7 +97,7 @@ impl Store {
                 *key,
                 entries.remove(key).unwrap_or_default(),
             )?;
-            store.replayed.lock().insert(*key, log);
+            store.logs.lock().insert(*key, log);
         }
         let (root, disk) = (store.root(), store.disk());
         let known: Vec<PathBuf> = stored.iter().filter_map(|stored| stored.path(root)).collect();
@@ -132,7 +140,7 @@ impl Store {
         let mut frame = LogStore::removal(stored.key);
         frame.push(put(&format!("replica/{}", stored.key), None));
         self.journal.write(frame).await?;
-        self.replayed.lock().remove(&stored.key);
+        self.logs.lock().remove(&stored.key);
         self.journal.hold(&stored.key.to_string(), None);
         if let Some(path) = stored.path(self.root()) {
             self.discard(path).await;
@@ -156,6 +164,19 @@ impl Store {
             engine.hold_log(LogPosition(u64::MAX));
         }
         Ok(engine)
+    }
+
+    /// Opens the engine of a replica, if it has one.
+    pub async fn open_copy(
+        &self,
+        stored: Stored,
+        memory_bytes: usize,
+    ) -> Result<Option<Arc<Engine>>, Report> {
+        let Some(path) = stored.path(self.root()) else { return Ok(None) };
+        if !self.exists(&path) {
+            return Err(StorageError::Missing { path }.report());
+        }
+        self.open_engine(stored.key.group, path, stored.shards, memory_bytes).await.map(Some)
     }
 
     /// Whether a directory has any file.
@@ -190,10 +211,14 @@ impl Store {
         blocking(move || engine.shut_down()).await
     }
 
-    /// A replica's log. Each is asked for once.
+    /// A replica's log.
     pub(crate) fn log(&self, key: ReplicaKey) -> Result<LogStore, Report> {
-        let replayed = self.replayed.lock().remove(&key);
-        replayed
-            .map_or_else(|| LogStore::new(Arc::clone(&self.journal), key, Entries::default()), Ok)
+        let mut logs = self.logs.lock();
+        if let Some(log) = logs.get(&key) {
+            return Ok(log.clone());
+        }
+        let log = LogStore::new(Arc::clone(&self.journal), key, Entries::default())?;
+        logs.insert(key, log.clone());
+        Ok(log)
     }
 }

@@ -87,6 +87,9 @@ pub struct ReplicaStatus {
     pub members: Vec<MemberStatus>,
     /// Why it cannot write to its disk, if so.
     pub problem: Option<String>,
+    /// What is damaged in its copy, until that is rebuilt.
+    #[serde(default)]
+    pub damage: Option<String>,
 }
 
 /// The snapshots that a replica can serve without its leader.

@@ -38,11 +38,13 @@ mod background;
 mod checkpoint;
 mod committed;
 mod compaction;
+mod damage;
 mod options;
 mod recovery;
 
 pub(crate) use background::Control;
 use checkpoint::Checkpointer;
+pub use damage::ScrubPosition;
 pub use options::EngineOptions;
 
 /// Memtables of less than this part of their limit are not flushed before their time.
@@ -348,7 +350,7 @@ impl Engine {
         from: LogPosition,
         max_bytes: usize,
     ) -> Result<Vec<(LogPosition, Frame)>, StorageError> {
-        self.shared.files.read(from, max_bytes)
+        self.shared.files.read(from, max_bytes).inspect_err(|error| self.note_damage(error))
     }
 
     /// The end of what [`Self::read_log`] returns.

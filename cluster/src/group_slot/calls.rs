@@ -6,9 +6,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use common::error::Report;
 use common::ids::{GroupId, Timestamp, TransactionId};
+use common::sqlstate::SqlState;
 use futures::StreamExt;
 use parking_lot::Mutex;
+use replication::Replica;
 use rpc::calls::{WorkerCall, WorkerReply};
 use rpc::error::RpcError;
 use rpc::worker_api::{
@@ -16,6 +19,7 @@ use rpc::worker_api::{
 };
 use storage::{Engine, Frame};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use worker::{ReplicatedLog, Worker, WorkerError};
 
 use super::{ANNOUNCE, GroupSlot};
@@ -23,6 +27,8 @@ use crate::leader_slot::LeaderService;
 
 /// Between looks at a group that is being drained.
 const DRAIN_POLL: Duration = Duration::from_millis(2);
+/// How long a call that has met damage waits for an intact copy to take over.
+const TAKEOVER_WAIT: Duration = Duration::from_secs(2);
 
 /// A worker, and what would be lost if it stopped now.
 #[derive(Debug)]
@@ -110,6 +116,9 @@ impl GroupSlot {
         };
         let reply =
             leader.ended.run_until_cancelled(call.run(leader.service.worker.as_ref())).await;
+        if let Some(Err(error)) = &reply {
+            gives_way(self.replica.get(), &leader.ended, error).await;
+        }
         match reply {
             // What is in the log stands, whoever leads.
             Some(
@@ -137,15 +146,27 @@ impl GroupSlot {
             .ok_or(RpcError::NotLeader(group))?;
         let opened =
             leader.ended.run_until_cancelled(leader.service.worker.fragment(request)).await;
-        let batches = opened.ok_or(RpcError::NotLeader(group))??;
+        let replica = self.replica.get();
+        let batches = match opened.ok_or(RpcError::NotLeader(group))? {
+            Ok(batches) => batches,
+            Err(error) => {
+                let has_ended = gives_way(replica, &leader.ended, &error).await;
+                return Err(if has_ended { RpcError::NotLeader(group).into() } else { error });
+            }
+        };
         let until_ended = futures::stream::try_unfold(
-            (batches, leader.ended.clone(), busy),
-            move |(mut batches, ended, busy)| async move {
+            (batches, leader.ended.clone(), replica, busy),
+            move |(mut batches, ended, replica, busy)| async move {
                 let next = ended
                     .run_until_cancelled(batches.next())
                     .await
                     .ok_or(RpcError::LeaderLost(group))?;
-                Ok(next.transpose()?.map(|batch| (batch, (batches, ended, busy))))
+                if let Some(Err(error)) = &next
+                    && gives_way(replica.clone(), &ended, error).await
+                {
+                    return Err(Report::from(RpcError::LeaderLost(group)));
+                }
+                Ok(next.transpose()?.map(|batch| (batch, (batches, ended, replica, busy))))
             },
         );
         Ok(until_ended.boxed())
@@ -177,12 +198,18 @@ impl GroupSlot {
     fn follower(&self, context: Option<&ReadContext>) -> Answer<Option<Arc<Worker>>> {
         let snapshot = context
             .and_then(|context| Some((context.follower_snapshot()?, context.catalog_version)));
-        let Some(((at, version), replica)) = snapshot.zip(self.replica.get()) else {
+        let Some(((at, version), replica)) =
+            snapshot.and_then(|snapshot| Some((snapshot, self.replica.get()?)))
+        else {
             return Ok(None);
         };
         let has_snapshot =
             replica.closed().is_some_and(|closed| (closed.oldest..=closed.newest).contains(&at));
-        let Some(engine) = replica.engine().filter(|_| has_snapshot) else { return Ok(None) };
+        let Some(engine) =
+            replica.engine().filter(|engine| has_snapshot && engine.damage().is_none())
+        else {
+            return Ok(None);
+        };
         let mut follower = self.follower.0.lock();
         if follower.as_ref().is_none_or(|(known, _)| known.as_ptr() != Arc::as_ptr(&engine)) {
             let (group, known) = (self.key.group, Arc::downgrade(&engine));
@@ -201,6 +228,18 @@ impl GroupSlot {
             .map(|(_, worker)| Arc::clone(worker))
             .filter(|worker| worker.can_follow(at, version)))
     }
+}
+
+/// Whether a call has failed on a damaged copy whose term then ends, so that the caller is told of
+/// a failover instead.
+async fn gives_way(
+    replica: Option<Arc<Replica>>,
+    ended: &CancellationToken,
+    error: &Report,
+) -> bool {
+    error.sqlstate == SqlState::DATA_CORRUPTED
+        && replica.is_some_and(|replica| replica.damage().is_some() && replica.peers().len() > 1)
+        && tokio::time::timeout(TAKEOVER_WAIT, ended.cancelled()).await.is_ok()
 }
 
 /// The log as a worker sees it that only follows: the closed timestamp stands in for the lease.

@@ -6,7 +6,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{GroupId, WorkerId};
-use replication::{Replica, ReplicaKey};
+use replication::ReplicaKey;
+use replication::rebuild::ANY_REPLICA;
 use rpc::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use rpc::catalog_api::UpdateStream;
 use rpc::error::RpcError;
@@ -19,6 +20,7 @@ use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
 use super::Host;
 use crate::catalog_slot::CatalogSlot;
 use crate::group_slot::GroupSlot;
+use crate::replica_slot::ReplicaSlot;
 
 impl Host {
     fn misaddressed(&self, meant: impl std::fmt::Display) -> Report {
@@ -54,8 +56,10 @@ impl Host {
         worker: WorkerId,
         key: ReplicaKey,
         is_leader: bool,
-        replica: Option<&Arc<Replica>>,
+        slot: &ReplicaSlot,
     ) -> ReplicaStatus {
+        let replica = slot.get();
+        let replica = replica.as_ref();
         let alone = MemberStatus {
             replica: host_api::Replica { id: key.id, worker },
             is_voter: true,
@@ -73,6 +77,7 @@ impl Host {
             } else {
                 Vec::new()
             },
+            damage: slot.damage(),
             problem: replica
                 .map_or_else(|| self.store().journal().problem(), |replica| replica.problem()),
         }
@@ -135,11 +140,11 @@ impl HostApi for Host {
         }
         let (catalog, groups) = (self.catalog.load(), self.groups.load());
         let catalog = catalog.iter().map(|slot| {
-            self.status(worker, slot.key, slot.leader_slot.is_serving(), slot.replica.get())
+            self.status(worker, slot.key, slot.leader_slot.is_serving(), &slot.replica)
         });
         Ok(catalog
             .chain(groups.values().map(|slot| {
-                self.status(worker, slot.key, slot.leader_slot.is_serving(), slot.replica.get())
+                self.status(worker, slot.key, slot.leader_slot.is_serving(), &slot.replica)
             }))
             .collect())
     }
@@ -164,14 +169,12 @@ impl HostApi for Host {
 
     async fn deliver(&self, ReplicaMessage { group, to, body }: ReplicaMessage) -> Answer<Bytes> {
         let replica = match group {
-            GroupId::CATALOG => {
-                self.catalog.load().as_ref().and_then(|slot| slot.replica.get().cloned())
-            }
-            _ => self.groups.load().get(&group).and_then(|slot| slot.replica.get().cloned()),
+            GroupId::CATALOG => self.catalog.load().as_ref().and_then(|slot| slot.replica.get()),
+            _ => self.groups.load().get(&group).and_then(|slot| slot.replica.get()),
         };
         Box::pin(
             replica
-                .filter(|replica| replica.key().id == to)
+                .filter(|replica| replica.key().id == to || to == ANY_REPLICA)
                 .ok_or(RpcError::NotLeader(group))?
                 .handle(&body),
         )

@@ -69,7 +69,7 @@ impl Host {
             .values()
             .map(|slot| &slot.replica)
             .chain(catalog.iter().map(|slot| &slot.replica))
-            .filter_map(|replica| replica.get().cloned())
+            .filter_map(|replica| replica.get())
             .collect()
     }
 

@@ -40,6 +40,7 @@ pub(crate) enum Kind {
     UnreachableCopy,
     RetiringCopy,
     Disk,
+    DamagedCopy,
     TooFewNodes,
     NoAddress,
     Uneven,
@@ -90,6 +91,11 @@ impl Kind {
                 ("retiring_copy", "Wait until the group's leader has removed it.")
             }
             Self::Disk => ("disk", "Free space on the node's disk, or replace the node."),
+            Self::DamagedCopy => (
+                "damaged_copy",
+                "Wait while it is rebuilt from an intact copy, and check the node's disk. If there \
+                 is none, restore a backup.",
+            ),
             Self::TooFewNodes => {
                 ("too_few_nodes", "Add nodes, or lower partita.replicas with ALTER SYSTEM.")
             }
@@ -124,7 +130,7 @@ pub(crate) enum Condition {
     /// It has no data yet, or is no member yet.
     Copying,
     Unreachable,
-    /// It cannot write to its disk.
+    /// It cannot write to its disk, or its copy is damaged.
     Failing,
     Retiring,
     /// It answers, but there is no leader to compare it with.
@@ -136,7 +142,11 @@ impl Condition {
         let status = survey.status(group.id, replica);
         match member(survey, group, replica) {
             _ if !survey.answers.contains_key(&replica.worker) => Self::Unreachable,
-            _ if status.is_some_and(|status| status.problem.is_some()) => Self::Failing,
+            _ if status
+                .is_some_and(|status| status.problem.is_some() || status.damage.is_some()) =>
+            {
+                Self::Failing
+            }
             _ if group.retiring.contains(&replica) => Self::Retiring,
             _ if status.is_none_or(|status| !status.has_data) => Self::Copying,
             _ if survey.leader(group).is_none() => Self::Leaderless,
@@ -329,10 +339,12 @@ fn of_replica(survey: &Survey, group: &Group, replica: Replica) -> Option<Proble
     let member = member(survey, group, replica);
     let is_removed = survey.state.worker(replica.worker).is_none_or(|worker| worker.is_removed);
     let (kind, what) = match Condition::of(survey, group, replica) {
-        Condition::Failing => (
-            Kind::Disk,
-            format!("cannot be written: {}", survey.status(group.id, replica)?.problem.as_ref()?),
-        ),
+        Condition::Failing => match survey.status(group.id, replica)? {
+            ReplicaStatus { problem: Some(problem), .. } => {
+                (Kind::Disk, format!("cannot be written: {problem}"))
+            }
+            status => (Kind::DamagedCopy, format!("is damaged: {}", status.damage.as_ref()?)),
+        },
         Condition::Unreachable => (Kind::UnreachableCopy, "cannot be reached".to_owned()),
         Condition::Retiring => (Kind::RetiringCopy, "is not wanted any more".to_owned()),
         _ if is_removed => (Kind::RetiringCopy, "has not been replaced yet".to_owned()),

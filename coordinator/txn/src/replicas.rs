@@ -107,6 +107,7 @@ fn single_copies(state: &CatalogState, worker: WorkerId) -> Vec<ReplicaStatus> {
             replica: replica.id,
             is_leader: true,
             has_data: true,
+            damage: None,
             closed: None,
             members,
             problem: None,

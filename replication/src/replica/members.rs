@@ -8,7 +8,7 @@ use std::time::Duration;
 use common::error::Report;
 use common::ids::ReplicaId;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{ChangeMembers, Instant as _, LogIdOptionExt};
+use openraft::{ChangeMembers, LogIdOptionExt};
 use rpc::host_api::{self, MemberStatus, Members};
 use tokio::time::Instant;
 
@@ -16,9 +16,8 @@ use super::{Replica, failure};
 use crate::network::Message;
 use crate::raft::{Membership, Metrics, Peer};
 
-/// A member that has not answered for this long is unreachable.
-const REACHABLE: Duration = Duration::from_millis(600);
-/// How long a member may take to say whether it would lead, and then to win its election.
+/// How long a member may take to say whether it would lead, and then to win its election, beside
+/// the time of the network and the disks.
 const HANDOVER_WAIT: Duration = Duration::from_millis(500);
 /// Samples of the commit index: at least this far apart, and this many at most.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -84,7 +83,7 @@ impl Replica {
     /// All members as their leader sees them; none at another replica.
     pub fn member_statuses(&self) -> Vec<MemberStatus> {
         let now = self.metrics(Metrics::clone);
-        let Some((matched, heard)) = now.replication.as_ref().zip(now.heartbeat.as_ref()) else {
+        let Some(matched) = now.replication.as_ref() else {
             return Vec::new();
         };
         let voters: BTreeSet<u64> = now.membership_config.voter_ids().collect();
@@ -92,11 +91,7 @@ impl Replica {
         commits.note(now.local_committed.index().unwrap_or(0));
         let status = |(id, peer): (&u64, &Peer)| {
             let is_own = *id == self.key.id.0;
-            let heard = heard
-                .get(id)
-                .copied()
-                .flatten()
-                .is_some_and(|at| at.into_inner().elapsed() < REACHABLE);
+            let heard = self.links.contacts.borrow().is_reachable(*id);
             let lag_ms = matched
                 .get(id)
                 .and_then(LogIdOptionExt::index)
@@ -237,7 +232,8 @@ impl Replica {
     /// Makes another replica the leader. This one's [`crate::Leadership`] has ended: the others
     /// vote at once, whatever they have promised.
     pub async fn hand_over(&self, to: ReplicaId) {
-        let mut changes = self.raft.server_metrics();
+        let (mut changes, term) = (self.raft.server_metrics(), self.own_term());
+        let wait = HANDOVER_WAIT + self.links.contacts.borrow().worst_latency().allowing(2, 3);
         if self.raft.trigger().transfer_leader(to.0).await.is_err() {
             return;
         }
@@ -251,10 +247,10 @@ impl Replica {
             }
             Some(())
         };
-        if tokio::time::timeout(HANDOVER_WAIT, elected).await.is_err() && self.raft.is_leader() {
-            // Raft takes no more entries in this term.
+        if tokio::time::timeout(wait, elected).await.is_err() && self.raft.is_leader() {
             tracing::warn!(replica = %self.key, %to, "the leadership was not taken over");
-            _ = self.raft.trigger().elect(false).await;
         }
+        // Raft takes no more entries in that term, so the others must be free to elect a leader.
+        *self.resigned.lock() = term;
     }
 }

@@ -19,9 +19,11 @@ use crate::worker_api::Answer;
 
 /// How long a call waits for its group to have a leader.
 pub const LEADER_WAIT: Duration = Duration::from_secs(5);
-/// A search gives up on replicas that are silent for this long, and the next one asks all of them
-/// again.
-const SEARCH_LIMIT: Duration = Duration::from_millis(LEADER_POLL.as_millis() as u64 + 100);
+/// A group counts as vacant when a search has taken this much longer than the last leader's answer.
+const VACANT_AFTER: Duration = Duration::from_millis(LEADER_POLL.as_millis() as u64 + 100);
+/// A search gives up on replicas that are silent for this long. They may only be distant, but the
+/// others are asked again meanwhile.
+const SEARCH_LIMIT: Duration = Duration::from_secs(1);
 /// A search that finds nobody takes at least this long.
 const SEARCH_PAUSE: Duration = Duration::from_millis(25);
 
@@ -95,6 +97,8 @@ pub(super) struct Leaders {
     leader: watch::Sender<Option<Arc<Target>>>,
     /// Whether the last search has found nobody.
     is_vacant: AtomicBool,
+    /// How long the leader that was found last took to answer.
+    answer_time: Mutex<Duration>,
     /// When the last search ended, and its result. Held during a search, so that all who wait share
     /// one.
     search: tokio::sync::Mutex<Option<(Instant, Found)>>,
@@ -109,6 +113,7 @@ impl Leaders {
             changing: Mutex::default(),
             leader: watch::Sender::new(None),
             is_vacant: AtomicBool::new(false),
+            answer_time: Mutex::default(),
             search: tokio::sync::Mutex::default(),
         }
     }
@@ -239,7 +244,15 @@ impl Leaders {
             return found.clone();
         }
         let began = Instant::now();
-        let mut found = self.search().await;
+        let vacant_at = began + VACANT_AFTER + *self.answer_time.lock();
+        let mut search = std::pin::pin!(self.search());
+        let mut found = match tokio::time::timeout_at(vacant_at, &mut search).await {
+            Ok(found) => found,
+            Err(_) => {
+                self.is_vacant.store(true, Ordering::Relaxed);
+                search.await
+            }
+        };
         found.leader = found.leader.and_then(|leader| self.adopt(&leader));
         self.is_vacant.store(found.leader.is_none(), Ordering::Relaxed);
         if found.leader.is_none() {
@@ -267,21 +280,33 @@ impl Leaders {
         } else {
             candidates.replicas()
         };
-        let ask = |at: usize| async move { (asked[at].host.await_leader(self.group).await, at) };
-        let replies: FuturesUnordered<_> = (0..asked.len()).map(ask).collect();
-        let mut replies = std::pin::pin!(replies.take_until(tokio::time::sleep(SEARCH_LIMIT)));
-        let mut found = Found::default();
-        while let Some((reply, at)) = replies.next().await {
+        let ask = |at: usize, not_before: Instant| async move {
+            if not_before > Instant::now() {
+                tokio::time::sleep_until(not_before).await;
+            }
+            let sent = Instant::now();
+            (asked[at].host.await_leader(self.group).await, at, sent)
+        };
+        let began = Instant::now();
+        let mut replies: FuturesUnordered<_> = (0..asked.len()).map(|at| ask(at, began)).collect();
+        let (mut found, mut is_silent) = (Found::default(), vec![true; asked.len()]);
+        while is_silent.contains(&true)
+            && let Ok(Some((reply, at, sent))) =
+                tokio::time::timeout_at(began + SEARCH_LIMIT, replies.next()).await
+        {
+            let is_first = std::mem::take(&mut is_silent[at]);
             match reply {
                 Ok(reply) if reply.is_leader => {
+                    *self.answer_time.lock() = sent.elapsed();
                     return Found { leader: Some(Arc::clone(&asked[at])), ..found };
                 }
                 Ok(reply) => {
-                    found.reached += usize::from(at < candidates.replicas().len());
+                    found.reached += usize::from(is_first && at < candidates.replicas().len());
                     self.add_addresses(&reply.catalog_addresses);
                 }
-                Err(error) => found.errors.push(error.message),
+                Err(error) => found.errors.extend(is_first.then_some(error.message)),
             }
+            replies.push(ask(at, sent + LEADER_POLL));
         }
         found
     }

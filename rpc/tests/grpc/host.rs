@@ -113,6 +113,7 @@ impl HostApi for FakeHost {
             replica,
             is_leader: true,
             has_data: true,
+            damage: None,
             closed: None,
             members: Vec::new(),
             problem: None,

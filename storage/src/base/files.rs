@@ -1,7 +1,7 @@
 //! The directory of base files: opening, inspecting, creating and replacing them.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use common::ids::ShardId;
 use redb::Builder;
@@ -28,6 +28,8 @@ pub(crate) struct BaseFiles {
     pub(crate) page_bytes: usize,
     /// The columns of all bases.
     pub(crate) columns: Arc<ColumnCache>,
+    /// See [`crate::Engine::damage`].
+    pub(crate) damage: Arc<OnceLock<String>>,
 }
 
 impl BaseFiles {
@@ -37,7 +39,14 @@ impl BaseFiles {
             data_directory.join(directory::BASE),
             ColumnCache::new(0, 0, &common::spare_memory::SPARE),
         );
-        Self { disk, directory, id, page_bytes: INSPECTION_CACHE_BYTES, columns }
+        Self {
+            disk,
+            directory,
+            id,
+            page_bytes: INSPECTION_CACHE_BYTES,
+            columns,
+            damage: Arc::default(),
+        }
     }
 
     /// The file of a shard.
@@ -84,7 +93,7 @@ impl BaseFiles {
         // An earlier process may have left its last commit only in the system's cache.
         file.sync();
         let verify = file.may_have_lost_header();
-        Ok(Base::new(shard, Instance::open(file, self.page_bytes, verify)?, &self.columns))
+        Ok(Base::new(shard, self.instance(file, self.page_bytes, verify)?, &self.columns))
     }
 
     /// Opens the file of a base again, as of its last durable commit. It needs no descriptor.
@@ -92,7 +101,7 @@ impl BaseFiles {
         let old = &base.instance.file;
         old.detach();
         let file = self.page_file(Arc::clone(&old.file), base.shard, old.sequence())?;
-        base.supersede(Instance::open(file, self.page_bytes, false)?);
+        base.supersede(self.instance(file, self.page_bytes, false)?);
         Ok(())
     }
 
@@ -108,7 +117,7 @@ impl BaseFiles {
             None => PageFile::open_plain(self.file(shard)?, self.path(shard), self.owner(shard))?,
         };
         file.detach();
-        Ok(Base::new(shard, Instance::open(file, INSPECTION_CACHE_BYTES, true)?, &self.columns))
+        Ok(Base::new(shard, self.instance(file, INSPECTION_CACHE_BYTES, true)?, &self.columns))
     }
 
     /// Returns the disk space of the pages that the last commit does not use. The base was just
@@ -117,7 +126,7 @@ impl BaseFiles {
         let file = self.page_file(Arc::clone(&base.instance.file.file), base.shard, 0)?.traced();
         file.check_holes()?;
         file.detach();
-        Instance::open(file, INSPECTION_CACHE_BYTES, true)?.file.punch_unvisited()
+        self.instance(file, INSPECTION_CACHE_BYTES, true)?.file.punch_unvisited()
     }
 
     /// Writes a new file for a shard, under another name until `fill` has committed. It takes the
@@ -136,7 +145,7 @@ impl BaseFiles {
         let write = || {
             let file = PageFile::create(file, Arc::clone(&path), self.owner(shard), sequence);
             let base =
-                Base::new(shard, Instance::open(file, self.page_bytes, false)?, &self.columns);
+                Base::new(shard, self.instance(file, self.page_bytes, false)?, &self.columns);
             fill(&base)?;
             self.disk.rename(&new, &path).map_err(StorageError::io("rename", &new))?;
             Ok(base)
@@ -169,18 +178,21 @@ impl BaseFiles {
         }
         Ok(file)
     }
-}
 
-impl Instance {
     /// With `verify`, redb reads every page that is in use.
-    fn open(file: PageFile, cache_bytes: usize, verify: bool) -> Result<Self, StorageError> {
+    fn instance(
+        &self,
+        file: PageFile,
+        cache_bytes: usize,
+        verify: bool,
+    ) -> Result<Instance, StorageError> {
         let file = Arc::new(file);
         let mut builder = Builder::new();
         builder.set_cache_size(cache_bytes).set_check_integrity_on_open(verify);
         let database = builder
-            .create_with_backend(Backend(Arc::clone(&file)))
+            .create_with_backend(Backend(Arc::clone(&file), Arc::clone(&self.damage)))
             .map_err(StorageError::base(&file.path))?;
-        Ok(Self { file, database })
+        Ok(Instance { file, database })
     }
 }
 

@@ -31,7 +31,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use redb::StorageBackend;
@@ -485,9 +485,9 @@ impl PageFile {
     }
 }
 
-/// redb's handle of a [`PageFile`].
+/// redb's handle of a [`PageFile`], and where the first page that cannot be read is reported.
 #[derive(Debug)]
-pub(super) struct Backend(pub(super) Arc<PageFile>);
+pub(super) struct Backend(pub(super) Arc<PageFile>, pub(super) Arc<OnceLock<String>>);
 
 impl StorageBackend for Backend {
     fn len(&self) -> io::Result<u64> {
@@ -497,6 +497,7 @@ impl StorageBackend for Backend {
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         self.0.check_open()?;
         self.0.read(offset, out).map_err(|error| {
+            self.1.get_or_init(|| error.to_string());
             let error = unwind::leave(error);
             let _writing = self.0.writing.lock();
             self.0.fail("read", io::Error::other(error.to_string()));

@@ -1,0 +1,60 @@
+//! What a leader knows of the members from their answers to its heartbeats, itself included.
+
+use std::collections::BTreeMap;
+
+use crate::clock::Instant;
+use crate::raft::{LeaderId, Membership, is_majority};
+use crate::timing::{HEARTBEAT, Latency};
+
+/// A member is unreachable after so many heartbeats without an answer, and those of one round trip
+/// more. Heartbeats are counted, and not time, because the leader itself may have stood still.
+const UNANSWERED_MAX: u32 = 5;
+
+/// One member.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Contact {
+    pub(crate) latency: Latency,
+    /// Until then the leader relies on its promise.
+    pub(crate) lease: Option<Instant>,
+    pub(crate) has_answered: bool,
+    /// Heartbeats that were sent since its last answer arrived.
+    pub(crate) unanswered: u32,
+}
+
+impl Contact {
+    pub(crate) fn is_silent(&self) -> bool {
+        HEARTBEAT * self.unanswered.saturating_sub(UNANSWERED_MAX) > self.latency.round_trip
+    }
+}
+
+/// All members during one term; empty at a replica that does not lead.
+#[derive(Debug, Default)]
+pub(crate) struct Contacts {
+    pub(crate) leader: Option<LeaderId>,
+    pub(crate) members: BTreeMap<u64, Contact>,
+    /// It hears no majority, or cannot write. Its followers may still hear it, and would never
+    /// elect another leader, so it sends nothing that extends their promises.
+    pub(crate) is_muted: bool,
+}
+
+impl Contacts {
+    /// Whether a majority has promised that leader to elect no other one now.
+    pub(crate) fn has_lease(&self, leader: LeaderId, members: &Membership, now: Instant) -> bool {
+        let has_promised = |id| self.members.get(&id).is_some_and(|it| it.lease > Some(now));
+        self.leader == Some(leader) && is_majority(members, has_promised)
+    }
+
+    pub(crate) fn is_reachable(&self, id: u64) -> bool {
+        self.members.get(&id).is_some_and(|it| it.has_answered && !it.is_silent())
+    }
+
+    pub(crate) fn latency(&self, id: u64) -> Latency {
+        self.members.get(&id).map(|it| it.latency).unwrap_or_default()
+    }
+
+    /// The worst latency among the members that answer.
+    pub(crate) fn worst_latency(&self) -> Latency {
+        let answering = self.members.values().filter(|it| !it.is_silent());
+        answering.map(|it| it.latency).fold(Latency::default(), Latency::worse)
+    }
+}

@@ -1,0 +1,134 @@
+//! Heartbeats: a leader asks each member for a [promise](crate::promise), and measures it.
+//!
+//! They are answered from memory, and several may be in flight. So the length of a lease depends on
+//! the round trip alone, and a slow disk costs no leader its lease. Raft's own heartbeats wait for
+//! the follower's disk, and only spread the commit index and the term.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::error::Report;
+use common::sqlstate::SqlState;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use openraft::Instant as _;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+
+use super::Replica;
+use crate::clock::{Instant, TICK, tick_after};
+use crate::contacts::Contacts;
+use crate::network::{ANSWER_WAIT, HeartbeatReply, Message};
+use crate::raft::{LeaderId, Membership, Peer, Types, Vote, is_majority};
+use crate::timing::{HEARTBEAT, PROMISE_MAX, PROMISE_MIN, lease};
+
+/// One in so many heartbeats is accompanied by one of Raft's.
+const RAFT_HEARTBEAT_EVERY: u64 = 5;
+
+impl Replica {
+    /// Sends heartbeats until it is dropped, or the replica has resigned from this term.
+    pub(super) async fn send_heartbeats(&self, leader: LeaderId) {
+        self.links.contacts.send_replace(Contacts { leader: Some(leader), ..Contacts::default() });
+        let mut in_flight = FuturesUnordered::new();
+        let mut round = 0_u64;
+        while *self.resigned.lock() != Some(leader) {
+            round += 1;
+            let members = self.metrics(|now| Arc::clone(&now.membership_config));
+            self.count_heartbeat(&members);
+            in_flight.extend(
+                members.nodes().map(|(id, peer)| self.send_heartbeat(leader, *id, peer.clone())),
+            );
+            let mut is_refused = false;
+            let mut next =
+                std::pin::pin!(tick_after(tokio::time::Instant::now() + HEARTBEAT - TICK));
+            loop {
+                tokio::select! {
+                    biased;
+                    Some(reply) = in_flight.next() => {
+                        is_refused |= Option::is_some_and(reply, |it| it.promised.is_none());
+                    }
+                    () = &mut next => break,
+                }
+            }
+            if is_refused || round.is_multiple_of(RAFT_HEARTBEAT_EVERY) {
+                _ = self.raft.trigger().heartbeat().await;
+            }
+        }
+    }
+
+    fn count_heartbeat(&self, membership: &Membership) {
+        let is_stalled = self.machine.store.journal().is_stalled();
+        self.links.contacts.send_modify(|Contacts { members, is_muted, .. }| {
+            members.retain(|id, _| membership.get_node(id).is_some());
+            for (id, _) in membership.nodes() {
+                let contact = members.entry(*id).or_default();
+                contact.unanswered = contact.unanswered.saturating_add(1);
+            }
+            let answers = |id| members.get(&id).is_some_and(|it| !it.is_silent());
+            *is_muted = is_stalled || !is_majority(membership, answers);
+        });
+    }
+
+    async fn send_heartbeat(
+        &self,
+        leader: LeaderId,
+        to: u64,
+        peer: Peer,
+    ) -> Option<HeartbeatReply> {
+        let promise = {
+            let contacts = self.links.contacts.borrow();
+            (!contacts.is_muted).then(|| contacts.latency(to).promise())
+        };
+        let mut sent = Instant::now();
+        let reply = if to == self.key.id.0 {
+            self.answer_heartbeat(leader, promise)
+        } else {
+            let message = Message::Heartbeat { leader, promise };
+            match self.links.send(to, &peer, &message, ANSWER_WAIT).await {
+                // A node of protocol 5 cannot decode it.
+                Err(error) if error.sqlstate == SqlState::DATA_CORRUPTED => {
+                    sent = Instant::now();
+                    let has_promised =
+                        promise.is_some() && self.append_nothing(leader, to, &peer).await.ok()?;
+                    let promised = has_promised.then_some(PROMISE_MIN);
+                    HeartbeatReply { promised, sync: Duration::ZERO }
+                }
+                reply => reply.ok()?,
+            }
+        };
+        self.links.contacts.send_modify(|contacts| {
+            if let Some(contact) = contacts.members.get_mut(&to) {
+                let until = reply.promised.min(promise).map(|promised| sent + lease(promised));
+                contact.lease = contact.lease.max(until);
+                contact.latency.note(sent.elapsed(), reply.sync);
+                (contact.has_answered, contact.unanswered) = (true, 0);
+            }
+        });
+        Some(reply)
+    }
+
+    /// The heartbeat of protocol 5. Returns whether the member follows this leader.
+    async fn append_nothing(&self, leader: LeaderId, to: u64, peer: &Peer) -> Result<bool, Report> {
+        let message = Message::Append(AppendEntriesRequest {
+            vote: Vote::new_committed(leader.term, leader.node_id),
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: None,
+        });
+        let response: AppendEntriesResponse<Types> =
+            self.links.send(to, peer, &message, ANSWER_WAIT).await?;
+        Ok(response.is_success())
+    }
+
+    pub(super) fn answer_heartbeat(
+        &self,
+        leader: LeaderId,
+        promise: Option<Duration>,
+    ) -> HeartbeatReply {
+        let journal = self.machine.store.journal();
+        let promised = promise
+            .filter(|_| !journal.is_stalled())
+            .map(|asked| asked.min(PROMISE_MAX))
+            .filter(|length| self.promise.lock().give(leader, Instant::now() + *length).is_ok());
+        HeartbeatReply { promised, sync: journal.sync_time() }
+    }
+}
