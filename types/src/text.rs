@@ -3,7 +3,7 @@
 //! - Functions: [`strings`], [`bytes`], [`bits`], [`like`], [`ascii_fold`], [`unaccent`].
 //! - Similarity: [`trigrams`], [`edit_distance`].
 //! - Case and order: [`letters`] (independent of language) and [`collation`] (ICU).
-//! - Encodings: [`utf8`], [`encodings`], [`character_sets`].
+//! - Encodings: [`utf8`], [`encodings`], [`character_sets`]. Passwords: [`saslprep`].
 //! - SQL text: [`keywords`], [`quoting`], `whitespace`.
 
 pub mod ascii_fold;
@@ -17,6 +17,7 @@ pub mod keywords;
 pub mod letters;
 pub mod like;
 pub mod quoting;
+pub mod saslprep;
 pub mod strings;
 pub mod trigrams;
 pub mod unaccent;

@@ -56,14 +56,12 @@ impl ScramVerifier {
     }
 
     fn of(password: &str, salt: Vec<u8>, iterations: NonZeroU32) -> Self {
-        // Like PostgreSQL's clients, take a password that SASLprep refuses as it is.
-        let prepared = stringprep::saslprep(password).ok().filter(|prepared| !prepared.is_empty());
         let mut salted = Key::default();
         pbkdf2::derive(
             pbkdf2::PBKDF2_HMAC_SHA256,
             iterations,
             &salt,
-            prepared.as_deref().unwrap_or(password).as_bytes(),
+            types::text::saslprep::prepare(password).as_bytes(),
             &mut salted,
         );
         Self {
