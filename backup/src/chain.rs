@@ -1,11 +1,11 @@
 //! The backups of a location, and those that lead to a moment: a full one, and the incremental ones
-//! after it.
+//! after it. A damaged file takes out only the backups that need it.
 
 use std::collections::BTreeMap;
 
 use catalog::oracle::physical_micros;
 use chrono::DateTime;
-use futures::{Stream, StreamExt, TryStreamExt};
+use futures::{Stream, StreamExt};
 
 use crate::error::{BackupError, Result};
 use crate::files::{LATEST, Manifest, Plan, Rows, folder, manifest_file, piece_file, plan_file};
@@ -40,6 +40,10 @@ pub(crate) struct Backups {
     pub(crate) manifests: BTreeMap<u32, Manifest>,
     /// All that have a folder.
     pub(crate) numbers: Vec<u32>,
+    /// Those that were completed and cannot be used, with the reason. `manifests` lacks them.
+    pub(crate) damaged: BTreeMap<u32, String>,
+    /// What is wrong with the file `LATEST`. The last folder then stands in for it.
+    pub(crate) latest_fault: Option<String>,
 }
 
 /// A complete backup.
@@ -55,23 +59,56 @@ impl Backups {
         let number = |name: &String| name.parse().ok().filter(|number| folder(*number) == *name);
         let mut numbers: Vec<u32> = location.folders().await?.iter().filter_map(number).collect();
         numbers.sort_unstable();
-        let latest = match location.find::<u32>(LATEST).await? {
-            None if numbers.is_empty() => return Ok(None),
-            None => return Err(BackupError::Missing(location.name_of(LATEST))),
-            Some(latest) if numbers.last().is_some_and(|last| *last > latest) => {
-                return Err(location.damaged(LATEST, "it is an old copy"));
-            }
-            Some(latest) => latest,
+        let last = numbers.last().copied().unwrap_or(1);
+        let (latest, fault) = match location.get::<u32>(LATEST).await {
+            Ok((latest, _)) if latest >= last => (latest, None),
+            Ok(_) => (last, Some(location.damaged(LATEST, "it is an old copy"))),
+            Err(BackupError::Missing(_)) if numbers.is_empty() => return Ok(None),
+            Err(error) if error.is_of_one_file() => (last, Some(error)),
+            Err(error) => return Err(error),
         };
         let read = |number: u32| async move {
-            Ok(location.find(&manifest_file(number)).await?.map(|manifest| (number, manifest)))
+            (number, location.find::<Manifest>(&manifest_file(number)).await)
         };
-        let found = futures::stream::iter(numbers.clone()).map(read).buffered(READS_MAX);
-        let manifests = found
-            .try_filter_map(|found| std::future::ready(Ok::<_, BackupError>(found)))
-            .try_collect()
-            .await?;
-        Ok(Some(Self { location: location.clone(), latest, manifests, numbers }))
+        let mut found = futures::stream::iter(numbers.clone()).map(read).buffered(READS_MAX);
+        let mut backups = Self {
+            location: location.clone(),
+            latest,
+            manifests: BTreeMap::new(),
+            numbers,
+            damaged: BTreeMap::new(),
+            latest_fault: fault.map(|fault| fault.to_string()),
+        };
+        while let Some((number, read)) = found.next().await {
+            match read {
+                Ok(manifest) => backups.manifests.extend(manifest.map(|found| (number, found))),
+                Err(error) if error.is_of_one_file() => backups.exclude(number, &error),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Some(backups))
+    }
+
+    /// Notes that a backup cannot be used.
+    pub(crate) fn exclude(&mut self, number: u32, fault: &BackupError) {
+        self.manifests.remove(&number);
+        self.damaged.insert(number, fault.to_string());
+    }
+
+    /// What is known to be wrong.
+    pub(crate) fn faults(&self) -> impl Iterator<Item = &String> {
+        self.latest_fault.iter().chain(self.damaged.values())
+    }
+
+    pub(crate) fn warn(&self, say: &dyn Fn(String)) {
+        self.faults().for_each(|fault| say(format!("Warning: {fault}.")));
+    }
+
+    /// The number to write to: that of an interrupted backup, or a new one.
+    pub(crate) fn next(&self) -> u32 {
+        let was_completed =
+            self.manifests.contains_key(&self.latest) || self.damaged.contains_key(&self.latest);
+        self.latest.saturating_add(was_completed.into())
     }
 
     pub(crate) async fn require(location: &Location) -> Result<Self> {
@@ -118,17 +155,16 @@ impl Backups {
 
     pub(crate) fn manifest(&self, number: u32) -> Result<&Manifest> {
         let file = || self.location.name_of(&manifest_file(number));
-        match self.manifests.get(&number) {
-            None if number == self.latest => {
-                Err(BackupError::Incomplete { file: file(), covered: self.covered() })
-            }
-            found => found.ok_or_else(|| BackupError::Missing(file())),
-        }
+        self.manifests.get(&number).ok_or_else(|| match self.damaged.get(&number) {
+            Some(fault) => BackupError::KnownFault(fault.clone()),
+            None if number == self.latest => BackupError::Incomplete(file()),
+            None => BackupError::Missing(file()),
+        })
     }
 
     /// The backup that has a moment; without one, the last.
     pub(crate) fn covering(&self, micros: Option<i64>) -> Result<u32> {
-        let Some(micros) = micros else { return self.manifest(self.latest).map(|_| self.latest) };
+        let Some(micros) = micros else { return Ok(self.latest) };
         let found = self.manifests.iter().find(|(_, manifest)| {
             (Self::first_micros(manifest)..=manifest.moment.micros).contains(&micros)
         });
@@ -151,6 +187,16 @@ impl Backups {
             }
         }
         Ok(first..=last)
+    }
+
+    /// Opens all of [`Self::chain`], and excludes one that turns out to be damaged.
+    pub(crate) async fn open_chain(&mut self, last: u32) -> Result<Vec<Backup>> {
+        let mut chain = Vec::new();
+        for number in self.chain(last)? {
+            let opened = self.open(number).await;
+            chain.push(opened.inspect_err(|error| self.exclude(number, error))?);
+        }
+        Ok(chain)
     }
 
     /// Reads a backup's plan, and makes sure that its other files are there.

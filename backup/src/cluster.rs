@@ -4,10 +4,12 @@
 use std::time::Duration;
 
 use catalog::backup::{Reply, Request, decode, encode};
+use connector::Connector;
+use connector::error::ConnectError;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::{Client, Config, NoTls, Statement};
+use tokio_postgres::{Client, Statement};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::{BackupError, Result};
@@ -21,9 +23,8 @@ const SETTINGS: &str =
     "SET statement_timeout = 0; SET idle_session_timeout = 0; SET search_path = pg_catalog";
 
 /// A cluster, as one backup or restore reaches it.
-#[derive(Debug)]
 pub(crate) struct Cluster {
-    config: Config,
+    connector: Connector,
     /// It keeps others from the location.
     guard: Client,
     /// There are never more than were in use at once.
@@ -33,13 +34,13 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Opens so many connections now, because a restore replaces the roles.
     pub(crate) async fn connect(
-        mut config: Config,
+        mut connector: Connector,
         application: &str,
         location: &Location,
         connections: usize,
     ) -> Result<Self> {
-        config.application_name(application);
-        let (guard, _) = open(&config).await?;
+        connector.set_application_name(application);
+        let (guard, _) = open(&connector).await?;
         let key = xxh3_64(location.name().as_bytes()).cast_signed();
         if !guard
             .query_one("SELECT pg_try_advisory_lock($1::int8)", &[&key])
@@ -49,15 +50,15 @@ impl Cluster {
             return Err(BackupError::InUse(location.name().to_owned()));
         }
         let idle =
-            futures::future::try_join_all((0..connections).map(|_| open(&config))).await?.into();
-        Ok(Self { config, guard, idle })
+            futures::future::try_join_all((0..connections).map(|_| open(&connector))).await?.into();
+        Ok(Self { connector, guard, idle })
     }
 
     pub(crate) async fn call(&self, request: &Request) -> Result<Reply> {
         let (request, mut deadline) = (encode(request), None);
         loop {
             match self.attempt(&request).await {
-                Err(BackupError::Cluster(error))
+                Err(error)
                     if is_lost(&error)
                         && Instant::now()
                             < *deadline.get_or_insert(Instant::now() + RECONNECT_TIME) =>
@@ -73,7 +74,7 @@ impl Cluster {
         let idle = self.idle.lock().pop();
         let (client, statement) = match idle {
             Some(idle) => idle,
-            None => open(&self.config).await?,
+            None => open(&self.connector).await?,
         };
         let row = client.query_one(&statement, &[&request]).await?;
         self.idle.lock().push((client, statement));
@@ -88,14 +89,18 @@ impl Cluster {
     }
 }
 
-async fn open(config: &Config) -> Result<(Client, Statement)> {
-    let (client, connection) = config.connect(NoTls).await?;
-    common::tasks::spawn("connection", connection);
+async fn open(connector: &Connector) -> Result<(Client, Statement)> {
+    let client = connector.connect().await?;
     client.batch_execute(SETTINGS).await?;
     let statement = client.prepare("SELECT partita.backup_call($1)").await?;
     Ok((client, statement))
 }
 
-fn is_lost(error: &tokio_postgres::Error) -> bool {
-    error.code().is_none_or(|code| *code == SqlState::ADMIN_SHUTDOWN)
+fn is_lost(error: &BackupError) -> bool {
+    match error {
+        BackupError::Cluster(error) => {
+            error.code().is_none_or(|code| *code == SqlState::ADMIN_SHUTDOWN)
+        }
+        other => matches!(other, BackupError::Connect(ConnectError::Unavailable(_))),
+    }
 }

@@ -1,6 +1,6 @@
 //! Errors of backups, restores and verification.
 
-use std::error::Error;
+use connector::error::{ConnectError, cause};
 
 /// Each is one line.
 #[derive(Debug, thiserror::Error)]
@@ -13,17 +13,28 @@ pub enum BackupError {
     Missing(String),
     #[error("{file} is damaged: {what}")]
     Damaged { file: String, what: String },
+    #[error("cannot read {file}: {cause}")]
+    Unreadable { file: String, cause: String },
+    /// The text of such an error, found earlier.
+    #[error("{0}")]
+    KnownFault(String),
     #[error(
-        "{file} is missing, so that backup is incomplete: run \"partita backup\" again to finish \
-         it. {covered}"
+        "{0} is missing, so that backup is incomplete: run \"partita backup\" again to finish it"
     )]
-    Incomplete { file: String, covered: String },
+    Incomplete(String),
+    /// `covered` names what the other backups have.
+    #[error("{cause}. {covered}")]
+    Unusable { cause: Box<Self>, covered: String },
+    #[error("{}", .0.join("; "))]
+    Faults(Vec<String>),
     #[error("no backup covers {moment}. {covered}")]
     NotCovered { moment: String, covered: String },
     #[error("{0} has the backups of another cluster: choose another location")]
     OtherCluster(String),
     #[error("another backup or restore is using {0}")]
     InUse(String),
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
     #[error("{}", cause(.0))]
     Cluster(#[from] tokio_postgres::Error),
     #[error(
@@ -37,11 +48,16 @@ pub enum BackupError {
 /// The result of this crate's functions.
 pub type Result<T> = std::result::Result<T, BackupError>;
 
-/// What the server has said, or what has happened to the connection.
-pub fn cause(error: &tokio_postgres::Error) -> String {
-    match (error.as_db_error(), error.source()) {
-        (Some(error), _) => error.message().to_owned(),
-        (None, Some(source)) => format!("{error}: {source}"),
-        (None, None) => error.to_string(),
+impl BackupError {
+    /// Whether it concerns one file, so that backups which do not need that file can be used.
+    pub(crate) fn is_of_one_file(&self) -> bool {
+        matches!(
+            self,
+            Self::Missing(_)
+                | Self::Damaged { .. }
+                | Self::Unreadable { .. }
+                | Self::KnownFault(_)
+                | Self::Incomplete(_)
+        )
     }
 }

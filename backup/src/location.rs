@@ -8,18 +8,23 @@
 //! | 8 | XXH3 of all bytes before, big-endian; its seed is the hash of the file's name, so that no file passes for another |
 
 use std::collections::HashMap;
+use std::error::Error;
+use std::fs::File;
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryStreamExt;
 use object_store::aws::AmazonS3Builder;
+use object_store::client::HttpError;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
+use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 use url::Url;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
@@ -29,13 +34,14 @@ const MAGIC: &[u8; 8] = b"PARTITAB";
 const FORMAT: u32 = 1;
 /// For how long a request to a store is repeated.
 const RETRY_TIME: Duration = Duration::from_secs(60);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Where backups are.
 #[derive(Clone, Debug)]
 pub struct Location {
     name: Arc<str>,
     store: Arc<dyn ObjectStore>,
-    /// Its files must be synced.
+    /// Its files are written here, because the store does not sync them.
     folder: Option<PathBuf>,
 }
 
@@ -71,10 +77,9 @@ impl Location {
                     url.host_str().unwrap_or_default(),
                     Path::from_url_path(url.path()).map_err(|error| refused(&error))?,
                 );
-                let retry = RetryConfig { retry_timeout: RETRY_TIME, ..RetryConfig::default() };
                 let store = AmazonS3Builder::from_env()
                     .with_bucket_name(bucket)
-                    .with_retry(retry)
+                    .with_retry(retry_config())
                     .build()
                     .map_err(|error| refused(&error))?;
                 let name = format!("s3://{bucket}/{prefix}").trim_end_matches('/').into();
@@ -135,29 +140,37 @@ impl Location {
         let sum = checksum(file, &[&head, &body]).to_vec();
         let payload = PutPayload::from_iter([head.into(), body, sum.into()]);
         let size = payload.content_length() as u64;
-        self.store
-            .put(&Path::from(file), payload)
-            .await
-            .map_err(|error| self.failed("write", file, error))?;
-        if let Some(folder) = &self.folder {
-            let (path, levels) = (folder.join(file), file.split('/').count() + 1);
-            let sync = move || {
-                path.ancestors()
-                    .take(levels)
-                    .try_for_each(|path| std::fs::File::open(path)?.sync_all())
-            };
-            let synced =
-                common::tasks::blocking(sync).await.map_err(std::io::Error::other).flatten();
-            synced.map_err(|error| self.failed("sync", file, error))?;
+        if let Some(folder) = self.folder.clone() {
+            let name = file.to_owned();
+            let written =
+                common::tasks::blocking(move || write_durably(&folder, &name, &payload)).await;
+            written
+                .map_err(io::Error::other)
+                .flatten()
+                .map_err(|error| self.failed("write", file, error))?;
+        } else {
+            let path = Path::from(file);
+            retried(|| self.store.put(&path, payload.clone()))
+                .await
+                .map_err(|error| self.failed("write", file, error))?;
         }
         Ok(size)
     }
 
     /// Reads a file that [`Self::put`] has written, with its size.
     pub(crate) async fn get<T: DeserializeOwned>(&self, file: &str) -> Result<(T, u64)> {
-        let bytes = match async { self.store.get(&Path::from(file)).await?.bytes().await }.await {
+        let path = &Path::from(file);
+        let bytes = match retried(|| async move { self.store.get(path).await?.bytes().await }).await
+        {
             Err(object_store::Error::NotFound { .. }) => {
                 return Err(BackupError::Missing(self.name_of(file)));
+            }
+            Err(error)
+                if self.folder.is_some()
+                    || matches!(error, object_store::Error::PermissionDenied { .. }) =>
+            {
+                let cause = error.to_string().replace('\n', " ");
+                return Err(BackupError::Unreadable { file: self.name_of(file), cause });
             }
             read => read.map_err(|error| self.failed("read", file, error))?,
         };
@@ -192,9 +205,7 @@ impl Location {
 
     /// The names of the folders at its top.
     pub(crate) async fn folders(&self) -> Result<Vec<String>> {
-        let listed = self
-            .store
-            .list_with_delimiter(None)
+        let listed = retried(|| self.store.list_with_delimiter(None))
             .await
             .map_err(|error| self.failed("list", "", error))?;
         Ok(listed.common_prefixes.iter().map(Path::to_string).collect())
@@ -202,19 +213,66 @@ impl Location {
 
     /// The files in a folder, with their sizes.
     pub(crate) async fn sizes(&self, folder: &str) -> Result<HashMap<String, u64>> {
-        let files = self
-            .store
-            .list(Some(&Path::from(folder)))
-            .map_ok(|file| (file.location.to_string(), file.size));
-        files.try_collect().await.map_err(|error| self.failed("list", folder, error))
+        let path = Path::from(folder);
+        let list = || {
+            self.store
+                .list(Some(&path))
+                .map_ok(|file| (file.location.to_string(), file.size))
+                .try_collect::<HashMap<_, _>>()
+        };
+        retried(list).await.map_err(|error| self.failed("list", folder, error))
     }
 
     pub(crate) async fn remove(&self, file: &str) -> Result<()> {
-        self.store
-            .delete(&Path::from(file))
-            .await
-            .map_err(|error| self.failed("remove", file, error))
+        let path = Path::from(file);
+        match retried(|| self.store.delete(&path)).await {
+            // The answer to an earlier attempt may have been lost.
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(self.failed("remove", file, error)),
+        }
     }
+}
+
+/// Time is the limit: the count allows for the shortest pauses.
+fn retry_config() -> RetryConfig {
+    let backoff = BackoffConfig { max_backoff: RETRY_PAUSE_MAX, ..BackoffConfig::default() };
+    let max_retries = RETRY_TIME.div_duration_f64(backoff.init_backoff) as usize;
+    RetryConfig { backoff, max_retries, retry_timeout: RETRY_TIME }
+}
+
+/// Repeats a request after the broken connections that the store's client gives up on, such as one
+/// in the middle of a listing. All our requests are idempotent.
+async fn retried<T, F>(request: impl Fn() -> F) -> object_store::Result<T>
+where
+    F: Future<Output = object_store::Result<T>>,
+{
+    let deadline = Instant::now() + RETRY_TIME;
+    loop {
+        match request().await {
+            Err(error) if is_of_transport(&error) && Instant::now() < deadline => {}
+            done => return done,
+        }
+        tokio::time::sleep(RETRY_PAUSE_MAX).await;
+    }
+}
+
+fn is_of_transport(error: &(dyn Error + 'static)) -> bool {
+    error.is::<HttpError>() || error.source().is_some_and(is_of_transport)
+}
+
+/// The content is synced before the file gets its name, so a power failure leaves the old file or
+/// the new one.
+fn write_durably(folder: &std::path::Path, file: &str, payload: &PutPayload) -> io::Result<()> {
+    // The store's listings leave out names that end like this.
+    let (path, staged) = (folder.join(file), folder.join(format!("{file}#0")));
+    std::fs::create_dir_all(path.parent().unwrap_or(folder))?;
+    _ = std::fs::remove_file(&staged);
+    let mut out = File::create_new(&staged)?;
+    payload.iter().try_for_each(|part| out.write_all(part))?;
+    out.sync_all()?;
+    std::fs::rename(&staged, &path)?;
+    let mut parents = path.ancestors().skip(1).take(file.split('/').count());
+    parents.try_for_each(|parent| File::open(parent)?.sync_all())
 }
 
 fn checksum(file: &str, parts: &[&[u8]]) -> [u8; 8] {

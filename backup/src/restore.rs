@@ -13,6 +13,7 @@ use catalog::backup::{Call, RESTORE_APPLICATION, Reply, Request, restored, state
 use catalog::oracle::at_micros;
 use catalog::state::delta::Entry;
 use common::ids::{RelationId, Timestamp};
+use connector::Connector;
 use futures::stream::LocalBoxStream;
 use futures::{StreamExt, TryStreamExt};
 use rpc::maintenance_api::Versions;
@@ -36,17 +37,22 @@ const NOTE_PAUSE: Duration = Duration::from_secs(1);
 /// Restores the moment `until`, in microseconds since 1970 UTC, or else the last backup. `say` gets
 /// the lines for the operator.
 pub async fn run(
-    config: tokio_postgres::Config,
+    connector: Connector,
     location: &Location,
     until: Option<i64>,
     pace: &Pace,
     say: &(dyn Fn(String) + Sync),
 ) -> Result<()> {
-    let (backups, mut chain) = (Backups::require(location).await?, Vec::new());
+    let mut backups = Backups::require(location).await?;
+    backups.warn(say);
     let number = backups.covering(until)?;
-    for number in backups.chain(number)? {
-        chain.push(backups.open(number).await?);
-    }
+    // An older backup would lose commits, so only the operator may choose it.
+    let chain = match backups.open_chain(number).await {
+        Err(cause) if cause.is_of_one_file() => {
+            return Err(BackupError::Unusable { cause: cause.into(), covered: backups.covered() });
+        }
+        opened => opened?,
+    };
     let (before, last) =
         (chain.iter().nth_back(1).map(|backup| &backup.plan), &chain[chain.len() - 1].plan);
     let (micros, ids) = (until.unwrap_or(last.image.micros), last.image.ids);
@@ -60,7 +66,7 @@ pub async fn run(
     let (objects, relations) = objects_at(before, last, at)?;
     let name =
         format!("backup {number} of cluster {} as of {}", last.image.cluster, show_moment(micros));
-    let cluster = Cluster::connect(config, RESTORE_APPLICATION, location, pace.jobs + 1).await?;
+    let cluster = Cluster::connect(connector, RESTORE_APPLICATION, location, pace.jobs + 1).await?;
     let begin = Call::BeginRestore { name: name.clone(), objects, ids, at: last.image.hold.at };
     let Reply::Restoring(restore) = cluster.call(&Request::Catalog(begin)).await? else {
         return Err(BackupError::Answer);

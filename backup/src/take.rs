@@ -9,8 +9,10 @@ use bytes::Bytes;
 use catalog::backup::{Call, Image, Reply, Request, Revision, copied, state_of};
 use catalog::state::CatalogState;
 use common::ids::{RelationId, Timestamp};
+use connector::Connector;
 use futures::future::OptionFuture;
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
+use rpc::identity::ClusterId;
 use rpc::maintenance_api::Versions;
 
 use crate::chain::{Backups, show_moment};
@@ -47,22 +49,21 @@ struct Run<'a> {
 
 /// Takes a backup. `say` gets the lines for the operator.
 pub async fn run(
-    config: tokio_postgres::Config,
+    connector: Connector,
     location: &Location,
     options: &Options,
     pace: &Pace,
     say: &(dyn Fn(String) + Sync),
 ) -> Result<()> {
-    let cluster = Cluster::connect(config, "partita backup", location, 0).await?;
-    let backups = Backups::find(location).await?;
-    let number = backups.as_ref().map_or(1, |backups| {
-        backups.latest + u32::from(backups.manifests.contains_key(&backups.latest))
-    });
-    let previous = backups.as_ref().and_then(|backups| backups.manifests.get(&(number - 1)));
+    let cluster = Cluster::connect(connector, "partita backup", location, 0).await?;
+    let mut backups = Backups::find(location).await?;
+    backups.iter().for_each(|backups| backups.warn(say));
+    let number = backups.as_ref().map_or(1, Backups::next);
     let run = Run { cluster, location, pace, options, number, say };
+    let (owner, previous_hold) = run.predecessor(backups.as_ref()).await?.unzip();
     let plan = match run.interrupted().await? {
         Some(plan) => plan,
-        None => run.begin(backups.as_ref()).await?,
+        None => run.begin(run.base(backups.as_mut()).await?, owner).await?,
     };
     let renewals = async {
         loop {
@@ -74,8 +75,8 @@ pub async fn run(
         tokio::select! { manifest = run.copy(&plan) => manifest, failed = renewals => failed }?;
     location.put(&manifest_file(number), &manifest).await?;
     run.keep(&manifest.moment.hold, options.hold).await?;
-    if let Some(previous) = previous {
-        run.keep(&previous.moment.hold, Duration::ZERO).await?;
+    if let Some(hold) = previous_hold {
+        run.keep(&hold, Duration::ZERO).await?;
     }
     let kind = if manifest.after.is_some() { "incremental" } else { "full" };
     say(format!(
@@ -83,7 +84,12 @@ pub async fn run(
         manifest.bytes() as f64 / 1e6,
         show_moment(manifest.moment.micros)
     ));
-    say(Backups::require(location).await?.covered());
+    let mut backups = match backups {
+        Some(backups) => backups,
+        None => Backups::require(location).await?,
+    };
+    backups.manifests.insert(number, manifest);
+    say(backups.covered());
     Ok(())
 }
 
@@ -104,14 +110,47 @@ impl Run<'_> {
         Ok(true)
     }
 
+    async fn intact_plan(&self, number: u32) -> Result<Option<Plan>> {
+        match self.location.find(&plan_file(number)).await {
+            Err(error) if error.is_of_one_file() => Ok(None),
+            found => found,
+        }
+    }
+
+    /// The cluster and the hold of the last earlier backup whose manifest or plan can be read.
+    async fn predecessor(&self, backups: Option<&Backups>) -> Result<Option<(ClusterId, String)>> {
+        let Some(backups) = backups else { return Ok(None) };
+        for &number in backups.numbers.iter().rev().filter(|number| **number < self.number) {
+            if let Some(manifest) = backups.manifests.get(&number) {
+                return Ok(Some((manifest.cluster, manifest.moment.hold.clone())));
+            }
+            if let Some(plan) = self.intact_plan(number).await? {
+                return Ok(Some((plan.image.cluster, plan.moment().hold)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The plan of the backup that an incremental one continues, unless its chain is broken.
+    async fn base(&self, backups: Option<&mut Backups>) -> Result<Option<Plan>> {
+        let Some(backups) = backups.filter(|_| self.options.is_incremental && self.number > 1)
+        else {
+            return Ok(None);
+        };
+        match backups.open_chain(self.number - 1).await {
+            Err(error) if error.is_of_one_file() => {
+                (self.say)(format!("Backup {} cannot be continued: {error}.", self.number - 1));
+                Ok(None)
+            }
+            chain => Ok(chain?.pop().map(|backup| backup.plan)),
+        }
+    }
+
     /// The plan of an interrupted backup that can go on.
     async fn interrupted(&self) -> Result<Option<Plan>> {
-        let plan = match self.location.find::<Plan>(&plan_file(self.number)).await {
-            Ok(None) | Err(BackupError::Damaged { .. }) => return Ok(None),
-            Ok(Some(plan)) => plan,
-            Err(error) => return Err(error),
-        };
+        let Some(plan) = self.intact_plan(self.number).await? else { return Ok(None) };
         if self.renew(&plan).await? {
+            self.location.put(LATEST, &self.number).await?;
             (self.say)(format!("Backup {} was interrupted, and goes on.", self.number));
             return Ok(Some(plan));
         }
@@ -122,14 +161,9 @@ impl Run<'_> {
         self.keep(&plan.image.hold.name, Duration::ZERO).await.map(|_| None)
     }
 
-    async fn begin(&self, backups: Option<&Backups>) -> Result<Plan> {
+    /// `owner` is the cluster whose backups the location has.
+    async fn begin(&self, previous: Option<Plan>, owner: Option<ClusterId>) -> Result<Plan> {
         let (name, location) = (uuid::Uuid::new_v4().to_string(), self.location.name().to_owned());
-        let previous = match backups.filter(|backups| {
-            self.options.is_incremental && backups.manifests.contains_key(&(self.number - 1))
-        }) {
-            Some(backups) => Some(backups.open(*backups.chain(self.number - 1)?.end()).await?.plan),
-            None => None,
-        };
         let (after, seconds) = (
             previous.as_ref().map(|plan| plan.image.hold.name.clone()),
             self.options.hold.max(HOLD_MIN).as_secs(),
@@ -148,9 +182,7 @@ impl Run<'_> {
             (self.say)(format!("{reason}, so this one is full."));
         }
         let written = async {
-            if backups.is_some_and(|backups| {
-                backups.manifests.values().any(|manifest| manifest.cluster != image.cluster)
-            }) {
+            if owner.is_some_and(|owner| owner != image.cluster) {
                 return Err(BackupError::OtherCluster(self.location.name().to_owned()));
             }
             let plan = plan(*image, previous.as_ref().zip(history))?;
@@ -187,24 +219,26 @@ impl Run<'_> {
         })
     }
 
-    /// The sizes of the pieces that an earlier run has written, and where the next one begins.
+    /// The sizes of the intact pieces of an earlier run, and where the next one begins.
     async fn written(
         &self,
         at: usize,
         range: &Versions,
         sizes: &HashMap<String, u64>,
     ) -> Result<(Vec<u64>, Option<Bytes>)> {
-        let mut pieces: Vec<u64> = (0..)
-            .map_while(|piece| sizes.get(&piece_file(self.number, at, piece)).copied())
-            .collect();
-        while let Some(last) = pieces.len().checked_sub(1) {
-            match Rows::read(self.location, piece_file(self.number, at, last), range).await {
-                // The power has failed before it was synced.
-                Err(BackupError::Damaged { .. }) => pieces.truncate(last),
-                rows => return Ok((pieces, rows?.next)),
+        let (mut pieces, mut next) = (Vec::new(), Some(range.lo.clone()));
+        let files = (0..).map(|piece| piece_file(self.number, at, piece));
+        for file in files.take_while(|file| sizes.contains_key(file)) {
+            match Rows::read(self.location, file, range).await {
+                Ok(rows) if next.as_ref() == Some(&rows.lo) => {
+                    pieces.push(rows.size);
+                    next = rows.next;
+                }
+                Err(error) if !error.is_of_one_file() => return Err(error),
+                _ => break,
             }
         }
-        Ok((pieces, Some(range.lo.clone())))
+        Ok((pieces, next))
     }
 
     /// Answers the sizes of its pieces, and the time of its drop if its rows are lost. A piece is

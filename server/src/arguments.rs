@@ -94,10 +94,14 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 pub(crate) struct ConnectionArguments {
-    /// How to reach the cluster as a superuser, without TLS: a PostgreSQL URL, or pairs such as
-    /// "host=/tmp port=5433" [default: host=127.0.0.1 user=postgres].
+    /// How to reach the cluster as a superuser: a PostgreSQL URL, or pairs such as "host=db1,db2
+    /// sslmode=verify-full". The PG variables and ~/.pgpass apply as for psql
+    /// [default: host=127.0.0.1 user=postgres].
     #[arg(long, env = "PARTITA_URL", value_name = "URL", hide_env_values = true)]
     pub(crate) url: Option<String>,
+    /// For the demo, which must not reach the cluster that the PG variables describe.
+    #[arg(skip)]
+    pub(crate) ignores_environment: bool,
 }
 
 #[derive(Debug, Args)]

@@ -68,6 +68,7 @@ pub(crate) async fn run(stop: &CancellationToken) -> Result<(), ServerError> {
 fn connection(ports: &[u16]) -> ConnectionArguments {
     let list = |part: &dyn Fn(&u16) -> String| ports.iter().map(part).collect::<Vec<_>>().join(",");
     ConnectionArguments {
+        ignores_environment: true,
         url: Some(format!(
             "host={} port={}",
             list(&|_| "127.0.0.1".to_owned()),

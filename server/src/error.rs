@@ -55,6 +55,8 @@ pub(crate) enum ServerError {
     EndedEarly(&'static str),
     #[error(transparent)]
     Backup(#[from] backup::error::BackupError),
+    #[error(transparent)]
+    Connect(#[from] connector::error::ConnectError),
     /// `partita status` has listed the problems.
     #[error("the cluster is not healthy")]
     Unhealthy,
@@ -83,6 +85,7 @@ impl SqlError for ServerError {
             | Self::DataFormat { .. }
             | Self::TooFewWorkers { .. } => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             Self::PartMissing { .. } | Self::Damaged { .. } => SqlState::DATA_CORRUPTED,
+            Self::Connect(_) => SqlState::CONNECTION_FAILURE,
             Self::DataInUse { .. } => SqlState::OBJECT_IN_USE,
             Self::Part { report, .. } => report.sqlstate,
         }

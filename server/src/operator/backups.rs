@@ -8,7 +8,7 @@ use backup::location::Location;
 use backup::pace::Pace;
 use tokio::time::Instant;
 
-use super::session::{bar, config, show};
+use super::session::{bar, connector, show};
 use crate::arguments::{BackupArguments, BackupCommand, RestoreArguments};
 use crate::error::ServerError;
 
@@ -32,8 +32,8 @@ pub(super) async fn backup(arguments: BackupArguments) -> Result<(), ServerError
         )
         .await;
     }
-    let (config, pace) = (
-        config(&arguments.connection)?,
+    let (connector, pace) = (
+        connector(&arguments.connection)?,
         pace(arguments.jobs, arguments.rate_mb.unwrap_or(BACKUP_RATE_MB)),
     );
     let (location, hours) = (
@@ -44,7 +44,7 @@ pub(super) async fn backup(arguments: BackupArguments) -> Result<(), ServerError
         is_incremental: arguments.incremental,
         hold: Duration::from_secs(3_600 * hours),
     };
-    with_progress(&pace, backup::take::run(config, &location, &options, &pace, &say)).await?;
+    with_progress(&pace, backup::take::run(connector, &location, &options, &pace, &say)).await?;
     if hours > 0 {
         say(format!(
             "For {hours} hour(s) the cluster keeps all changes for an incremental backup; \
@@ -55,10 +55,10 @@ pub(super) async fn backup(arguments: BackupArguments) -> Result<(), ServerError
 }
 
 pub(super) async fn restore(arguments: RestoreArguments) -> Result<(), ServerError> {
-    let (config, location) =
-        (config(&arguments.connection)?, Location::open(&arguments.from, false)?);
+    let (connector, location) =
+        (connector(&arguments.connection)?, Location::open(&arguments.from, false)?);
     let pace = pace(arguments.jobs, arguments.rate_mb.unwrap_or(0));
-    with_progress(&pace, backup::restore::run(config, &location, arguments.until, &pace, &say))
+    with_progress(&pace, backup::restore::run(connector, &location, arguments.until, &pace, &say))
         .await
 }
 

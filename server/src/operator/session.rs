@@ -1,49 +1,33 @@
 //! An operator's connection to a cluster, and what is printed to the terminal.
 
 use std::io::Write;
-use std::time::Duration;
 
-use backup::error::cause;
 use common::error::Report;
 use common::sqlstate::SqlState;
-use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
+use connector::Connector;
+use connector::error::cause;
+use tokio_postgres::{Client, SimpleQueryMessage};
 
 use crate::arguments::ConnectionArguments;
-use crate::error::{ServerError, invalid};
+use crate::error::ServerError;
 
-const HOST: &str = "127.0.0.1";
-const USER: &str = "postgres";
-const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const BAR_WIDTH: usize = 40;
 
-/// The URL with its defaults.
-pub(crate) fn config(arguments: &ConnectionArguments) -> Result<Config, ServerError> {
-    let mut config: Config = arguments
-        .url
-        .as_deref()
-        .unwrap_or_default()
-        .parse()
-        .map_err(|error| invalid("--url", &cause(&error)))?;
-    if config.get_hosts().is_empty() && config.get_hostaddrs().is_empty() {
-        config.host(HOST);
-    }
-    if config.get_user().is_none() {
-        config.user(USER);
-    }
-    if config.get_connect_timeout().is_none() {
-        config.connect_timeout(CONNECT_LIMIT);
-    }
-    Ok(config)
+/// How the command reaches its cluster.
+pub(crate) fn connector(arguments: &ConnectionArguments) -> Result<Connector, ServerError> {
+    let url = arguments.url.as_deref().unwrap_or_default();
+    Ok(if arguments.ignores_environment {
+        Connector::without_environment(url)?
+    } else {
+        Connector::new(url)?
+    })
 }
 
 pub(crate) struct Session(pub(crate) Client);
 
 impl Session {
     pub(crate) async fn connect(arguments: &ConnectionArguments) -> Result<Self, ServerError> {
-        let (client, connection) =
-            config(arguments)?.connect(NoTls).await.map_err(failed("cannot connect"))?;
-        common::tasks::spawn("connection", connection);
-        Ok(Self(client))
+        Ok(Self(connector(arguments)?.connect().await?))
     }
 
     /// A query's rows as texts. NULL is empty.

@@ -1,0 +1,26 @@
+//! Opens SQL connections for the commands of `partita`, with libpq's parameters and their meaning.
+//! `tokio-postgres` speaks the protocol. It reads no environment or file, knows no certificates,
+//! and has no time limit for a login, so those parts are here.
+//!
+//! | module | contents |
+//! | --- | --- |
+//! | `syntax` | URLs and `key=value` strings |
+//! | `parameters` | the keys, and their values from the string, a service and the environment |
+//! | `hosts` | the list of hosts, and sockets |
+//! | [`passwords`] | the password file, and the forms in which a password is tried |
+//! | `tls`, `verifier` | `sslmode` and its files; the check of the server's certificate |
+//! | `connect` | the attempts, host by host |
+//!
+//! Invariants: no error quotes a password. A parameter that asks for protection either has its
+//! effect or is refused.
+
+mod connect;
+pub mod error;
+mod hosts;
+mod parameters;
+pub mod passwords;
+mod syntax;
+mod tls;
+mod verifier;
+
+pub use connect::Connector;
