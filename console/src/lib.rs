@@ -34,17 +34,27 @@ pub struct Peer {
     pub is_encrypted: bool,
 }
 
+/// The text formats of metrics. They have the same series.
+#[derive(Clone, Copy, Debug)]
+pub enum MetricsFormat {
+    Prometheus,
+    OpenMetrics,
+}
+
 /// The process that the port serves.
 #[async_trait]
 pub trait Node: Send + Sync {
-    /// In the OpenMetrics text format.
-    async fn metrics(&self) -> String;
+    /// The text of `/metrics`.
+    async fn metrics(&self, format: MetricsFormat) -> String;
 
     /// Why it cannot do its work now, if so.
     async fn readiness(&self) -> Result<(), String>;
 
     /// With the certificate that is in force now.
     fn tls(&self) -> Option<TlsAcceptor>;
+
+    /// Why that peer may not log in as any role, if so.
+    fn login_refusal(&self, peer: Peer) -> Option<&'static str>;
 
     /// A connection that speaks PostgreSQL's protocol, on behalf of that peer.
     async fn connect(&self, peer: Peer) -> Result<UnixStream, String>;

@@ -11,11 +11,13 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
+use connector::error::cause;
 use serde::Deserialize;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
-use crate::sessions::{Login, Sessions, message};
-use crate::{Node, Peer, queries};
+use crate::sessions::{Login, Sessions};
+use crate::{MetricsFormat, Node, Peer, queries};
 
 const BODY_BYTES_MAX: usize = 16 << 10;
 const REQUEST_TIME: Duration = Duration::from_secs(45);
@@ -83,21 +85,40 @@ async fn guard(
 /// A page of another site can make a browser send requests here, also under a name of its own that
 /// it resolves to this address.
 fn refusal(console: &Console, peer: Peer, headers: &HeaderMap) -> Option<&'static str> {
-    let authority =
-        headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let own = format!("{}://{authority}", if peer.is_encrypted { "https" } else { "http" });
     if !peer.is_encrypted && console.node.tls().is_some() {
         Some("This node has a certificate: use https.\n")
-    } else if !is_own_host(authority, &console.hosts) {
+    } else if !is_own_host(text(headers, "host"), &console.hosts) {
         Some("This node is not known under that name; --http-hosts lists its names.\n")
-    } else if headers
-        .get(header::ORIGIN)
-        .is_some_and(|origin| !origin.as_bytes().eq_ignore_ascii_case(own.as_bytes()))
+    } else if headers.contains_key(header::ORIGIN) && !is_own_origin(headers, peer, &console.hosts)
     {
         Some("Requests from other origins are refused.\n")
     } else {
         None
     }
+}
+
+/// Empty if the header is missing.
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+/// Whether the request comes from the console's own page. A proxy may have ended TLS, and may have
+/// changed `Host`. A page of another origin cannot set the headers that are read in its place.
+fn is_own_origin(headers: &HeaderMap, peer: Peer, hosts: &[String]) -> bool {
+    let (authority, default_port) = match text(headers, "origin").split_once("://") {
+        Some(("https", authority)) => (authority, ":443"),
+        Some(("http", authority)) if !peer.is_encrypted => (authority, ":80"),
+        _ => return false,
+    };
+    let is_in = |name: &str| {
+        let first = text(headers, name).split(',').next().unwrap_or_default().trim();
+        let [left, right] = [first, authority].map(|host| host.trim_end_matches(default_port));
+        left.eq_ignore_ascii_case(right)
+    };
+    is_own_host(authority, hosts)
+        && (is_in("host")
+            || is_in("x-forwarded-host")
+            || text(headers, "sec-fetch-site") == "same-origin")
 }
 
 fn is_own_host(authority: &str, hosts: &[String]) -> bool {
@@ -114,11 +135,13 @@ fn is_own_host(authority: &str, hosts: &[String]) -> bool {
             .any(|own| !own.is_empty() && own.eq_ignore_ascii_case(host))
 }
 
-async fn metrics(State(console): Shared) -> impl IntoResponse {
-    (
-        [(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")],
-        console.node.metrics().await,
-    )
+async fn metrics(State(console): Shared, headers: HeaderMap) -> impl IntoResponse {
+    let (format, kind) = if text(&headers, "accept").contains("application/openmetrics-text") {
+        (MetricsFormat::OpenMetrics, "application/openmetrics-text; version=1.0.0; charset=utf-8")
+    } else {
+        (MetricsFormat::Prometheus, "text/plain; version=0.0.4; charset=utf-8")
+    };
+    ([(header::CONTENT_TYPE, kind)], console.node.metrics(format).await)
 }
 
 async fn ready(State(console): Shared) -> Result<&'static str, Refusal> {
@@ -135,19 +158,30 @@ async fn login(
     Extension(peer): Extension<Peer>,
     Json(login): Json<Login>,
 ) -> Result<String, Refusal> {
-    let stream = console
-        .node
-        .connect(peer)
-        .await
-        .map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))?;
-    console.sessions.open(stream, &login).await.map_err(|reason| (StatusCode::UNAUTHORIZED, reason))
+    if let Some(reason) = console.node.login_refusal(peer) {
+        return Err((StatusCode::FORBIDDEN, reason.to_owned()));
+    }
+    let mut reason = String::new();
+    for password in connector::passwords::forms(&login.password) {
+        let stream = console
+            .node
+            .connect(peer)
+            .await
+            .map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))?;
+        let error = match console.sessions.open(stream, &login, &password).await {
+            Ok(token) => return Ok(token),
+            Err(error) => error,
+        };
+        reason = cause(&error);
+        if error.code() != Some(&SqlState::INVALID_PASSWORD) {
+            break;
+        }
+    }
+    Err((StatusCode::UNAUTHORIZED, reason))
 }
 
 fn token(headers: &HeaderMap) -> &str {
-    headers
-        .get(header::AUTHORIZATION)
-        .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "))
-        .unwrap_or_default()
+    text(headers, "authorization").strip_prefix("Bearer ").unwrap_or_default()
 }
 
 async fn logout(State(console): Shared, headers: HeaderMap) {
@@ -177,7 +211,7 @@ async fn query(
     let rows = client
         .query_typed(&sql, &[(&query.of, Type::INT8)])
         .await
-        .map_err(|error| (StatusCode::BAD_REQUEST, message(&error)))?;
+        .map_err(|error| (StatusCode::BAD_REQUEST, cause(&error)))?;
     let json = rows
         .first()
         .and_then(|row| row.try_get::<_, String>(0).ok())

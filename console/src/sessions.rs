@@ -24,7 +24,7 @@ const OPTIONS: &str =
 #[derive(Deserialize)]
 pub(crate) struct Login {
     user: String,
-    password: String,
+    pub(crate) password: String,
     database: String,
 }
 
@@ -33,12 +33,13 @@ pub(crate) struct Login {
 pub(crate) struct Sessions(Mutex<HashMap<u128, (Arc<Client>, Instant)>>);
 
 impl Sessions {
-    /// Answers the token, or why the login has failed.
+    /// Logs in with one form of the login's password, and returns the token.
     pub(crate) async fn open(
         &self,
         stream: UnixStream,
-        Login { user, password, database }: &Login,
-    ) -> Result<String, String> {
+        Login { user, database, .. }: &Login,
+        password: &[u8],
+    ) -> Result<String, tokio_postgres::Error> {
         let mut config = Config::new();
         config
             .user(user)
@@ -47,8 +48,7 @@ impl Sessions {
             .application_name("partita console")
             .options(OPTIONS)
             .ssl_mode(SslMode::Disable);
-        let (client, connection) =
-            config.connect_raw(stream, NoTls).await.map_err(|error| message(&error))?;
+        let (client, connection) = config.connect_raw(stream, NoTls).await?;
         common::tasks::spawn("console_session", connection);
         let (token, mut sessions) = (rand::random::<u128>(), self.0.lock());
         if let Some(oldest) = sessions
@@ -82,9 +82,4 @@ impl Sessions {
 
 fn parse(token: &str) -> Option<u128> {
     u128::from_str_radix(token, 16).ok()
-}
-
-/// What the server has said, if anything.
-pub(crate) fn message(error: &tokio_postgres::Error) -> String {
-    error.as_db_error().map_or_else(|| error.to_string(), |error| error.message().to_owned())
 }

@@ -45,7 +45,11 @@ impl Latencies {
     /// Each bucket's end in seconds, and its count.
     pub fn buckets(&self) -> impl Iterator<Item = (f64, u64)> {
         let end = |at: usize| {
-            if at + 1 < BUCKETS { f64::from(1_u32 << FIRST_SHIFT << at) / 1e6 } else { f64::MAX }
+            if at + 1 < BUCKETS {
+                f64::from(1_u32 << FIRST_SHIFT << at) / 1e6
+            } else {
+                f64::INFINITY
+            }
         };
         self.counts.into_iter().enumerate().map(move |(at, count)| (end(at), count))
     }
@@ -55,7 +59,7 @@ impl Latencies {
         let (mut rank, mut start) = (share * self.count() as f64, 0.0);
         for (end, count) in self.buckets() {
             if count > 0 && rank <= count as f64 {
-                return Some(if end == f64::MAX {
+                return Some(if end.is_infinite() {
                     start
                 } else {
                     start + (end - start) * rank / count as f64

@@ -1,13 +1,14 @@
 //! The HTTP port of this process. The port answers from before the node has joined, so that a
 //! probe can distinguish a starting node from a hung one.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use console::{Node, Peer};
-use coordinator::wire::{Access, Relayed};
+use console::{MetricsFormat, Node, Peer};
+use coordinator::wire::{Access, Policy, Relayed, superuser_has_password};
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 use tokio_rustls::TlsAcceptor;
@@ -21,11 +22,21 @@ use crate::error::{ServerError, plain};
 /// A node that takes longer to get a timestamp is not ready.
 const READY_WAIT: Duration = Duration::from_secs(2);
 
+/// When the console lets other machines in although no client is authenticated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RemoteTrust {
+    Never,
+    /// With `--auth trust`.
+    IfConfigured,
+    Always,
+}
+
 /// The port of a process, if it has one. It closes when this is dropped.
 pub(crate) struct Http(Option<OpenPort>);
 
 struct OpenPort {
     url: String,
+    address: SocketAddr,
     process: Arc<Process>,
     _closes: DropGuard,
 }
@@ -33,6 +44,7 @@ struct OpenPort {
 struct Process {
     data: Option<std::path::PathBuf>,
     clients: Option<(Arc<Access>, mpsc::Sender<Relayed>)>,
+    remote_trust: RemoteTrust,
     /// Once it has started.
     parts: OnceLock<Parts>,
     stop: CancellationToken,
@@ -42,6 +54,7 @@ impl Http {
     pub(crate) async fn open(
         settings: Option<&HttpSettings>,
         clients: Option<&Clients>,
+        remote_trust: RemoteTrust,
         data: Option<&Path>,
         stop: &CancellationToken,
     ) -> Result<Self, ServerError> {
@@ -50,6 +63,7 @@ impl Http {
         let process = Arc::new(Process {
             data: data.map(Path::to_owned),
             clients: clients.map(Clients::for_console),
+            remote_trust,
             parts: OnceLock::new(),
             stop: stop.clone(),
         });
@@ -75,6 +89,7 @@ impl Http {
         );
         Ok(Self(Some(OpenPort {
             url: format!("{scheme}://{}/", super::reachable(bound.address)),
+            address: bound.address,
             process,
             _closes: closed.drop_guard(),
         })))
@@ -82,21 +97,49 @@ impl Http {
 
     /// The node has started: prints its line, and then where its port is.
     pub(crate) fn say_ready(&self, line: &str, parts: Parts) {
-        let Some(OpenPort { url, process, .. }) = &self.0 else { return super::say_ready(line) };
+        let Some(OpenPort { url, address, process, .. }) = &self.0 else {
+            return super::say_ready(line);
+        };
         let what = if parts.coordinator.is_some() {
             format!("console: {url}")
         } else {
             format!("metrics: {url}metrics")
         };
         _ = process.parts.set(parts);
+        if let Some(reason) = process.refusal_at(*address) {
+            tracing::warn!(%address, "{reason}");
+        }
         super::say_ready(&format!("{line}\n{what}"));
+    }
+}
+
+impl Process {
+    /// Why logins are refused if one end of the connection has this address.
+    fn refusal_at(&self, address: SocketAddr) -> Option<&'static str> {
+        if address.ip().to_canonical().is_loopback() || self.remote_trust == RemoteTrust::Always {
+            return None;
+        }
+        let has_password =
+            self.parts.get().is_some_and(|parts| superuser_has_password(&parts.cache.current()));
+        let policy = self.clients.as_ref()?.0.policy.load_full();
+        match *policy {
+            Policy::Automatic if !has_password => Some(
+                "The console takes no logins without a password from other machines: give the \
+                 superuser one, with PARTITA_PASSWORD or ALTER ROLE.",
+            ),
+            Policy::Trust if self.remote_trust == RemoteTrust::Never => Some(
+                "The console takes no logins without a password from other machines: start the \
+                 node with --auth password, or with --insecure.",
+            ),
+            _ => None,
+        }
     }
 }
 
 #[async_trait]
 impl Node for Process {
-    async fn metrics(&self) -> String {
-        super::metrics::text(self.parts.get(), self.data.as_deref()).await
+    async fn metrics(&self, format: MetricsFormat) -> String {
+        super::metrics::text(self.parts.get(), self.data.as_deref(), format).await
     }
 
     async fn readiness(&self) -> Result<(), String> {
@@ -116,6 +159,11 @@ impl Node for Process {
 
     fn tls(&self) -> Option<TlsAcceptor> {
         Some(self.clients.as_ref()?.0.tls.load().as_ref()?.acceptor())
+    }
+
+    fn login_refusal(&self, peer: Peer) -> Option<&'static str> {
+        let reason = self.refusal_at(peer.ends[0])?;
+        Some(if self.parts.get().is_some() { reason } else { "The node is starting." })
     }
 
     async fn connect(&self, Peer { ends, is_encrypted }: Peer) -> Result<UnixStream, String> {

@@ -10,8 +10,11 @@ use std::time::Duration;
 use catalog::client::CatalogCache;
 use catalog::objects::rebalancing::PlanState;
 use cluster::{Host, View};
+use console::MetricsFormat;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
+use prometheus_client::encoding::{
+    DescriptorEncoder, NoLabelSet, prometheus_text, text as open_metrics,
+};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -79,7 +82,11 @@ impl Gauges {
 }
 
 /// `parts` is `None` while the node starts.
-pub(super) async fn text(parts: Option<&Parts>, data: Option<&Path>) -> String {
+pub(super) async fn text(
+    parts: Option<&Parts>,
+    data: Option<&Path>,
+    format: MetricsFormat,
+) -> String {
     let mut gauges = Gauges(Registry::with_prefix("partita"));
     telemetry::metrics::METRICS.register(&mut gauges.0);
     resident_bytes()
@@ -124,7 +131,12 @@ pub(super) async fn text(parts: Option<&Parts>, data: Option<&Path>) -> String {
     }
     let mut text = String::new();
     // Writing to a string does not fail.
-    _ = prometheus_client::encoding::text::encode(&mut text, &gauges.0);
+    _ = match format {
+        MetricsFormat::OpenMetrics => open_metrics::encode(&mut text, &gauges.0),
+        // In this format the last line is a comment. It shows a script that the text is complete.
+        MetricsFormat::Prometheus => prometheus_text::encode(&mut text, &gauges.0)
+            .and_then(|()| open_metrics::encode_eof(&mut text)),
+    };
     text
 }
 

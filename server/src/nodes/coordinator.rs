@@ -12,7 +12,7 @@ use txn::coordinator::CoordinatorOptions;
 use crate::config::{ClientSettings, CoordinatorSettings};
 use crate::error::ServerError;
 use crate::listeners::clients::Clients;
-use crate::listeners::http::{Http, Parts};
+use crate::listeners::http::{Http, Parts, RemoteTrust};
 use crate::{listeners, nodes};
 
 pub(crate) async fn run(
@@ -22,7 +22,8 @@ pub(crate) async fn run(
     let CoordinatorSettings { network, client, http } = settings;
     let membership = nodes::membership(network.cluster_tls.as_deref())?;
     let clients = Clients::bind(&client).await?;
-    let http = Http::open(http.as_ref(), Some(&clients), None, &stop).await?;
+    let http =
+        Http::open(http.as_ref(), Some(&clients), RemoteTrust::IfConfigured, None, &stop).await?;
     let nodes_port = listeners::bind(&network.rpc).await?;
     let address = listeners::advertised(nodes_port.address, network.advertise.as_deref())?;
     // A coordinator has no data directory. Its address is its own, and the next one there clears

@@ -18,7 +18,7 @@ use crate::config::HostSettings;
 use crate::data_directory::{DataDirectory, Kind};
 use crate::error::{ServerError, invalid};
 use crate::listeners::clients::Clients;
-use crate::listeners::http::{Http, Parts};
+use crate::listeners::http::{Http, Parts, RemoteTrust};
 use crate::{listeners, nodes};
 
 pub(crate) async fn run(
@@ -32,8 +32,10 @@ pub(crate) async fn run(
     };
     let bound = listeners::bind(&settings.network.rpc).await?;
     require_security(&settings, bound.address, clients.as_ref())?;
+    let trust = if settings.is_insecure { RemoteTrust::Always } else { RemoteTrust::Never };
     let http =
-        Http::open(settings.http.as_ref(), clients.as_ref(), Some(&settings.data), &stop).await?;
+        Http::open(settings.http.as_ref(), clients.as_ref(), trust, Some(&settings.data), &stop)
+            .await?;
     let address = advertised(&settings, bound.address)?;
     let data = DataDirectory::claim(&settings.data, settings.kind)?;
     let options = options(&settings, &data, address, clients.as_ref())?;

@@ -18,7 +18,7 @@ use crate::config::StartSettings;
 use crate::data_directory::{DataDirectory, Kind};
 use crate::error::ServerError;
 use crate::listeners::clients::Clients;
-use crate::listeners::http::{Http, Parts};
+use crate::listeners::http::{Http, Parts, RemoteTrust};
 use crate::{listeners, nodes};
 
 pub(crate) async fn run(
@@ -26,8 +26,14 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) -> Result<(), ServerError> {
     let clients = Clients::bind(&settings.client).await?;
-    let http =
-        Http::open(settings.http.as_ref(), Some(&clients), Some(&settings.data), &stop).await?;
+    let http = Http::open(
+        settings.http.as_ref(),
+        Some(&clients),
+        RemoteTrust::IfConfigured,
+        Some(&settings.data),
+        &stop,
+    )
+    .await?;
     let data = DataDirectory::claim(&settings.data, Kind::Start)?;
     let count = data.workers(settings.workers)?;
     let share = nodes::storage_memory(settings.client.memory_bytes_max) / count as usize;
