@@ -33,6 +33,7 @@ use datafusion::common::Column;
 use datafusion::logical_expr::Expr;
 use functions::context::{ExprContext, ParameterTypes, SessionSettings};
 use functions::effects::has_subquery;
+use functions::effects::live_settings::Readers;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::Ident;
 use syntax::position::Location;
@@ -60,6 +61,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) inlining: Vec<common::ids::Oid>,
     /// A user-defined function is called.
     pub(crate) calls_routines: Cell<bool>,
+    /// The functions whose results the statement changes by calling `set_config`.
+    pub(crate) live_readers: Cell<Option<Readers>>,
     /// See [`crate::bound::Bound::stamps_rows`].
     pub(crate) stamps_rows: Cell<bool>,
     pub(crate) next_id: Cell<usize>,
@@ -121,6 +124,7 @@ impl<'a> Binder<'a> {
             is_own: false,
             inlining: Vec::new(),
             calls_routines: Cell::new(false),
+            live_readers: Cell::default(),
             stamps_rows: Cell::new(false),
             next_id: Cell::new(0),
             parts: RefCell::default(),

@@ -16,6 +16,7 @@
 pub(crate) mod aggregates;
 pub mod call;
 mod case;
+mod changed_settings;
 pub mod collation;
 pub(crate) mod domain;
 pub(crate) mod hints;
@@ -71,7 +72,7 @@ impl Binder<'_> {
         env.truth.set(truth_below(tree, before));
         let bound = self.expression_of(tree, env);
         env.truth.set(before);
-        bound.map_err(|error| self.placed(tree, error))
+        self.with_changed_settings(tree, bound.map_err(|error| self.placed(tree, error))?, env)
     }
 
     fn expression_of(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use functions::context::{ParameterTypes, SessionSettings};
+use functions::effects::live_settings::Readers;
 use sqlparser::ast::Statement;
 use syntax::parse::{ParsedStatement, Syntax};
 use syntax::statement::routine::RoutineStatement;
@@ -24,7 +25,7 @@ pub fn bind(
     settings: &SessionSettings,
     declared: Vec<Option<SqlType>>,
 ) -> Result<Bound> {
-    bind_with(statement, view, settings, declared, MissingRows::Unmarked)
+    bind_with(statement, view, settings, declared, MissingRows::Unmarked, None)
 }
 
 fn bind_with(
@@ -33,6 +34,7 @@ fn bind_with(
     settings: &SessionSettings,
     declared: Vec<Option<SqlType>>,
     missing_rows: MissingRows,
+    live_readers: Option<Readers>,
 ) -> Result<Bound> {
     let parameters = ParameterTypes::new(declared.clone());
     let (names, is_own, missing_rows) =
@@ -41,6 +43,7 @@ fn bind_with(
         names,
         is_own,
         missing_rows,
+        live_readers: Cell::new(live_readers),
         ..Binder::new(view, settings, &parameters, statement.source())
     };
     let bound = match &statement.syntax {
@@ -56,8 +59,13 @@ fn bind_with(
         Syntax::TwoPhase(statement) => BoundStatement::TwoPhase(statement.clone()),
         Syntax::Statement(tree) => binder.statement(tree)?,
     };
+    let readers = binder.live_readers.get();
     if binder.missing_rows.get() == MissingRows::Wanted {
-        return bind_with(statement, view, settings, declared, MissingRows::Marked);
+        return bind_with(statement, view, settings, declared, MissingRows::Marked, readers);
+    }
+    // What was bound before a call of `set_config` may run after it.
+    if readers > live_readers {
+        return bind_with(statement, view, settings, declared, binder.missing_rows.get(), readers);
     }
     Ok(Bound {
         statement: bound,
