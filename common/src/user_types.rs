@@ -368,6 +368,14 @@ impl UserTypes {
         self.found(search_path, name).map(|ty| (ty, false)).or_else(array)
     }
 
+    /// The type that an unqualified name means, unless a built-in type hides it.
+    pub fn visible(&self, search_path: &[String], name: &str) -> Option<&Arc<UserType>> {
+        let is_hidden = crate::types::SCALARS
+            .iter()
+            .any(|row| row.3 == name && Extension::of_type(row.0).is_none());
+        self.found(search_path, name).filter(|_| !is_hidden)
+    }
+
     /// A type by oid.
     pub fn by_oid(&self, oid: Oid) -> Option<&Arc<UserType>> {
         self.types

@@ -150,17 +150,19 @@ impl TableBuilder<'_> {
 
     fn referenced_table(&self, own: &Table, name: &ObjectName) -> Result<Arc<Table>, Report> {
         let (schema, bare) = split_name(name)?;
-        let path: Vec<String> =
-            schema.map_or_else(|| self.settings.search_path.to_vec(), |schema| vec![schema]);
+        let path: Vec<&str> = match &schema {
+            Some(schema) => vec![self.settings.schema_meant(schema)],
+            None => self.settings.relation_schemas().collect(),
+        };
         let own_schema = self.state.schema(own.schema).map(|s| s.name.clone()).unwrap_or_default();
         for schema in path {
             if schema == own_schema && bare == own.name {
                 return Ok(Arc::new(own.clone()));
             }
-            if let Some(table) = self.state.table_named(&schema, &bare) {
+            if let Some(table) = self.state.table_named(schema, &bare) {
                 return Ok(table);
             }
-            if self.state.relation_named(&schema, &bare).is_some() {
+            if self.state.relation_named(schema, &bare).is_some() {
                 return Err(Report::new(
                     SqlState::WRONG_OBJECT_TYPE,
                     format!("referenced relation \"{bare}\" is not a table"),

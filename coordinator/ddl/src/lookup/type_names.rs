@@ -6,6 +6,7 @@ use catalog::objects::Schema;
 use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
 use common::types::SCALARS;
+use common::user_types::extensions::Extension;
 use common::user_types::{UserType, UserTypeKind};
 use schema::names::split_name;
 use sqlparser::ast::ObjectName;
@@ -21,7 +22,7 @@ impl DdlContext {
         let types = self.state.user_types();
         Ok(match schema {
             Some(schema) => types.named(&schema, &name),
-            None => types.found(&self.settings.search_path, &name),
+            None => types.visible(&self.settings.search_path, &name),
         }
         .cloned())
     }
@@ -41,7 +42,11 @@ impl DdlContext {
     pub(crate) fn refuse_taken_type(&self, schema: &Schema, name: &str) -> Result<(), Report> {
         let is_taken = self.state.user_types().named(&schema.name, name).is_some()
             || self.state.relation_named(&schema.name, name).is_some()
-            || SCALARS.iter().any(|row| row.3 == name);
+            || SCALARS
+                .iter()
+                .filter(|row| row.3 == name)
+                .filter_map(|row| Extension::of_type(row.0))
+                .any(|extension| self.settings.types.schema_of(extension) == Some(&schema.name));
         if !is_taken {
             return Ok(());
         }

@@ -172,7 +172,7 @@ fn check_transition(
     }
     if transition.step.is_strict
         && create.initial.is_none()
-        && collected.first().is_none_or(|first| first != state)
+        && collected.first().is_none_or(|first| base_type(first) != base_type(state))
     {
         return Err(wrong(
             "must not omit initial value when transition function is strict and transition type \
@@ -204,6 +204,10 @@ fn called(
 ) -> Result<SupportFunction, Report> {
     if let Some(exact) = exact_function(context, function, types)? {
         return Ok(of_callee(context, function, exact));
+    }
+    let is_polymorphic = types.iter().any(|ty| matches!(ty, RoutineType::Pseudo(_)));
+    if is_polymorphic && let Some(found) = taking_base_types(context, function, types)? {
+        return Ok(of_callee(context, function, found));
     }
     let values: Option<Vec<SqlType>> = types
         .iter()
@@ -253,6 +257,26 @@ fn called(
         is_strict: functions::resolve::is_strict(&name),
     };
     Ok(SupportFunction { step, result })
+}
+
+/// The function that takes these types when domains count as their base types. Overload resolution
+/// does the same for types that are not polymorphic.
+fn taking_base_types(
+    context: &DdlContext,
+    function: &ObjectName,
+    types: &[RoutineType],
+) -> Result<Option<Callee>, Report> {
+    let ((schema, name), settings) = (split_name(function)?, &context.settings);
+    let known = settings.routines.named(&settings.search_path, schema.as_deref(), &name);
+    let mut known = known.iter().filter_map(|routine| function_of_oid(context, routine.oid));
+    Ok(known.find(|found| found.types.iter().map(base_type).eq(types.iter().map(base_type))))
+}
+
+fn base_type(ty: &RoutineType) -> RoutineType {
+    match ty {
+        RoutineType::Value(ty) => RoutineType::Value(ty.without_alias().without_typmod()),
+        RoutineType::Pseudo(_) => ty.clone(),
+    }
 }
 
 fn of_callee(context: &DdlContext, function: &ObjectName, callee: Callee) -> SupportFunction {

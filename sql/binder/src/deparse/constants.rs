@@ -139,7 +139,7 @@ impl Writer<'_, '_> {
         };
         let is_found = settings
             .types
-            .found(&settings.search_path, &user.name)
+            .visible(&settings.search_path, &user.name)
             .is_some_and(|found| found.oid == user.oid);
         let brackets = if is_array { "[]" } else { "" };
         match if is_found { None } else { settings.types.name_of(user.oid) } {
