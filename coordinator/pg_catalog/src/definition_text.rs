@@ -357,7 +357,7 @@ pub(super) fn table_check(
 
 /// `RANGE (a, b)`
 pub(super) fn partition_key(system: &SystemContext, table: &Table) -> Option<String> {
-    let key = table.partition_key.as_ref().filter(|key| key.is_declaratively_partitioned)?;
+    let key = table.partition_key.as_ref()?;
     let parts = key.parts(table).into_iter();
     let parts = parts.map(|part| {
         if part.is_expression {

@@ -2,7 +2,7 @@
 //! object identifier types.
 
 use ::functions::resolve::{search_object_named, search_objects};
-use common::collations::{built_in, built_in_named};
+use common::collations::{built_in, built_in_named, unqualified};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -72,12 +72,13 @@ impl SystemContext {
     fn collation_by_name(&self, text: &str) -> Result<Option<Oid>, Report> {
         let types = self.catalog.user_types();
         let found = match names::split(text)?.as_slice() {
-            [name] => built_in_named(name).or_else(|| {
+            [name] => unqualified(
+                name,
                 self.settings
                     .search_path
                     .iter()
-                    .find_map(|schema| types.collation(self.settings.schema_meant(schema), name))
-            }),
+                    .find_map(|schema| types.collation(self.settings.schema_meant(schema), name)),
+            ),
             [schema, name] if schema == "pg_catalog" => built_in_named(name),
             [schema, name] => types.collation(self.settings.schema_meant(schema), name),
             _ => None,

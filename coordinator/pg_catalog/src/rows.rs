@@ -36,12 +36,19 @@ pub(super) struct Reading<'a> {
     pub(super) system: &'a SystemContext,
     /// Only rows about these relations are wanted.
     pub(super) only: Option<&'a [Oid]>,
+    /// The tables that await their first partition, in order.
+    pub(super) awaiting: &'a [Oid],
 }
 
 impl<'a> Reading<'a> {
     /// One of all rows.
     pub(super) fn new(catalog: &'a Arc<CatalogState>, system: &'a SystemContext) -> Self {
-        Self { catalog, system, only: None }
+        Self { catalog, system, only: None, awaiting: &[] }
+    }
+
+    /// Whether a table is shown as a partitioned one.
+    fn is_partitioned(&self, table: &Table) -> bool {
+        table.is_declaratively_partitioned() || self.awaiting.binary_search(&table.oid).is_ok()
     }
 
     /// The relations that are wanted.

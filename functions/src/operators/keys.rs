@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use common::collations::{Collation, CollationDefinition, folded};
+use common::collations::{Collation, CollationDefinition, folded, has_texts, in_effect};
 use common::columns::{cell, interval_of};
 use common::datum::Datum;
 use common::numeric::Numeric;
@@ -94,7 +94,9 @@ fn is_unordered(scalar: Scalar) -> bool {
 
 /// The key of an expression whose type is decided; `None` for types without an order.
 pub(crate) fn order_key(expr: TypedExpr) -> Option<TypedExpr> {
-    if let Some(rules) = expr.collation.rules().filter(|_| collation::is_collatable(expr.ty)) {
+    if let Some(rules) =
+        expr.collation.rules().filter(|_| has_texts(expr.ty) && !is_unordered(expr.ty.scalar))
+    {
         return Some(collated_key(expr, rules));
     }
     Some(match expr.ty.scalar {
@@ -132,7 +134,7 @@ pub(crate) fn order_key(expr: TypedExpr) -> Option<TypedExpr> {
 
 /// The key of texts in the order of a locale.
 pub(crate) fn collated_key(expr: TypedExpr, rules: &CollationDefinition) -> TypedExpr {
-    if expr.ty.is_array {
+    if expr.ty.is_array || !collation::is_collatable(expr.ty) {
         let key = FAMILY.call_collated(
             VALUE_KEY,
             expr.collation,
@@ -283,7 +285,10 @@ pub(crate) fn write_key_by(
             out.extend_from_slice(&form[..Numeric::sortable_prefix_len(&form)]);
         }
         Datum::Text(v) if ty.scalar == Scalar::Jsonb => {
-            json_key::encode(v, out).ok_or_else(|| ValueError::syntax("jsonb", v.as_str()))?
+            let collated: json_key::WriteString<'_> =
+                &|text, out| write_text(text, collation, out).ok();
+            json_key::encode_by(v, collation.map(|_| collated), out)
+                .ok_or_else(|| ValueError::syntax("jsonb", v.as_str()))?
         }
         Datum::Text(v) if ty.scalar == Scalar::Char => {
             out.push(types::value::text_input::byte_of_char(v))
@@ -303,9 +308,9 @@ pub(crate) fn write_key_by(
                 .ok_or_else(|| ValueError::new(SqlState::DATA_CORRUPTED, "a range is malformed"))?;
         }
         Datum::Bytea(v) if ty.scalar.is_row() => {
-            for (ty, value, collation) in types::value::record_text::collated_columns(v, ty)? {
+            for (ty, value, own) in types::value::record_text::collated_columns(v, ty)? {
                 out.push(if value.is_null() { 2 } else { 1 });
-                write_key_by(&value, ty, collation, out)?;
+                write_key_by(&value, ty, in_effect(own, ty, collation), out)?;
             }
             out.push(0);
         }

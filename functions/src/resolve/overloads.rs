@@ -385,18 +385,19 @@ pub(crate) fn apply(
     let definition = candidate.definition;
     let (mut cast, result) = cast_arguments(cx, candidate, args)?;
     let collation = collation::of_call(&definition.name, &cast)?;
-    if let Some(call) = collation::in_language(&definition.name, collation, &cast) {
+    let used = collation.for_call(&definition.name, &cast, cx.settings);
+    if let Some(call) = collation::in_language(&definition.name, used, &cast) {
         return Ok(call.collated(collation));
     }
     if let Body::Build(rule) = definition.body {
-        cast.iter_mut().for_each(|arg| arg.collation = collation);
+        cast.iter_mut().for_each(|arg| arg.collation = used);
         return Ok(rule(&Build { resolver: cx, name, result }, cast)?.collated(collation));
     }
     text_search::objects::add_definitions(cx.settings, definition, &mut cast);
     let types = cast.iter().map(|a| a.ty.without_typmod()).collect();
     let function = VectorisedFunction::new(definition, types, result);
-    let function = if candidate.spreads { function.spreading() } else { function }
-        .collated(collation.collation());
+    let function =
+        if candidate.spreads { function.spreading() } else { function }.collated(used.collation());
     Ok(TypedExpr::new(function.of(cast.into_iter().map(|a| a.expr).collect()), result)
         .collated(collation))
 }

@@ -1,14 +1,13 @@
 //! The options of CREATE and ALTER DATABASE.
 
 use catalog::objects::databases::{Database, TEMPLATE0};
-use common::error::Report;
+use common::collations::is_system_locale;
+use common::error::{Report, SqlError};
 use common::ids::{FIRST_USER_OID, Oid};
 use common::sqlstate::SqlState;
 use syntax::statement::database::{DatabaseOption, OptionValue};
 use types::text::character_sets;
-
-/// The locales that there are: all order by code points.
-const LOCALES: &[&str] = &["C", "POSIX", "C.utf8", "C.UTF-8"];
+use types::text::collation::Rules;
 
 /// Encodings above this number are for clients alone.
 const SERVER_ENCODING_MAX: i32 = 34;
@@ -21,6 +20,9 @@ pub(crate) struct DatabaseOptions {
     pub(crate) encoding: Option<i32>,
     pub(crate) collate: Option<String>,
     pub(crate) ctype: Option<String>,
+    /// Whether the locale provider is ICU.
+    is_icu: Option<bool>,
+    icu_locale: Option<String>,
     pub(crate) tablespace: Option<String>,
     pub(crate) is_template: Option<bool>,
     pub(crate) allows_connections: Option<bool>,
@@ -87,18 +89,15 @@ impl DatabaseOptions {
                         .with_hint("Valid strategies are \"wal_log\" and \"file_copy\"."));
                 }
             },
-            "locale_provider" => match text(option).as_deref() {
-                None | Some("libc") => {}
-                Some("icu") => return Err(Report::unsupported("a database with a locale of ICU")),
+            "locale_provider" => match text(option).map(|name| name.to_lowercase()).as_deref() {
+                None => {}
+                Some(known @ ("libc" | "icu")) => self.is_icu = Some(known == "icu"),
                 Some(other) => {
                     let message = format!("unrecognized locale provider: {other}");
                     return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
                 }
             },
-            "icu_locale" => {
-                let message = "ICU locale cannot be specified unless locale provider is ICU";
-                return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-            }
+            "icu_locale" => self.icu_locale = text(option),
             "locale" | "collation_version" => {}
             "location" => {
                 let report = Report::new(SqlState::WARNING, "LOCATION is not supported anymore");
@@ -112,6 +111,22 @@ impl DatabaseOptions {
         Ok(())
     }
 
+    /// The ICU locale of a new database, if that is its provider.
+    fn icu_locale(&self, template: &Database) -> Result<Option<String>, Report> {
+        if self.is_icu.unwrap_or(template.icu_locale.is_some()) {
+            let locale = self.icu_locale.as_ref().or(template.icu_locale.as_ref());
+            let locale =
+                locale.ok_or_else(|| invalid("ICU locale must be specified".to_owned()))?;
+            Rules::of(locale).map_err(|e| e.report())?;
+            return Ok(Some(locale.clone()));
+        }
+        if self.icu_locale.is_some() {
+            let message = "ICU locale cannot be specified unless locale provider is ICU";
+            return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
+        Ok(None)
+    }
+
     /// Gives a new database what the options say of its texts, if its template allows that.
     pub(crate) fn localise(
         &self,
@@ -119,7 +134,7 @@ impl DatabaseOptions {
         template: &Database,
     ) -> Result<(), Report> {
         for locale in [&self.collate, &self.ctype].into_iter().flatten() {
-            if !LOCALES.contains(&locale.as_str()) {
+            if !is_system_locale(locale) {
                 return Err(Report::new(
                     SqlState::WRONG_OBJECT_TYPE,
                     format!("invalid locale name: \"{locale}\""),
@@ -128,6 +143,7 @@ impl DatabaseOptions {
         }
         database.collate = self.collate.clone().unwrap_or_else(|| template.collate.clone());
         database.ctype = self.ctype.clone().unwrap_or_else(|| template.ctype.clone());
+        database.icu_locale = self.icu_locale(template)?;
         let encoding = self.encoding.unwrap_or(character_sets::UTF8);
         let name = character_sets::name(encoding);
         // SQL_ASCII and the locale C go with everything.
@@ -163,6 +179,12 @@ impl DatabaseOptions {
             if database.ctype != template.ctype {
                 return Err(differ("LC_CTYPE", "LC_CTYPE", &database.ctype, &template.ctype));
             }
+            match (&database.icu_locale, &template.icu_locale) {
+                (new, old) if new == old => {}
+                (Some(new), Some(old)) => return Err(differ("ICU locale", "ICU locale", new, old)),
+                (Some(_), None) => return Err(other_provider("icu", "libc")),
+                (None, _) => return Err(other_provider("libc", "icu")),
+            }
         }
         if encoding == character_sets::UTF8 {
             Ok(())
@@ -170,6 +192,16 @@ impl DatabaseOptions {
             Err(Report::unsupported(format!("a database in the encoding {name}")))
         }
     }
+}
+
+fn other_provider(new: &str, old: &str) -> Report {
+    invalid(format!(
+        "new locale provider ({new}) does not match locale provider of the template database \
+         ({old})"
+    ))
+    .with_hint(
+        "Use the same locale provider as in the template database, or use template0 as template.",
+    )
 }
 
 /// 42704, or 22023 for the one that is not for databases.

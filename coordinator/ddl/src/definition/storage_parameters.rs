@@ -62,7 +62,7 @@ pub(crate) fn clause(
 
 /// Storage parameters of tables that PostgreSQL knows and that have no effect here.
 fn is_ignored(name: &str) -> bool {
-    matches!(name, "fillfactor" | "parallel_workers" | "user_catalog_table")
+    ignored_options::is_of_tables(name)
         || name.starts_with("autovacuum")
         || name.starts_with("toast")
 }

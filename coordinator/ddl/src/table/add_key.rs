@@ -21,7 +21,9 @@ use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_nex
 use crate::definition::draft::UniqueDraft;
 use crate::definition::partition_key::refuse_new_key;
 use crate::definition::storage_parameters::{index_partitions_max, index_placement};
-use crate::definition::table_builder::{NewTable, TableBuilder, attnums, key_schema, sorted};
+use crate::definition::table_builder::{
+    NewTable, TableBuilder, attnums, compare_bytes, key_schema, sorted,
+};
 use crate::index::build::{build, refuse_duplicates};
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::generated_name;
@@ -60,7 +62,7 @@ async fn add_primary_key(
     let is_whole_key =
         sorted(&keyed_by(table, &wanted)?.partitioning.key_columns) == sorted(&wanted);
     // Rows cannot be stored by a key that may occur twice for a while.
-    let replaces_row_id = draft.timing.is_none();
+    let replaces_row_id = draft.timing.is_none() && compare_bytes(&table.columns, &wanted);
     if replaces_row_id && is_whole_key {
         refuse_parameters(table, &draft)?;
         let oid = Ids::take(session, 1).await?.oid()?;

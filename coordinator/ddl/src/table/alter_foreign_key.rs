@@ -17,6 +17,7 @@ use executor::locks::lock_table::lock_table;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use rpc::worker_api::LockMode;
+use schema::names::collate_clause;
 use sqlparser::ast::ConstraintCharacteristics;
 use types::text::quoting::quote_ident;
 
@@ -266,7 +267,17 @@ pub(super) async fn check_rows(
     };
     let (referencing, referenced) =
         (columns(child, &key.columns), columns(parent, &key.referenced_columns));
-    let pairs = referencing.iter().zip(&referenced).map(|(a, b)| format!("fk.{a} = pk.{b}"));
+    let state = session.state();
+    let collations: Vec<String> = key
+        .referenced_columns
+        .iter()
+        .map(|attnum| collate_clause(&state, parent.column(*attnum).and_then(|c| c.collation)))
+        .collect();
+    let pairs = referencing
+        .iter()
+        .zip(&referenced)
+        .zip(&collations)
+        .map(|((a, b), collate)| format!("fk.{a} = pk.{b}{collate}"));
     let not_null = referencing.iter().map(|a| format!("fk.{a} IS NOT NULL"));
     let text = format!(
         "SELECT {} FROM {child_source} fk LEFT JOIN {parent_source} pk ON {} WHERE pk.{} IS NULL \

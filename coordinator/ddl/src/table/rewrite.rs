@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::{
-    Column, Enforcement, Index, IndexScope, IndexState, Partition, PartitionMap, Table,
+    Enforcement, Index, IndexScope, IndexState, Partition, PartitionMap, Table,
 };
 use catalog::placement;
 use catalog::state::CatalogState;
@@ -24,6 +24,7 @@ use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::session::definer::{AsOwner, prepare_as_server};
+use functions::context::SessionSettings;
 use partition::key::{KeyColumn, KeySchema};
 use types::format_settings::FormatSettings;
 use types::text::quoting::quote_ident;
@@ -32,7 +33,7 @@ use types::value::{text_input, text_output};
 use crate::change::ids::Ids;
 use crate::change::proposal::propose_now;
 use crate::change::table_locks::locked;
-use crate::definition::table_builder::{key_column, ordered};
+use crate::definition::index_builder::{assign_classes, key_columns};
 use crate::expression::index_expression::bound_again;
 
 /// What becomes of a table.
@@ -133,10 +134,7 @@ pub(super) async fn hidden(
     };
     let mut indexes = Vec::with_capacity(kept.len());
     for (at, index) in kept.into_iter().enumerate() {
-        let mut new = retyped(
-            &bound_again(&index, &table.columns, &session.expression_settings())?,
-            &table.columns,
-        )?;
+        let mut new = retyped(state, &session.expression_settings(), &index, &table)?;
         new.oid = ids.oid()?;
         new.storage = ids.relation()?;
         new.table = oid;
@@ -195,34 +193,23 @@ fn recut(map: &PartitionMap, old: &KeySchema, new: &KeySchema) -> PartitionMap {
     PartitionMap::new(map.relation, partitions)
 }
 
-/// The index over columns of these types.
-fn retyped(index: &Index, columns: &[Column]) -> Result<Index, Report> {
-    if !index.has_entries() {
-        return Ok(index.clone());
+/// The index over the types and collations that the table's columns have now.
+fn retyped(
+    state: &CatalogState,
+    settings: &SessionSettings,
+    index: &Index,
+    table: &Table,
+) -> Result<Index, Report> {
+    let mut new = bound_again(index, &table.columns, settings)?;
+    if !new.has_entries() {
+        return Ok(new);
     }
-    let with_order = |old: &KeySchema| -> Result<_, Report> {
-        let key = index.columns.iter().map(|column| {
-            let plain = match &column.expression {
-                Some(expression) => ordered(expression.ty)?,
-                None => key_column(columns, column.attnum)?,
-            };
-            Ok(KeyColumn {
-                descending: column.descending,
-                nulls_first: column.nulls_first,
-                ..plain
-            })
-        });
-        Ok(KeySchema {
-            columns: key.collect::<Result<_, Report>>()?,
-            hash_columns: old.hash_columns,
-            hash_buckets: old.hash_buckets,
-            salts: Vec::new(),
-        })
-    };
-    let mut new = index.clone();
-    new.key = with_order(&index.key)?;
+    if !new.is_ordered {
+        assign_classes(state, settings, table, &mut new.columns, new.unique)?;
+    }
+    new.key.columns = key_columns(table, &new.columns)?;
     if let IndexScope::Global { partitioning, .. } = &mut new.scope {
-        partitioning.key = with_order(&partitioning.key)?;
+        partitioning.key.columns.clone_from(&new.key.columns);
     }
     Ok(new)
 }

@@ -7,7 +7,7 @@ use catalog::objects::routines::{
     ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility,
 };
 use catalog::state::changes::Change;
-use common::collations::Collation;
+use common::collations::{Collation, in_effect};
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::ranges::{RangeDefinition, RangeName, RangeType};
@@ -180,7 +180,7 @@ fn subtype(
         );
         call.map_err(|error| Report { position: None, hint: None, ..error.report() })?;
     }
-    Ok((subtype, collation))
+    Ok((subtype, in_effect(collation, subtype, context.settings.types.default_collation)))
 }
 
 /// A subtype must be a concrete type with an ordering.

@@ -21,7 +21,8 @@ pub(crate) fn pg_attribute(reading: &Reading<'_>) -> Vec<Row> {
             .privileges(Oid(*relation))
             .and_then(|privileges| privileges.columns.get(attnum));
         if let Some(acl) = acl {
-            row.push(shown_acl(reading.catalog, acl));
+            row.resize(row.len().max(23), Datum::Null);
+            row[22] = shown_acl(reading.catalog, acl);
         }
     }
     rows
@@ -99,6 +100,25 @@ fn table_attributes(table: &Table, rows: &mut Vec<Row>) {
         row[20] = Datum::Int4(i32::from(inheritance.parents));
         if let Some(collation) = column.collation {
             row[21] = oid(collation.definition().oid);
+        }
+        if let Some(hints) = table
+            .hints
+            .columns
+            .iter()
+            .find(|hints| hints.attnum == column.attnum && !column.dropped)
+        {
+            let code = |code: Option<char>| code.map(|code| text(code.to_string()));
+            let given = [
+                (3, hints.statistics.map(Datum::Int4)),
+                (11, code(hints.storage)),
+                (12, code(hints.compression)),
+            ];
+            for (at, value) in given {
+                if let Some(value) = value {
+                    row[at] = value;
+                }
+            }
+            row.extend([Datum::Null, super::relations::options(&hints.options)]);
         }
         rows.push(row);
     }

@@ -25,7 +25,7 @@ pub(crate) fn pg_database(reading: &Reading<'_>) -> Vec<Row> {
             text(&database.name),
             oid(reading.catalog.owner(database.oid)),
             Datum::Int4(UTF8),
-            text("c"),
+            text(if database.icu_locale.is_some() { "i" } else { "c" }),
             Datum::Bool(database.is_template),
             Datum::Bool(database.allows_connections),
             Datum::Int4(database.connection_limit),
@@ -35,7 +35,7 @@ pub(crate) fn pg_database(reading: &Reading<'_>) -> Vec<Row> {
             oid(PG_DEFAULT),
             text(&database.collate),
             text(&database.ctype),
-            NULL, // daticulocale
+            database.icu_locale.as_ref().map_or(NULL, text),
             NULL, // datcollversion
             if is_first_template && reading.catalog.said_acl(database.oid).is_none() {
                 Datum::Array(TEMPLATE_PRIVILEGES.into_iter().map(text).collect())

@@ -3,12 +3,14 @@
 use catalog::objects::Table;
 use catalog::objects::declarative_partitions::{PartitionBound, PartitionStrategy};
 use catalog::objects::privileges::ObjectClass;
+use catalog::objects::storage_hints::ReplicaIdentity;
 use common::composites::row_type_oids;
 use common::datum::Datum;
 use common::ids::Oid;
 use common::user_types::extensions::Extension;
 use schema::built_in::definitions::{self, PG_CATALOG};
 use schema::built_in::objects::{self, Listed, ListedIndex};
+use schema::storage_parameters::PARTITION_BY;
 use schema::storage_parameters::colocation::ColocationGroups;
 use schema::storage_parameters::shown;
 use schema::{partition_routing, privileges};
@@ -89,24 +91,51 @@ struct Class {
     options: Datum,
 }
 
+fn table_class(reading: &Reading<'_>, groups: &ColocationGroups, table: &Table) -> Class {
+    let is_partitioned = reading.is_partitioned(table);
+    let mut parameters = shown::of_table(reading.catalog, groups, table);
+    parameters.retain(|(name, _)| !is_partitioned || name != PARTITION_BY);
+    Class {
+        access_method: if is_partitioned { NONE } else { oid(HEAP) },
+        filenode: Datum::Oid(table.storage.0),
+        has_index: !table.indexes.is_empty() || !table.uniques.is_empty(),
+        kind: if table.materialized.is_some() {
+            "m"
+        } else if is_partitioned {
+            "p"
+        } else {
+            "r"
+        },
+        columns: listed_columns(table).len(),
+        checks: table.checks.len(),
+        replica_identity: match table.hints.replica_identity {
+            ReplicaIdentity::Default => "d",
+            ReplicaIdentity::Nothing => "n",
+            ReplicaIdentity::Full => "f",
+            ReplicaIdentity::Index(_) => "i",
+        },
+        options: options(&parameters),
+    }
+}
+
+fn persistence(reading: &Reading<'_>, listed: &Listed<'_>) -> &'static str {
+    match listed {
+        _ if reading
+            .catalog
+            .schema(listed.schema())
+            .is_some_and(|schema| schema.owner.is_some()) =>
+        {
+            "t"
+        }
+        Listed::Table(table) if table.hints.is_unlogged => "u",
+        Listed::Index(index) if index.table.hints.is_unlogged => "u",
+        _ => "p",
+    }
+}
+
 fn class_of(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'_>) -> Class {
     match listed {
-        Listed::Table(table) => Class {
-            access_method: if table.is_declaratively_partitioned() { NONE } else { oid(HEAP) },
-            filenode: Datum::Oid(table.storage.0),
-            has_index: !table.indexes.is_empty() || !table.uniques.is_empty(),
-            kind: if table.materialized.is_some() {
-                "m"
-            } else if table.is_declaratively_partitioned() {
-                "p"
-            } else {
-                "r"
-            },
-            columns: listed_columns(table).len(),
-            checks: table.checks.len(),
-            replica_identity: "d",
-            options: options(&shown::of_table(reading.catalog, groups, table)),
-        },
+        Listed::Table(table) => table_class(reading, groups, table),
         Listed::Index(index) => Class {
             access_method: oid(access_method(index.method())),
             filenode: index.storage.map_or(NONE, |s| Datum::Oid(s.0)),
@@ -177,8 +206,6 @@ fn class_row(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'
     let row_security = reading.catalog.row_security(listed.oid());
     let is_populated = !matches!(listed, Listed::Table(table)
         if table.materialized.as_ref().is_some_and(|m| !m.is_populated));
-    let is_temporary =
-        reading.catalog.schema(listed.schema()).is_some_and(|schema| schema.owner.is_some());
     vec![
         oid(listed.oid()),
         text(listed.name()),
@@ -202,7 +229,7 @@ fn class_row(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'
         NONE,                // reltoastrelid
         Datum::Bool(class.has_index),
         FALSE, // relisshared
-        text(if is_temporary { "t" } else { "p" }),
+        text(persistence(reading, listed)),
         text(class.kind),
         count(class.columns),
         count(class.checks),
@@ -257,7 +284,7 @@ fn partition_bound(reading: &Reading<'_>, table: &Table) -> Datum {
 }
 
 pub(crate) fn pg_partitioned_table(reading: &Reading<'_>) -> Vec<Row> {
-    let partitioned = reading.catalog.tables().filter(|table| table.is_declaratively_partitioned());
+    let partitioned = reading.catalog.tables().filter(|table| reading.is_partitioned(table));
     let row = |table: &std::sync::Arc<Table>| {
         let key = table.partition_key.as_ref()?;
         let default = reading
@@ -282,7 +309,7 @@ pub(crate) fn pg_partitioned_table(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 /// `{name=value, …}`; NULL for none.
-fn options(options: &[(String, String)]) -> Datum {
+pub(super) fn options(options: &[(String, String)]) -> Datum {
     if options.is_empty() {
         return NULL;
     }

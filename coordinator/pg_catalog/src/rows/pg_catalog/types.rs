@@ -365,12 +365,15 @@ pub(crate) fn pg_collation(reading: &Reading<'_>) -> Vec<Row> {
     let row = |collation: &CollationDefinition| {
         let name = collation.name.as_str();
         let (provider, system, icu) = match (&collation.locale, name) {
+            _ if let Some(locale) = &collation.system_locale => ("c", text(locale), NULL),
             (Some(locale), _) => ("i", NULL, text(locale)),
             (None, "default") => ("d", NULL, NULL),
             (None, "POSIX" | "C.utf8") => ("c", text(name), NULL),
+            (None, _) if !collation.is_ascii => ("c", text("C.utf8"), NULL),
             (None, _) => ("c", text("C"), NULL),
         };
-        let encoding = if matches!(name, "ucs_basic" | "C.utf8") { UTF8 } else { -1 };
+        let is_utf8 = matches!(name, "ucs_basic" | "C.utf8") || collation.system_locale.is_some();
+        let encoding = if is_utf8 { UTF8 } else { -1 };
         let schema = oid(collation.schema);
         let deterministic = Datum::Bool(collation.is_deterministic);
         let names = [
