@@ -189,6 +189,10 @@ impl ReplicatedLog for TermLog {
         self.leadership.confirm().await.map_err(|_| WorkerError::Deposed(self.group))
     }
 
+    fn round_trip(&self) -> Duration {
+        self.leadership.round_trip()
+    }
+
     fn frame_bytes_max(&self) -> usize {
         replication::leadership::FRAME_BYTES_MAX
     }

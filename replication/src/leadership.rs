@@ -178,6 +178,11 @@ impl Leadership {
         self.term.has_lease() && !self.term.ended.is_cancelled()
     }
 
+    /// The round trip to the most distant member that answers.
+    pub fn round_trip(&self) -> Duration {
+        self.term.contacts.borrow().worst_latency().round_trip
+    }
+
     /// Ends the term.
     pub fn end(&self) {
         self.term.ended.cancel();

@@ -309,6 +309,11 @@ impl Pipeline {
         }
     }
 
+    /// See [`ReplicatedLog::round_trip`].
+    pub(crate) fn round_trip(&self) -> std::time::Duration {
+        self.log.as_ref().map(|log| log.round_trip()).unwrap_or_default()
+    }
+
     /// Takes a decision that is not in the log, to write it before any later commit.
     pub(crate) fn defer(&self, decision: Frame) {
         self.appender.defer(decision);

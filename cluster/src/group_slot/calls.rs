@@ -255,6 +255,10 @@ impl ReplicatedLog for ReadOnly {
         Ok(())
     }
 
+    fn round_trip(&self) -> Duration {
+        Duration::ZERO
+    }
+
     fn frame_bytes_max(&self) -> usize {
         0
     }

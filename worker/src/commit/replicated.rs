@@ -7,6 +7,8 @@
 //! A decision does not wait for the log. It is [deferred](super::appender), and travels with the
 //! next proposal.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use storage::Frame;
 
@@ -25,4 +27,7 @@ pub trait ReplicatedLog: Send + Sync {
 
     /// The largest frame, in bytes.
     fn frame_bytes_max(&self) -> usize;
+
+    /// The measured round trip to the most distant replica.
+    fn round_trip(&self) -> Duration;
 }

@@ -28,8 +28,9 @@ const ANSWER_WAIT: Duration = Duration::from_secs(1);
 /// A transaction that others have waited for, and that has been silent, for this long is asked
 /// about.
 const BLOCKING_SILENCE: Duration = Duration::from_millis(200);
-/// How long its coordinator may take to claim it.
+/// How long its coordinator may take to claim it, beside the round trips of a new connection.
 const CLAIM_WAIT: Duration = Duration::from_millis(400);
+const CLAIM_ROUND_TRIPS: u32 = 4;
 
 impl Core {
     /// Ends the transactions that keep others waiting, and whose sessions no coordinator claims.
@@ -96,7 +97,8 @@ impl Core {
             return HashSet::new();
         }
         let answers: FuturesUnordered<_> = clients.iter().map(|client| client.sessions()).collect();
-        let mut answers = std::pin::pin!(answers.take_until(tokio::time::sleep(CLAIM_WAIT)));
+        let wait = CLAIM_WAIT + CLAIM_ROUND_TRIPS * self.pipeline.round_trip();
+        let mut answers = std::pin::pin!(answers.take_until(tokio::time::sleep(wait)));
         while !sessions.is_empty()
             && let Some(answer) = answers.next().await
         {
