@@ -128,6 +128,23 @@ impl SimulatedDisk {
         Self { life, ..self.clone() }
     }
 
+    /// Flips a bit in some pages of one of the files that are meant.
+    pub(crate) fn damage(&self, is_meant: impl Fn(&Path) -> bool) {
+        let state = self.state.lock();
+        let files: Vec<_> = state.names.iter().filter(|(path, _)| is_meant(path)).collect();
+        if files.is_empty() {
+            return;
+        }
+        let file = &mut *self.random.pick(&files).1.lock();
+        let permille = *self.random.pick(&[50, 200, 1_000]);
+        for at in (0..file.data.len().min(file.durable.len())).step_by(4_096) {
+            if self.random.permille(permille) {
+                file.data[at] ^= 1;
+                file.durable[at] ^= 1;
+            }
+        }
+    }
+
     fn lose_unsynced(&self, file: &mut Contents) {
         if file.unsynced.is_empty() {
             return;

@@ -468,7 +468,8 @@ impl Simulation for Hooks {
     }
 
     fn blocking_time(&self) -> Duration {
-        self.0.random.millis(self.0.random.fault_rates().disk_ms_max)
+        let rates = self.0.random.fault_rates();
+        Duration::from_millis(rates.sync_ms) + self.0.random.millis(rates.disk_ms_max)
     }
 
     fn preempted(&self) {

@@ -12,6 +12,9 @@ use rand::{Rng, SeedableRng};
 /// disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct FaultRates {
+    /// Added to the time of every message, and of all work on a disk.
+    pub(crate) distance_ms: u64,
+    pub(crate) sync_ms: u64,
     pub(crate) delay_ms_max: u64,
     /// Messages that take up to `slow_ms_max`.
     pub(crate) slow_permille: u32,
@@ -52,6 +55,19 @@ pub(crate) enum FaultProfile {
     Failovers,
     /// All kinds, and partitions move in every seed.
     Moves,
+    /// As `failovers`, with round trips of up to 300 ms.
+    SlowNetwork,
+    /// As `failovers`, with syncs of up to 1 s, and in some seeds a slow network too.
+    SlowDisks,
+    /// As `failovers`, and the files of one node's copies are damaged.
+    Damage,
+}
+
+impl FaultProfile {
+    /// Whether nodes fail one after another, and the membership and the schema stay.
+    pub(crate) fn is_of_failovers(self) -> bool {
+        matches!(self, Self::Failovers | Self::SlowNetwork | Self::SlowDisks | Self::Damage)
+    }
 }
 
 /// The generator, and the fault rates. Clones share it.
@@ -89,12 +105,21 @@ impl RandomSource {
     /// Chooses the fault rates: every seed has some faults, and many seeds have few.
     pub(crate) fn choose_fault_rates(&self, fault_profile: FaultProfile) -> FaultRates {
         let any = self.choose_any();
+        let good = FaultRates {
+            delay_ms_max: any.delay_ms_max.min(3),
+            disk_ms_max: any.disk_ms_max.min(2),
+            ..FaultRates::default()
+        };
         match fault_profile {
             FaultProfile::Any | FaultProfile::Moves => any,
-            FaultProfile::Failovers => FaultRates {
-                delay_ms_max: any.delay_ms_max.min(3),
-                disk_ms_max: any.disk_ms_max.min(2),
-                ..FaultRates::default()
+            FaultProfile::Failovers | FaultProfile::Damage => good,
+            FaultProfile::SlowNetwork => {
+                FaultRates { distance_ms: *self.pick(&[20, 42, 100, 150]), ..good }
+            }
+            FaultProfile::SlowDisks => FaultRates {
+                sync_ms: *self.pick(&[120, 400, 1_000]),
+                distance_ms: *self.pick(&[0, 0, 150]),
+                ..good
             },
             FaultProfile::Restarts => FaultRates {
                 crash_per_million: 4_000,
@@ -126,6 +151,8 @@ impl RandomSource {
         let one_of = |list: &[u64]| list[self.below(list.len() as u64) as usize];
         let small = |list: &[u64]| u32::try_from(one_of(list)).unwrap_or(0);
         FaultRates {
+            distance_ms: 0,
+            sync_ms: 0,
             delay_ms_max: one_of(&[0, 1, 3, 10, 40]),
             slow_permille: small(&[0, 0, 5, 30]),
             slow_prepare_permille: small(&[0, 0, 100]),
@@ -170,7 +197,8 @@ impl RandomSource {
         if self.permille(fault_rates.slow_permille) {
             self.millis(fault_rates.slow_ms_max + 1)
         } else {
-            self.millis(fault_rates.delay_ms_max + 1)
+            Duration::from_millis(fault_rates.distance_ms)
+                + self.millis(fault_rates.delay_ms_max + 1)
         }
     }
 }

@@ -5,12 +5,14 @@
 //! | --- | --- |
 //! | [`nemesis`] | failures of nodes and links, and changes of the membership |
 //! | [`relations`] | clients with foreign keys, an asynchronous index and DDL |
+//! | [`latency`] | leaders stay, and are replaced in time, on slow networks and disks |
 //! | [`copies`] | at the end, all replicas of a group are the same |
 //!
 //! Heartbeats make idle time expensive, so the end of a seed waits for conditions, and not for a
 //! fixed time.
 
 mod copies;
+mod latency;
 mod nemesis;
 pub(crate) mod relations;
 
@@ -68,6 +70,10 @@ async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<See
         *often /= STEPS_FACTOR;
     }
     network.trace.note("plan", [0; 3], || format!("{plan:?} {fault_rates:?} {:?}", network.bug()));
+    let latency = Duration::from_millis(2 * fault_rates.distance_ms + fault_rates.sync_ms);
+    if !latency.is_zero() {
+        Box::pin(latency::check(cluster, fault_rates)).await?;
+    }
     random.set_fault_rates(fault_rates);
     nodes::drift(cluster);
     let (history, relations) = (Arc::<History>::default(), Arc::new(Relations::new(cluster)));
@@ -80,7 +86,7 @@ async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<See
     let mut clients: Vec<_> = (1..=plan.clients)
         .map(|number| common::tasks::spawn("client", client(number).run()))
         .collect();
-    let has_relations = fault_profile != FaultProfile::Failovers
+    let has_relations = !fault_profile.is_of_failovers()
         && random.permille(if fault_profile == FaultProfile::Moves { 700 } else { 300 });
     if has_relations {
         clients.extend(relations.start());
@@ -88,7 +94,8 @@ async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<See
     let operator = moves::start(cluster, fault_profile);
     let trouble =
         futures::future::join(nemesis::failures(cluster), nemesis::changes(cluster, fault_profile));
-    _ = tokio::time::timeout(TROUBLE + random.millis(TROUBLE_MS_MORE), Box::pin(trouble)).await;
+    let time = TROUBLE + random.millis(TROUBLE_MS_MORE) + 20 * latency;
+    _ = tokio::time::timeout(time, Box::pin(trouble)).await;
     random.set_fault_rates(FaultRates { delay_ms_max: 1, ..FaultRates::default() });
     network.heal();
     network.trace.note("calm", [0; 3], String::new);

@@ -145,6 +145,18 @@ fn replicated_seeds_pass() {
     }
 }
 
+#[test]
+fn leaders_are_kept_and_elected_on_slow_networks_and_disks() {
+    for climate in ["slow-network", "slow-disks"] {
+        passes(&format!("--seeds 12 --cluster replicated --climate {climate}"));
+    }
+}
+
+#[test]
+fn damaged_copies_are_rebuilt_among_failovers() {
+    passes("--seeds 20 --cluster replicated --climate damage");
+}
+
 /// In this seed a prepared transaction stays undecided while a move waits for an index feed.
 #[test]
 fn a_move_that_waits_for_a_feed_does_not_spin() {

@@ -54,6 +54,8 @@ struct Member {
     rpc: String,
     address: Address,
     arguments: Vec<String>,
+    /// A library that replaces functions of the C library.
+    preload: Option<PathBuf>,
     /// `None` while it is meant to be down.
     process: Option<Process>,
     /// Where the output of its last start begins in the log.
@@ -132,6 +134,7 @@ impl Nodes {
             rpc: format!("{}.{}:{RPC_PORT}", self.subnet, at + 1),
             address: Address { port, database: "postgres".to_owned(), executor: None },
             arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
+            preload: None,
             process: None,
             log_start: 0,
             worker: None,
@@ -164,6 +167,7 @@ impl Nodes {
         assert!(process.is_none(), "process {at} is running");
         let mut started = command(&[role.name(), "--rpc", rpc]);
         started.args(arguments);
+        started.envs(self.members[at].preload.iter().map(|library| ("LD_PRELOAD", library)));
         if *role != Role::Coordinator {
             started.arg("--data").arg(data);
         }
@@ -229,6 +233,17 @@ impl Nodes {
         let delay = delay::Delay::before(self.members[at].rpc.clone());
         self.members[at].arguments.extend(["--advertise".to_owned(), delay.address.clone()]);
         delay
+    }
+
+    /// From its next start on, a process calls the functions of this C source instead of the C
+    /// library's.
+    pub fn preload(&mut self, at: usize, source: &str) {
+        let [file, library] = ["c", "so"].map(|kind| self.directory.join(format!("{at}.{kind}")));
+        std::fs::write(&file, source).unwrap();
+        let mut compiler = std::process::Command::new("cc");
+        compiler.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(file);
+        assert!(compiler.status().unwrap().success());
+        self.members[at].preload = Some(library);
     }
 
     /// Where the clients of a process connect.

@@ -86,7 +86,10 @@ pub(super) async fn changes(cluster: &Arc<Cluster>, fault_profile: FaultProfile)
     {
         tokio::time::sleep(random.millis(FAILURE_PAUSE_MS_MAX)).await;
     }
-    if fault_profile == FaultProfile::Failovers || random.permille(400) {
+    if fault_profile == FaultProfile::Damage {
+        return damage(cluster).await;
+    }
+    if fault_profile.is_of_failovers() || random.permille(400) {
         return;
     }
     // A request whose answer was lost may take effect at any later time.
@@ -123,6 +126,25 @@ pub(super) async fn changes(cluster: &Arc<Cluster>, fault_profile: FaultProfile)
             }
             _ => nodes::add(cluster),
         }
+    }
+}
+
+/// Damages the bases and checkpoints of one node's copies, and restarts it; for ever.
+async fn damage(cluster: &Cluster) {
+    let (network, random) = (&cluster.network, &cluster.network.random);
+    let victim = *random.pick(&cluster.addresses());
+    loop {
+        tokio::time::sleep(random.millis(CHANGE_PAUSE_MS_MAX)).await;
+        let is_safe = cluster.nodes.state().is_ok_and(|state| {
+            cluster.nodes.id(victim).is_some_and(|id| can_lose(&state, id, &[]))
+        });
+        let Some(disk) = network.disk(victim).filter(|_| is_safe) else { continue };
+        network.trace.note("damaged", [0; 3], || format!("{victim:?}"));
+        disk.damage(|path| {
+            path.iter().all(|part| part != "journal")
+                && (path.ends_with("CHECKPOINT") || path.iter().any(|part| part == "base"))
+        });
+        network.kill(victim);
     }
 }
 

@@ -4,6 +4,7 @@
 //! generous ones, and repeat what may fail with 40001.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod damage;
 mod failover;
 mod fixtures;
 mod growth;
@@ -18,6 +19,7 @@ mod recipes;
 mod repair;
 mod routing;
 mod sequences;
+mod timing;
 
 use std::time::Duration;
 

@@ -1,0 +1,100 @@
+//! A damaged copy is rebuilt from another one, and is kept for as long as that is not possible.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use tempfile::TempDir;
+use tests::nodes::Nodes;
+use tests::wait;
+
+use super::{SOON, await_rows, cluster, define, directory, extend_items, refusal, run};
+
+/// In some rows of every group, far from the rows of other tables.
+const MARK: &str = "marked-for-damage";
+const SUM: &str = "SELECT count(*), sum(length(note)) FROM notes";
+const EXPECTED: &str = "3000|600000";
+
+/// Three stopped nodes, whose rows are all in the bases.
+fn stopped(directory: &TempDir) -> Nodes {
+    let mut nodes = cluster(directory, 3);
+    let notes = format!(
+        "CREATE TABLE notes (k int, id int, note text, PRIMARY KEY (k, id)) PARTITION BY HASH (k) \
+         WITH (partitions = 3); INSERT INTO notes SELECT k, id, rpad(CASE id WHEN 50 THEN \
+         '{MARK}' ELSE '' END, 200, '.') FROM generate_series(1, 30) k, generate_series(1, 100) id"
+    );
+    define(&nodes, &notes);
+    extend_items(&mut nodes.client(0), 101);
+    (0..3).for_each(|node| nodes.stop(node));
+    nodes
+}
+
+fn entries(directory: PathBuf) -> Vec<PathBuf> {
+    fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect()
+}
+
+/// The directories of a node's copies, the catalog's included.
+fn copies(nodes: &Nodes, node: usize) -> Vec<PathBuf> {
+    let mut copies = entries(nodes.data(node).join("replicas"));
+    copies.extend(Some(nodes.data(node).join("worker")).filter(|founded| founded.exists()));
+    copies
+}
+
+/// Changes a byte of each marked row. Returns the files.
+fn damage_pages(nodes: &Nodes, node: usize) -> Vec<PathBuf> {
+    let mut damaged = Vec::new();
+    for path in copies(nodes, node).into_iter().flat_map(|copy| entries(copy.join("base"))) {
+        let (bytes, file) =
+            (fs::read(&path).unwrap(), fs::File::options().write(true).open(&path).unwrap());
+        for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(MARK.as_bytes())) {
+            file.write_all_at(b"?", at as u64).unwrap();
+            damaged.push(path.clone());
+        }
+    }
+    assert!(!damaged.is_empty());
+    damaged
+}
+
+/// Waits until the files are replaced, and then relies on the copies of the first two nodes.
+fn await_repair(mut nodes: Nodes, damaged: &[PathBuf]) {
+    let is_replaced = || damaged.iter().all(|path| !path.exists()).then_some(());
+    assert!(wait::until(SOON, is_replaced).is_some(), "{damaged:?}");
+    nodes.await_health();
+    nodes.kill(2);
+    await_rows(&mut nodes.client(0), SUM, EXPECTED);
+    extend_items(&mut nodes.client(0), 102);
+    for node in 0..2 {
+        nodes.kill(node);
+        let checked =
+            tests::partita::command(&["check", "--data"]).arg(nodes.data(node)).output().unwrap();
+        assert!(checked.status.success(), "{checked:?}");
+    }
+}
+
+#[test]
+fn damaged_pages_of_leaders_and_followers_are_replaced_from_the_last_intact_copy() {
+    let directory = directory();
+    let mut nodes = stopped(&directory);
+    let damaged = [damage_pages(&nodes, 0), damage_pages(&nodes, 1)].concat();
+    nodes.start_all(&[0, 1]);
+    let mut client = nodes.client(0);
+    await_rows(&mut client, "SELECT count(*) FROM partita.health WHERE kind = 'damaged_copy'", "6");
+    await_rows(&mut client, "SELECT count(*) FROM items", "101");
+    assert_eq!(refusal(&mut client, SUM).code, "XX001");
+    assert_eq!(run(&mut client, "SELECT length(note) FROM notes WHERE k = 1 AND id = 1"), "200");
+    assert!(damaged.iter().all(|path| path.exists()));
+    nodes.start(2);
+    await_repair(nodes, &damaged);
+}
+
+#[test]
+fn copies_that_do_not_open_are_rebuilt_without_a_majority() {
+    let directory = directory();
+    let mut nodes = stopped(&directory);
+    let damaged = [copies(&nodes, 0), copies(&nodes, 1)].concat();
+    for (copy, file) in damaged.iter().zip(["CHECKPOINT", "base/0.redb", "SYNCED"].iter().cycle()) {
+        fs::write(copy.join(file), "damaged").unwrap();
+    }
+    nodes.start_all(&[0, 1, 2]);
+    await_repair(nodes, &damaged);
+}
