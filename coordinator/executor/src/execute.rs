@@ -176,8 +176,8 @@ pub(crate) async fn end_statement(
     session: &mut SessionState,
     written: &[Written],
 ) -> Result<(), Report> {
-    foreign_keys::check::finish_statement(session).await?;
-    triggers::fire_for_statement(session, written, false).await
+    let rounds = foreign_keys::check::finish_statement(session, written).await?;
+    Box::pin(triggers::after_statement(session, rounds)).await
 }
 
 /// Refuses a client's statement whose routes no longer lead to the writes of its transaction.

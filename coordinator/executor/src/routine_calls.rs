@@ -194,6 +194,14 @@ pub async fn answering<T>(
     if !target.calls_routines {
         return step(session.settings.format());
     }
+    with_calls(session, step).await
+}
+
+/// Runs a step that evaluates expressions, and the user-defined functions that these call.
+pub(crate) async fn with_calls<T>(
+    session: &mut SessionState,
+    mut step: impl FnMut(&FormatSettings) -> Result<T, Report>,
+) -> Result<T, Report> {
     let mut answers = Answers::default();
     loop {
         let done = answers.during(|| step(session.settings.format()));
@@ -202,16 +210,4 @@ pub async fn answering<T>(
             Arc::clone(&session.hosts.routines).call(session, &call.0, call.1.clone()).await?;
         answers.add(call, result);
     }
-}
-
-/// Fills in the generated columns of a visible row, and checks it.
-pub(crate) async fn complete_row(
-    session: &mut SessionState,
-    target: &TargetTable,
-    visible: &mut [Datum],
-) -> Result<(), Report> {
-    answering(session, target, |format| {
-        target.generate(visible).and_then(|()| target.check(visible, format))
-    })
-    .await
 }

@@ -5,22 +5,23 @@
 //! steps:
 //!
 //! 1. [`before_statement`];
-//! 2. for each row, before it is checked and written: [`insert_row`], [`update_row`] or
-//!    [`delete_row`], which may change it or leave it out;
-//! 3. what foreign keys demand;
-//! 4. [`after_rows`], for the rows that were written, as the table's [`RowEvent`]s record;
-//! 5. [`fire_for_statement`], for those AFTER the statement.
+//! 2. for each row, before it is checked and written: the triggers of [`before_row`], which may
+//!    change it or leave it out;
+//! 3. what foreign keys demand. Their actions go through the first two steps too, and each level of
+//!    a cascade is a [`Round`];
+//! 4. [`after_statement`]: for each round the triggers AFTER its rows, as the [`RowEvent`]s record
+//!    them, and then those AFTER its statements.
 //!
-//! Rows that foreign keys change or delete fire the triggers AFTER, not those BEFORE.
 //! `session_replication_role` and ENABLE [REPLICA | ALWAYS] decide which triggers fire at all
 //! ([`Trigger::is_active`]).
 
+pub(crate) mod before_row;
 pub mod firing;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use binder::bound::{BoundStatement, ConflictAction};
+use binder::bound::{BoundStatement, ConflictAction, MergeAction};
 use catalog::objects::View;
 use catalog::objects::triggers::Trigger;
 use common::datum::Datum;
@@ -34,6 +35,7 @@ use txn::deferred::{Task, What};
 
 use crate::constraints::unique_keys;
 use crate::session::SessionState;
+use crate::session::statement_state::Assigned;
 use crate::triggers::firing::{Firing, Relation};
 
 /// What happens to rows.
@@ -97,12 +99,88 @@ impl Owner {
 }
 
 /// A relation that is written, and how.
+#[derive(Clone)]
 pub struct Written {
     owner: Owner,
     event: Event,
     /// The statement names it: of tables that inherit from that one, only the triggers FOR EACH ROW
     /// fire.
     is_named: bool,
+}
+
+impl Written {
+    /// Whether it fires the same triggers FOR EACH STATEMENT as another.
+    fn is_like(&self, other: &Self) -> bool {
+        (self.owner.relation().oid, self.event, self.is_named)
+            == (other.owner.relation().oid, other.event, other.is_named)
+    }
+}
+
+/// What a statement has done itself, or through one level of foreign key actions.
+#[derive(Default)]
+pub(crate) struct Round {
+    written: Vec<Written>,
+    assigned: Assigned,
+    /// The rows that AFTER triggers must know of.
+    pub events: Vec<RowEvent>,
+}
+
+impl Round {
+    /// The first one.
+    pub(crate) fn of_statement(session: &SessionState, written: &[Written]) -> Self {
+        let assigned = session.statement.assigned.clone();
+        Self { written: written.to_vec(), assigned, events: Vec::new() }
+    }
+
+    fn has(&self, written: &Written) -> bool {
+        self.written.iter().any(|own| own.is_like(written))
+    }
+}
+
+/// Begins a foreign key action in the last of the rounds. A table's triggers BEFORE the statement
+/// fire only for the first action of a kind.
+pub(crate) async fn before_action(
+    session: &mut SessionState,
+    rounds: &mut [Round],
+    target: &Arc<TargetTable>,
+    event: Event,
+) -> Result<(), Report> {
+    let Some(written) = of_table(target, event).pop() else { return Ok(()) };
+    if !rounds.iter().any(|round| round.has(&written)) {
+        fire_for_statement(session, std::slice::from_ref(&written), true).await?;
+    }
+    if let Some(round) = rounds.last_mut() {
+        let assigned = session.statement.assigned.get(&target.table.oid).into_iter().flatten();
+        round.assigned.entry(target.table.oid).or_default().extend(assigned);
+        if !round.has(&written) {
+            // They fire from the last to the first.
+            round.written.insert(0, written);
+        }
+    }
+    Ok(())
+}
+
+/// Fires all AFTER triggers. Those FOR EACH STATEMENT fire in the last round that has their event.
+pub(crate) async fn after_statement(
+    session: &mut SessionState,
+    rounds: Vec<Round>,
+) -> Result<(), Report> {
+    rounds.iter().try_for_each(|round| keep_changed(session, &round.events))?;
+    let (own, mut rounds) = (session.statement.assigned.clone(), rounds.into_iter());
+    let mut all_assigned = Assigned::new();
+    while let Some(Round { mut written, assigned, events }) = rounds.next() {
+        after_rows(session, events).await?;
+        written.retain(|written| !rounds.as_slice().iter().any(|later| later.has(written)));
+        for (table, columns) in assigned {
+            all_assigned.entry(table).or_default().extend(columns);
+        }
+        session.statement.assigned = all_assigned;
+        fire_for_statement(session, &written, false).await?;
+        // For the rows of an action, UPDATE OF goes by the values.
+        all_assigned = std::mem::take(&mut session.statement.assigned);
+    }
+    session.statement.assigned = own;
+    Ok(())
 }
 
 /// Whether a statement writes a table that has triggers, or whose definition calls user-defined
@@ -140,15 +218,14 @@ fn written(
         }
         BoundStatement::Delete(delete) => add(delete.target, &[(Event::Delete, Vec::new())])?,
         BoundStatement::Merge(merge) => {
-            let target = view.target_table(merge.target, settings)?;
-            if target
-                .is_some_and(|target| target.table.triggers.iter().any(|trigger| !trigger.is_row))
-            {
-                return Err(Report::unsupported(
-                    "MERGE into a table with triggers FOR EACH STATEMENT",
-                ));
-            }
-            add(merge.target, &[(Event::Insert, Vec::new())])?;
+            let events = [
+                (MergeAction::Insert, Event::Insert),
+                (MergeAction::Update, Event::Update),
+                (MergeAction::Delete, Event::Delete),
+            ];
+            let events = events.into_iter().filter(|(action, _)| merge.actions.contains(action));
+            let events: Vec<_> = events.map(|(_, event)| (event, merge.assigned.clone())).collect();
+            add(merge.target, &events)?;
         }
         BoundStatement::Parts(parts) => {
             for part in &parts.parts {
@@ -231,9 +308,14 @@ pub(crate) async fn before_statement(
             session.statement.assigned.entry(target.table.oid).or_default().extend(attnums);
         }
     }
-    let found: Vec<Written> = found.into_iter().map(|(written, _)| written).collect();
-    fire_for_statement(session, &found, true).await?;
-    Ok(found)
+    let mut named: Vec<Written> = Vec::new();
+    for (written, _) in found {
+        if written.is_named && !named.iter().any(|known| known.is_like(&written)) {
+            named.push(written);
+        }
+    }
+    fire_for_statement(session, &named, true).await?;
+    Ok(named)
 }
 
 /// One event of one table, for statements that are not bound: COPY and TRUNCATE.
@@ -271,7 +353,9 @@ pub async fn fire_for_statement(
             .iter()
             .filter(|trigger| !trigger.is_row && trigger.is_before == is_before)
         {
-            if event.fires(trigger, session) && is_assigned(session, trigger, relation.oid, None) {
+            if event.fires(trigger, session)
+                && (*event != Event::Update || is_assigned(session, trigger, relation.oid, None))
+            {
                 let firing = Firing {
                     trigger,
                     relation,
@@ -307,80 +391,6 @@ fn is_assigned(
     }
 }
 
-/// The visible row that is inserted in place of this one; `None`: none.
-pub(crate) async fn insert_row(
-    session: &mut SessionState,
-    target: &TargetTable,
-    new: Vec<Datum>,
-) -> Result<Option<Vec<Datum>>, Report> {
-    if target.table.triggers.is_empty() {
-        return Ok(Some(new));
-    }
-    Box::pin(before_row(session, target, Event::Insert, None, Some(new))).await
-}
-
-/// The visible row that a stored one is changed to; `None`: it stays as it is.
-pub(crate) async fn update_row(
-    session: &mut SessionState,
-    target: &TargetTable,
-    old: &[Datum],
-    new: Vec<Datum>,
-) -> Result<Option<Vec<Datum>>, Report> {
-    if target.table.triggers.is_empty() {
-        return Ok(Some(new));
-    }
-    Box::pin(before_row(session, target, Event::Update, Some(target.visible_of(old)), Some(new)))
-        .await
-}
-
-/// Whether a stored row is deleted.
-pub(crate) async fn delete_row(
-    session: &mut SessionState,
-    target: &TargetTable,
-    old: &[Datum],
-) -> Result<bool, Report> {
-    if target.table.triggers.is_empty() {
-        return Ok(true);
-    }
-    Ok(Box::pin(before_row(session, target, Event::Delete, Some(target.visible_of(old)), None))
-        .await?
-        .is_some())
-}
-
-async fn before_row(
-    session: &mut SessionState,
-    target: &TargetTable,
-    event: Event,
-    old: Option<Vec<Datum>>,
-    mut new: Option<Vec<Datum>>,
-) -> Result<Option<Vec<Datum>>, Report> {
-    if !session.statement.ignores_row_events {
-        for trigger in
-            target.table.triggers.iter().filter(|trigger| trigger.is_row && trigger.is_before)
-        {
-            if !event.fires(trigger, session)
-                || event == Event::Update && !is_assigned(session, trigger, target.table.oid, None)
-            {
-                continue;
-            }
-            let relation = Relation::of(target);
-            let firing = Firing {
-                trigger,
-                relation,
-                operation: event.operation(),
-                old: old.as_deref(),
-                new: new.as_deref(),
-            };
-            match fire(session, &firing).await? {
-                Some(row) if event != Event::Delete => new = Some(row),
-                Some(_) => {}
-                None => return Ok(None),
-            }
-        }
-    }
-    Ok(new.or(old))
-}
-
 /// Of what was written, the rows that triggers must know of.
 pub(crate) fn after_row_events(
     session: &SessionState,
@@ -407,11 +417,7 @@ pub(crate) fn after_row_events(
 
 /// Runs the triggers FOR EACH ROW after the changes; those of constraints that are deferred wait
 /// for the end of the transaction.
-pub(crate) async fn after_rows(
-    session: &mut SessionState,
-    events: Vec<RowEvent>,
-) -> Result<(), Report> {
-    keep_changed(session, &events)?;
+async fn after_rows(session: &mut SessionState, events: Vec<RowEvent>) -> Result<(), Report> {
     let (mut deferred, mut of_keys) = (Vec::new(), KeyChecks::new());
     for event in events {
         let Some(target) =
@@ -462,14 +468,15 @@ async fn check_keys(session: &mut SessionState, checks: KeyChecks) -> Result<(),
 /// Keeps the rows that triggers read as tables, with those of tables that inherit.
 fn keep_changed(session: &mut SessionState, events: &[RowEvent]) -> Result<(), Report> {
     let (view, settings) = (session.view(), session.expression_settings());
+    let mut follows_move = false;
     for event in events {
+        // An UPDATE that moves a row to another partition deletes and inserts it.
+        let is_move = event.moved_to.is_some() || (follows_move && event.old.is_none());
+        follows_move = event.moved_to.is_some();
         let Some(target) = view.target_table(event.table, &settings)? else { continue };
         let own = Some(Arc::clone(&target.table))
             .filter(|table| table.triggers.iter().any(Trigger::has_transition_tables));
         for table in own.into_iter().chain(watchers(view.state(), &target.table)) {
-            // An UPDATE that moves a row to another partition deletes and inserts it.
-            let is_move = session.statement.assigned.contains_key(&table.oid)
-                && events.iter().any(|event| event.new.is_none());
             let operation = if is_move { Event::Update } else { event_of(event) }.operation();
             let position =
                 |name: &str| target.table.visible_columns().position(|column| column.name == name);

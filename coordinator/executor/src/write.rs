@@ -6,6 +6,8 @@
 //!   snapshot. `found_rows` holds the rows until they are written.
 //! - `modifying_ctes` and `merge`: statements that make several changes at one snapshot.
 //! - `instead_of`: DML on views with INSTEAD OF triggers.
+//! - `unsent`: the batch of writes, which BEFORE triggers must see.
+//! - `row_checks`: policies and CHECK OPTION, after these triggers.
 //! - `returning`: RETURNING.
 
 pub(crate) mod found_rows;
@@ -15,4 +17,6 @@ pub(crate) mod merge;
 pub(crate) mod modifying_ctes;
 pub(crate) mod on_conflict;
 pub(crate) mod returning;
+pub(crate) mod row_checks;
+pub(crate) mod unsent;
 pub(crate) mod update_delete;

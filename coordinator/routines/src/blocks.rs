@@ -56,6 +56,7 @@ impl Interpreter<'_> {
     }
 
     async fn guarded(&mut self, block: &Block) -> Result<Flow, Report> {
+        self.session.send_lent_writes().await?;
         let savepoint = self.session.set_savepoint(SAVEPOINT.to_owned());
         self.subtransactions += 1;
         let result = self.statements(&block.statements).await;

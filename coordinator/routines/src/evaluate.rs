@@ -12,9 +12,7 @@ use common::types::{Scalar, SqlType};
 use executor::prepared::Prepared;
 use executor::result::{RowReader, RowsTag, StatementResult};
 use executor::routine_calls::expression::{Expression, only_row};
-use executor::session::SessionState;
 use functions::typed_expr::{DecimalForm, TypedExpr};
-use futures::future::BoxFuture;
 use plpgsql::tree::{Fragment, Part, Query, Target};
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Statement};
 use syntax::parse::{ParsedStatement, Syntax, parse_statements};
@@ -102,7 +100,7 @@ impl Interpreter<'_> {
             ));
         }
         let text = || format!("SELECT {}", fragment.text);
-        let result = execute(self.session, &bound.prepared, parameters).await;
+        let result = self.session.execute_in_routine(&bound.prepared, parameters).await;
         let outcome = outcome_of(result?)?;
         let [column] = &*outcome.columns else {
             let message =
@@ -240,7 +238,7 @@ impl Interpreter<'_> {
             _ => None,
         };
         let parameters = self.parameters(&bound.uses)?;
-        let result = execute(self.session, &bound.prepared, parameters).await;
+        let result = self.session.execute_in_routine(&bound.prepared, parameters).await;
         let outcome = outcome_of(result.map_err(in_sql)?)?;
         let Some(targets) = outputs else { return Ok(outcome) };
         if let Some(mut rows) = outcome.rows
@@ -348,7 +346,7 @@ impl Interpreter<'_> {
                 let message = format!("there is no parameter ${}", values.len() + 1);
                 return Err(in_sql(Report::new(SqlState::UNDEFINED_PARAMETER, message)));
             }
-            let result = execute(self.session, &prepared, values.clone()).await;
+            let result = self.session.execute_in_routine(&prepared, values.clone()).await;
             outcome = outcome_of(result.map_err(in_sql)?)?;
         }
         Ok(outcome)
@@ -366,15 +364,6 @@ impl Interpreter<'_> {
         }
         Ok(outcome)
     }
-}
-
-/// Runs a statement of the program, which may be a program in turn.
-fn execute<'a>(
-    session: &'a mut SessionState,
-    prepared: &'a Arc<Prepared>,
-    parameters: Vec<Datum>,
-) -> BoxFuture<'a, Result<StatementResult, Report>> {
-    Arc::clone(&session.hosts.statements).execute(session, prepared, parameters)
 }
 
 /// The block belongs to who has called the program.

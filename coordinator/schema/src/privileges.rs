@@ -325,7 +325,12 @@ pub fn row_security(
         check: info(&policy.check),
     };
     let policies = state.policies_of(table).into_iter().filter(counts).map(policy).collect();
-    Ok(Some(Arc::new(RowSecurity { policies })))
+    let has_before_triggers = state
+        .table(table)
+        .into_iter()
+        .chain(state.descendants(table))
+        .any(|table| table.triggers.iter().any(|trigger| trigger.is_row && trigger.is_before));
+    Ok(Some(Arc::new(RowSecurity { policies, has_before_triggers })))
 }
 
 /// Whether a role may read all rows of a table, and so may see its keys.

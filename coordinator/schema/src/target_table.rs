@@ -304,7 +304,7 @@ impl TargetTable {
     }
 
     /// The bytes of a stored row.
-    pub(crate) fn encode(&self, stored: &[Datum], stamp: Option<u32>) -> Result<Bytes, Report> {
+    pub fn encode(&self, stored: &[Datum], stamp: Option<u32>) -> Result<Bytes, Report> {
         let mut out = Vec::with_capacity(64);
         row::encode_row(&self.row_types, stored, &mut out).map_err(|e| e.report())?;
         if let Some(xmin) = stamp {
@@ -403,7 +403,8 @@ impl TargetTable {
         self.membership.holds(visible)
     }
 
-    fn failing_row(&self, visible: &[Datum], format: &FormatSettings) -> Violation {
+    /// A visible row as the detail of an error shows it.
+    pub fn failing_row(&self, visible: &[Datum], format: &FormatSettings) -> Violation {
         /// PostgreSQL shows this many bytes of a value.
         const SHOWN_MAX: usize = 64;
         let shown = self.table.visible_columns().zip(visible).map(|(column, value)| {

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use binder::bound::{ConflictAction, OnConflict, ViewCheck};
+use binder::bound::ViewCheck;
 use catalog::objects::{Enforcement, UniqueConstraint};
 use catalog::state::CatalogState;
 use common::datum::Datum;
@@ -174,21 +174,16 @@ impl Member {
         }
     }
 
-    /// ON CONFLICT of the named table, said of this partition's keys and columns.
-    pub fn conflict(
+    /// The key of this partition that stands for the arbiter of ON CONFLICT in the named table.
+    pub fn arbiter(
         &self,
         named: &TargetTable,
-        on_conflict: &OnConflict,
-    ) -> Result<OnConflict, Report> {
-        let Some(positions) = &self.positions else { return Ok(on_conflict.clone()) };
-        let in_order = positions.iter().enumerate().all(|(at, position)| at == *position)
-            && positions.len() == self.target.visible.len();
-        if !in_order && matches!(on_conflict.action, ConflictAction::Update { .. }) {
-            return Err(Report::unsupported(
-                "ON CONFLICT DO UPDATE where a partition has its columns in another order",
-            ));
+        arbiter: Option<Oid>,
+    ) -> Result<Option<Oid>, Report> {
+        if self.positions.is_none() {
+            return Ok(arbiter);
         }
-        let arbiter = on_conflict.arbiter.map(|arbiter| {
+        let arbiter = arbiter.map(|arbiter| {
             let names = |target: &TargetTable, unique: &UniqueConstraint| -> Vec<String> {
                 unique
                     .columns
@@ -229,7 +224,7 @@ impl Member {
                 Report::unsupported("ON CONFLICT on a unique index that a partition lacks")
             })
         });
-        Ok(OnConflict { arbiter: arbiter.transpose()?, action: on_conflict.action.clone() })
+        arbiter.transpose()
     }
 
     /// The positions in this table of visible columns of the named table.

@@ -89,7 +89,30 @@ pub struct BoundInsert {
     pub rows: Option<Vec<Vec<Expr>>>,
     pub on_conflict: Option<OnConflict>,
     pub returning: Option<BoundReturning>,
-    pub view_checks: Vec<ViewCheck>,
+    pub checks: Vec<RowCheck>,
+}
+
+/// What a row must fulfil once its BEFORE triggers have run.
+#[derive(Clone, Debug)]
+pub struct RowCheck {
+    pub kind: RowCheckKind,
+    /// Over the table's columns, `t.<i>`.
+    pub condition: Expr,
+    /// The same over one row named [`WRITTEN_ROWS`]: it gives TRUE if the condition holds.
+    pub plan: LogicalPlan,
+    /// The indexes of the columns that it reads.
+    pub columns: Vec<usize>,
+}
+
+/// Where a [`RowCheck`] comes from.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RowCheckKind {
+    /// The policies for inserted rows. The condition raises their error itself.
+    Inserted,
+    /// The same for updated rows.
+    Updated,
+    /// The CHECK OPTION of the view of this name.
+    View(String),
 }
 
 /// What a row that is written through a view must fulfil.
@@ -118,7 +141,7 @@ pub struct BoundUpdate {
     /// When there is no FROM and no subquery: the WHERE condition and the assignments over columns
     /// `t.<i>`, for the point path.
     pub simple: Option<SimpleChange>,
-    pub view_checks: Vec<ViewCheck>,
+    pub checks: Vec<RowCheck>,
 }
 
 /// DELETE: the source gives the row's identity ([`ROW_IDENTITY`]), the old visible columns, then
@@ -139,6 +162,11 @@ pub struct BoundDelete {
 pub struct BoundMerge {
     pub target: Oid,
     pub source: LogicalPlan,
+    /// Of its WHEN clauses.
+    pub actions: Vec<MergeAction>,
+    /// The indexes of the visible columns that any of them assigns.
+    pub assigned: Vec<usize>,
+    pub checks: Vec<RowCheck>,
 }
 
 /// What MERGE does with a row; the numbers stand in its plan.
@@ -242,6 +270,17 @@ pub struct BoundLocking {
     /// references. It is not carried out beforehand, but called with their values like a function,
     /// whose oid is its number.
     pub called_with: Option<Vec<Expr>>,
+    pub origin: std::sync::Arc<LockingOrigin>,
+}
+
+/// Where a locking query is written. A WITH query is bound again for each reference, but must lock
+/// once: a second run could find other rows free.
+#[derive(PartialEq, Eq, Debug)]
+pub struct LockingOrigin {
+    /// The views in whose definitions it stands.
+    pub(crate) views: Vec<Oid>,
+    pub(crate) span: sqlparser::tokenizer::Span,
+    pub(crate) query: sqlparser::ast::Query,
 }
 
 impl BoundLocking {
@@ -271,6 +310,13 @@ impl BoundStatement {
         &mut self,
         act: &mut impl FnMut(&mut LogicalPlan) -> Result<(), E>,
     ) -> Result<(), E> {
+        let checks: &mut [RowCheck] = match self {
+            Self::Insert(insert) => &mut insert.checks,
+            Self::Update(update) => &mut update.checks,
+            Self::Merge(merge) => &mut merge.checks,
+            _ => &mut [],
+        };
+        checks.iter_mut().try_for_each(|check| act(&mut check.plan))?;
         let returning = match self {
             Self::Insert(insert) => insert.returning.as_mut(),
             Self::Update(update) => update.returning.as_mut(),

@@ -3,13 +3,16 @@
 //!
 //! `target` finds the relation that is written, `assignments` binds SET lists and defaults, and
 //! `returning` binds RETURNING. `on_conflict` binds ON CONFLICT, and `conflict_target` finds the
-//! unique key that it names. DML on views is in [`crate::view::updatable`].
+//! unique key that it names, a partial one by `implication`. `row_checks` binds what the executor
+//! checks after BEFORE triggers. DML on views is in [`crate::view::updatable`].
 
 mod assignments;
 pub(crate) mod conflict_target;
+mod implication;
 pub(crate) mod insert;
 pub(crate) mod merge;
 mod on_conflict;
 pub(crate) mod returning;
+mod row_checks;
 mod target;
 pub(crate) mod update_delete;

@@ -141,6 +141,8 @@ pub use common::row::{ROW_KEY, ROW_VERSION, ROW_XMIN, TABLE_OID};
 #[derive(Clone, Debug)]
 pub struct RowSecurity {
     pub policies: Vec<RowPolicy>,
+    /// Whether BEFORE row triggers, of the table or of a descendant, may change new rows.
+    pub has_before_triggers: bool,
 }
 
 /// A policy.

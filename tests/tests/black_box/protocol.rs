@@ -145,6 +145,21 @@ fn copy() -> Vec<Turn> {
     ]
 }
 
+/// A BEFORE trigger sees the earlier rows, also those of an earlier message.
+fn copy_with_trigger() -> Vec<Turn> {
+    vec![
+        query(
+            "CREATE TABLE numbered (a text, n int); \
+             CREATE FUNCTION number() RETURNS trigger LANGUAGE plpgsql AS \
+             'BEGIN SELECT count(*) INTO new.n FROM numbered; RETURN new; END'; \
+             CREATE TRIGGER number BEFORE INSERT ON numbered \
+             FOR EACH ROW EXECUTE FUNCTION number()",
+        ),
+        copy_in("COPY numbered (a) FROM STDIN", &[b"a\nb\n", b"c\n"]),
+        query("SELECT n FROM numbered ORDER BY a"),
+    ]
+}
+
 fn multi_byte() -> Vec<Turn> {
     let samples: [(&str, &[u8]); 8] = [
         ("SJIS", b"\x95\x5c\xb1"),
@@ -223,6 +238,7 @@ fn conversations_are_as_with_postgresql() {
     let conversations = [
         ("LATIN1", latin1()),
         ("WIN1252", copy()),
+        ("UTF8", copy_with_trigger()),
         ("UTF8", multi_byte()),
         ("UTF8", single_byte()),
         ("UTF8", invalid_text()),

@@ -56,6 +56,16 @@ impl Element<'_> {
     fn compared(&self, value: &str) -> String {
         format!("{} {} {value}", self.sql, self.operator)
     }
+
+    /// Whether it is this very value. The type may have no equality, or one that is too coarse, and
+    /// its text depends on the session's settings. COALESCE gives both sides the same type.
+    fn is_identical(&self, value: &str) -> String {
+        let sql = &self.sql;
+        format!(
+            "pg_catalog.num_nulls({sql}) = 0 AND pg_catalog.record_image_eq(ROW(coalesce({sql}, \
+             {value})), ROW(coalesce({value}, {sql})))"
+        )
+    }
 }
 
 /// The keys of two rows that conflict, as text.
@@ -284,7 +294,7 @@ impl<'a> Constraint<'a> {
             if element.operator == "=" { element.compared(value) } else { "true".into() }
         });
         let conflicts = self.each(Element::compared);
-        let same = self.each(|element, value| format!("concat({}) = concat({value})", element.sql));
+        let same = self.each(Element::is_identical);
         let key =
             self.elements.iter().map(|element| element.sql.as_str()).collect::<Vec<_>>().join(", ");
         let query = format!(

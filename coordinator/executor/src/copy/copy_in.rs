@@ -32,6 +32,7 @@ use crate::transaction_control::end_implicit;
 use crate::transcoder::Transcoder;
 use crate::triggers::{Event, Written, fire_for_statement, instead_of, of_table, of_view};
 use crate::write::insert::RowWriter;
+use crate::write::row_checks::RowChecks;
 
 /// A line is shown in an error's context up to this many bytes, as in PostgreSQL.
 const SHOWN_BYTES_MAX: usize = 100;
@@ -67,7 +68,9 @@ enum Writer {
 impl Writer {
     async fn add(&mut self, session: &mut SessionState, visible: Vec<Datum>) -> Result<(), Report> {
         match self {
-            Self::Table(writer) => writer.add(session, visible).await.map(|_| ()),
+            Self::Table(writer) => {
+                writer.add(session, &RowChecks::default(), visible).await.map(|_| ())
+            }
             Self::View(view, count) => {
                 let taken =
                     Box::pin(instead_of(session, view, Event::Insert, None, Some(visible))).await?;

@@ -7,6 +7,8 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 
+use crate::write::unsent::Lent;
+
 /// How deep functions may call each other.
 const DEPTH_MAX: usize = 500;
 
@@ -18,6 +20,7 @@ pub struct CallStack {
     pub steps: Vec<Oid>,
     /// How many of the running functions are triggers'.
     pub trigger_depth: i32,
+    pub(crate) lent: Lent,
     depth: Arc<AtomicUsize>,
 }
 

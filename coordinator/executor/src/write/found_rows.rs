@@ -42,6 +42,8 @@ pub(crate) struct FoundRows {
 /// A row that was locked is not the one that the plan saw.
 pub(crate) struct Stale {
     pub is_deleted: bool,
+    /// This transaction has changed it.
+    pub is_own: bool,
 }
 
 /// The table, key and version of a row of a plan that begins with them
@@ -140,7 +142,10 @@ impl FoundRows {
                         Err(_) => OldRow::File(file.append(&found.row)?),
                     };
                 }
-                other => _ = stale.get_or_insert(Stale { is_deleted: other.is_none() }),
+                other => {
+                    let is_own = other.as_ref().is_some_and(|row| row.version == Timestamp::MAX);
+                    stale.get_or_insert(Stale { is_deleted: other.is_none(), is_own });
+                }
             }
             Ok(())
         };

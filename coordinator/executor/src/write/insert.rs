@@ -2,19 +2,16 @@
 //! committed in one go; large ones flow to their owners as provisional writes and are committed at
 //! the end.
 
-use crate::routine_calls::{answering, complete_row};
 use std::sync::Arc;
 
-use binder::bound::BoundInsert;
+use binder::bound::{BoundInsert, RowCheckKind};
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid};
-use common::sqlstate::SqlState;
+use common::ids::Oid;
 use common::types::SqlType;
 use futures::StreamExt;
 use schema::target_table::TargetTable;
 use schema::target_tree::TargetTree;
-use schema::write_set::{Refusal, WriteSet};
 use txn::transaction::{Committed, Transaction, WriteInFlight, commit_statement};
 
 use crate::constraints::foreign_keys;
@@ -23,13 +20,19 @@ use crate::read::local_rows::PlanInputs;
 use crate::read::select::{run_plan, statement_context};
 use crate::result::stream::batch_rows;
 use crate::result::{Rows, RowsTag, StatementResult};
+use crate::routine_calls::answering;
 use crate::session::SessionState;
-use crate::triggers::insert_row;
-use crate::write::on_conflict::{self, Proposed};
+use crate::triggers::before_row::insert_row;
+use crate::write::on_conflict::{self, Upsert};
 use crate::write::returning::{Outcome, Returned, Returning};
+use crate::write::row_checks::RowChecks;
+use crate::write::unsent::{Unsent, refused};
 
 /// Writes that are kept before they flow to their owners.
 pub(crate) const WRITE_SET_BYTES_MAX: usize = 8 << 20;
+/// Triggers may send the writes before they are many. The events of so many rows are still checked
+/// against their limit.
+const ROWS_BETWEEN_SENDS_MAX: u64 = 65_536;
 /// Row ids are taken from the oracle this many at a time.
 const ROW_IDS_AT_ONCE: u32 = 4_096;
 
@@ -99,19 +102,22 @@ impl Added {
 pub(crate) async fn add_row(
     session: &mut SessionState,
     targets: &TargetTree,
+    (checks, kind): (&RowChecks<'_>, &RowCheckKind),
     row_ids: &mut RowIds,
     named: Vec<Datum>,
-    writes: &mut WriteSet,
+    unsent: &mut Unsent,
 ) -> Result<Option<Added>, Report> {
     common::interrupt::tick();
     let member = targets.route(&named, session.settings.format())?;
     let target = &member.target;
-    let Some(mut visible) = insert_row(session, target, member.placed(named)).await? else {
+    let Some(mut visible) = insert_row(session, target, member.placed(named), unsent).await? else {
         return Ok(None);
     };
-    complete_row(session, target, &mut visible).await?;
+    checks.complete(session, member, kind, &mut visible).await?;
+    checks.check_views(session, member, &visible).await?;
     let row = member.shown(visible.clone());
     let (key, stored) = row_ids.stored(session, target, visible).await?;
+    let writes = &mut unsent.writes;
     writes.stamp = session.statement.stamp;
     answering(session, target, |_| target.add_insert(writes, key.clone(), &stored)).await?;
     Ok(Some(Added { table: target.table.oid, row, is_updated: false }))
@@ -120,7 +126,9 @@ pub(crate) async fn add_row(
 /// The writing half of a statement that adds rows: INSERT and COPY.
 pub(crate) struct RowWriter {
     targets: Arc<TargetTree>,
-    writes: WriteSet,
+    unsent: Unsent,
+    /// Whether user-defined code runs between the rows. It must not overtake a write.
+    runs_code: bool,
     /// The statement's own transaction, once it has needed one outside a block.
     own: Option<Transaction>,
     /// What was sent last, while the next rows are made.
@@ -134,8 +142,17 @@ impl RowWriter {
     /// A writer to a table.
     pub(crate) fn new(targets: Arc<TargetTree>) -> Self {
         Self {
+            unsent: Unsent::new(&targets),
+            runs_code: targets.members().iter().any(|member| {
+                member.target.calls_routines
+                    || member
+                        .target
+                        .table
+                        .triggers
+                        .iter()
+                        .any(|trigger| trigger.is_row && trigger.is_before)
+            }),
             targets,
-            writes: WriteSet::default(),
             own: None,
             in_flight: None,
             row_ids: RowIds::default(),
@@ -147,12 +164,22 @@ impl RowWriter {
     pub(crate) async fn add(
         &mut self,
         session: &mut SessionState,
+        checks: &RowChecks<'_>,
         visible: Vec<Datum>,
     ) -> Result<Option<Added>, Report> {
-        let added =
-            add_row(session, &self.targets, &mut self.row_ids, visible, &mut self.writes).await?;
+        let added = add_row(
+            session,
+            &self.targets,
+            (checks, &RowCheckKind::Inserted),
+            &mut self.row_ids,
+            visible,
+            &mut self.unsent,
+        )
+        .await?;
         self.count += u64::from(added.is_some());
-        if self.writes.bytes() >= WRITE_SET_BYTES_MAX {
+        let is_due =
+            self.runs_code && added.is_some() && self.count.is_multiple_of(ROWS_BETWEEN_SENDS_MAX);
+        if is_due || self.unsent.writes.bytes() >= WRITE_SET_BYTES_MAX {
             // It is large, and this future is moved for each row.
             Box::pin(self.send(session)).await?;
         }
@@ -163,7 +190,7 @@ impl RowWriter {
     async fn settle(&mut self, session: &SessionState) -> Result<(), Report> {
         let Some(mut in_flight) = self.in_flight.take() else { return Ok(()) };
         let refusal = in_flight.answer().await?;
-        self.refused(session, refusal)
+        refused(session, &self.targets, refusal)
     }
 
     async fn send(&mut self, session: &mut SessionState) -> Result<(), Report> {
@@ -179,22 +206,13 @@ impl RowWriter {
                 self.own.as_mut().expect("it was set above")
             }
         };
-        session.statement.row_events.append(&mut self.writes.take_events());
-        let version = transaction.follow_moves(version, &mut self.writes, wait).await?;
-        self.in_flight = Some(transaction.begin_write(version, &mut self.writes, wait));
+        session.statement.row_events.append(&mut self.unsent.writes.take_events());
+        let version = transaction.follow_moves(version, &mut self.unsent.writes, wait).await?;
+        self.in_flight = Some(transaction.begin_write(version, &mut self.unsent.writes, wait));
+        if self.runs_code {
+            self.settle(session).await?;
+        }
         foreign_keys::check::look_early(session).await
-    }
-
-    fn refused(&self, session: &SessionState, refusal: Option<Refusal>) -> Result<(), Report> {
-        let Some(refusal) = refusal else { return Ok(()) };
-        let report =
-            self.targets.duplicate_error(&refusal, &session.state(), session.settings.format());
-        Err(report.unwrap_or_else(|| {
-            Report::new(
-                SqlState::SERIALIZATION_FAILURE,
-                "could not serialize access due to concurrent update",
-            )
-        }))
     }
 
     /// Commits (outside a block) what was added.
@@ -207,12 +225,15 @@ impl RowWriter {
         }
         self.settle(session).await?;
         let committed = match self.own.take() {
-            Some(own) => own.commit(version, &mut self.writes, wait).await?,
-            None => commit_statement(&session.coordinator, version, &mut self.writes, wait).await?,
+            Some(own) => own.commit(version, &mut self.unsent.writes, wait).await?,
+            None => {
+                commit_statement(&session.coordinator, version, &mut self.unsent.writes, wait)
+                    .await?
+            }
         };
         match committed {
             Committed::At(at) => session.last_commit = session.last_commit.max(at),
-            Committed::Refused(refusal) => self.refused(session, Some(refusal))?,
+            Committed::Refused(refusal) => refused(session, &self.targets, Some(refusal))?,
         }
         Ok(self.count)
     }
@@ -226,9 +247,8 @@ pub(crate) async fn execute(
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
     let settings = session.expression_settings();
-    let targets = prepared.view.target_tree(bound.target, &bound.view_checks, &settings)?;
-    let target = Arc::clone(targets.root());
-    let types: Vec<SqlType> = target.visible.iter().map(|&at| target.row_types[at]).collect();
+    let targets = prepared.view.target_tree(bound.target, &[], &settings)?;
+    let types: Vec<SqlType> = targets.root().visible_types();
     let parameter_types = &prepared.bound.parameters;
     let returning = bound
         .returning
@@ -238,24 +258,18 @@ pub(crate) async fn execute(
     let context = statement_context(session, &prepared.view).await?;
     let given = PlanInputs::new(Arc::clone(&context), prepared, parameters);
     let mut source = run_plan(session, &context, prepared, &bound.source, parameters).await?;
+    let checks = RowChecks::new(session, &targets, &bound.checks, &given)?;
     let mut returned = Returned::new(returning.as_ref(), &given);
     let Outcome { count, rows } = if let Some(on_conflict) = &bound.on_conflict {
-        let proposed = Proposed {
-            target,
-            on_conflict,
-            types: &types,
-            given: &given,
-            settings: &settings,
-            is_routed: false,
-        };
-        on_conflict::insert(session, &proposed, source, returned).await?
+        let upsert = Upsert { targets: &targets, on_conflict, given: &given, checks: &checks };
+        on_conflict::insert(session, upsert, source, returned).await?
     } else {
         let mut writer = RowWriter::new(Arc::clone(&targets));
         while let Some(batch) = source.next().await {
             let mut rows = Vec::new();
             batch_rows(&batch?, &types, &mut rows)?;
             for visible in rows {
-                if let Some(added) = writer.add(session, visible).await? {
+                if let Some(added) = writer.add(session, &checks, visible).await? {
                     returned.add(session, &added.row, &added.given(&targets)).await?;
                 }
             }
@@ -265,29 +279,6 @@ pub(crate) async fn execute(
         outcome
     };
     Ok(finished(format!("INSERT 0 {count}"), prepared, returning.is_some(), rows))
-}
-
-/// Writes provisionally, in the statement's own transaction or else the block's; a large set goes
-/// in pieces.
-pub(crate) async fn send(
-    session: &mut SessionState,
-    mut own: Option<&mut Transaction>,
-    version: CatalogVersion,
-    writes: &mut WriteSet,
-) -> Result<Option<Refusal>, Report> {
-    let wait = session.lock_wait();
-    while !writes.is_empty() {
-        let mut piece = writes.take_piece();
-        let piece = piece.as_mut().unwrap_or(&mut *writes);
-        let refusal = match own.as_deref_mut() {
-            Some(own) => own.write(version, piece, wait).await?,
-            None => session.write(version, piece, wait).await?,
-        };
-        if refusal.is_some() {
-            return Ok(refusal);
-        }
-    }
-    Ok(None)
 }
 
 /// The result of a change: its tag, or the rows of RETURNING under that tag.

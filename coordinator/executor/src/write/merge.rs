@@ -12,12 +12,13 @@ use datafusion::logical_expr::LogicalPlan;
 use futures::StreamExt;
 use query::memory::Spool;
 use schema::target_tree::TargetTree;
-use schema::write_set::WriteSet;
 
 use crate::read::local_rows::PlanInputs;
 use crate::session::SessionState;
-use crate::triggers::delete_row;
+use crate::triggers::before_row::delete_row;
 use crate::write::found_rows::{FoundRows, RowToChange, SpooledRows, selected};
+use crate::write::row_checks::RowChecks;
+use crate::write::unsent::Unsent;
 use crate::write::update_delete::{add_removal, write_changed};
 
 /// What there is to do.
@@ -26,6 +27,8 @@ pub(crate) struct Merge {
     pub matched: FoundRows,
     /// The rows to insert.
     pub new: SpooledRows,
+    /// For each matched row, how many rows to insert the plan gave before it.
+    pub inserted_before: Vec<usize>,
 }
 
 impl Merge {
@@ -39,7 +42,7 @@ impl Merge {
     ) -> Result<Self, Report> {
         let action_at = ROW_IDENTITY + visible.len();
         let mut matched = FoundRows::new([&[Scalar::Int4.into()], visible.as_slice()].concat());
-        let mut new = Spool::default();
+        let (mut new, mut inserted, mut inserted_before) = (Spool::default(), 0, Vec::new());
         let mut batches = given.batches(session, source).await?;
         while let Some(batch) = batches.next().await {
             let batch = batch?;
@@ -48,6 +51,13 @@ impl Merge {
                 MergeAction::Nothing | MergeAction::Insert => Ok(false),
                 _ => touch(table, key).map(|()| true),
             })?;
+            for action in &actions {
+                match action {
+                    MergeAction::Insert => inserted += 1,
+                    MergeAction::Update | MergeAction::Delete => inserted_before.push(inserted),
+                    MergeAction::Nothing => {}
+                }
+            }
             if actions.contains(&MergeAction::Insert) {
                 let is_inserted =
                     actions.iter().map(|action| *action == MergeAction::Insert).collect();
@@ -58,27 +68,35 @@ impl Merge {
                 )?)?;
             }
         }
-        Ok(Self { matched, new: SpooledRows::new(new, visible) })
+        Ok(Self { matched, new: SpooledRows::new(new, visible), inserted_before })
     }
 
     /// Adds the change of a locked row; `false`: a trigger has left it as it is.
     pub(crate) async fn add(
         session: &mut SessionState,
         targets: &TargetTree,
+        checks: &RowChecks<'_>,
         mut row: RowToChange,
-        writes: &mut WriteSet,
+        unsent: &mut Unsent,
     ) -> Result<bool, Report> {
         let member = targets.member(row.table)?;
         let old = member.target.decode(&row.old)?;
         let new = row.values.split_off(1);
         if action_of(&row.values[0])? == MergeAction::Update {
-            return Ok(write_changed(session, targets, member, (row.key, &old, new), writes)
-                .await?
-                .is_some());
+            return Ok(write_changed(
+                session,
+                targets,
+                member,
+                checks,
+                (row.key, &old, new),
+                unsent,
+            )
+            .await?
+            .is_some());
         }
-        let is_deleted = delete_row(session, &member.target, &old).await?;
+        let is_deleted = delete_row(session, &member.target, (&row.key, &old), unsent).await?;
         if is_deleted {
-            add_removal(&member.target, session, &row.key, &old, writes).await?;
+            add_removal(&member.target, session, &row.key, &old, &mut unsent.writes).await?;
         }
         Ok(is_deleted)
     }

@@ -11,14 +11,13 @@
 //! The order is PostgreSQL's: the parts whose rows are read, the main statement, and then the
 //! others, the last one first. ON CONFLICT alone meets what the parts before it have done to its
 //! table, so that is sent ahead of it. What it has done is not undone either: after it, a part that
-//! finds a row changed restarts alone, and the parts from there on read the later snapshot.
+//! finds a row changed restarts alone, and the parts from there on read the later snapshot. The
+//! same holds once a BEFORE trigger has run a statement, which sees the writes of all parts so far.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use binder::bound::{
-    BoundInsert, BoundMerge, BoundPart, BoundQuery, BoundReturning, BoundStatement, OnConflict,
-    ViewCheck,
+    BoundInsert, BoundMerge, BoundPart, BoundQuery, BoundReturning, BoundStatement, RowCheckKind,
 };
 use bytes::Bytes;
 use common::datum::Datum;
@@ -31,7 +30,7 @@ use query::memory::Spool;
 use rpc::worker_api::LockMode;
 use schema::isolation::concurrent_change;
 use schema::target_tree::TargetTree;
-use schema::write_set::{Refusal, WriteSet};
+use schema::write_set::WriteSet;
 use txn::transaction::{Committed, Transaction};
 
 use crate::prepared::Prepared;
@@ -42,11 +41,15 @@ use crate::result::stream::batch_rows;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
 use crate::write::found_rows::{FoundRows, LockedRows, SpooledRows, Stale};
-use crate::write::insert::{self, Added, RowIds, WRITE_SET_BYTES_MAX, add_row, finished};
+use crate::write::insert::{RowIds, WRITE_SET_BYTES_MAX, add_row, finished};
 use crate::write::instead_of;
 use crate::write::merge::Merge;
-use crate::write::on_conflict::{Proposed, Touched};
+use crate::write::on_conflict::{Touched, Upsert};
 use crate::write::returning::{Outcome, Returned, Returning};
+use crate::write::row_checks::RowChecks;
+use crate::write::unsent::{
+    PartWrites, Unsent, changed_by_trigger, send, send_last, transaction_of,
+};
 use crate::write::update_delete::Change;
 
 /// How often a statement follows rows that others change before it gives up.
@@ -57,11 +60,13 @@ pub(crate) struct Attempt<'a> {
     prepared: &'a Arc<Prepared>,
     pub given: PlanInputs<'a>,
     /// What the parts will write, in their order.
-    writes: Vec<(Arc<TargetTree>, WriteSet)>,
+    writes: Vec<PartWrites>,
     /// Rows that a part has changed already: no other part changes them again.
     touched: Touched,
-    /// A part with ON CONFLICT has run, which may have written already.
-    has_upserted: bool,
+    /// ON CONFLICT or a trigger may have written already.
+    has_effects: bool,
+    /// See [`Unsent::may_be_outdated`].
+    may_be_outdated: bool,
     /// No part runs after the one that runs now.
     is_last_part: bool,
 }
@@ -96,7 +101,8 @@ pub(crate) async fn execute(
             given,
             writes: Vec::new(),
             touched: Touched::default(),
-            has_upserted: false,
+            has_effects: false,
+            may_be_outdated: false,
             is_last_part: false,
         };
         match attempt.all(session, &mut own, parts, main).await {
@@ -123,7 +129,7 @@ pub(crate) async fn execute(
     Err(concurrent_change(false))
 }
 
-type Done = (StatementResult, Vec<(Arc<TargetTree>, WriteSet)>);
+type Done = (StatementResult, Vec<PartWrites>);
 
 impl Attempt<'_> {
     async fn all(
@@ -172,20 +178,22 @@ impl Attempt<'_> {
         Ok(Ok((finished(tag, self.prepared, !columns.is_empty(), rows), self.writes)))
     }
 
-    /// Runs a part; after ON CONFLICT, until the rows that it has locked are those of its snapshot.
+    /// Runs a part; after an effect, until the rows that it has locked are those of its snapshot.
     async fn part(
         &mut self,
         session: &mut SessionState,
         own: &mut Option<Transaction>,
         statement: &BoundStatement,
     ) -> Result<Result<Outcome, Stale>, Report> {
-        if !self.has_upserted || session.transaction.snapshot().is_some() {
+        if !self.has_effects || session.transaction.snapshot().is_some() {
             return self.run(session, own, statement).await;
         }
         let touched = self.touched.save();
         for _ in 0..ATTEMPTS_MAX {
-            if let Ok(outcome) = self.run(session, own, statement).await? {
-                return Ok(Ok(outcome));
+            match self.run(session, own, statement).await? {
+                Ok(outcome) => return Ok(Ok(outcome)),
+                Err(stale) if stale.is_own => return Err(changed_by_trigger("updated")),
+                Err(_) => {}
             }
             self.touched.restore(&touched);
             let mut context = statement_context(session, &self.prepared.view).await?;
@@ -217,7 +225,7 @@ impl Attempt<'_> {
                     &update.source,
                     Some(&update.assigned),
                     update.returning.as_ref(),
-                    &update.view_checks,
+                    &update.checks,
                 )?;
                 self.change(session, own, &change).await
             }
@@ -265,21 +273,36 @@ impl Attempt<'_> {
         let (rows, mode) = change
             .find(session, &self.given, |table, key| touched.insert((table, key.clone())))
             .await?;
-        let (mut writes, mut returned) =
-            (WriteSet::default(), Returned::new(change.returning.as_ref(), &self.given));
-        if !rows.is_empty() {
-            let mut locked = match lock(session, own, &change.targets, rows, mode).await? {
-                Ok(locked) => locked,
-                Err(stale) => return Ok(Err(stale)),
-            };
-            while let Some(row) = locked.next_row()? {
-                change.add(session, row, &mut writes, &mut returned).await?;
-                writes.reserve()?;
-            }
+        let mut locked = match lock(session, own, &change.targets, rows, mode).await? {
+            Ok(locked) => locked,
+            Err(stale) => return Ok(Err(stale)),
+        };
+        let mut unsent = self.begin_writes(&change.targets);
+        let checks = RowChecks::new(session, &change.targets, change.checks, &self.given)?;
+        let mut returned = Returned::new(change.returning.as_ref(), &self.given);
+        while let Some(row) = locked.next_row()? {
+            change.add(session, &checks, row, &mut unsent, &mut returned).await?;
+            unsent.writes.reserve()?;
         }
         let outcome = returned.finish(session).await?;
-        self.writes.push((Arc::clone(&change.targets), writes));
+        self.end_writes(unsent);
         Ok(Ok(outcome))
+    }
+
+    /// The writes of the part that runs now, after those of the others.
+    fn begin_writes(&mut self, targets: &Arc<TargetTree>) -> Unsent {
+        Unsent {
+            earlier: std::mem::take(&mut self.writes),
+            may_be_outdated: self.may_be_outdated,
+            ..Unsent::new(targets)
+        }
+    }
+
+    fn end_writes(&mut self, unsent: Unsent) {
+        self.has_effects |= unsent.has_effects;
+        self.may_be_outdated |= unsent.has_effects;
+        self.writes = unsent.earlier;
+        self.writes.push((unsent.targets, unsent.writes));
     }
 
     async fn insert(
@@ -288,39 +311,42 @@ impl Attempt<'_> {
         own: &mut Option<Transaction>,
         insert: &BoundInsert,
     ) -> Result<Outcome, Report> {
-        let targets = self.targets(session, insert.target, &insert.view_checks)?;
+        let targets = self.targets(session, insert.target)?;
         let types = targets.root().visible_types();
         let returning = self.returning(session, insert.returning.as_ref(), &types)?;
-        let mut writes = WriteSet::default();
-        let outcome = if let Some(on_conflict) = &insert.on_conflict {
+        let mut unsent = self.begin_writes(&targets);
+        let checks = RowChecks::new(session, &targets, &insert.checks, &self.given)?;
+        let mut returned = Returned::new(returning.as_ref(), &self.given);
+        if let Some(on_conflict) = &insert.on_conflict {
             let rows = self.given.rows(session, &insert.source, &types).await?;
-            let written = self
-                .insert_or_update(session, own, &targets, (on_conflict, rows), &mut writes)
-                .await?;
-            let mut returned = Returned::new(returning.as_ref(), &self.given);
-            for added in written {
-                returned.add(session, &added.row, &added.given(&targets)).await?;
+            self.has_effects = true;
+            for (changed, before) in &mut unsent.earlier {
+                if changed.root().table.oid == insert.target {
+                    send(session, own.as_mut(), changed, before).await?;
+                }
             }
-            returned.finish(session).await?
+            let upsert =
+                Upsert { targets: &targets, on_conflict, given: &self.given, checks: &checks };
+            let written = (&mut unsent, &mut self.touched);
+            upsert.add(session, own.as_mut(), rows, written, &mut returned).await?;
         } else {
             // The plan runs to its end before the first trigger does.
             let mut rows = SpooledRows::new(
                 Spool::collect(self.given.batches(session, &insert.source).await?).await?,
                 types,
             );
-            let (mut row_ids, mut returned) =
-                (RowIds::default(), Returned::new(returning.as_ref(), &self.given));
+            let (mut row_ids, checks) = (RowIds::default(), (&checks, &RowCheckKind::Inserted));
             while let Some(row) = rows.next_row()? {
                 if let Some(added) =
-                    add_row(session, &targets, &mut row_ids, row, &mut writes).await?
+                    add_row(session, &targets, checks, &mut row_ids, row, &mut unsent).await?
                 {
                     returned.add(session, &added.row, &added.given(&targets)).await?;
                 }
-                self.send_or_reserve(session, own, &targets, &mut writes).await?;
+                self.send_or_reserve(session, own, &mut unsent).await?;
             }
-            returned.finish(session).await?
-        };
-        self.writes.push((targets, writes));
+        }
+        let outcome = returned.finish(session).await?;
+        self.end_writes(unsent);
         Ok(outcome)
     }
 
@@ -330,63 +356,15 @@ impl Attempt<'_> {
         &self,
         session: &mut SessionState,
         own: &mut Option<Transaction>,
-        targets: &TargetTree,
-        writes: &mut WriteSet,
+        unsent: &mut Unsent,
     ) -> Result<(), Report> {
-        if !self.is_last_part || self.writes.iter().any(|(_, earlier)| !earlier.is_empty()) {
-            return writes.reserve();
+        if !self.is_last_part || unsent.earlier.iter().any(|(_, earlier)| !earlier.is_empty()) {
+            return unsent.writes.reserve();
         }
-        if writes.bytes() >= WRITE_SET_BYTES_MAX {
-            send(session, own.as_mut(), targets, writes).await?;
+        if unsent.writes.bytes() >= WRITE_SET_BYTES_MAX {
+            Box::pin(unsent.send(session, own.as_mut())).await?;
         }
         Ok(())
-    }
-
-    /// ON CONFLICT: the rows of each table by themselves.
-    async fn insert_or_update(
-        &mut self,
-        session: &mut SessionState,
-        own: &mut Option<Transaction>,
-        targets: &TargetTree,
-        (on_conflict, rows): (&OnConflict, Vec<Vec<Datum>>),
-        writes: &mut WriteSet,
-    ) -> Result<Vec<Added>, Report> {
-        self.has_upserted = true;
-        for (changed, before) in self
-            .writes
-            .iter_mut()
-            .filter(|(changed, _)| changed.root().table.oid == targets.root().table.oid)
-        {
-            send(session, own.as_mut(), changed, before).await?;
-        }
-        let settings = session.expression_settings();
-        let mut by_table: BTreeMap<Oid, Vec<Vec<Datum>>> = BTreeMap::new();
-        for row in rows {
-            let table = targets.route(&row, session.settings.format())?.target.table.oid;
-            by_table.entry(table).or_default().push(row);
-        }
-        let mut written = Vec::new();
-        for (table, rows) in by_table {
-            let member = targets.member(table)?;
-            let on_conflict = &member.conflict(targets.root(), on_conflict)?;
-            let (target, types) = (Arc::clone(&member.target), member.target.visible_types());
-            let rows = rows.into_iter().map(|row| member.placed(row)).collect();
-            let is_routed = table != targets.root().table.oid;
-            let proposed = Proposed {
-                target,
-                on_conflict,
-                types: &types,
-                given: &self.given,
-                settings: &settings,
-                is_routed,
-            };
-            let done =
-                proposed.add(session, own.as_mut(), rows, (writes, &mut self.touched)).await?;
-            written.extend(
-                done.into_iter().map(|added| Added { row: member.shown(added.row), ..added }),
-            );
-        }
-        Ok(written)
     }
 
     async fn merge(
@@ -395,7 +373,7 @@ impl Attempt<'_> {
         own: &mut Option<Transaction>,
         bound: &BoundMerge,
     ) -> Result<Result<Outcome, Stale>, Report> {
-        let targets = self.targets(session, bound.target, &[])?;
+        let targets = self.targets(session, bound.target)?;
         let touched = &mut self.touched;
         let touch = |table, key: &Bytes| match touched.insert((table, key.clone()))? {
             true => Ok(()),
@@ -405,38 +383,41 @@ impl Attempt<'_> {
             )
             .with_hint("Ensure that not more than one source row matches any one target row.")),
         };
-        let Merge { matched, mut new } =
+        let Merge { matched, mut new, mut inserted_before } =
             Merge::find(session, &self.given, targets.root().visible_types(), &bound.source, touch)
                 .await?;
-        let (mut writes, mut row_ids, mut count) = (WriteSet::default(), RowIds::default(), 0);
-        if !matched.is_empty() {
-            let mut locked =
-                match lock(session, own, &targets, matched, LockMode::ForUpdate).await? {
-                    Ok(locked) => locked,
-                    Err(stale) => return Ok(Err(stale)),
-                };
-            while let Some(row) = locked.next_row()? {
-                count += usize::from(Merge::add(session, &targets, row, &mut writes).await?);
-                self.send_or_reserve(session, own, &targets, &mut writes).await?;
+        let mut locked = match lock(session, own, &targets, matched, LockMode::ForUpdate).await? {
+            Ok(locked) => locked,
+            Err(stale) => return Ok(Err(stale)),
+        };
+        // Only triggers observe the order. Without them the new rows come last, when the keys that
+        // the statement frees are free.
+        if targets.members().iter().all(|member| member.target.table.triggers.is_empty()) {
+            inserted_before.fill(0);
+        }
+        let mut unsent = self.begin_writes(&targets);
+        let checks = RowChecks::new(session, &targets, &bound.checks, &self.given)?;
+        let (mut row_ids, mut inserted, mut count) = (RowIds::default(), 0, 0);
+        for due in inserted_before.into_iter().chain([usize::MAX]) {
+            while inserted < due {
+                let Some(row) = new.next_row()? else { break };
+                let checks = (&checks, &RowCheckKind::Inserted);
+                let added =
+                    add_row(session, &targets, checks, &mut row_ids, row, &mut unsent).await?;
+                inserted += 1;
+                count += usize::from(added.is_some());
+                self.send_or_reserve(session, own, &mut unsent).await?;
             }
+            let Some(row) = locked.next_row()? else { continue };
+            count += usize::from(Merge::add(session, &targets, &checks, row, &mut unsent).await?);
+            self.send_or_reserve(session, own, &mut unsent).await?;
         }
-        while let Some(row) = new.next_row()? {
-            count += usize::from(
-                add_row(session, &targets, &mut row_ids, row, &mut writes).await?.is_some(),
-            );
-            self.send_or_reserve(session, own, &targets, &mut writes).await?;
-        }
-        self.writes.push((targets, writes));
+        self.end_writes(unsent);
         Ok(Ok(Outcome { count, rows: Rows::Values(Vec::new()) }))
     }
 
-    fn targets(
-        &self,
-        session: &SessionState,
-        oid: Oid,
-        checks: &[ViewCheck],
-    ) -> Result<Arc<TargetTree>, Report> {
-        self.prepared.view.target_tree(oid, checks, &session.expression_settings())
+    fn targets(&self, session: &SessionState, oid: Oid) -> Result<Arc<TargetTree>, Report> {
+        self.prepared.view.target_tree(oid, &[], &session.expression_settings())
     }
 
     fn returning(
@@ -467,25 +448,14 @@ async fn lock(
     mode: LockMode,
 ) -> Result<Result<LockedRows, Stale>, Report> {
     let wait = session.lock_wait();
-    let coordinator = Arc::clone(&session.coordinator);
-    let transaction = match own.as_mut() {
-        Some(own) => Some(own),
-        None => session.transaction.transaction(&coordinator).await?,
-    };
-    rows.lock(
-        transaction.ok_or_else(|| Report::internal("no transaction to lock rows in"))?,
-        targets,
-        mode,
-        wait,
-    )
-    .await
+    rows.lock(transaction_of(session, own.as_mut()).await?, targets, mode, wait).await
 }
 
 /// Sends the writes in order, and commits outside a block.
 async fn write(
     session: &mut SessionState,
     mut own: Option<Transaction>,
-    mut parts: Vec<(Arc<TargetTree>, WriteSet)>,
+    mut parts: Vec<PartWrites>,
 ) -> Result<(), Report> {
     let version = parts.first().map(|(targets, _)| targets.version());
     parts.retain(|(_, writes)| !writes.is_empty());
@@ -509,36 +479,5 @@ async fn write(
         }
         return Ok(());
     };
-    let refusal = match own {
-        Some(own) => match own.commit(targets.version(), &mut writes, wait).await? {
-            Committed::At(at) => {
-                session.last_commit = session.last_commit.max(at);
-                None
-            }
-            Committed::Refused(refusal) => Some(refusal),
-        },
-        None => session.write(targets.version(), &mut writes, wait).await?,
-    };
-    refusal.map_or(Ok(()), |refusal| Err(refused(session, &targets, &refusal)))
-}
-
-/// Sends the writes of one part.
-async fn send(
-    session: &mut SessionState,
-    own: Option<&mut Transaction>,
-    targets: &TargetTree,
-    writes: &mut WriteSet,
-) -> Result<(), Report> {
-    let refusal = insert::send(session, own, targets.version(), writes).await?;
-    refusal.map_or(Ok(()), |refusal| Err(refused(session, targets, &refusal)))
-}
-
-fn refused(session: &SessionState, targets: &TargetTree, refusal: &Refusal) -> Report {
-    let report = targets.duplicate_error(refusal, &session.state(), session.settings.format());
-    report.unwrap_or_else(|| {
-        Report::new(
-            SqlState::SERIALIZATION_FAILURE,
-            "could not serialize access due to concurrent update",
-        )
-    })
+    send_last(session, own, &targets, &mut writes).await
 }

@@ -5,39 +5,46 @@
 //! add or remove one before the commit. With further unique indexes each row is looked at in turn:
 //! what the statement names ([`crate::constraints::unique_keys`]) decides whether the row is there
 //! already, and all other keys may then refuse it as they refuse any new row.
+//!
+//! The rows are written in their order, each after its own BEFORE triggers. A row whose key a
+//! trigger has changed, or that a trigger may have written, is locked when it is its turn.
 
-use crate::constraints::exclusion;
-use crate::routine_calls::{answering, complete_row};
-use catalog::objects::UniqueConstraint;
-use std::collections::HashSet;
+mod do_update;
+
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
-use binder::bound::{ConflictAction, OnConflict};
+use binder::bound::{OnConflict, RowCheckKind};
 use bytes::Bytes;
+use catalog::objects::UniqueConstraint;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use common::types::{Scalar, SqlType};
-use datafusion::logical_expr::LogicalPlan;
-use functions::context::SessionSettings;
+use common::types::SqlType;
 use functions::sizes::row_bytes;
 use futures::StreamExt;
 use query::memory::{Reservation, batch_bytes};
-use query::row_expression::RowExpression;
-use rpc::worker_api::{LockMode, LockWait, Precondition};
-use schema::target_table::TargetTable;
-use schema::write_set::{Refusal, WriteSet};
-use txn::transaction::{Committed, Transaction};
+use rpc::worker_api::{FoundRow, LockMode, LockWait};
+use schema::isolation::concurrent_change;
+use schema::target_tree::{Member, TargetTree};
+use txn::transaction::Transaction;
 
+use self::do_update::DoUpdate;
+use crate::constraints::exclusion;
 use crate::constraints::unique_keys::{KeySlot, UniqueKey, refuse_deferrable};
 use crate::locks::lock_rows::lock_rows;
 use crate::read::local_rows::PlanInputs;
 use crate::result::stream::{ResultStream, batch_rows};
+use crate::routine_calls::answering;
 use crate::session::SessionState;
-use crate::triggers::{insert_row, update_row};
-use crate::write::insert::{Added, RowIds, WRITE_SET_BYTES_MAX, send};
+use crate::triggers::Event;
+use crate::triggers::before_row::{fires_before, insert_row, update_row};
+use crate::write::insert::{Added, RowIds, WRITE_SET_BYTES_MAX};
 use crate::write::returning::{Outcome, Returned};
+use crate::write::row_checks::RowChecks;
+use crate::write::unsent::{Unsent, send, send_last, transaction_of};
+use crate::write::update_delete::add_new_row;
 
 /// How often a row is tried when the row that it collides with comes and goes.
 const ATTEMPTS_MAX: u32 = 100;
@@ -77,61 +84,52 @@ impl Touched {
     }
 }
 
-/// What is proposed.
-pub(crate) struct Proposed<'a> {
-    pub target: Arc<TargetTable>,
+/// An INSERT with ON CONFLICT.
+#[derive(Clone, Copy)]
+pub(crate) struct Upsert<'a> {
+    pub targets: &'a Arc<TargetTree>,
     pub on_conflict: &'a OnConflict,
-    /// Types of the visible columns.
-    pub types: &'a [SqlType],
     pub given: &'a PlanInputs<'a>,
-    pub settings: &'a SessionSettings,
-    /// Whether the statement names another table, of which the target is a partition.
-    pub is_routed: bool,
-}
-
-struct Update {
-    assignments: Vec<(usize, RowExpression)>,
-    filter: Option<RowExpression>,
-    /// The same as a plan, where it takes one.
-    plan: Option<Box<LogicalPlan>>,
+    pub checks: &'a RowChecks<'a>,
 }
 
 /// Inserts the visible rows of a plan; `returned` is given those that were inserted or updated, as
 /// they are now.
 pub(crate) async fn insert(
     session: &mut SessionState,
-    proposed: &Proposed<'_>,
+    upsert: Upsert<'_>,
     mut source: ResultStream,
-    returned: Returned<'_>,
+    mut returned: Returned<'_>,
 ) -> Result<Outcome, Report> {
-    let first = next_rows(&mut source, proposed.types).await?;
+    let types = upsert.targets.root().visible_types();
+    let first = next_rows(&mut source, &types).await?;
     let mut own = None;
     if !session.transaction.is_open() {
         own = Some(Transaction::begin(&session.coordinator).await?);
     }
-    let (outcome, mut writes) =
-        match add_all(session, own.as_mut(), proposed, (first, source), returned).await {
-            Ok(added) => added,
-            Err(error) => {
-                if let Some(own) = own {
-                    own.abort().await;
-                }
-                return Err(error);
+    let (mut unsent, mut touched) = (Unsent::new(upsert.targets), Touched::default());
+    // Some rows at a time are written before the next are looked at, which may collide with them.
+    let outcome = async {
+        let (mut rows, mut is_last) = first;
+        loop {
+            let written = (&mut unsent, &mut touched);
+            upsert.add(session, own.as_mut(), rows, written, &mut returned).await?;
+            if !is_last || unsent.writes.bytes() >= WRITE_SET_BYTES_MAX {
+                unsent.send(session, own.as_mut()).await?;
             }
-        };
-    let (version, wait) = (proposed.target.version, session.lock_wait());
-    let refusal = match own {
-        Some(own) => match own.commit(version, &mut writes, wait).await? {
-            Committed::At(at) => {
-                session.last_commit = session.last_commit.max(at);
-                None
+            if is_last {
+                return returned.finish(session).await;
             }
-            Committed::Refused(refusal) => Some(refusal),
-        },
-        None => session.write(version, &mut writes, wait).await?,
-    };
-    proposed.refused(session, refusal)?;
-    Ok(outcome)
+            (rows, is_last) = next_rows(&mut source, &types).await?;
+        }
+    }
+    .await;
+    if outcome.is_ok() {
+        send_last(session, own, upsert.targets, &mut unsent.writes).await?;
+    } else if let Some(own) = own {
+        own.abort().await;
+    }
+    outcome
 }
 
 /// The next rows that are locked together, and whether they are the last.
@@ -149,206 +147,260 @@ async fn next_rows(
     Ok((rows, false))
 }
 
-/// Adds some rows at a time, and writes them before the next are looked at, which may collide with
-/// them. Gives the writes that are left.
-async fn add_all(
-    session: &mut SessionState,
-    mut own: Option<&mut Transaction>,
-    proposed: &Proposed<'_>,
-    ((mut rows, mut is_last), mut source): ((Vec<Vec<Datum>>, bool), ResultStream),
-    mut returned: Returned<'_>,
-) -> Result<(Outcome, WriteSet), Report> {
-    let (mut writes, mut touched) = (WriteSet::default(), Touched::default());
-    loop {
-        for added in
-            proposed.add(session, own.as_deref_mut(), rows, (&mut writes, &mut touched)).await?
-        {
-            returned.add(session, &added.row, &[added.xmax()]).await?;
-        }
-        if !is_last || writes.bytes() >= WRITE_SET_BYTES_MAX {
-            let refusal =
-                send(session, own.as_deref_mut(), proposed.target.version, &mut writes).await?;
-            proposed.refused(session, refusal)?;
-        }
-        if is_last {
-            return Ok((returned.finish(session).await?, writes));
-        }
-        (rows, is_last) = next_rows(&mut source, proposed.types).await?;
-    }
-}
-
-impl Proposed<'_> {
-    fn compile(&self) -> Result<Option<Update>, Report> {
-        let ConflictAction::Update { assignments, filter, plan } = &self.on_conflict.action else {
-            return Ok(None);
-        };
-        if plan.is_some() {
-            return Ok(Some(Update { assignments: Vec::new(), filter: None, plan: plan.clone() }));
-        }
-        let rows: [(&str, &[SqlType]); 2] = [("t", self.types), ("excluded", self.types)];
-        let compile = |expr, ty| {
-            RowExpression::compile(
-                expr,
-                &rows,
-                &self.given.prepared.bound.parameters,
-                ty,
-                self.settings,
-            )
-        };
-        let assignments =
-            assignments.iter().map(|(at, expr)| Ok((*at, compile(expr, self.types[*at])?)));
-        Ok(Some(Update {
-            assignments: assignments.collect::<Result<_, Report>>()?,
-            filter: filter.as_ref().map(|f| compile(f, Scalar::Bool.into())).transpose()?,
-            plan: None,
-        }))
-    }
-
-    /// Whether nothing but the table's own key can collide.
-    fn only_the_key_is_unique(&self) -> bool {
-        let target = &self.target;
-        target.unique_indexes.is_empty()
-            && target.row_id.is_none()
-            && !target.table.uniques.iter().any(UniqueConstraint::is_exclusion)
-    }
-
-    /// Locks what the rows collide with, and adds what is to be written to `writes`.
+impl Upsert<'_> {
+    /// Locks what rows of the named table collide with, and adds what is to be written to `unsent`.
     pub(crate) async fn add(
-        &self,
+        self,
         session: &mut SessionState,
         mut own: Option<&mut Transaction>,
         rows: Vec<Vec<Datum>>,
-        (writes, touched): (&mut WriteSet, &mut Touched),
-    ) -> Result<Vec<Added>, Report> {
-        let update = self.compile()?;
-        let update = update.as_ref();
-        refuse_deferrable(&self.target, self.on_conflict.arbiter)?;
-        if update.is_some()
-            && exclusion::among(&self.target.table, self.on_conflict.arbiter).next().is_some()
-        {
+        (unsent, touched): (&mut Unsent, &mut Touched),
+        returned: &mut Returned<'_>,
+    ) -> Result<(), Report> {
+        let mut by_table: BTreeMap<Oid, VecDeque<Vec<Datum>>> = BTreeMap::new();
+        if !self.targets.is_declaratively_partitioned() {
+            // Its arbiter is checked even if there are no rows.
+            by_table.insert(self.targets.root().table.oid, VecDeque::new());
+        }
+        let mut order = Vec::with_capacity(rows.len());
+        for row in rows {
+            let member = self.targets.route(&row, session.settings.format())?;
+            order.push(member.target.table.oid);
+            by_table.entry(member.target.table.oid).or_default().push_back(member.placed(row));
+        }
+        let mut tables = BTreeMap::new();
+        for (table, rows) in by_table {
+            let mut proposed = Proposed::new(session, self, self.targets.member(table)?, rows)?;
+            if !fires_before(session, &proposed.member.target, Event::Insert) {
+                proposed.lock_ahead(session, own.as_deref_mut()).await?;
+            }
+            tables.insert(table, proposed);
+        }
+        for table in order {
+            common::interrupt::tick();
+            let Some(proposed) = tables.get_mut(&table) else { continue };
+            let next = proposed.add_next(session, own.as_deref_mut(), unsent, touched);
+            if let Some(added) = Box::pin(next).await? {
+                returned.add(session, &added.row, &added.given(self.targets)).await?;
+            }
+            unsent.writes.reserve()?;
+        }
+        Ok(())
+    }
+}
+
+/// The rows that are proposed for one table.
+struct Proposed<'a> {
+    upsert: Upsert<'a>,
+    member: &'a Member,
+    arbiter: Option<Oid>,
+    update: Option<DoUpdate<'a>>,
+    /// The keys that decide on a conflict; `None` when nothing but the table's own key can collide.
+    deciding: Option<Vec<UniqueKey<'a>>>,
+    /// The visible rows whose turn has not come.
+    rows: VecDeque<Vec<Datum>>,
+    row_ids: RowIds,
+    /// What was found under the locked keys.
+    locked: HashMap<Bytes, Option<FoundRow>>,
+    /// The keys among them that have been given a row since.
+    inserted: HashSet<Bytes>,
+}
+
+impl<'a> Proposed<'a> {
+    fn new(
+        session: &SessionState,
+        upsert: Upsert<'a>,
+        member: &'a Member,
+        rows: VecDeque<Vec<Datum>>,
+    ) -> Result<Self, Report> {
+        let target = &member.target;
+        let arbiter = member.arbiter(upsert.targets.root(), upsert.on_conflict.arbiter)?;
+        let update = DoUpdate::new(session, upsert)?;
+        refuse_deferrable(target, arbiter)?;
+        if update.is_some() && exclusion::among(&target.table, arbiter).next().is_some() {
             return Err(Report::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 "ON CONFLICT DO UPDATE not supported with exclusion constraints",
             ));
         }
-        let mut keyed = Vec::with_capacity(rows.len());
-        let mut row_ids = RowIds::default();
-        for visible in rows {
-            let Some(mut visible) = insert_row(session, &self.target, visible).await? else {
-                continue;
-            };
-            complete_row(session, &self.target, &mut visible).await?;
-            let (key, stored) = row_ids.stored(session, &self.target, visible).await?;
-            keyed.push((key, stored));
-        }
-        if self.only_the_key_is_unique() {
-            return self.write_locked(session, own, update, keyed, (writes, touched)).await;
-        }
-        let deciding = UniqueKey::all(&session.state(), &self.target, self.on_conflict.arbiter)?;
-        let mut written = Vec::new();
-        for (key, stored) in keyed {
-            written.extend(
-                self.try_one(
-                    session,
-                    own.as_deref_mut(),
-                    update,
-                    &deciding,
-                    (key, stored),
-                    touched,
-                )
-                .await?,
-            );
-        }
-        Ok(written)
+        let has_other_keys = !target.unique_indexes.is_empty()
+            || target.row_id.is_some()
+            || target.table.uniques.iter().any(UniqueConstraint::is_exclusion);
+        let deciding = has_other_keys
+            .then(|| UniqueKey::all(&session.state(), target, arbiter))
+            .transpose()?;
+        let (row_ids, locked, inserted) = Default::default();
+        Ok(Self { upsert, member, arbiter, update, deciding, rows, row_ids, locked, inserted })
     }
 
-    async fn write_locked(
-        &self,
+    /// The key that a visible row will have unless a trigger changes it. A row without one gets its
+    /// error when it is its turn.
+    fn expected_key(&self, row: &[Datum]) -> Option<Bytes> {
+        let (target, mut row) = (&self.member.target, row.to_vec());
+        if !target.calls_routines {
+            target.generate(&mut row).ok()?;
+        }
+        let stored = target.stored(row, None);
+        let is_whole = target.key_positions.iter().all(|at| !stored[*at].is_null());
+        is_whole.then(|| target.key(&stored).ok()).flatten()
+    }
+
+    /// Locks the expected keys of all waiting rows together.
+    async fn lock_ahead(
+        &mut self,
         session: &mut SessionState,
         own: Option<&mut Transaction>,
-        update: Option<&Update>,
-        rows: Vec<(Bytes, Vec<Datum>)>,
-        (writes, touched): (&mut WriteSet, &mut Touched),
-    ) -> Result<Vec<Added>, Report> {
-        let wait = session.lock_wait();
-        let keys = rows.iter().map(|(key, _)| key.clone()).collect();
-        let existing = lock_rows(
-            transaction_of(session, own).await?,
-            &self.target,
-            keys,
-            LockMode::ForUpdate,
-            wait,
-        )
-        .await?;
-        let bound = session.transaction.bound();
-        let (mut written, mut inserted) = (Vec::new(), HashSet::new());
-        for ((key, stored), existing) in rows.into_iter().zip(existing) {
-            let row = (self.target.table.oid, key.clone());
-            if let Some(existing) = &existing {
-                bound.check(existing.version)?;
-            }
-            writes.stamp = session.statement.stamp;
-            match (existing, update) {
-                (None, _) if inserted.insert(key.clone()) => {
-                    touched.insert(row)?;
-                    written.push(self.added(&stored, false));
-                    self.target.add_insert(writes, key, &stored)?;
-                }
-                (_, None) => {}
-                (Some(found), Some(update)) if !touched.contains(&row) => {
-                    let old = self.target.decode(&found.row)?;
-                    if let Some(new) = self.updated(session, update, &old, &stored).await? {
-                        touched.insert(row)?;
-                        written.push(self.added(&new, true));
-                        self.target.add_update(writes, key, &old, &new, Precondition::None)?;
-                    }
-                }
-                (_, Some(_)) => return Err(second_time()),
-            }
-            writes.reserve()?;
+    ) -> Result<(), Report> {
+        if self.deciding.is_some() {
+            return Ok(());
         }
-        Ok(written)
+        self.lock(session, own, self.expected_keys()).await
     }
 
-    /// The existing row as DO UPDATE makes it; `None` when its WHERE does not hold.
-    async fn updated(
-        &self,
+    fn expected_keys(&self) -> Vec<Bytes> {
+        self.rows.iter().filter_map(|row| self.expected_key(row)).collect()
+    }
+
+    async fn lock(
+        &mut self,
         session: &mut SessionState,
-        update: &Update,
-        old: &[Datum],
-        excluded: &[Datum],
-    ) -> Result<Option<Vec<Datum>>, Report> {
-        let (existing, excluded) = (self.target.visible_of(old), self.target.visible_of(excluded));
-        let rows: [&[Datum]; 2] = [&existing, &excluded];
-        if let Some(filter) = &update.filter
-            && !filter.holds(&rows, self.given.parameters)?
-        {
-            return Ok(None);
-        }
-        let mut new = existing.clone();
-        for (at, value) in &update.assignments {
-            new[*at] = value.evaluate(&rows, self.given.parameters)?;
-        }
-        if let Some(plan) = &update.plan {
-            let Some(values) = self
-                .planned(
-                    session,
-                    plan,
-                    [&existing, &excluded].into_iter().flatten().cloned().collect(),
-                )
-                .await?
-            else {
-                return Ok(None);
-            };
-            for (at, value) in values {
-                new[at] = value;
-            }
-        }
-        let Some(mut new) = update_row(session, &self.target, old, new).await? else {
+        own: Option<&mut Transaction>,
+        keys: Vec<Bytes>,
+    ) -> Result<(), Report> {
+        let (target, wait) = (&self.member.target, session.lock_wait());
+        let transaction = transaction_of(session, own).await?;
+        let found = lock_rows(transaction, target, keys.clone(), LockMode::ForUpdate, wait).await?;
+        self.locked.extend(keys.into_iter().zip(found));
+        Ok(())
+    }
+
+    /// Inserts the next row, or updates the one that it collides with.
+    async fn add_next(
+        &mut self,
+        session: &mut SessionState,
+        mut own: Option<&mut Transaction>,
+        unsent: &mut Unsent,
+        touched: &mut Touched,
+    ) -> Result<Option<Added>, Report> {
+        let Some(row) = self.rows.pop_front() else { return Ok(None) };
+        let (member, targets) = (self.member, self.upsert.targets);
+        let is_first = self.deciding.is_none() && self.locked.is_empty();
+        let expected = is_first.then(|| self.expected_key(&row)).flatten();
+        let Some(mut row) = insert_row(session, &member.target, row, unsent).await? else {
             return Ok(None);
         };
-        answering(session, &self.target, |_| self.target.generate(&mut new)).await?;
-        if self.is_routed && !self.target.is_home_of(&new)? {
+        self.upsert.checks.complete(session, member, &RowCheckKind::Inserted, &mut row).await?;
+        let (key, stored) = self.row_ids.stored(session, &member.target, row).await?;
+        if let Some(deciding) = &self.deciding {
+            let row = (key, stored.as_slice());
+            let added =
+                self.try_one(session, own.as_deref_mut(), deciding, row, unsent, touched).await?;
+            send(session, own, targets, &mut unsent.writes).await?;
+            return Ok(added);
+        }
+        // Triggers that leave the first key as it is are expected to leave the others.
+        let mut keys = if expected.as_ref() == Some(&key) { self.expected_keys() } else { vec![] };
+        if unsent.may_be_outdated {
+            send(session, own.as_deref_mut(), targets, &mut unsent.writes).await?;
+            self.inserted.remove(&key);
+        }
+        if unsent.may_be_outdated || !self.locked.contains_key(&key) {
+            keys.push(key.clone());
+            self.lock(session, own, keys).await?;
+        }
+        match self.locked.get(&key).cloned().flatten() {
+            Some(found) => self.update(session, (key, found), &stored, unsent, touched).await,
+            None if self.inserted.insert(key.clone()) => {
+                self.insert(session, key, &stored, unsent, touched).await.map(Some)
+            }
+            None if self.update.is_some() => Err(second_time()),
+            None => Ok(None),
+        }
+    }
+
+    /// The same for a stored row of a table with further keys.
+    async fn try_one(
+        &self,
+        session: &mut SessionState,
+        mut own: Option<&mut Transaction>,
+        deciding: &[UniqueKey<'_>],
+        (key, stored): (Bytes, &[Datum]),
+        unsent: &mut Unsent,
+        touched: &mut Touched,
+    ) -> Result<Option<Added>, Report> {
+        let (target, wait) = (&self.member.target, session.lock_wait());
+        for _ in 0..ATTEMPTS_MAX {
+            let slots = answering(session, target, |_| {
+                deciding.iter().map(|unique| unique.slot(&key, stored)).collect()
+            })
+            .await?;
+            let transaction = transaction_of(session, own.as_deref_mut()).await?;
+            let Some(existing) = existing_row(transaction, deciding, slots, wait).await? else {
+                if self.update.is_none()
+                    && Box::pin(exclusion::keeps_out(session, target, self.arbiter, stored)).await?
+                {
+                    return Ok(None);
+                }
+                return self.insert(session, key, stored, unsent, touched).await.map(Some);
+            };
+            if self.update.is_none() && session.transaction.bound().is_none() {
+                return Ok(None);
+            }
+            let transaction = transaction_of(session, own.as_deref_mut()).await?;
+            let keys = vec![existing.clone()];
+            let locked = lock_rows(transaction, target, keys, LockMode::ForUpdate, wait).await?;
+            // Gone meanwhile: the row may be inserted after all.
+            let Some(found) = locked.into_iter().next().flatten() else { continue };
+            return self.update(session, (existing, found), stored, unsent, touched).await;
+        }
+        Err(concurrent_change(false))
+    }
+
+    /// Adds a stored row that conflicts with no other.
+    async fn insert(
+        &self,
+        session: &mut SessionState,
+        key: Bytes,
+        stored: &[Datum],
+        unsent: &mut Unsent,
+        touched: &mut Touched,
+    ) -> Result<Added, Report> {
+        let (target, writes) = (&self.member.target, &mut unsent.writes);
+        let visible = target.visible_of(stored);
+        self.upsert.checks.check_views(session, self.member, &visible).await?;
+        writes.stamp = session.statement.stamp;
+        answering(session, target, |_| target.add_insert(writes, key.clone(), stored)).await?;
+        touched.insert((target.table.oid, key))?;
+        Ok(Added { table: target.table.oid, row: self.member.shown(visible), is_updated: false })
+    }
+
+    /// Adds the change of a locked row that a stored one collides with; `None`: it stays as it is.
+    async fn update(
+        &self,
+        session: &mut SessionState,
+        (key, found): (Bytes, FoundRow),
+        excluded: &[Datum],
+        unsent: &mut Unsent,
+        touched: &mut Touched,
+    ) -> Result<Option<Added>, Report> {
+        session.transaction.bound().check(found.version)?;
+        let Some(update) = &self.update else { return Ok(None) };
+        let (member, target) = (self.member, &self.member.target);
+        let identity = (target.table.oid, key.clone());
+        if touched.contains(&identity) {
+            return Err(second_time());
+        }
+        let old = target.decode(&found.row)?;
+        let (existing, excluded) =
+            (member.shown(target.visible_of(&old)), member.shown(target.visible_of(excluded)));
+        let Some(named) = update.applied(session, existing, excluded).await? else {
+            return Ok(None);
+        };
+        let new = member.placed(named);
+        let Some(mut new) = update_row(session, target, (&key, &old), new, unsent).await? else {
+            return Ok(None);
+        };
+        if self.upsert.targets.is_declaratively_partitioned() && !target.is_home_of(&new)? {
             let detail =
                 "The result tuple would appear in a different partition than the original tuple.";
             return Err(Report::new(
@@ -357,141 +409,10 @@ impl Proposed<'_> {
             )
             .with_detail(detail));
         }
-        answering(session, &self.target, |format| self.target.check(&new, format)).await?;
-        let mut stored = old.to_vec();
-        for (value, &at) in new.into_iter().zip(self.target.visible.iter()) {
-            stored[at] = value;
-        }
-        Ok(Some(stored))
-    }
-
-    /// The assigned values as a plan gives them; `None` when its filter does not hold.
-    async fn planned(
-        &self,
-        session: &mut SessionState,
-        plan: &LogicalPlan,
-        pair: Vec<Datum>,
-    ) -> Result<Option<Vec<(usize, Datum)>>, Report> {
-        let ConflictAction::Update { assignments, .. } = &self.on_conflict.action else {
-            return Ok(None);
-        };
-        let inputs: Vec<SqlType> = self.types.iter().chain(self.types).copied().collect();
-        let outputs: Vec<SqlType> = assignments.iter().map(|(at, _)| self.types[*at]).collect();
-        let mut rows = self.given.over_written(session, plan, (&inputs, &[pair]), &outputs).await?;
-        Ok(rows.pop().map(|values| assignments.iter().map(|(at, _)| *at).zip(values).collect()))
-    }
-
-    async fn try_one(
-        &self,
-        session: &mut SessionState,
-        mut own: Option<&mut Transaction>,
-        update: Option<&Update>,
-        deciding: &[UniqueKey<'_>],
-        (key, stored): (Bytes, Vec<Datum>),
-        touched: &mut Touched,
-    ) -> Result<Option<Added>, Report> {
-        let (table, version, wait) =
-            (self.target.table.oid, self.target.version, session.lock_wait());
-        for _ in 0..ATTEMPTS_MAX {
-            let slots = answering(session, &self.target, |_| {
-                deciding.iter().map(|unique| unique.slot(&key, &stored)).collect()
-            })
-            .await?;
-            let transaction = transaction_of(session, own.as_deref_mut()).await?;
-            let Some(existing) = existing_row(transaction, deciding, slots, wait).await? else {
-                if update.is_none()
-                    && Box::pin(exclusion::keeps_out(
-                        session,
-                        &self.target,
-                        self.on_conflict.arbiter,
-                        &stored,
-                    ))
-                    .await?
-                {
-                    return Ok(None);
-                }
-                self.insert_one(session, own, &key, &stored, wait).await?;
-                touched.insert((table, key))?;
-                return Ok(Some(self.added(&stored, false)));
-            };
-            let bound = session.transaction.bound();
-            if update.is_none() && bound.is_none() {
-                return Ok(None);
-            }
-            if update.is_some() && touched.contains(&(table, existing.clone())) {
-                return Err(second_time());
-            }
-            let transaction = transaction_of(session, own.as_deref_mut()).await?;
-            let keys = vec![existing.clone()];
-            let locked =
-                lock_rows(transaction, &self.target, keys, LockMode::ForUpdate, wait).await?;
-            // Gone meanwhile: the row may be inserted after all.
-            let Some(found) = locked.into_iter().next().flatten() else { continue };
-            bound.check(found.version)?;
-            let Some(update) = update else { return Ok(None) };
-            let old = self.target.decode(&found.row)?;
-            let Some(new) = self.updated(session, update, &old, &stored).await? else {
-                return Ok(None);
-            };
-            touched.insert((table, existing.clone()))?;
-            let mut writes = WriteSet::default();
-            writes.stamp = session.statement.stamp;
-            answering(session, &self.target, |_| {
-                self.target.add_update(
-                    &mut writes,
-                    existing.clone(),
-                    &old,
-                    &new,
-                    Precondition::None,
-                )
-            })
-            .await?;
-            let refusal = match own.as_deref_mut() {
-                Some(own) => own.write(version, &mut writes, wait).await?,
-                None => session.write(version, &mut writes, wait).await?,
-            };
-            self.refused(session, refusal)?;
-            return Ok(Some(self.added(&new, true)));
-        }
-        Err(Report::new(
-            SqlState::SERIALIZATION_FAILURE,
-            "could not serialize access due to concurrent update",
-        ))
-    }
-
-    /// Writes a row that conflicts with no other.
-    async fn insert_one(
-        &self,
-        session: &mut SessionState,
-        own: Option<&mut Transaction>,
-        key: &Bytes,
-        stored: &[Datum],
-        wait: LockWait,
-    ) -> Result<(), Report> {
-        let mut writes = WriteSet::default();
-        writes.stamp = session.statement.stamp;
-        answering(session, &self.target, |_| {
-            self.target.add_insert(&mut writes, key.clone(), stored)
-        })
-        .await?;
-        let refusal = transaction_of(session, own)
-            .await?
-            .write(self.target.version, &mut writes, wait)
-            .await?;
-        self.refused(session, refusal)?;
-        session.statement.row_events.append(&mut writes.take_events());
-        Ok(())
-    }
-
-    fn added(&self, stored: &[Datum], is_updated: bool) -> Added {
-        Added { table: self.target.table.oid, row: self.target.visible_of(stored), is_updated }
-    }
-
-    fn refused(&self, session: &SessionState, refusal: Option<Refusal>) -> Result<(), Report> {
-        let Some(refusal) = refusal else { return Ok(()) };
-        let report =
-            self.target.duplicate_error(&refusal, &session.state(), session.settings.format());
-        Err(report.unwrap_or_else(|| Report::internal("a locked row has changed")))
+        let (checks, writes) = (self.upsert.checks, &mut unsent.writes);
+        add_new_row(session, member, checks, (key, &old), &mut new, writes).await?;
+        touched.insert(identity)?;
+        Ok(Some(Added { table: target.table.oid, row: member.shown(new), is_updated: true }))
     }
 }
 
@@ -512,19 +433,6 @@ async fn existing_row(
         }
     }
     Ok(None)
-}
-
-/// The statement's own transaction, or the block's.
-async fn transaction_of<'a>(
-    session: &'a mut SessionState,
-    own: Option<&'a mut Transaction>,
-) -> Result<&'a mut Transaction, Report> {
-    if let Some(own) = own {
-        return Ok(own);
-    }
-    let coordinator = Arc::clone(&session.coordinator);
-    let block = session.transaction.transaction(&coordinator).await?;
-    block.ok_or_else(|| Report::internal("no transaction to insert in"))
 }
 
 fn second_time() -> Report {

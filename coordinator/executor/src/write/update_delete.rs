@@ -7,11 +7,12 @@
 //! and the statement as a whole sees one snapshot. The number of rows is limited by the memory that
 //! their keys take ([`super::found_rows`]).
 
-use crate::routine_calls::{answering, complete_row};
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
-use binder::bound::{BoundDelete, BoundReturning, BoundUpdate, ROW_IDENTITY, ViewCheck};
+use binder::bound::{
+    BoundDelete, BoundReturning, BoundUpdate, ROW_IDENTITY, RowCheck, RowCheckKind,
+};
 use bytes::Bytes;
 use common::columns;
 use common::datum::Datum;
@@ -24,18 +25,21 @@ use rpc::worker_api::{LockMode, Precondition};
 use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;
 use schema::target_tree::{Member, TargetTree};
-use schema::write_set::{Refusal, WriteSet};
-use txn::transaction::{Committed, Transaction};
+use schema::write_set::WriteSet;
+use txn::transaction::Transaction;
 
 use crate::prepared::Prepared;
 use crate::read::local_rows::PlanInputs;
 use crate::read::select::statement_context;
 use crate::result::{Rows, StatementResult};
+use crate::routine_calls::answering;
 use crate::session::SessionState;
-use crate::triggers::{delete_row, update_row};
+use crate::triggers::before_row::{delete_row, update_row};
 use crate::write::found_rows::{FoundRows, RowToChange};
-use crate::write::insert::{Added, RowIds, WRITE_SET_BYTES_MAX, add_row, finished, send};
+use crate::write::insert::{Added, RowIds, WRITE_SET_BYTES_MAX, add_row, finished};
 use crate::write::returning::{Outcome, Returned, Returning};
+use crate::write::row_checks::RowChecks;
+use crate::write::unsent::{Unsent, send_last};
 
 /// How often a statement follows rows that others change before it gives up.
 const ATTEMPTS_MAX: u32 = 100;
@@ -51,6 +55,7 @@ pub(crate) struct Change<'a> {
     visible: Vec<SqlType>,
     from: Vec<SqlType>,
     pub returning: Option<Returning>,
+    pub checks: &'a [RowCheck],
 }
 
 /// Runs an UPDATE.
@@ -67,7 +72,7 @@ pub(crate) async fn update(
         &bound.source,
         Some(&bound.assigned),
         bound.returning.as_ref(),
-        &bound.view_checks,
+        &bound.checks,
     )?;
     change.run(session, prepared, parameters).await
 }
@@ -100,10 +105,10 @@ impl<'a> Change<'a> {
         source: &'a LogicalPlan,
         assigned: Option<&[usize]>,
         returning: Option<&BoundReturning>,
-        checks: &[ViewCheck],
+        checks: &'a [RowCheck],
     ) -> Result<Self, Report> {
         let settings = session.expression_settings();
-        let targets = prepared.view.target_tree(target, checks, &settings)?;
+        let targets = prepared.view.target_tree(target, &[], &settings)?;
         let visible = targets.root().visible_types();
         let from = returning.map(|r| r.from_types.clone()).unwrap_or_default();
         let returning = returning
@@ -132,6 +137,7 @@ impl<'a> Change<'a> {
             visible,
             from,
             returning,
+            checks,
         })
     }
 
@@ -178,18 +184,17 @@ impl<'a> Change<'a> {
                 Err(stale) if keeps_snapshot => return Err(concurrent_change(stale.is_deleted)),
                 Err(_) => continue,
             };
-            let (mut writes, mut returned) =
-                (WriteSet::default(), Returned::new(self.returning.as_ref(), &given));
+            let checks = RowChecks::new(session, &self.targets, self.checks, &given)?;
+            let mut unsent = Unsent::new(&self.targets);
+            let mut returned = Returned::new(self.returning.as_ref(), &given);
             while let Some(row) = locked.next_row()? {
-                self.add(session, row, &mut writes, &mut returned).await?;
-                if writes.bytes() >= WRITE_SET_BYTES_MAX {
-                    let refusal =
-                        send(session, own.as_mut(), self.targets.version(), &mut writes).await?;
-                    self.refused(session, refusal)?;
+                self.add(session, &checks, row, &mut unsent, &mut returned).await?;
+                if unsent.writes.bytes() >= WRITE_SET_BYTES_MAX {
+                    unsent.send(session, own.as_mut()).await?;
                 }
             }
             let Outcome { count, rows } = returned.finish(session).await?;
-            self.commit(session, own, &mut writes).await?;
+            send_last(session, own, &self.targets, &mut unsent.writes).await?;
             return Ok(finished(
                 format!("{verb} {count}"),
                 prepared,
@@ -244,8 +249,9 @@ impl<'a> Change<'a> {
     pub(crate) async fn add(
         &self,
         session: &mut SessionState,
+        checks: &RowChecks<'_>,
         row: RowToChange,
-        writes: &mut WriteSet,
+        unsent: &mut Unsent,
         returned: &mut Returned<'_>,
     ) -> Result<(), Report> {
         let member = self.targets.member(row.table)?;
@@ -255,7 +261,8 @@ impl<'a> Change<'a> {
         let mut from = new.split_off(new.len().saturating_sub(self.from.len()));
         let shown = if self.is_update {
             let Some(written) =
-                write_changed(session, &self.targets, member, (row.key, &old, new), writes).await?
+                write_changed(session, &self.targets, member, checks, (row.key, &old, new), unsent)
+                    .await?
             else {
                 return Ok(());
             };
@@ -267,40 +274,13 @@ impl<'a> Change<'a> {
             }
             written.row
         } else {
-            if !delete_row(session, target, &old).await? {
+            if !delete_row(session, target, (&row.key, &old), unsent).await? {
                 return Ok(());
             }
-            add_removal(target, session, &row.key, &old, writes).await?;
+            add_removal(target, session, &row.key, &old, &mut unsent.writes).await?;
             member.shown(target.visible_of(&old))
         };
         returned.add(session, &shown, &from).await
-    }
-
-    async fn commit(
-        &self,
-        session: &mut SessionState,
-        own: Option<Transaction>,
-        writes: &mut WriteSet,
-    ) -> Result<(), Report> {
-        let wait = session.lock_wait();
-        let refusal = match own {
-            Some(own) => match own.commit(self.targets.version(), writes, wait).await? {
-                Committed::At(at) => {
-                    session.last_commit = session.last_commit.max(at);
-                    None
-                }
-                Committed::Refused(refusal) => Some(refusal),
-            },
-            None => session.write(self.targets.version(), writes, wait).await?,
-        };
-        self.refused(session, refusal)
-    }
-
-    fn refused(&self, session: &SessionState, refusal: Option<Refusal>) -> Result<(), Report> {
-        let Some(refusal) = refusal else { return Ok(()) };
-        let report =
-            self.targets.duplicate_error(&refusal, &session.state(), session.settings.format());
-        Err(report.unwrap_or_else(|| Report::internal("a locked row has changed")))
     }
 }
 
@@ -310,38 +290,45 @@ pub(crate) async fn write_changed(
     session: &mut SessionState,
     targets: &TargetTree,
     member: &Member,
+    checks: &RowChecks<'_>,
     (key, old, named): (Bytes, &[Datum], Vec<Datum>),
-    writes: &mut WriteSet,
+    unsent: &mut Unsent,
 ) -> Result<Option<Added>, Report> {
     let target = &member.target;
     let new = member.changed(target.visible_of(old), named);
-    let Some(mut new) = update_row(session, target, old, new).await? else { return Ok(None) };
+    let Some(mut new) = update_row(session, target, (&key, old), new, unsent).await? else {
+        return Ok(None);
+    };
     if !targets.is_declaratively_partitioned() || target.is_home_of(&new)? {
-        add_new_row(target, session, key, old, &mut new, writes).await?;
+        add_new_row(session, member, checks, (key, old), &mut new, &mut unsent.writes).await?;
         return Ok(Some(Added {
             table: target.table.oid,
             row: member.shown(new),
             is_updated: true,
         }));
     }
-    if !delete_row(session, target, old).await? {
+    if !delete_row(session, target, (&key, old), unsent).await? {
         return Ok(None);
     }
-    add_removal(target, session, &key, old, writes).await?;
-    writes.note_move(target.table.oid, &key, || target.stored(new.clone(), None));
-    Box::pin(add_row(session, targets, &mut RowIds::default(), member.shown(new), writes)).await
+    add_removal(target, session, &key, old, &mut unsent.writes).await?;
+    unsent.writes.note_move(target.table.oid, &key, || target.stored(new.clone(), None));
+    let checks = (checks, &RowCheckKind::Updated);
+    Box::pin(add_row(session, targets, checks, &mut RowIds::default(), member.shown(new), unsent))
+        .await
 }
 
 /// Checks and adds new visible values of a row.
 pub(crate) async fn add_new_row(
-    target: &TargetTable,
     session: &mut SessionState,
-    key: Bytes,
-    old: &[Datum],
+    member: &Member,
+    checks: &RowChecks<'_>,
+    (key, old): (Bytes, &[Datum]),
     new: &mut [Datum],
     writes: &mut WriteSet,
 ) -> Result<(), Report> {
-    complete_row(session, target, new).await?;
+    let target = &member.target;
+    checks.complete(session, member, &RowCheckKind::Updated, new).await?;
+    checks.check_views(session, member, new).await?;
     let mut stored = old.to_vec();
     for (value, &at) in new.iter().zip(target.visible.iter()) {
         stored[at] = value.clone();

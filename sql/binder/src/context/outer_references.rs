@@ -135,6 +135,44 @@ pub(crate) fn with_outer_columns(
     expr: Expr,
     moved: &[(Column, Column)],
 ) -> datafusion::error::Result<Expr> {
+    with_outer_values(expr, &|field, column| {
+        let (_, after) = moved.iter().find(|(before, _)| before == column)?;
+        Some(Expr::OuterReferenceColumn(Arc::clone(field), after.clone()))
+    })
+}
+
+/// An expression with `values` in place of the columns `<qualifier>.<i>`, also in its subqueries.
+/// The values are made of the columns in `row`.
+pub(crate) fn substituted(
+    expr: Expr,
+    qualifier: &str,
+    values: &[TypedExpr],
+    row: &[TypedExpr],
+) -> Result<Expr> {
+    let value_of = |column: &Column| {
+        column.relation.as_ref().filter(|relation| relation.table() == qualifier)?;
+        values.get(column.name.parse::<usize>().ok()?).map(|value| value.expr.clone())
+    };
+    let as_outer = |part: Expr| {
+        let found = row.iter().find(|column| column.expr == part);
+        let outer = found.and_then(|found| Some(reference_to(part.try_as_col()?, found.arrow())));
+        Ok(Transformed::yes(outer.unwrap_or(part)))
+    };
+    let outer_value_of = |_: &Arc<Field>, column: &Column| {
+        value_of(column)?.transform_up(as_outer).ok().map(|outer| outer.data)
+    };
+    let done = expr.transform_up(|part| match part.try_as_col().and_then(value_of) {
+        Some(value) => Ok(Transformed::yes(value)),
+        None => with_outer_values(part, &outer_value_of).map(Transformed::yes),
+    })?;
+    Ok(done.data)
+}
+
+/// An outer reference or a subquery, with what `replace` gives in place of outer references.
+fn with_outer_values(
+    expr: Expr,
+    replace: &impl Fn(&Arc<Field>, &Column) -> Option<Expr>,
+) -> datafusion::error::Result<Expr> {
     let inside = |subquery: &mut Subquery| {
         let plan = LogicalPlan::clone(&subquery.subquery).transform_up(|node| {
             if let LogicalPlan::Subquery(lateral) = node {
@@ -146,7 +184,7 @@ pub(crate) fn with_outer_columns(
             node.map_expressions(|expr| {
                 let name = names.save(&expr);
                 Ok(expr
-                    .transform_up(|part| with_outer_columns(part, moved).map(Transformed::yes))?
+                    .transform_up(|part| with_outer_values(part, replace).map(Transformed::yes))?
                     .update_data(|expr| name.restore(expr)))
             })
         });
@@ -154,9 +192,9 @@ pub(crate) fn with_outer_columns(
     };
     let mut expr = expr;
     match &mut expr {
-        Expr::OuterReferenceColumn(_, column) => {
-            if let Some((_, after)) = moved.iter().find(|(before, _)| before == column) {
-                *column = after.clone();
+        Expr::OuterReferenceColumn(field, column) => {
+            if let Some(value) = replace(field, column) {
+                return Ok(value);
             }
         }
         Expr::ScalarSubquery(subquery) => inside(subquery)?,

@@ -2,8 +2,7 @@
 
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use datafusion::logical_expr::Expr;
-use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{Expr, lit};
 use sqlparser::ast::{ConflictTarget, Expr as Tree};
 use syntax::embedded;
 use syntax::ident::ident_name;
@@ -12,6 +11,7 @@ use syntax::parse::parse_expression;
 use crate::context::Binder;
 use crate::context::environment::Environment;
 use crate::context::scope::Scope;
+use crate::dml::implication::implies;
 use crate::error::{BindError, Result};
 use crate::schema::{RelationInfo, UniqueKey};
 
@@ -20,7 +20,7 @@ struct KeyRequirement {
     /// Sorted, each once.
     attnums: Vec<i16>,
     expressions: Vec<Expr>,
-    condition: Vec<Expr>,
+    condition: Expr,
 }
 
 impl Binder<'_> {
@@ -54,10 +54,22 @@ impl Binder<'_> {
             None => (names.iter().cloned().map(Tree::Identifier).collect(), None),
         };
         let wanted = self.wanted(info, &elements, condition.as_ref(), table)?;
+        // Of several keys, the one that covers the rows of the others finds all their conflicts.
+        let mut widest: Option<(Oid, Expr)> = None;
         for key in &info.unique_keys {
-            if self.fits(key, &wanted, table)? {
-                return Ok(key.oid);
+            if !self.fits(key, &wanted, table)? {
+                continue;
             }
+            let Some(predicate) = &key.predicate else { return Ok(key.oid) };
+            let predicate = self.of_text(predicate, table)?;
+            if implies(&wanted.condition, &predicate)
+                && widest.as_ref().is_none_or(|(_, other)| implies(other, &predicate))
+            {
+                widest = Some((key.oid, predicate));
+            }
+        }
+        if let Some((key, _)) = widest {
+            return Ok(key);
         }
         let message =
             "there is no unique or exclusion constraint matching the ON CONFLICT specification";
@@ -92,7 +104,11 @@ impl Binder<'_> {
         attnums.sort_unstable();
         attnums.dedup();
         let condition = condition.map(|condition| self.of_row(condition, table)).transpose()?;
-        Ok(KeyRequirement { attnums, expressions, condition: conjuncts(condition) })
+        Ok(KeyRequirement {
+            attnums,
+            expressions,
+            condition: condition.unwrap_or_else(|| lit(true)),
+        })
     }
 
     fn of_row(&self, tree: &Tree, table: &Scope) -> Result<Expr> {
@@ -106,8 +122,7 @@ impl Binder<'_> {
         self.in_definition(|| self.of_row(&tree, table))
     }
 
-    /// Whether a key has just these columns and expressions, and holds for all rows that the
-    /// condition leaves.
+    /// Whether a key has just these columns and expressions.
     fn fits(&self, key: &UniqueKey, wanted: &KeyRequirement, table: &Scope) -> Result<bool> {
         let mut attnums: Vec<i16> =
             key.attnums.iter().copied().filter(|attnum| *attnum > 0).collect();
@@ -122,13 +137,7 @@ impl Binder<'_> {
             .iter()
             .map(|text| self.of_text(text, table))
             .collect::<Result<Vec<Expr>>>()?;
-        let same = expressions.iter().all(|e| wanted.expressions.contains(e))
-            && wanted.expressions.iter().all(|e| expressions.contains(e));
-        let predicate = key.predicate.as_ref().map(|text| self.of_text(text, table)).transpose()?;
-        Ok(same && conjuncts(predicate).iter().all(|part| wanted.condition.contains(part)))
+        Ok(expressions.iter().all(|e| wanted.expressions.contains(e))
+            && wanted.expressions.iter().all(|e| expressions.contains(e)))
     }
-}
-
-fn conjuncts(condition: Option<Expr>) -> Vec<Expr> {
-    condition.iter().flat_map(split_conjunction).cloned().collect()
 }

@@ -15,7 +15,7 @@ use syntax::ident::ident_name;
 use syntax::rewrite::insert::{self, Overriding};
 
 use crate::accesses::AccessKind;
-use crate::bound::BoundInsert;
+use crate::bound::{BoundInsert, ConflictAction, RowCheckKind};
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
@@ -61,11 +61,15 @@ impl Binder<'_> {
         let checked = self.beneath(view.as_ref(), || self.checked_insert(&source, &info, reads))?;
         let rows = rows.filter(|_| checked.is_none());
         let source = checked.unwrap_or(source);
-        let mut view_checks = Vec::new();
+        let updates = on_conflict
+            .as_ref()
+            .is_some_and(|conflict| matches!(conflict.action, ConflictAction::Update { .. }));
+        let kinds =
+            [RowCheckKind::Inserted].into_iter().chain(updates.then_some(RowCheckKind::Updated));
+        let checks = self.row_checks(&info, view.as_ref(), kinds, reads)?;
         if let Some(view) = &view {
             on_conflict = on_conflict.map(|conflict| view.conflict(self, conflict)).transpose()?;
-            returning = returning.map(|returning| view.returning(returning)).transpose()?;
-            view_checks.clone_from(&view.checks);
+            returning = returning.map(|returning| view.returning(self, returning)).transpose()?;
         }
         if let Some(conflict) = on_conflict {
             on_conflict =
@@ -74,10 +78,10 @@ impl Binder<'_> {
         Ok(BoundInsert {
             target: info.oid,
             source,
-            rows: rows.filter(|_| view_checks.is_empty() && info.kind == RelationKind::Table),
+            rows: rows.filter(|_| checks.is_empty() && info.kind == RelationKind::Table),
             on_conflict,
             returning,
-            view_checks,
+            checks,
         })
     }
 

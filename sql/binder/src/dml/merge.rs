@@ -7,7 +7,7 @@
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
-use datafusion::logical_expr::{Case, Expr, JoinType, lit};
+use datafusion::logical_expr::{Case, Expr, JoinType, LogicalPlan, lit};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
@@ -17,7 +17,7 @@ use sqlparser::ast::{
 use syntax::rewrite::insert::Overriding;
 
 use crate::accesses::AccessKind;
-use crate::bound::{BoundMerge, MergeAction};
+use crate::bound::{BoundMerge, MergeAction, RowCheckKind};
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
@@ -32,6 +32,8 @@ struct Branch {
     action: MergeAction,
     condition: Expr,
     values: Option<Vec<Expr>>,
+    /// The columns that its UPDATE assigns.
+    assigned: Vec<usize>,
 }
 
 /// What the expressions of the clauses may name.
@@ -113,7 +115,23 @@ impl Binder<'_> {
             let null = resolve::literal(&Datum::Null, column.ty).expr;
             outputs.push(output(TypedExpr::new(case(values, null), column.ty)));
         }
-        Ok(BoundMerge { target: info.oid, source: self.project(plan, outputs)?.plan })
+        self.bound_merge(&info, self.project(plan, outputs)?.plan, branches)
+    }
+
+    fn bound_merge(
+        &self,
+        info: &RelationInfo,
+        source: LogicalPlan,
+        branches: Vec<Branch>,
+    ) -> Result<BoundMerge> {
+        let actions: Vec<MergeAction> = branches.iter().map(|branch| branch.action).collect();
+        let kinds = [
+            actions.contains(&MergeAction::Insert).then_some(RowCheckKind::Inserted),
+            actions.contains(&MergeAction::Update).then_some(RowCheckKind::Updated),
+        ];
+        let checks = self.row_checks(info, None, kinds.into_iter().flatten(), false)?;
+        let assigned = branches.into_iter().flat_map(|branch| branch.assigned).collect();
+        Ok(BoundMerge { target: info.oid, source, actions, assigned, checks })
     }
 
     fn branch(
@@ -145,6 +163,7 @@ impl Binder<'_> {
         let env = Environment::new(scope, None, ctes, "MERGE");
         let columns = scopes.both.tables.first().map(|t| t.columns.as_slice()).unwrap_or_default();
         let own = || columns.iter().map(|column| column.value.clone());
+        let mut positions = Vec::new();
         let (action, values) = match &clause.action {
             ActionTree::DoNothing { .. } => (MergeAction::Nothing, None),
             ActionTree::Delete { .. } => {
@@ -159,14 +178,12 @@ impl Binder<'_> {
                     ));
                 };
                 let assigned = self.assignments(info, assignments, &env)?;
-                self.note_use(
-                    info.oid,
-                    AccessKind::Update,
-                    assigned.iter().map(|(at, _)| info.columns[*at].attnum),
-                );
+                let attnums = assigned.iter().map(|(at, _)| info.columns[*at].attnum);
+                self.note_use(info.oid, AccessKind::Update, attnums);
                 let mut values: Vec<Expr> = own().map(|value| value.expr).collect();
                 for (at, value) in assigned {
                     values[at] = value;
+                    positions.push(at);
                 }
                 (MergeAction::Update, Some(values))
             }
@@ -186,7 +203,7 @@ impl Binder<'_> {
                 self.checked_clause(info, condition, None, new.map(|new| (new, 'a')))?
             }
         };
-        Ok(Branch { action, condition, values })
+        Ok(Branch { action, condition, values, assigned: positions })
     }
 
     /// The values of all visible columns for the INSERT action of a WHEN clause.

@@ -104,24 +104,33 @@ impl Binder<'_> {
             });
             expressions.push(value);
         }
-        let mut plan = None;
-        if expressions.iter().any(|value| crate::context::needs_plan(&value.expr)) {
-            let own: Vec<SqlType> = scope
-                .tables
-                .first()
-                .map(|t| t.columns.iter().map(|c| c.value.ty).collect())
-                .unwrap_or_default();
-            let rows = self.written_rows(&[("t", &own), ("from", &from_types)])?;
-            let types: Vec<SqlType> = expressions.iter().map(|value| value.ty).collect();
-            let outputs = expressions
-                .iter()
-                .map(|value| Output { name: String::new(), value: value.clone(), origin: None })
-                .collect();
-            let relation = self.project(rows, outputs)?;
-            plan = Some(self.cast_columns(relation, &types)?.plan);
-        }
+        let own: Vec<SqlType> = scope
+            .tables
+            .first()
+            .map(|t| t.columns.iter().map(|c| c.value.ty).collect())
+            .unwrap_or_default();
+        let plan = self.returning_plan(&expressions, &own, &from_types)?;
         let expressions = expressions.into_iter().map(|value| value.expr).collect();
         Ok(Some(BoundReturning { expressions, columns, from_types, plan }))
+    }
+
+    /// See [`BoundReturning::plan`].
+    pub(crate) fn returning_plan(
+        &self,
+        values: &[TypedExpr],
+        own: &[SqlType],
+        from: &[SqlType],
+    ) -> Result<Option<LogicalPlan>> {
+        if !values.iter().any(|value| crate::context::needs_plan(&value.expr)) {
+            return Ok(None);
+        }
+        let rows = self.written_rows(&[("t", own), ("from", from)])?;
+        let types: Vec<SqlType> = values.iter().map(|value| value.ty).collect();
+        let outputs = values
+            .iter()
+            .map(|value| Output { name: String::new(), value: value.clone(), origin: None })
+            .collect();
+        Ok(Some(self.cast_columns(self.project(rows, outputs)?, &types)?.plan))
     }
 
     /// The rows that a change writes, as columns `<qualifier>.<i>`.

@@ -16,7 +16,7 @@ use sqlparser::ast::{
 use syntax::ident::ident_name;
 
 use crate::accesses::AccessKind;
-use crate::bound::{BoundDelete, BoundReturning, BoundUpdate};
+use crate::bound::{BoundDelete, BoundReturning, BoundUpdate, RowCheckKind};
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
@@ -63,9 +63,13 @@ impl Target {
         })
     }
 
-    fn returning(&self, returning: Option<BoundReturning>) -> Result<Option<BoundReturning>> {
+    fn returning(
+        &self,
+        binder: &Binder<'_>,
+        returning: Option<BoundReturning>,
+    ) -> Result<Option<BoundReturning>> {
         match (&self.view, returning) {
-            (Some(view), Some(returning)) => view.returning(returning).map(Some),
+            (Some(view), Some(returning)) => view.returning(binder, returning).map(Some),
             (_, returning) => Ok(returning),
         }
     }
@@ -131,15 +135,16 @@ impl Binder<'_> {
                 None
             };
         let assigned = assigned.into_iter().map(|(at, _)| at).collect();
-        let returning = target.returning(returning)?;
-        let view_checks = target.view.map(|view| view.checks).unwrap_or_default();
+        let returning = target.returning(self, returning)?;
+        let checks =
+            self.row_checks(&target.info, target.view.as_ref(), [RowCheckKind::Updated], true)?;
         Ok(BoundUpdate {
             target: target.info.oid,
             source: source.plan,
             assigned,
             returning,
             simple,
-            view_checks,
+            checks,
         })
     }
 
@@ -172,7 +177,7 @@ impl Binder<'_> {
             } else {
                 None
             };
-        let returning = target.returning(returning)?;
+        let returning = target.returning(self, returning)?;
         Ok(BoundDelete { target: target.info.oid, source: source.plan, returning, simple })
     }
 

@@ -9,6 +9,9 @@
 //! A WITH query that is read more than once and is built of many references to others is kept in
 //! the same way. Otherwise a chain of queries that each read the one before twice would double the
 //! plan at each link.
+//!
+//! A locking query runs once wherever it is bound ([`crate::bound::LockingOrigin`]). One that was
+//! bound only to be checked or measured does not run.
 
 use std::ops::ControlFlow;
 use std::rc::Rc;
@@ -100,6 +103,7 @@ impl Binder<'_> {
         let mut ctes = Ctes::of_clause(with, seen, outer);
         let mut arrays = Vec::new();
         for cte in std::mem::take(&mut ctes.queries) {
+            let locking = self.locking.borrow().len();
             // Nothing else would find its faults.
             if reads(query, &cte.name) == 0 {
                 self.cte_relation(&cte, &ctes)?;
@@ -110,6 +114,7 @@ impl Binder<'_> {
             let Some((relation, _)) =
                 shared.filter(|(shared, is_large)| *is_large || is_volatile_plan(&shared.plan))
             else {
+                self.locking.borrow_mut().truncate(locking);
                 ctes.queries.push(cte);
                 continue;
             };
@@ -182,8 +187,10 @@ impl Binder<'_> {
             let body = if is_change(tree) {
                 self.change_part(tree, &ctes, reads(whole, &ident_name(&tree.alias.name)) == 0)?
             } else {
+                let locking = self.locking.borrow().len();
                 let (relation, is_large) = self.measured_cte(&all.queries[at], &ctes)?;
                 if is_large && !has_several_plans(whole) {
+                    self.locking.borrow_mut().truncate(locking);
                     // Only faults are sought here, and `inner_with` finds those of the rest.
                     return Ok(all);
                 }
@@ -192,6 +199,7 @@ impl Binder<'_> {
                     && is_costly()
                     && reads_again(whole, &ident_name(&tree.alias.name));
                 if !is_once {
+                    self.locking.borrow_mut().truncate(locking);
                     ctes.queries.push(Rc::clone(&all.queries[at]));
                     continue;
                 }

@@ -27,7 +27,7 @@ use syntax::ident::ident_name;
 use syntax::rewrite::row_lock::{self, RowLockClause, RowLockStrength};
 
 use crate::accesses::AccessKind;
-use crate::bound::{BoundLocking, BoundRowLock, LockPolicy, ROW_IDENTITY, RowCount};
+use crate::bound::{BoundLocking, BoundRowLock, LockPolicy, LockingOrigin, ROW_IDENTITY, RowCount};
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
@@ -119,7 +119,13 @@ impl Binder<'_> {
             relation = self.limit_by_number(relation, limit.take(), offset.take(), true)?;
         }
         relation.columns.truncate(relation.columns.len() - ROW_IDENTITY * locks.len());
-        self.substitute_locked_rows(relation, locks, [limit, offset], outer)
+        self.substitute_locked_rows(
+            self.origin(query, select),
+            relation,
+            locks,
+            [limit, offset],
+            outer,
+        )
     }
 
     /// Binds something only to look at it: the locking queries in it are not carried out.
@@ -140,8 +146,29 @@ impl Binder<'_> {
             && (names.is_empty() || shown.is_some_and(|shown| names.contains(&shown)))
     }
 
+    fn origin(&self, query: &Query, select: &Select) -> Arc<LockingOrigin> {
+        let (views, span) = (self.owners.borrow().clone(), select.select_token.0.span);
+        Arc::new(LockingOrigin { views, span, query: query.clone() })
+    }
+
+    /// Adds a locking query to the statement, unless it has been bound before; returns its number.
+    fn add_locking(&self, query: BoundLocking) -> usize {
+        let mut all = self.locking.borrow_mut();
+        let arguments = |query: &BoundLocking| query.called_with.as_ref().map(Vec::len);
+        let known = all.iter().position(|known| {
+            known.origin == query.origin
+                && known.types == query.types
+                && arguments(known) == arguments(&query)
+        });
+        known.unwrap_or_else(|| {
+            all.push(query);
+            all.len() - 1
+        })
+    }
+
     fn substitute_locked_rows(
         &self,
+        origin: Arc<LockingOrigin>,
         relation: Relation,
         locks: Vec<BoundRowLock>,
         [limit, offset]: [Option<Expr>; 2],
@@ -156,20 +183,16 @@ impl Binder<'_> {
             })
         };
         let (limit, offset) = (limit.map(computed).transpose()?, offset.map(computed).transpose()?);
-        let count = relation.columns.len();
-        let fields: Vec<Field> = relation
-            .plan
-            .schema()
-            .fields()
-            .iter()
-            .take(count)
-            .map(|f| Field::new(f.name(), f.data_type().clone(), true))
-            .collect();
-        let schema = Arc::new(Schema::new(fields));
-        let number = self.locking.borrow().len();
         let types: Vec<SqlType> = relation.columns.iter().map(|c| c.value.ty).collect();
-        let mut query =
-            BoundLocking { plan: relation.plan, types, locks, limit, offset, called_with: None };
+        let mut query = BoundLocking {
+            plan: relation.plan,
+            types,
+            locks,
+            limit,
+            offset,
+            called_with: None,
+            origin,
+        };
         let references: Vec<Expr> = query.plans().flat_map(|plan| references_of(plan)).collect();
         let reads_part = query
             .plans()
@@ -181,11 +204,22 @@ impl Binder<'_> {
             || !references.is_empty()
             || query.plans().any(|plan| plan_has_part(plan, is_call))
         {
-            let rows = self.called_locking(number, &references, relation.columns, outer);
-            self.locking.borrow_mut().push(BoundLocking { called_with: Some(references), ..query });
-            return rows;
+            let number =
+                self.add_locking(BoundLocking { called_with: Some(references.clone()), ..query });
+            return self.called_locking(number, &references, relation.columns, outer);
         }
-        self.locking.borrow_mut().push(query);
+        let before = self.locking.borrow().len();
+        let number = self.add_locking(query);
+        let count = relation.columns.len();
+        let fields: Vec<Field> = self.locking.borrow()[number]
+            .plan
+            .schema()
+            .fields()
+            .iter()
+            .take(count)
+            .map(|f| Field::new(f.name(), f.data_type().clone(), true))
+            .collect();
+        let schema = Arc::new(Schema::new(fields));
         let source = Arc::new(LockedRows { number, schema: Arc::clone(&schema) });
         let alias = TableReference::bare(self.unique("l"));
         let scan = TableScanBuilder::new(alias.clone(), source).build()?;
@@ -193,7 +227,9 @@ impl Binder<'_> {
             let expr = Expr::Column(Column::new(Some(alias.clone()), field.name()));
             Output { value: TypedExpr { expr, ..output.value }, ..output }
         });
-        Ok(Relation { plan: LogicalPlan::TableScan(scan), columns: columns.collect() })
+        let (plan, columns) = (LogicalPlan::TableScan(scan), columns.collect());
+        // Each further reader needs column names of its own.
+        if number < before { self.project(plan, columns) } else { Ok(Relation { plan, columns }) }
     }
 
     /// The rows of a locking query that is called for each row of the queries around it.

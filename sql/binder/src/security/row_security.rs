@@ -1,5 +1,8 @@
 //! Row security: the policies of a table become conditions on the rows that are read, and on those
 //! that are written.
+//!
+//! A new row is checked where its values become final: in the statement's plan, or by the executor
+//! if the table has BEFORE row triggers.
 
 use std::sync::Arc;
 
@@ -123,8 +126,8 @@ impl Binder<'_> {
             }
             _ => demanded(lit(true), visible),
         };
-        demands.extend(self.demands(info, &new, 'w', Purpose::Check("new", false))?);
-        demands.extend(self.demands(info, &new, 'r', Purpose::Check("new", false))?);
+        demands.extend(self.demands_in_plan(info, &new, 'w')?);
+        demands.extend(self.demands_in_plan(info, &new, 'r')?);
         let filter = Some(demanded(given.clone().unwrap_or_else(|| lit(true)), demands));
         Ok(OnConflict {
             action: self.conflict_update(info, assignments.clone(), Some(guard), filter)?,
@@ -154,7 +157,7 @@ impl Binder<'_> {
                 .zip(&info.columns)
                 .map(|(v, column)| TypedExpr::new(v.clone(), column.ty))
                 .collect();
-            demands.extend(self.demands(info, &new, command, Purpose::Check("new", false))?);
+            demands.extend(self.demands_in_plan(info, &new, command)?);
         }
         Ok(demanded(condition, demands))
     }
@@ -192,9 +195,9 @@ impl Binder<'_> {
         if !self.is_secured(info)? {
             return Ok(false);
         }
-        let mut demands = self.demands(info, values, command, Purpose::Check("new", false))?;
+        let mut demands = self.demands_in_plan(info, values, command)?;
         if reads {
-            demands.extend(self.demands(info, values, 'r', Purpose::Check("new", false))?);
+            demands.extend(self.demands_in_plan(info, values, 'r')?);
         }
         let Some(first) = values.first_mut() else {
             return Err(BindError::unsupported("row-level security of a table without columns"));
@@ -203,6 +206,40 @@ impl Binder<'_> {
         let holds = demanded(lit(true), demands);
         first.expr = case(std::iter::once((holds, first.expr.clone())), null);
         Ok(true)
+    }
+
+    /// What the policies demand of a new row `t.<i>` that BEFORE triggers may have changed; `None`
+    /// where the plan checks it.
+    pub(crate) fn demand_after_triggers(
+        &self,
+        info: &RelationInfo,
+        command: char,
+        reads: bool,
+    ) -> Result<Option<Expr>> {
+        if !self.row_security(info)?.is_some_and(|security| security.has_before_triggers) {
+            return Ok(None);
+        }
+        let scope = row_scope("t", &info.name, info);
+        let row: Vec<TypedExpr> =
+            scope.tables[0].columns.iter().map(|column| column.value.clone()).collect();
+        let (mut demands, purpose) = (Vec::new(), Purpose::Check("new", false));
+        for command in std::iter::once(command).chain(reads.then_some('r')) {
+            demands.extend(self.demands(info, &row, command, purpose)?);
+        }
+        Ok(Some(demanded(lit(true), demands)))
+    }
+
+    /// What the plan must demand of a new row.
+    fn demands_in_plan(
+        &self,
+        info: &RelationInfo,
+        values: &[TypedExpr],
+        command: char,
+    ) -> Result<Vec<Expr>> {
+        if self.row_security(info)?.is_some_and(|security| security.has_before_triggers) {
+            return Ok(Vec::new());
+        }
+        self.demands(info, values, command, Purpose::Check("new", false))
     }
 
     /// What the policies demand of a row, each of which fails unless it holds.

@@ -11,8 +11,6 @@ use common::composites::RowType;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::resolve;
@@ -25,6 +23,7 @@ use crate::accesses::AccessKind;
 use crate::bound::{BoundReturning, ConflictAction, OnConflict, ViewCheck};
 use crate::context::Binder;
 use crate::context::environment::Environment;
+use crate::context::outer_references::substituted;
 use crate::context::scope::{Scope, ScopeColumn, ScopeTable, rename_scope, row_scope};
 use crate::error::{BindError, Result};
 use crate::schema::{
@@ -161,22 +160,11 @@ impl ViewTarget {
     }
 
     /// An expression over the view's row, over the table's.
-    pub(crate) fn over_base(&self, expr: Expr) -> Result<Expr> {
-        let done = expr.transform_down(|part| {
-            let Expr::Column(column) = &part else { return Ok(Transformed::no(part)) };
-            let qualifier = column.relation.as_ref().map(TableReference::table);
-            let found = column.name.parse().ok().and_then(|at: usize| self.columns.get(at));
-            let (Some(qualifier @ ("t" | "excluded")), Some(found)) = (qualifier, found) else {
-                return Ok(Transformed::no(part));
-            };
-            let value = requalified(found.value.expr.clone(), qualifier)?;
-            Ok(Transformed::new(
-                value,
-                true,
-                datafusion::common::tree_node::TreeNodeRecursion::Jump,
-            ))
-        })?;
-        Ok(done.data)
+    fn over_base(&self, expr: Expr) -> Result<Expr> {
+        ["t", "excluded"].into_iter().try_fold(expr, |expr, qualifier| {
+            let row = row_values(qualifier, &self.base);
+            substituted(expr, qualifier, &self.over_scan(&row)?, &row)
+        })
     }
 
     /// ON CONFLICT of an insertion into the view.
@@ -184,14 +172,6 @@ impl ViewTarget {
         let ConflictAction::Update { assignments, filter, .. } = conflict.action else {
             return Ok(conflict);
         };
-        if assignments
-            .iter()
-            .map(|(_, value)| value)
-            .chain(&filter)
-            .any(functions::effects::has_subquery)
-        {
-            return Err(BindError::unsupported("a subquery in ON CONFLICT DO UPDATE of a view"));
-        }
         let assigned = assignments.into_iter().map(|(at, value)| {
             Ok((self.position(at, ViewChange::Update)?, self.over_base(value)?))
         });
@@ -207,16 +187,29 @@ impl ViewTarget {
     }
 
     /// RETURNING of a change of the view's rows.
-    pub(crate) fn returning(&self, returning: BoundReturning) -> Result<BoundReturning> {
-        if returning.plan.is_some() {
-            return Err(BindError::unsupported("a subquery in RETURNING of a view"));
-        }
-        let expressions = returning
-            .expressions
-            .into_iter()
-            .map(|value| self.over_base(value))
+    pub(crate) fn returning(
+        &self,
+        binder: &Binder<'_>,
+        returning: BoundReturning,
+    ) -> Result<BoundReturning> {
+        let values = returning.expressions.into_iter().zip(&returning.columns);
+        let values: Vec<TypedExpr> = values
+            .map(|(value, column)| Ok(TypedExpr::new(self.over_base(value)?, column.ty)))
             .collect::<Result<_>>()?;
-        Ok(BoundReturning { expressions, ..returning })
+        let own: Vec<_> = self.base.columns.iter().map(|column| column.ty).collect();
+        let plan = binder.returning_plan(&values, &own, &returning.from_types)?;
+        let expressions = values.into_iter().map(|value| value.expr).collect();
+        Ok(BoundReturning { expressions, plan, ..returning })
+    }
+
+    /// Gives the view's columns in the scope of a view above it their values over the table's row.
+    fn show_in(&self, table: &mut ScopeTable) {
+        for (column, of) in table.columns.iter_mut().zip(&self.columns) {
+            column.value = of.value.clone();
+        }
+        for value in row_values("t", &self.base) {
+            table.beneath.extend(value.expr.try_as_col().map(|at| (at.clone(), value.arrow())));
+        }
     }
 
     /// The columns as values over a scan of the table.
@@ -275,35 +268,14 @@ impl ViewTarget {
     }
 }
 
-fn requalified(expr: Expr, qualifier: &str) -> datafusion::error::Result<Expr> {
-    let done = expr.transform_down(|part| match part {
-        Expr::Column(column) => Ok(Transformed::yes(Expr::Column(Column::new(
-            Some(TableReference::bare(qualifier)),
-            column.name,
-        )))),
-        other => Ok(Transformed::no(other)),
-    })?;
-    Ok(done.data)
+/// The columns of a table's row, as `<qualifier>.<i>`.
+fn row_values(qualifier: &str, info: &RelationInfo) -> Vec<TypedExpr> {
+    let tables = row_scope(qualifier, &info.name, info).tables.into_iter();
+    tables.flat_map(|table| table.columns).map(|column| column.value).collect()
 }
 
 fn of_scan(expr: Expr, scanned: &[TypedExpr]) -> Result<Expr> {
-    let done = expr.transform_down(|part| {
-        let position = match &part {
-            Expr::Column(column) if column.relation.as_ref().is_some_and(|r| r.table() == "t") => {
-                column.name.parse().ok()
-            }
-            _ => None,
-        };
-        match position.and_then(|at: usize| scanned.get(at)) {
-            Some(value) => Ok(Transformed::new(
-                value.expr.clone(),
-                true,
-                datafusion::common::tree_node::TreeNodeRecursion::Jump,
-            )),
-            None => Ok(Transformed::no(part)),
-        }
-    })?;
-    Ok(done.data)
+    substituted(expr, "t", scanned, scanned)
 }
 
 impl Binder<'_> {
@@ -371,9 +343,7 @@ impl Binder<'_> {
         let mut scope = row_scope("t", &inner.name, &inner);
         for table in &mut scope.tables {
             if let Some(beneath) = &beneath {
-                for (column, of) in table.columns.iter_mut().zip(&beneath.columns) {
-                    column.value = of.value.clone();
-                }
+                beneath.show_in(table);
             }
             self.named_as_in_view(name, &inner, table)?;
             if let Some(alias) = alias {
@@ -456,11 +426,6 @@ impl Binder<'_> {
             &Environment::new(scope, None, None, "WHERE").filtering(),
             "WHERE",
         )?;
-        if functions::effects::has_subquery(&condition) {
-            return Err(BindError::unsupported(
-                "changing rows through a view with a subquery in its condition",
-            ));
-        }
         Ok(Some(condition))
     }
 }

@@ -21,7 +21,7 @@ use super::{Keys, actions};
 use crate::session::SessionState;
 use crate::session::statement_state::FoundKeys;
 use crate::stale_map::{self, Routed};
-use crate::triggers;
+use crate::triggers::{self, Round, Written};
 
 /// Events that a statement may leave at most.
 const EVENTS_MAX: usize = 20_000_000;
@@ -33,20 +33,26 @@ const FOUND_MAX: usize = 1_000_000;
 /// A violation, and which task's it is.
 type Violation = (usize, Oid, Report);
 
-/// The end of a statement: checks what it wrote, does what follows from it, and runs the triggers
-/// of its rows.
-pub(crate) fn finish_statement(session: &mut SessionState) -> BoxFuture<'_, Result<(), Report>> {
+/// The end of a statement: checks what it wrote, and does what follows from it. Returns what its
+/// AFTER triggers fire for.
+pub(crate) fn finish_statement<'a>(
+    session: &'a mut SessionState,
+    written: &'a [Written],
+) -> BoxFuture<'a, Result<Vec<Round>, Report>> {
     Box::pin(async move {
         let mut found = std::mem::take(&mut session.statement.found_keys);
-        let mut fired = Vec::new();
+        let mut rounds = vec![Round::of_statement(session, written)];
         while !session.statement.row_events.is_empty() {
             let events = std::mem::take(&mut session.statement.row_events);
-            fired.extend(triggers::after_row_events(session, &events)?);
+            if let Some(round) = rounds.last_mut() {
+                round.events = triggers::after_row_events(session, &events)?;
+            }
             let (tasks, keys) = tasks_of(session, events)?;
             let now = defer(session, tasks, &keys)?;
-            run(session, now, &keys, &mut found, None).await?;
+            rounds.push(Round::default());
+            run(session, now, &keys, &mut found, None, &mut rounds).await?;
         }
-        triggers::after_rows(session, fired).await
+        Ok(rounds)
     })
 }
 
@@ -78,7 +84,7 @@ pub(crate) async fn look_early(session: &mut SessionState) -> Result<(), Report>
     let (tasks, keys) = tasks_of(session, new.clone())?;
     let now = defer(session, tasks, &keys)?;
     let mut missing = HashSet::new();
-    run(session, now, &keys, &mut found, Some(&mut missing)).await?;
+    run(session, now, &keys, &mut found, Some(&mut missing), &mut []).await?;
     left.extend(new.into_iter().filter(|event| missing.contains(&event.key)));
     session.statement.found_keys = found;
     session.statement.row_events = left;
@@ -139,7 +145,7 @@ async fn run_tasks(session: &mut SessionState, tasks: &[Task]) -> Result<(), Rep
     // A constraint that was dropped meanwhile demands nothing.
     let tasks: Vec<Task> =
         tasks.iter().filter(|task| keys.contains_key(&task.constraint)).cloned().collect();
-    run(session, tasks, &keys, &mut HashSet::new(), None).await
+    run(session, tasks, &keys, &mut HashSet::new(), None, &mut []).await
 }
 
 /// The tasks of events, with the keys that they name. A replica has none, and neither has a key
@@ -207,6 +213,7 @@ async fn run(
     keys: &Keys,
     found: &mut FoundKeys,
     mut missing: Option<&mut HashSet<Bytes>>,
+    rounds: &mut [Round],
 ) -> Result<(), Report> {
     // Deletions and updates of a constraint's rows apart: they may have other actions.
     let mut gone: BTreeMap<(Oid, bool), Vec<RemovedParent>> = BTreeMap::new();
@@ -239,7 +246,9 @@ async fn run(
             }
             ReferentialAction::Cascade
             | ReferentialAction::SetNull
-            | ReferentialAction::SetDefault => actions::carry_out(session, key, &rows).await?,
+            | ReferentialAction::SetDefault => {
+                Box::pin(actions::carry_out(session, key, &rows, rounds)).await?
+            }
         };
         violations.extend(violation.map(|(number, report)| (number, constraint, report)));
     }
