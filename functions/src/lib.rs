@@ -47,6 +47,7 @@ pub mod resolve;
 pub mod routines;
 mod set_returning;
 pub mod sizes;
+pub mod tid;
 pub mod typed_expr;
 mod udf_names;
 pub mod user_casts;
@@ -60,4 +61,5 @@ pub use library::system::catalog_information::{
 pub use library::text::operators::{with_native_operators, with_own_operators};
 pub use vectorised::{DescribedCall, described_call, described_types};
 
-pub use library::system::transaction_ids::{catalog_position, row_position, row_stamp};
+pub use library::system::statistics::{StatisticsColumn, statistics_columns};
+pub use library::system::transaction_ids::row_stamp;

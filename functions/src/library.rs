@@ -53,6 +53,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
         geometry::definitions(),
         hashes::definitions(),
         money::definitions(),
+        system::statistics::definitions(),
         system::transaction_ids::definitions(),
         io_functions::definitions(),
         information_schema::definitions(),

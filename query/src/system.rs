@@ -26,17 +26,18 @@ pub struct Sought<'a> {
 /// Where the rows of a system relation come from. The crate `pg_catalog` implements it.
 #[async_trait]
 pub trait SystemSource: Debug + Send + Sync {
-    /// Whether the rows are computed without asking another node.
+    /// Whether it is known which rows there are without asking another node.
     fn is_local(&self) -> bool;
 
     /// About how many rows have one value in a column; how many there are in all, without a column.
     fn guess(&self, column: Option<usize>) -> f64;
 
-    /// At least the rows that satisfy all of `sought`.
+    /// At least the rows that satisfy all of `sought`. Only `columns` will be read.
     async fn rows(
         &self,
         statement: &StatementContext,
         sought: &[Sought<'_>],
+        columns: &[usize],
     ) -> Result<Arc<SystemRows>>;
 }
 
@@ -69,7 +70,8 @@ impl TableProvider for SystemTable {
         let statement = statement.ok_or_else(|| {
             DataFusionError::Internal("a system view is planned outside of a statement".into())
         })?;
-        let rows = self.source.rows(&statement, &[]).await?;
+        let all: Vec<usize> = (0..self.schema.fields().len()).collect();
+        let rows = self.source.rows(&statement, &[], projection.unwrap_or(&all)).await?;
         let batch = rows.batch.slice(0, rows.batch.num_rows().min(limit.unwrap_or(usize::MAX)));
         crate::exec::system_rows::scan(
             self.name,

@@ -236,9 +236,7 @@ async fn plan_lines(
 ) -> Result<Vec<String>, Report> {
     let mut context = statement_context(session, &prepared.view).await?;
     let traffic = analyze.then(|| traffic::Traffic::measure(Arc::make_mut(&mut context)));
-    if analyze {
-        session.hosts.catalog.prefetch(plan, &context).await;
-    } else {
+    if !analyze {
         // Nobody sees what the trial reads, so it neither waits for a table nor counts at the
         // commit.
         let trial = Arc::make_mut(&mut context);

@@ -13,7 +13,6 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::SqlType;
-use datafusion::logical_expr::LogicalPlan;
 use functions::context::CatalogLookup;
 use functions::routines::Invocation;
 use futures::future::BoxFuture;
@@ -125,13 +124,6 @@ pub trait RoutineHost: Send + Sync {
 pub trait CatalogFunctions: Sync {
     /// What the kernels of one statement ask; the statement was bound against `view`.
     fn lookup(&self, session: &SessionState, view: &SchemaView) -> Arc<dyn CatalogLookup>;
-
-    /// Fetches from the workers what the functions of a plan need, because kernels cannot wait.
-    fn prefetch<'a>(
-        &self,
-        plan: &'a LogicalPlan,
-        statement: &'a StatementContext,
-    ) -> BoxFuture<'a, ()>;
 
     /// Sends the statement's calls of user-defined functions to `caller`.
     fn route_calls(&self, statement: &StatementContext, caller: Caller);

@@ -15,6 +15,7 @@ mod server;
 mod size;
 mod transactions;
 mod updatability;
+mod views;
 
 use std::sync::Arc;
 
@@ -33,7 +34,9 @@ use crate::{definition_text, partition_constraint, roles, rows};
 
 /// Answers a function.
 pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result<Datum, Report> {
-    if let Some(answer) = transactions::call(system, name, args) {
+    if let Some(answer) =
+        transactions::call(system, name, args).or_else(|| views::call(system, name, args))
+    {
         return answer;
     }
     let args = Arguments(args);
@@ -161,6 +164,7 @@ fn other_object(
             "could not get commit timestamp data",
         )
         .with_hint("Make sure the configuration parameter \"track_commit_timestamp\" is set.")),
+        functions::tid::MATCHED => system.matched_tids.record(args.0),
         "current_query" => Ok(text(system.query())),
         // Statistics are read when they are asked for.
         "pg_stat_clear_snapshot" => Ok(Datum::Null),

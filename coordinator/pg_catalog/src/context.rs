@@ -12,7 +12,6 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use common::user_types::UserType;
 use common::user_types::extensions::Extension;
-use datafusion::logical_expr::LogicalPlan;
 use executor::cursors::Cursors;
 use executor::hosts::StatementRunner;
 use executor::routine_calls::Caller;
@@ -35,7 +34,8 @@ use txn::sequences::{SequenceMemory, SequenceReader};
 use txn::transaction_numbers::TransactionNumbers;
 use types::text::quoting::quote_ident;
 
-use crate::sizes::{self, Asked, Sizes};
+use crate::matched_tids::MatchedTids;
+use crate::sizes::StatementSizes;
 
 /// A session's view of the catalog while one statement runs.
 pub(crate) struct SystemContext {
@@ -66,9 +66,10 @@ pub(crate) struct SystemContext {
     pub(super) connected: Option<Arc<ConnectedSession>>,
     pub(super) cursors: Arc<Cursors>,
     pub(super) prepared: PreparedStatements,
-    /// What was asked of the workers before the statement's plan, for functions such as
-    /// `pg_relation_size`.
-    pub(super) sizes: OnceLock<Sizes>,
+    pub(super) sizes: StatementSizes,
+    /// `pg_class` with the sizes of all relations, once it has been read.
+    pub(super) measured_classes: OnceLock<Arc<SystemRows>>,
+    pub(super) matched_tids: MatchedTids,
     /// The system relations whose rows the statement has computed.
     pub(super) computed: parking_lot::Mutex<Vec<(Oid, Arc<SystemRows>)>>,
     /// What the session notifies.
@@ -106,7 +107,9 @@ impl SystemContext {
             connected: Some(Arc::clone(&session.connected)),
             cursors: Arc::clone(&session.cursors),
             prepared: session.prepared.clone(),
-            sizes: OnceLock::new(),
+            sizes: StatementSizes::default(),
+            measured_classes: OnceLock::new(),
+            matched_tids: MatchedTids::default(),
             computed: parking_lot::Mutex::default(),
             notifications: Arc::clone(&session.notifications),
             locks: Some(Arc::clone(&session.locks)),
@@ -143,7 +146,9 @@ impl SystemContext {
             connected: None,
             cursors: Arc::default(),
             prepared: PreparedStatements::default(),
-            sizes: OnceLock::new(),
+            sizes: StatementSizes::default(),
+            measured_classes: OnceLock::new(),
+            matched_tids: MatchedTids::default(),
             computed: parking_lot::Mutex::default(),
             notifications: Arc::default(),
             locks: None,
@@ -155,20 +160,6 @@ impl SystemContext {
     /// The context of a statement whose plan is being built.
     pub(super) fn of(statement: &StatementContext) -> Option<&Self> {
         (statement.lookup.as_deref()? as &dyn Any).downcast_ref()
-    }
-
-    /// What must be asked of the workers before a plan is optimised: the sizes of partitions, if
-    /// the plan has a function that reports them. Kernels cannot wait.
-    pub(crate) async fn prepare(plan: &LogicalPlan, statement: &StatementContext) {
-        let Some(context) = Self::of(statement) else { return };
-        let Some(coordinator) = &context.coordinator else { return };
-        if let Some(asked) = sizes::are_asked_for(plan) {
-            let all = coordinator.cache.current();
-            let state = if asked == Asked::Databases { &all } else { &context.catalog };
-            let sizes = Sizes::ask(state, &coordinator.directory).await;
-            // It is set at most once for each statement.
-            let _ = context.sizes.set(sizes);
-        }
     }
 
     /// The text of the statement that runs.
@@ -288,7 +279,7 @@ impl SystemContext {
 
     pub(super) fn is_user_type_visible(&self, oid: Oid) -> Option<bool> {
         let (ty, _) = self.user_type(oid)?;
-        let found = self.catalog.user_types().found(&self.settings.search_path, &ty.name);
+        let found = self.catalog.user_types().visible(&self.settings.search_path, &ty.name);
         Some(found.is_some_and(|found| found.oid == ty.oid))
     }
 

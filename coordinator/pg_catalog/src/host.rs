@@ -6,12 +6,10 @@ use binder::schema::{ColumnInfo, RelationInfo, RelationKind};
 use catalog::objects::Sequence;
 use common::types::Scalar;
 use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::LogicalPlan;
 use executor::hosts::CatalogFunctions;
 use executor::routine_calls::Caller;
 use executor::session::SessionState;
 use functions::context::CatalogLookup;
-use futures::future::BoxFuture;
 use query::context::StatementContext;
 use schema::built_in::definitions;
 use schema::schema_view::{SchemaView, SystemCatalog};
@@ -84,14 +82,6 @@ impl SystemCatalog for PgCatalog {
 impl CatalogFunctions for PgCatalog {
     fn lookup(&self, session: &SessionState, view: &SchemaView) -> Arc<dyn CatalogLookup> {
         Arc::new(SystemContext::new(session, view, &Self))
-    }
-
-    fn prefetch<'a>(
-        &self,
-        plan: &'a LogicalPlan,
-        statement: &'a StatementContext,
-    ) -> BoxFuture<'a, ()> {
-        Box::pin(SystemContext::prepare(plan, statement))
     }
 
     fn route_calls(&self, statement: &StatementContext, caller: Caller) {

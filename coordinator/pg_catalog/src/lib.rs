@@ -11,7 +11,7 @@
 //! - `definition_text`, `view_text`, `routine_text`, `partition_constraint` and `signatures`:
 //!   objects as SQL text.
 //! - `context`: `SystemContext`, one statement's view of its session. `roles`: role names and
-//!   access lists. `sizes`: partition sizes from the workers.
+//!   access lists. `sizes`: sizes from the workers. `matched_tids`: rows found by `ctid`.
 //! - `health`: what is wrong with the cluster. `rebalancing`: the functions that move partitions.
 //!   `operations`: those for backups and statistics.
 //!
@@ -29,6 +29,7 @@ mod definition_text;
 mod health;
 pub mod host;
 mod hot_spots;
+mod matched_tids;
 mod object_names;
 mod operations;
 mod partition_constraint;

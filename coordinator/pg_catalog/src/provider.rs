@@ -1,6 +1,7 @@
 //! A system relation in a plan: its rows are computed when they are read, from the statement's own
 //! catalog state.
 
+mod class_sizes;
 pub(super) mod kept;
 pub(super) mod narrowing;
 
@@ -14,7 +15,7 @@ use binder::schema::TABLE_OID;
 use common::array::Array;
 use common::columns::array_from;
 use common::datum::Datum;
-use common::error::SqlError;
+use common::error::{Report, SqlError};
 use common::types::{Scalar, SqlType};
 use datafusion::error::{DataFusionError, Result};
 use query::context::StatementContext;
@@ -33,16 +34,29 @@ const RELATED_ROWS: f64 = 4.0;
 
 /// The table that plans read for a relation.
 pub(super) fn table(relation: &'static SystemRelation) -> SystemTable {
-    let mut fields: Vec<Field> =
-        relation.columns.iter().map(|c| Field::new(c.name, c.ty.arrow(), true)).collect();
-    fields.push(Field::new(TABLE_OID, SqlType::from(Scalar::Oid).arrow(), false));
-    let schema = Arc::new(Schema::new(fields));
-    let view = SystemView {
-        relation,
-        schema: Arc::clone(&schema),
-        source: source(relation.schema.name, relation.name),
-    };
-    SystemTable { name: relation.name, schema, source: Arc::new(view) }
+    let view = SystemView::new(relation);
+    SystemTable { name: relation.name, schema: Arc::clone(&view.schema), source: Arc::new(view) }
+}
+
+/// All rows of a view, for a function that reads it. They are computed once for a statement.
+pub(super) fn rows_for_function(
+    system: &SystemContext,
+    relation: &'static SystemRelation,
+) -> Result<Arc<SystemRows>, Report> {
+    if let Some(rows) = computed_before(system, relation) {
+        return Ok(rows);
+    }
+    let (view, reading) = (SystemView::new(relation), Reading::new(&system.catalog, system));
+    let rows = txn::sequences::wait(async {
+        view.computed(reading, &[]).await.map_err(|error| query::errors::report(&error))
+    })?;
+    system.computed.lock().push((relation.oid, Arc::clone(&rows)));
+    Ok(rows)
+}
+
+fn computed_before(system: &SystemContext, relation: &SystemRelation) -> Option<Arc<SystemRows>> {
+    let computed = system.computed.lock();
+    computed.iter().find(|(oid, _)| *oid == relation.oid).map(|(_, rows)| Arc::clone(rows))
 }
 
 struct SystemView {
@@ -84,31 +98,59 @@ impl SystemSource for SystemView {
         &self,
         statement: &StatementContext,
         sought: &[Sought<'_>],
+        columns: &[usize],
     ) -> Result<Arc<SystemRows>> {
         let system = SystemContext::of(statement);
         let system = system.ok_or_else(|| {
             DataFusionError::Internal("a system view is read outside of a coordinator".into())
         })?;
-        let (reading, oid) = (Reading::new(&statement.catalog, system), self.relation.oid);
-        let of = |rows: Vec<Row>| {
-            batch(self.relation, &self.schema, &rows).map(|batch| Arc::new(SystemRows::new(batch)))
-        };
+        let (state, reading) = (&statement.catalog, Reading::new(&statement.catalog, system));
+        if !class_sizes::are_read(self.relation, columns) {
+            return self.computed(reading, sought).await;
+        }
+        if let Some(all) = system.measured_classes.get() {
+            return Ok(Arc::clone(all));
+        }
+        if let Some(only) = narrowing::relations(self.relation, state, sought) {
+            let rows = pg_catalog::relations::pg_class(&Reading { only: Some(&only), ..reading });
+            return class_sizes::measured(system, state, self.in_columns(&rows)?).await;
+        }
+        let all = class_sizes::measured(system, state, self.computed(reading, &[]).await?).await?;
+        Ok(Arc::clone(system.measured_classes.get_or_init(|| all)))
+    }
+}
+
+impl SystemView {
+    fn new(relation: &'static SystemRelation) -> Self {
+        let mut fields: Vec<Field> =
+            relation.columns.iter().map(|c| Field::new(c.name, c.ty.arrow(), true)).collect();
+        fields.push(Field::new(TABLE_OID, SqlType::from(Scalar::Oid).arrow(), false));
+        let source = source(relation.schema.name, relation.name);
+        Self { relation, schema: Arc::new(Schema::new(fields)), source }
+    }
+
+    fn in_columns(&self, rows: &[Row]) -> Result<Arc<SystemRows>> {
+        batch(self.relation, &self.schema, rows).map(|batch| Arc::new(SystemRows::new(batch)))
+    }
+
+    async fn computed(
+        &self,
+        reading: Reading<'_>,
+        sought: &[Sought<'_>],
+    ) -> Result<Arc<SystemRows>> {
+        let (system, oid) = (reading.system, self.relation.oid);
+        let of = |rows: Vec<Row>| self.in_columns(&rows);
         let compute = match self.source {
             RowSource::Empty => return of(Vec::new()),
             RowSource::Asked(rows) => return of(rows(reading).await),
             RowSource::Computed(compute) => compute,
         };
         let is_kept = kept::is_kept(self.relation);
-        let own = system
-            .computed
-            .lock()
-            .iter()
-            .find(|(relation, _)| *relation == oid)
-            .map(|(_, rows)| Arc::clone(rows));
+        let own = computed_before(system, self.relation);
         if let Some(rows) = own.or_else(|| is_kept.then(|| kept::find(oid, &reading)).flatten()) {
             return Ok(rows);
         }
-        if let Some(only) = narrowing::relations(self.relation, &statement.catalog, sought) {
+        if let Some(only) = narrowing::relations(self.relation, reading.catalog, sought) {
             return of(compute(&Reading { only: Some(&only), ..reading }));
         }
         let rows = of(compute(&reading))?;

@@ -206,7 +206,10 @@ impl Computed {
 /// Whether an expression reads the clock, the settings or the catalog.
 pub(crate) fn reads_session(expr: &Expr) -> bool {
     has_part(expr, |part| match part {
-        Expr::ScalarFunction(call) => call.func.signature().volatility != Volatility::Immutable,
+        Expr::ScalarFunction(call) => {
+            call.func.signature().volatility != Volatility::Immutable
+                || functions::tid::records_matches(part)
+        }
         _ => false,
     })
 }

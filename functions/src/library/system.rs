@@ -7,4 +7,5 @@ pub(super) mod lsn;
 pub(super) mod notifications;
 mod sequences;
 pub(crate) mod session_information;
+pub(crate) mod statistics;
 pub(crate) mod transaction_ids;

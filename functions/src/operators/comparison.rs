@@ -17,6 +17,7 @@ use crate::kernels;
 use crate::literals::{constant, fold, literal};
 use crate::operators::decimals;
 use crate::operators::keys::order_key;
+use crate::tid;
 use crate::typed_expr::TypedExpr;
 
 /// The comparison operators.
@@ -62,7 +63,7 @@ const PAIRS: &[&[&str]] = &[
 static FAMILY: Family = Family::new(definitions);
 
 pub(crate) fn definitions() -> Vec<Definition> {
-    let mut out = Vec::new();
+    let mut out = tid::kernels::definitions();
     for symbol in SYMBOLS {
         for group in PAIRS {
             for left in *group {
@@ -109,6 +110,11 @@ fn compare(build: &Build<'_>, mut args: Vec<TypedExpr>) -> Result<TypedExpr> {
     let (Some(right), Some(left)) = (args.pop(), args.pop()) else {
         return Err(FunctionError::Internal("a comparison has two operands".into()));
     };
+    if tid::is_tid(left.ty)
+        && let Some(expr) = tid::comparison(&left.expr, op, &right.expr)
+    {
+        return Ok(TypedExpr::new(expr, Scalar::Bool));
+    }
     let (left, right) = comparable(build, left, right, op)?;
     let expr =
         Expr::BinaryExpr(BinaryExpr { left: Box::new(left.expr), op, right: Box::new(right.expr) });

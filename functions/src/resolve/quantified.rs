@@ -25,6 +25,7 @@ use crate::resolve::coercion::coerce;
 use crate::resolve::common_types::of_two;
 use crate::resolve::overloads::{Selection, select_operator};
 use crate::resolve::registry::call_collated;
+use crate::tid;
 use crate::typed_expr::{TypedExpr, type_word};
 
 /// The operators that ANY and ALL apply to elements one at a time.
@@ -104,14 +105,31 @@ pub fn any_all(
     } else {
         coerce(cx, array, array_type, CastContext::Implicit)?
     };
+    quantified_call((op, all), collation, TypedExpr { ty: common, ..left }, array.expr)
+}
+
+/// The comparison of a value with an array of its own type.
+fn quantified_call(
+    (op, all): (&str, bool),
+    collation: crate::collation::Derivation,
+    left: TypedExpr,
+    array: Expr,
+) -> Result<TypedExpr> {
     let quantifier = if all { "all" } else { "any" };
+    if tid::is_tid(left.ty) {
+        return match (op, all) {
+            ("=", false) => Ok(TypedExpr::new(tid::among(left.expr, array), Scalar::Bool)),
+            ("<>", true) => Ok(TypedExpr::new(!tid::among(left.expr, array), Scalar::Bool)),
+            _ => Err(FunctionError::Unsupported(format!("{op} {quantifier} of tid"))),
+        };
+    }
     let key = format!("{quantifier} {op}(any,anyarray) bool");
     let expr = call_collated(
         &key,
         collation,
-        vec![common, array_type],
+        vec![left.ty, SqlType::array_of(left.ty)],
         Scalar::Bool.into(),
-        vec![left.expr, array.expr],
+        vec![left.expr, array],
     );
     Ok(TypedExpr::new(expr, Scalar::Bool))
 }

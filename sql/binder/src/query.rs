@@ -8,15 +8,18 @@
 //! | `values` | VALUES lists |
 //! | `distinct` | row equality for DISTINCT and set operations |
 //! | `recursion`, `materialized_ctes` | checks of recursive WITH queries; WITH queries that run once |
-//! | `row_order` | passes the order of a subquery in FROM on to aggregates |
-//! | `row_locks`, `cursor` | FOR UPDATE; DECLARE CURSOR and WHERE CURRENT OF |
+//! | `inherited_order`, `row_order` | pass the order of a FROM item on to the result, and to aggregates |
+//! | `tids` | which columns hold the `ctid` of rows |
+//! | `row_locks`, `locked_view_order`, `cursor` | FOR UPDATE; DECLARE CURSOR and WHERE CURRENT OF |
 
 pub(crate) mod cursor;
 pub(crate) mod distinct;
 pub(crate) mod from_clause;
 pub(crate) mod grouping;
+mod inherited_order;
 pub(crate) mod joins;
 pub(crate) mod limit;
+mod locked_view_order;
 pub(crate) mod materialized_ctes;
 pub(crate) mod ordering;
 pub(crate) mod recursion;
@@ -27,6 +30,7 @@ pub(crate) mod select_list;
 pub(crate) mod series;
 pub(crate) mod set_returning;
 pub(crate) mod table_sample;
+mod tids;
 mod values;
 
 use std::rc::Rc;

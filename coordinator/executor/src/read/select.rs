@@ -116,10 +116,6 @@ async fn in_context(
         ),
         Footprint::Reads | Footprint::Other => statement_context(session, &prepared.view).await?,
     };
-    let is_kept = prepared.optimised.get().is_some() || is_cacheable(&bound.plan);
-    if !is_kept {
-        session.hosts.catalog.prefetch(&bound.plan, &context).await;
-    }
     if let Some(by_rows) = by_rows {
         match by_rows.run(session, &context).await? {
             Answer::Rows(rows, _) => return Ok(rows),
@@ -134,7 +130,11 @@ async fn in_context(
         Some(plan) => plan.clone(),
         None => {
             let plan = session.coordinator.planner.optimise(&bound.plan, &context)?;
-            if is_kept { prepared.optimised.get_or_init(|| plan).clone() } else { plan }
+            if is_cacheable(&bound.plan) {
+                prepared.optimised.get_or_init(|| plan).clone()
+            } else {
+                plan
+            }
         }
     };
     run_optimised(session, &context, prepared, optimised, (&prepared.bound.parameters, parameters))

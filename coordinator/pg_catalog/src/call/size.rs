@@ -1,17 +1,18 @@
-//! The size functions, from what the workers were asked before the statement's plan: bytes of keys
-//! and rows, not of files.
-//!
-//! A local index lives in its table's partitions and is not counted by the workers: the size of it
-//! alone is NULL, and the sums leave it out.
+//! The size functions: bytes of keys and rows in whole blocks, not sizes of files.
 
+use std::sync::Arc;
+
+use catalog::objects::Table;
+use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
-use schema::built_in::definitions;
+use common::sqlstate::SqlState;
+use schema::built_in::objects::{self, Listed};
 
 use super::Arguments;
 use crate::context::SystemContext;
-use crate::sizes::Sizes;
+use crate::sizes::{BLOCK_BYTES, Sizes, table_of};
 
 /// `pg_relation_size` and its relatives; NULL when an owner did not answer.
 pub(super) fn size(
@@ -19,54 +20,73 @@ pub(super) fn size(
     name: &str,
     args: &Arguments<'_>,
 ) -> Result<Datum, Report> {
-    let Some(sizes) = system.sizes.get() else { return Ok(Datum::Null) };
-    let bytes = match name {
-        "pg_database_size" => database(system, sizes, args.value(0)),
-        "pg_tablespace_size" => everything(system, sizes),
+    let Some(coordinator) = &system.coordinator else { return Ok(Datum::Null) };
+    let ask = |state: &CatalogState, tables: Vec<&Table>| -> Result<Arc<Sizes>, Report> {
+        let sizes = system.sizes.of(state, &coordinator.directory, tables);
+        txn::sequences::wait(async { Ok(sizes.await) })
+    };
+    let of_database = |database: Oid| -> Result<Option<u64>, Report> {
+        let other = coordinator.cache.current().of_database(database);
+        let state: &CatalogState =
+            if database == system.catalog.own_database() { &system.catalog } else { &other };
+        let sizes = ask(state, state.tables().map(AsRef::as_ref).collect())?;
+        Ok(state.tables().map(|table| total(state, &sizes, &Listed::Table(table))).sum())
+    };
+    let state = &system.catalog;
+    let blocks = match name {
+        "pg_database_size" => database(state, args.value(0))?.map_or(Ok(None), of_database)?,
+        "pg_tablespace_size" => {
+            let each = state.databases().map(|database| of_database(database.oid));
+            each.sum::<Result<Option<u64>, Report>>()?
+        }
         _ => {
-            let oid = Oid(args.oid(0)?);
-            // There are no other forks than the main one.
-            let fork = args.len() > 1 && args.text(1)? != "main";
-            if fork || definitions::by_oid(oid).is_some() {
-                Some(0)
-            } else {
-                relation(system, sizes, name, oid)
+            let Some(relation) = objects::listed(state, Oid(args.oid(0)?)) else {
+                return Ok(Datum::Null);
+            };
+            if args.len() > 1 && !is_main_fork(args.text(1)?)? {
+                return Ok(Datum::Int8(0));
+            }
+            let sizes = ask(state, table_of(&relation).into_iter().collect())?;
+            match name {
+                "pg_indexes_size" => indexes(state, &sizes, &relation),
+                "pg_total_relation_size" => total(state, &sizes, &relation),
+                _ => sizes.estimate(state, &relation).map(|size| size.blocks),
             }
         }
     };
-    Ok(bytes.map_or(Datum::Null, |bytes| Datum::Int8(i64::try_from(bytes).unwrap_or(i64::MAX))))
+    let bytes = |blocks: u64| Datum::Int8(i64::try_from(blocks * BLOCK_BYTES).unwrap_or(i64::MAX));
+    Ok(blocks.map_or(Datum::Null, bytes))
 }
 
-fn relation(system: &SystemContext, sizes: &Sizes, name: &str, oid: Oid) -> Option<u64> {
-    let state = &system.catalog;
-    let Some(table) = state.table(oid) else {
-        let index = state.index(oid)?;
-        return sizes.relation(state, index.storage).map(|size| size.bytes);
-    };
-    let rows = || sizes.relation(state, table.storage).map(|size| size.bytes);
-    let indexes = || {
-        let global =
-            state.indexes_of(&table).filter(|index| state.partition_map(index.storage).is_some());
-        global
-            .map(|index| sizes.relation(state, index.storage).map(|size| size.bytes))
-            .sum::<Option<u64>>()
-    };
+fn total(state: &CatalogState, sizes: &Sizes, relation: &Listed<'_>) -> Option<u64> {
+    Some(sizes.estimate(state, relation)?.blocks + indexes(state, sizes, relation)?)
+}
+
+fn indexes(state: &CatalogState, sizes: &Sizes, relation: &Listed<'_>) -> Option<u64> {
+    let Listed::Table(table) = relation else { return Some(0) };
+    let blocks = |index| sizes.estimate(state, &Listed::Index(index)).map(|size| size.blocks);
+    objects::indexes_of(state, table).map(blocks).sum()
+}
+
+/// The other forks are empty.
+fn is_main_fork(name: &str) -> Result<bool, Report> {
     match name {
-        "pg_indexes_size" => indexes(),
-        "pg_total_relation_size" => Some(rows()? + indexes()?),
-        _ => rows(),
+        "main" => Ok(true),
+        "fsm" | "vm" | "init" => Ok(false),
+        _ => Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, "invalid fork name")
+            .with_hint("Valid fork names are \"main\", \"fsm\", \"vm\", and \"init\".")),
     }
 }
 
-fn database(system: &SystemContext, sizes: &Sizes, named: &Datum) -> Option<u64> {
-    let oid = match named {
-        Datum::Text(name) => system.catalog.database_named(name)?.oid,
-        Datum::Oid(oid) => system.catalog.database(Oid(*oid))?.oid,
-        _ => return None,
-    };
-    sizes.whole(&system.coordinator.as_ref()?.cache.current().of_database(oid))
-}
-
-fn everything(system: &SystemContext, sizes: &Sizes) -> Option<u64> {
-    sizes.whole(&system.coordinator.as_ref()?.cache.current())
+fn database(state: &CatalogState, named: &Datum) -> Result<Option<Oid>, Report> {
+    match named {
+        Datum::Text(name) => {
+            state.database_named(name).map(|found| Some(found.oid)).ok_or_else(|| {
+                let message = format!("database \"{name}\" does not exist");
+                Report::new(SqlState::INVALID_CATALOG_NAME, message)
+            })
+        }
+        Datum::Oid(oid) => Ok(state.database(Oid(*oid)).map(|found| found.oid)),
+        _ => Ok(None),
+    }
 }

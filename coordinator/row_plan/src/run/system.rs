@@ -64,7 +64,10 @@ impl Run<'_> {
             );
         }
         let sought: Vec<Sought<'_>> = probes.iter().filter_map(|probe| sought(probe)).collect();
-        let all = read.item.table.source.rows(statement, &sought).await?;
+        let slots = &read.item.slots;
+        let columns: Vec<usize> =
+            stage.live.iter().filter(|at| slots.contains(at)).map(|at| at - slots.start).collect();
+        let all = read.item.table.source.rows(statement, &sought, &columns).await?;
         let (mut outer, mut found, mut own) = (Vec::new(), Vec::new(), Vec::new());
         for row in 0..rows.frame.len() {
             match probes

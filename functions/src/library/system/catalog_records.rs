@@ -53,7 +53,7 @@ const FILES: &[(&str, Given)] = &[
     ("modification", Given::One(Scalar::Timestamptz)),
 ];
 
-const RECORDS: [CatalogRecord; 14] = [
+const RECORDS: [CatalogRecord; 21] = [
     CatalogRecord { name: "pg_ls_waldir", arguments: &[], columns: FILES, is_set: true },
     CatalogRecord { name: "pg_ls_archive_statusdir", arguments: &[], columns: FILES, is_set: true },
     CatalogRecord {
@@ -204,6 +204,102 @@ const RECORDS: [CatalogRecord; 14] = [
         is_set: true,
     },
     CatalogRecord {
+        name: "pg_available_extensions",
+        arguments: &[],
+        columns: &[
+            ("name", Given::One(Scalar::Name)),
+            ("default_version", Given::One(Scalar::Text)),
+            ("comment", Given::One(Scalar::Text)),
+        ],
+        is_set: true,
+    },
+    CatalogRecord {
+        name: "pg_available_extension_versions",
+        arguments: &[],
+        columns: &[
+            ("name", Given::One(Scalar::Name)),
+            ("version", Given::One(Scalar::Text)),
+            ("superuser", Given::One(Scalar::Bool)),
+            ("trusted", Given::One(Scalar::Bool)),
+            ("relocatable", Given::One(Scalar::Bool)),
+            ("schema", Given::One(Scalar::Name)),
+            ("requires", Given::Array(Scalar::Name)),
+            ("comment", Given::One(Scalar::Text)),
+        ],
+        is_set: true,
+    },
+    CatalogRecord {
+        name: "pg_cursor",
+        arguments: &[],
+        columns: &[
+            ("name", Given::One(Scalar::Text)),
+            ("statement", Given::One(Scalar::Text)),
+            ("is_holdable", Given::One(Scalar::Bool)),
+            ("is_binary", Given::One(Scalar::Bool)),
+            ("is_scrollable", Given::One(Scalar::Bool)),
+            ("creation_time", Given::One(Scalar::Timestamptz)),
+        ],
+        is_set: true,
+    },
+    CatalogRecord {
+        name: "pg_lock_status",
+        arguments: &[],
+        columns: &[
+            ("locktype", Given::One(Scalar::Text)),
+            ("database", Given::One(Scalar::Oid)),
+            ("relation", Given::One(Scalar::Oid)),
+            ("page", Given::One(Scalar::Int4)),
+            ("tuple", Given::One(Scalar::Int2)),
+            ("virtualxid", Given::One(Scalar::Text)),
+            ("transactionid", Given::One(Scalar::Xid)),
+            ("classid", Given::One(Scalar::Oid)),
+            ("objid", Given::One(Scalar::Oid)),
+            ("objsubid", Given::One(Scalar::Int2)),
+            ("virtualtransaction", Given::One(Scalar::Text)),
+            ("pid", Given::One(Scalar::Int4)),
+            ("mode", Given::One(Scalar::Text)),
+            ("granted", Given::One(Scalar::Bool)),
+            ("fastpath", Given::One(Scalar::Bool)),
+            ("waitstart", Given::One(Scalar::Timestamptz)),
+        ],
+        is_set: true,
+    },
+    CatalogRecord {
+        name: "pg_prepared_statement",
+        arguments: &[],
+        columns: &[
+            ("name", Given::One(Scalar::Text)),
+            ("statement", Given::One(Scalar::Text)),
+            ("prepare_time", Given::One(Scalar::Timestamptz)),
+            ("parameter_types", Given::Array(Scalar::Regtype)),
+            ("from_sql", Given::One(Scalar::Bool)),
+            ("generic_plans", Given::One(Scalar::Int8)),
+            ("custom_plans", Given::One(Scalar::Int8)),
+        ],
+        is_set: true,
+    },
+    CatalogRecord {
+        name: "pg_timezone_abbrevs",
+        arguments: &[],
+        columns: &[
+            ("abbrev", Given::One(Scalar::Text)),
+            ("utc_offset", Given::One(Scalar::Interval)),
+            ("is_dst", Given::One(Scalar::Bool)),
+        ],
+        is_set: true,
+    },
+    CatalogRecord {
+        name: "pg_timezone_names",
+        arguments: &[],
+        columns: &[
+            ("name", Given::One(Scalar::Text)),
+            ("abbrev", Given::One(Scalar::Text)),
+            ("utc_offset", Given::One(Scalar::Interval)),
+            ("is_dst", Given::One(Scalar::Bool)),
+        ],
+        is_set: true,
+    },
+    CatalogRecord {
         name: "partita.verify_index",
         arguments: &[Given::One(Scalar::Regclass)],
         columns: &[
@@ -231,6 +327,13 @@ const ROWS: [ArrowTypeFn; RECORDS.len()] = [
     rows_of::<11>,
     rows_of::<12>,
     rows_of::<13>,
+    rows_of::<14>,
+    rows_of::<15>,
+    rows_of::<16>,
+    rows_of::<17>,
+    rows_of::<18>,
+    rows_of::<19>,
+    rows_of::<20>,
 ];
 
 fn rows_of<const AT: usize>(_: &[DataType]) -> DataType {

@@ -6,7 +6,7 @@
 use crate::resolve::registry::call_hidden;
 use common::datum::Datum;
 use common::sqlstate::SqlState;
-use common::types::{Scalar, SqlType};
+use common::types::Scalar;
 use datafusion::logical_expr::Expr;
 use types::error::ValueError;
 use types::system::transaction_ids::{Snapshot, long_from_bytes};
@@ -27,31 +27,7 @@ fn long(value: u64) -> Datum {
     Datum::Bytea(value.to_be_bytes().to_vec().into())
 }
 
-const ROW_POSITION: &str = "row_place(bytea,oid) tid";
 const ROW_STAMP: &str = "row_stamp() xid";
-const CATALOG_POSITION: &str = "catalog_place(variadic any) tid";
-
-/// A `ctid`: the six bytes that are shown, and then all that identifies the row, so that no two
-/// rows have the same.
-fn tid_of(identity: Vec<u8>) -> Datum {
-    let hash = <md5::Md5 as md5::Digest>::digest(&identity);
-    Datum::Bytea([&hash[..6], &identity].concat().into())
-}
-
-/// The `ctid` of a table's row, from its key and its table's oid.
-pub fn row_position(key: Expr, table: Expr) -> Expr {
-    call_hidden(
-        ROW_POSITION,
-        vec![Scalar::Bytea.into(), Scalar::Oid.into()],
-        Scalar::Tid.into(),
-        vec![key, table],
-    )
-}
-
-/// The `ctid` of a system catalog's row, from its columns.
-pub fn catalog_position(columns: Vec<Expr>, types: Vec<SqlType>) -> Expr {
-    call_hidden(CATALOG_POSITION, types, Scalar::Tid.into(), columns)
-}
 
 /// The `xmin` of the rows that the statement writes.
 pub fn row_stamp() -> Expr {
@@ -76,14 +52,9 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("txid_status(int8) text", ask_catalog).volatile(),
         row("pg_xact_status(xid8) text", ask_catalog).volatile(),
         ask("pg_export_snapshot() text"),
-        row(ROW_POSITION, |a| Ok(tid_of([&a.oid(1)?.to_be_bytes()[..], a.bytes(0)?].concat())))
-            .hidden(),
         row(ROW_STAMP, |a| Ok(a.settings().stamp.map_or(Datum::Null, Datum::Oid)))
             .volatile()
             .hidden(),
-        row(CATALOG_POSITION, |a| Ok(tid_of(format!("{:?}", a.values).into_bytes())))
-            .hidden()
-            .nullable(),
         row("=(xid,int4) bool", |a| Ok(Datum::Bool(a.oid(0)? == a.int4(1)?.cast_unsigned()))),
         row("<>(xid,int4) bool", |a| Ok(Datum::Bool(a.oid(0)? != a.int4(1)?.cast_unsigned()))),
         row("xid(xid8) xid", |a| Ok(Datum::Oid(long_from_bytes(a.bytes(0)?) as u32))),

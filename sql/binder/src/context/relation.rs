@@ -92,6 +92,7 @@ pub(crate) fn with_column(plan: LogicalPlan, column: Column, value: Expr) -> Res
 
 /// A filter on a plan.
 pub(crate) fn filter(plan: LogicalPlan, predicate: Expr) -> Result<LogicalPlan> {
+    let predicate = functions::tid::with_implied_conditions(predicate);
     Ok(LogicalPlan::Filter(datafusion::logical_expr::Filter::try_new(predicate, Arc::new(plan))?))
 }
 

@@ -1,14 +1,14 @@
 //! The system columns of a FROM item, which are computed from its hidden columns.
 //!
-//! `xmin` is [`common::row::xmin`], and `ctid` comes from the row's key. `xmax`, `cmin` and `cmax`
-//! are 0.
+//! `xmin` is [`common::row::xmin`], and `ctid` comes from the row's key ([`functions::tid`]).
+//! `xmax`, `cmin` and `cmax` are 0.
 
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
 use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::{Expr, when};
-use functions::resolve;
+use datafusion::logical_expr::{Expr, lit, when};
 use functions::typed_expr::TypedExpr;
+use functions::{resolve, tid};
 
 use crate::context::scope::ScopeColumn;
 use crate::error::Result;
@@ -30,11 +30,16 @@ const COLUMNS: [(&str, Scalar, i16); 6] = [
 /// The `xmin` of the rows of catalogs.
 const FROZEN: u32 = common::row::FIRST_XMIN - 1;
 
-/// Those of a scan under an alias.
-pub(crate) fn of_scan(info: &RelationInfo, alias: &TableReference) -> Result<Vec<ScopeColumn>> {
+/// Those of a scan under an alias. `key` is the attnum of the key, if that has only one column.
+pub(crate) fn of_scan(
+    info: &RelationInfo,
+    alias: &TableReference,
+    key: Option<i16>,
+) -> Result<Vec<ScopeColumn>> {
     let column = |name: &str| Expr::Column(Column::new(Some(alias.clone()), name));
     let is_catalog = info.kind == RelationKind::SystemView;
-    if !is_catalog && info.kind != RelationKind::Table && info.tree.is_none() {
+    let is_stored = matches!(info.kind, RelationKind::Table | RelationKind::MaterializedView);
+    if !is_catalog && !is_stored && info.tree.is_none() {
         return Ok(Vec::new());
     }
     // A row that an outer join makes up has none of them.
@@ -47,9 +52,15 @@ pub(crate) fn of_scan(info: &RelationInfo, alias: &TableReference) -> Result<Vec
         if is_catalog || info.tree.is_some() { column(TABLE_OID) } else { number(info.oid.0)? };
     let (position, version) = if is_catalog {
         let (values, types) = info.columns.iter().map(|own| (column(&own.name), own.ty)).unzip();
-        (if_there(functions::catalog_position(values, types))?, number(FROZEN)?)
+        (if_there(tid::of_catalog_row(values, types))?, number(FROZEN)?)
+    } else if info.tree.is_some() {
+        (tid::of_row(column(ROW_KEY), table.clone(), None), column(ROW_XMIN))
     } else {
-        (functions::row_position(column(ROW_KEY), table.clone()), column(ROW_XMIN))
+        let key = info.columns.iter().find(|own| Some(own.attnum) == key);
+        let key = key
+            .filter(|key| [Scalar::Int4.into(), Scalar::Int8.into()].contains(&key.ty))
+            .map(|key| TypedExpr::new(column(&key.name), key.ty));
+        (tid::of_row(column(ROW_KEY), lit(info.oid.0), key), column(ROW_XMIN))
     };
     let zero = number(0)?;
     let values =

@@ -349,7 +349,8 @@ impl Binder<'_> {
     fn value_in_list(&self, value: TypedExpr, items: Vec<TypedExpr>) -> Result<Expr> {
         let cx = self.cx();
         let (value, items) = self.decided_items(value, items)?;
-        if value.expr.is_volatile() && !value.ty.is_array {
+        let are_tids = items.iter().chain([&value]).all(|item| functions::tid::is_tid(item.ty));
+        if are_tids || value.expr.is_volatile() && !value.ty.is_array {
             return Ok(resolve::any_all(
                 &cx,
                 value,

@@ -13,6 +13,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit, when};
 use functions::resolve::{self, AggregateCall};
+use functions::tid;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::Query;
 
@@ -166,6 +167,25 @@ impl Binder<'_> {
             // correlation.
             Truth::Conjunct => !negated || !is_correlated(&relation.plan),
         };
+        if let ([value], [column]) = (left.as_slice(), relation.columns.as_slice())
+            && tid::is_tid(value.ty)
+            && tid::is_tid(column.value.ty)
+        {
+            let value = value.clone();
+            if is_join
+                && tid::is_of_row(&value.expr)
+                && self.is_ctid(&column.value.expr, &relation.plan)
+            {
+                let within =
+                    InSubquery::new(Box::new(value.expr), as_subquery(relation.plan), negated);
+                return Ok(TypedExpr::new(Expr::InSubquery(within), Scalar::Bool));
+            }
+            // As EXISTS, these would run the query for each row.
+            if negated || functions::effects::is_volatile_plan(&relation.plan) {
+                let (op, array) = (if negated { "<>" } else { "=" }, self.array_of_rows(relation)?);
+                return Ok(resolve::any_all(&self.cx(), value, op, array, negated)?);
+            }
+        }
         if let ([value], true) = (left.as_slice(), is_join)
             && !value.expr.is_volatile()
             && let Expr::BinaryExpr(equal) =

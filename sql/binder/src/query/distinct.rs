@@ -100,6 +100,8 @@ impl Binder<'_> {
                 .zip(&collations)
                 .for_each(|(column, collation)| column.value.collation = *collation);
         }
+        let [left, right] =
+            if may_conflict { [left, right] } else { self.with_comparable_tids([left, right])? };
         match op {
             SetOperator::Union => {
                 let names = left.columns.clone();

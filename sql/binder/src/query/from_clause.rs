@@ -392,9 +392,10 @@ impl Binder<'_> {
     pub(crate) fn scan(&self, info: &RelationInfo) -> Result<(LogicalPlan, ScopeTable)> {
         if let Some(view) = info.view.as_ref().filter(|_| info.kind == RelationKind::View) {
             if self.locks_rows.get()
-                && let Some(rows) = self.lockable_view(info, view)?
+                && let Some((plan, table)) = self.lockable_view(info, view)?
+                && table.row.is_some()
             {
-                return Ok(rows);
+                return Ok((self.in_view_order(plan, info, &table)?, table));
             }
             return self.view(info, view);
         }
@@ -432,7 +433,7 @@ impl Binder<'_> {
             beneath: [(ROW_KEY, DataType::Binary), (ROW_XMIN, DataType::UInt32)]
                 .map(|(name, ty)| (Column::new(Some(alias.clone()), name), ty))
                 .into(),
-            system: system_columns::of_scan(info, &alias)?,
+            system: system_columns::of_scan(info, &alias, None)?,
             primary_key: primary.iter().filter_map(position).collect(),
             row: (info.kind == RelationKind::Table).then_some(ScopeRow {
                 reference: alias,

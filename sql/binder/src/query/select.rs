@@ -46,8 +46,8 @@ pub(crate) struct Expressions {
     pub(crate) distinct_on: Vec<TypedExpr>,
     having: Option<Expr>,
     /// What is not in the plan yet of [`Collected`].
-    windows: Vec<Expr>,
-    sets: Vec<resolve::SetReturning>,
+    pub(super) windows: Vec<Expr>,
+    pub(super) sets: Vec<resolve::SetReturning>,
     exported: Vec<(Column, Expr)>,
 }
 
@@ -135,14 +135,12 @@ impl Binder<'_> {
             )?;
             parts.outputs.extend(rows(&source.scope)?);
         }
+        let with_ties = query.is_some_and(super::limit::has_ties);
         if is_grouped {
-            plan = self.grouped(
-                plan,
-                grouping.unwrap_or_default(),
-                &mut parts,
-                &collected,
-                &source.scope,
-            )?;
+            let grouping = grouping.unwrap_or_default();
+            plan = self.grouped(plan, grouping, &mut parts, &collected, &source.scope)?;
+        } else if !with_ties {
+            plan = self.inherit_order(plan, &mut parts, select.distinct.as_ref())?;
         }
         if parts.windows.iter().any(has_set) {
             plan = self.with_sets(plan, &mut parts)?.0;
@@ -156,7 +154,6 @@ impl Binder<'_> {
             if parts.is_distinct_before_sets() {
                 (plan, distinct) = (self.first_of_each(plan, &mut parts)?, None);
             }
-            let with_ties = query.is_some_and(super::limit::has_ties);
             plan = self.with_ordered_sets(plan, &mut parts, distinct.is_none() && !with_ties)?;
         }
         self.finish(plan, parts, distinct, keeps_open)
@@ -240,9 +237,8 @@ impl Binder<'_> {
         select: &Select,
         plan: LogicalPlan,
     ) -> Result<(LogicalPlan, Collected)> {
-        let is_one = matches!(select.from.as_slice(), [item] if item.joins.is_empty());
-        let numbered = if is_one && called(select, depends_on_order).is_some() {
-            self.numbered_by_sort(&plan)?
+        let numbered = if called(select, depends_on_order).is_some() {
+            self.numbered_by_sort(&self.in_inherited_order(plan.clone())?)?
         } else {
             None
         };
@@ -328,7 +324,7 @@ impl Binder<'_> {
 
     /// An ORDER BY item means an output column by name or number, or else an expression over the
     /// rows.
-    fn order_item(
+    pub(super) fn order_item(
         &self,
         tree: &Tree,
         clause: &str,
