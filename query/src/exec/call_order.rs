@@ -18,12 +18,13 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
-use datafusion::physical_expr::expressions::Literal;
+use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_expr::{
     Distribution, EquivalenceProperties, LexOrdering, OrderingRequirements, PhysicalExpr,
     ScalarFunctionExpr, create_physical_expr,
 };
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::filter::{FilterExec, batch_filter};
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -32,7 +33,7 @@ use datafusion::physical_plan::{
     PlanProperties,
 };
 use functions::effects::call_order::{RowCalls, are_columns};
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::exec::coordinator_only::is_bound_to_coordinator;
 
@@ -79,6 +80,9 @@ impl PhysicalOptimizerRule for KeepCallOrder {
         _: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let kept = plan.transform_up(|node| {
+            if let Some(filter) = node.downcast_ref().and_then(setting_filter) {
+                return Ok(Transformed::yes(Arc::new(filter) as Arc<dyn ExecutionPlan>));
+            }
             let Some(projection) = node.downcast_ref::<ProjectionExec>() else {
                 return Ok(Transformed::no(node));
             };
@@ -101,13 +105,15 @@ impl PhysicalOptimizerRule for KeepCallOrder {
             let order = input.output_ordering().filter(|_| is_sorted).cloned();
             // Of calls in streams side by side none would be the last, which `currval` reports.
             let is_parallel = calls > 0 && input.output_partitioning().partition_count() > 1;
-            if calls < 2 && order.is_none() && !is_parallel {
+            let follows_calls = calls > 0 && input.is::<CallsExec>();
+            if calls < 2 && order.is_none() && !is_parallel && !follows_calls {
                 return Ok(Transformed::no(node));
             }
             let calls = Calls {
                 outputs: projection.expr().to_vec(),
                 schema: node.schema(),
                 order,
+                condition: None,
                 interleave: of_row.interleave(),
             };
             Ok(Transformed::yes(
@@ -126,6 +132,30 @@ impl PhysicalOptimizerRule for KeepCallOrder {
     }
 }
 
+/// A filter that calls `set_config`, as one that passes each row on before it tests the next.
+fn setting_filter(filter: &FilterExec) -> Option<CallsExec> {
+    let sets = |part: &Arc<dyn PhysicalExpr>| {
+        let call = part.downcast_ref::<ScalarFunctionExpr>();
+        Ok(call.is_some_and(|call| call.name().starts_with("set_config(")))
+    };
+    if filter.projection().is_some() || !filter.predicate().exists(sets).ok()? {
+        return None;
+    }
+    let schema = filter.schema();
+    let outputs = schema.fields().iter().enumerate().map(|(at, field)| ProjectionExpr {
+        expr: Arc::new(Column::new(field.name(), at)),
+        alias: field.name().clone(),
+    });
+    let calls = Calls {
+        outputs: outputs.collect(),
+        schema,
+        order: filter.input().output_ordering().cloned(),
+        condition: Some(Arc::clone(filter.predicate())),
+        interleave: false,
+    };
+    Some(CallsExec::new(Arc::clone(filter.input()), Arc::new(calls)))
+}
+
 /// A projection over one stream, which no rule moves.
 #[derive(Debug)]
 pub(crate) struct CallsExec {
@@ -140,6 +170,8 @@ struct Calls {
     schema: SchemaRef,
     /// In which the rows have to come.
     order: Option<LexOrdering>,
+    /// Only rows that satisfy it are returned, each in a batch of its own.
+    condition: Option<Arc<dyn PhysicalExpr>>,
     /// One call by itself goes through a batch in the rows' order anyway.
     interleave: bool,
 }
@@ -156,7 +188,9 @@ impl Calls {
             .outputs
             .iter()
             .map(|output| output.expr.evaluate(batch)?.into_array(batch.num_rows()));
-        Ok(RecordBatch::try_new(Arc::clone(&self.schema), columns.collect::<Result<_>>()?)?)
+        let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+        let columns = columns.collect::<Result<_>>()?;
+        Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?)
     }
 }
 
@@ -227,8 +261,16 @@ impl ExecutionPlan for CallsExec {
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
         let calls = Arc::clone(&self.calls);
-        let batches =
-            self.input.execute(partition, context)?.map(move |batch| calls.of_rows(&batch?));
+        let mut input = self.input.execute(partition, context)?.boxed();
+        if let Some(condition) = calls.condition.clone() {
+            let rows = |batch: RecordBatch| {
+                stream::iter((0..batch.num_rows()).map(move |row| Ok(batch.slice(row, 1))))
+            };
+            let test = move |row: Result<RecordBatch>| batch_filter(&row?, &condition);
+            let passed = |row: &RecordBatch| std::future::ready(row.num_rows() > 0);
+            input = input.map_ok(rows).try_flatten().map(test).try_filter(passed).boxed();
+        }
+        let batches = input.map(move |batch| calls.of_rows(&batch?));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
     }
 }

@@ -9,6 +9,12 @@ use crate::context::environment::Environment;
 use crate::error::Result;
 
 impl Binder<'_> {
+    /// Notes the calls of `set_config` in a value.
+    pub(crate) fn note_changed_settings(&self, value: &TypedExpr) {
+        let affected = live_settings::affected_by(&value.expr);
+        self.live_readers.set(self.live_readers.get().max(affected));
+    }
+
     /// Makes the calls [live](live_settings) that must see such changes.
     ///
     /// A live call cannot be the key of a lookup. So conditions get live calls only of
@@ -20,8 +26,7 @@ impl Binder<'_> {
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
         if matches!(tree, Tree::Function(_)) {
-            let affected = live_settings::affected_by(&value.expr);
-            self.live_readers.set(self.live_readers.get().max(affected));
+            self.note_changed_settings(&value);
         }
         let is_output = || env.collected.is_some() && self.securing.borrow().is_empty();
         let readers = match self.live_readers.get() {

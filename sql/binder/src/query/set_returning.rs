@@ -202,6 +202,7 @@ impl Binder<'_> {
             if record.is_none() && found.value.ty == Scalar::Record.into() {
                 return Err(definition_list("is required for functions returning \"record\""));
             }
+            self.note_changed_settings(&found.value);
             let columns = vec![(found.routine.column.clone().unwrap_or_default(), found.value.ty)];
             let set = if found.routine.returns_set {
                 found.into_set()
@@ -238,6 +239,7 @@ impl Binder<'_> {
             }
             _ => vec![resolve::set_of_one(resolve::call(&cx, &name, args, variadic)?)],
         };
+        sets.iter().for_each(|set| self.note_changed_settings(&set.expr));
         sets.into_iter().map(|set| as_defined(set, record).map(call)).collect()
     }
 
