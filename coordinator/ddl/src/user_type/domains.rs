@@ -14,6 +14,7 @@ use common::types::Scalar;
 use common::user_types::{Domain, DomainCheck, UserType, UserTypeKind};
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use executor::session::definer::AsOwner;
 use functions::context::SessionSettings;
 use schema::names::folded;
 use sqlparser::ast::{
@@ -353,7 +354,7 @@ async fn check_rows(
             "SELECT 1 FROM (SELECT {quoted} AS value FROM ONLY {relation}) AS t WHERE NOT \
              ({condition}) LIMIT 1"
         );
-        if executor::inner_queries::has_row(session, &text).await? {
+        if executor::inner_queries::has_row(&mut *AsOwner::of(session, table.oid)?, &text).await? {
             let (code, message) = match constraint {
                 Some(_) => {
                     (SqlState::CHECK_VIOLATION, "contains values that violate the new constraint")

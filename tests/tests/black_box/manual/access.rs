@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use tests::client::{Client, ClientError};
+use tests::client::{Address, Client, ClientError};
 use tests::nodes::client_port;
 use tests::partita::{Partita, command};
 use tests::wait;
@@ -89,6 +89,25 @@ fn each_role_may_see_and_do_what_the_table_says() {
         });
         assert_eq!(found, expected, "{name} without a login, and for {ROLES:?}");
     }
+}
+
+#[test]
+fn a_copy_of_a_template_runs_no_function_and_has_its_index_entries() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = Partita::start(directory.path(), 1).unwrap();
+    let mut client = Client::connect(server.address()).unwrap();
+    let setup = "CREATE FUNCTION noted(v int) RETURNS int LANGUAGE plpgsql IMMUTABLE \
+                 AS $$ BEGIN RAISE NOTICE 'called'; RETURN abs(v); END $$; \
+                 CREATE TABLE t (v int); CREATE UNIQUE INDEX ON t (noted(v)); \
+                 INSERT INTO t VALUES (1)";
+    client.execute(setup).unwrap();
+    assert!(!client.take_notices().is_empty());
+    client.execute("CREATE DATABASE copied TEMPLATE postgres").unwrap();
+    assert!(client.take_notices().is_empty());
+
+    let address = Address { database: "copied".to_owned(), ..server.address().clone() };
+    let twice = Client::connect(&address).unwrap().execute("INSERT INTO t VALUES (-1)");
+    assert!(matches!(twice, Err(ClientError::Server(error)) if error.code == "23505"));
 }
 
 struct Fixture {

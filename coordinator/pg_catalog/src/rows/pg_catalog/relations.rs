@@ -93,7 +93,8 @@ struct Class {
 
 fn table_class(reading: &Reading<'_>, groups: &ColocationGroups, table: &Table) -> Class {
     let is_partitioned = reading.is_partitioned(table);
-    let mut parameters = shown::of_table(reading.catalog, groups, table);
+    let (state, role) = (reading.catalog, reading.system.settings.role);
+    let mut parameters = shown::for_role(state, role, table, shown::of_table(state, groups, table));
     parameters.retain(|(name, _)| !is_partitioned || name != PARTITION_BY);
     Class {
         access_method: if is_partitioned { NONE } else { oid(HEAP) },
@@ -144,7 +145,12 @@ fn class_of(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'_
             columns: index.columns.len() + index.include.len(),
             checks: 0,
             replica_identity: "n",
-            options: options(&index.parameters(reading.catalog)),
+            options: options(&shown::for_role(
+                reading.catalog,
+                reading.system.settings.role,
+                index.table,
+                index.parameters(reading.catalog),
+            )),
         },
         Listed::View(view) => Class {
             access_method: NONE,
