@@ -6,7 +6,8 @@
 //! | `alter_children`, `alter_table` | an action of ALTER TABLE on an inheritance tree; on one table |
 //! | `inherited_constraints` | actions on constraints in an inheritance tree |
 //! | `alter_column`, `identity` | actions on columns |
-//! | `add_key`, `using_index`, `alter_foreign_key` | actions on keys |
+//! | `add_key`, `drop_key`, `using_index`, `alter_foreign_key`, `collated_keys` | actions on keys |
+//! | `storage_hints` | SET UNLOGGED, REPLICA IDENTITY and other actions that are only recorded |
 //! | `rewrite` | copying all rows into a new definition, for the actions that need it |
 //! | `split_merge`, `repartition` | SPLIT AT and MERGE AT; PARTITION BY and the parameters of partitioning |
 //! | `mirror`, `mirror_fill`, `salting` | another key or salt while others write the table |
@@ -20,8 +21,10 @@ pub(crate) mod alter_children;
 mod alter_column;
 mod alter_foreign_key;
 pub(crate) mod alter_table;
+mod collated_keys;
 mod create_as_execute;
 pub(crate) mod create_table;
+mod drop_key;
 mod identity;
 mod inherited_constraints;
 mod inherits;
@@ -34,6 +37,7 @@ pub(crate) mod rewrite;
 pub(crate) mod salting;
 pub(crate) mod split_merge;
 pub(crate) mod statistics;
+pub(crate) mod storage_hints;
 pub(crate) mod temporary;
 pub(crate) mod truncate;
 mod typed_tables;

@@ -29,7 +29,7 @@ use crate::index::{partition_indexes, placement};
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{key_constraint, skipped_relation, unsupported_action, wrong_kind};
 use crate::role::{owners, roles};
-use crate::table::{alter_children, repartition};
+use crate::table::{alter_children, repartition, storage_hints};
 use crate::user_type::domains;
 use crate::view::views;
 
@@ -165,6 +165,7 @@ async fn of_index(
             let index = session.state().index(found.oid).ok_or_else(gone)?;
             repartition::set_of_index(session, &index, options).await?;
         }
+        storage_hints::alter_index(session, &alter.name, options).await?;
     }
     Ok(())
 }

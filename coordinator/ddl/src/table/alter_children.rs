@@ -14,7 +14,7 @@ use sqlparser::ast::{
     AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, DropBehavior,
     TableConstraint,
 };
-use syntax::statement::alter_table::{TableAction, TriggerChoice};
+use syntax::statement::alter_table::{StorageHint, TableAction, TriggerChoice};
 
 use crate::change::proposal::redefine;
 use crate::change::table_locks::locked;
@@ -25,6 +25,7 @@ use crate::table::alter_column;
 use crate::table::alter_table;
 use crate::table::inherited_constraints::{add_check, drop_constraint, of_constraint};
 use crate::table::inherits::refuse_different;
+use crate::table::partitions;
 
 /// Carries out one action of an ALTER TABLE, on the table and those that inherit from it.
 pub(crate) async fn action(
@@ -69,6 +70,9 @@ pub(crate) async fn action(
             }
             of_all(session, &table, action).await
         }
+        TableAction::Storage {
+            hint: StorageHint::Statistics(_) | StorageHint::Storage(_), ..
+        } if !only => of_all(session, &table, action).await,
         TableAction::Triggers { which, .. } if table.is_declaratively_partitioned() && !only => {
             let is_cloned = |name| {
                 table.triggers.iter().any(|trigger| trigger.is_row && trigger.name == folded(name))
@@ -124,7 +128,7 @@ async fn plain(
             if *if_not_exists && table.column_named(&folded(&column_def.name)).is_some() {
                 return alter_table::plain(session, oid, operation).await;
             }
-            add_column(session, table, column_def, operation, only).await
+            add_column(session, table, column_def, only).await
         }
         AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
             let cascade = matches!(drop_behavior, Some(DropBehavior::Cascade));
@@ -360,7 +364,6 @@ async fn add_column(
     session: &mut SessionState,
     table: &Table,
     tree: &ColumnDef,
-    operation: &AlterTableOperation,
     only: bool,
 ) -> Result<(), Report> {
     refuse_alone(session, table.oid, only, || {
@@ -380,8 +383,8 @@ async fn add_column(
             "ADD COLUMN of a serial type to a table that has child tables",
         ));
     }
-    // The table's constraints go down by themselves.
-    alter_table::plain(session, table.oid, operation).await?;
+    let mut constraints = TableDraft::default();
+    alter_table::add_column(session, table.oid, tree, &mut constraints).await?;
     let name = folded(&tree.name);
     let added = session
         .state()
@@ -404,6 +407,14 @@ async fn add_column(
         change_column(session, oid, &name, |inheritance| *inheritance = Inheritance::FROM_PARENT)
             .await?;
         waiting.extend(session.state().children(oid).map(|child| child.oid));
+    }
+    let has_keys = !constraints.foreign_keys.is_empty();
+    alter_table::constrain_column(session, table.oid, constraints).await?;
+    if has_keys && table.is_declaratively_partitioned() {
+        let parent = session.state().table(table.oid).ok_or_else(gone)?;
+        for partition in session.state().descendants(table.oid) {
+            Box::pin(partitions::add_missing(session, &parent, &partition)).await?;
+        }
     }
     Ok(())
 }

@@ -4,10 +4,7 @@ use std::sync::Arc;
 
 use binder::expr::type_name::named_type;
 use binder::pinning::type_name;
-use catalog::objects::{
-    Column, Enforcement, ForeignKey, Generated, Index, IndexScope, PartitionMethod, Partitioning,
-    Table, View,
-};
+use catalog::objects::{Column, ForeignKey, Generated, Table, View};
 use catalog::state::CatalogState;
 use catalog::state::changes::{Change, RoleChange};
 use common::datum::Datum;
@@ -23,7 +20,7 @@ use types::text::quoting::quote_ident;
 
 use crate::change::proposal::{propose, redefine, too_many_attempts};
 use crate::definition::foreign_key;
-use crate::definition::table_builder::{key_schema, row_id};
+use crate::definition::table_builder::key_schema;
 use crate::dependency::column_dependents::{names_of, triggers_on_column, without_column};
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
 use crate::dependency::relation_dependents::{drop_view_change, policies_reading, views_reading};
@@ -31,10 +28,12 @@ use crate::expression::defaults::column_default;
 use crate::expression::stored_expression::{self, renamed_in};
 use crate::expression::stored_query::needs_column;
 use crate::lookup::collation_names::column_collation;
-use crate::lookup::columns::{attnum, column_index};
+use crate::lookup::columns::column_index;
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{cascades_to, describe_policy, describe_relation};
 use crate::table::alter_foreign_key;
+use crate::table::collated_keys;
+use crate::table::drop_key::drop_key;
 use crate::table::rewrite::{Rewrite, rewrite};
 
 /// ALTER COLUMN.
@@ -176,12 +175,12 @@ pub(super) async fn set_type(
     }
     let (from, changed) = (column.ty, column.attnum);
     check_foreign_keys(session, &table, at, ty, using.is_some().then_some(value.as_str())).await?;
+    let keyed = Box::pin(collated_keys::prepare(session, oid, at, collation)).await?;
     rewrite(session, oid, |_, old| {
-        let mut table = old.clone();
+        let mut table = Table { indexes: old.indexes.clone(), ..keyed };
         let column = &mut table.columns[at];
         column.ty = ty;
         column.domain = domain;
-        column.collation = collation;
         column.missing = Datum::Null;
         if let Some(default) = default.filter(|_| {
             ty.without_typmod() != from.without_typmod() || from.scalar == Scalar::Interval
@@ -498,72 +497,6 @@ fn generated_dependents(
         }
     }
     Ok(lines)
-}
-
-/// Takes the primary key from a table, and one of its columns too, if given: the rows get a hidden
-/// row id.
-pub(super) async fn drop_key(
-    session: &mut SessionState,
-    oid: Oid,
-    column: Option<i16>,
-) -> Result<(), Report> {
-    let context = DdlContext::of(session);
-    rewrite(session, oid, |state, old| {
-        let mut table = old.clone();
-        let key = table.primary_key().map(|k| k.columns.clone()).unwrap_or_default();
-        table.uniques.retain(|u| u.enforced_by != Enforcement::TableKey);
-        let mut more = Vec::new();
-        if let Some(column) = column {
-            if table.partitioning.columns.contains(&column)
-                && sorted(&table.partitioning.columns) != sorted(&key)
-            {
-                return Err(Report::unsupported("dropping a column by which a table is cut"));
-            }
-            more = without_column(&mut table, column, &context);
-        }
-        let number = attnum(table.columns.len())?;
-        table.columns.push(row_id(number));
-        let is_dropped = |index: &Index| {
-            more.iter().any(|change| matches!(change, Change::DropIndex(oid) if *oid == index.oid))
-        };
-        // A local unique index holds only as long as equal values are in one partition.
-        let has_local_key = state
-            .indexes_of(old)
-            .any(|index| index.unique && index.scope == IndexScope::Local && !is_dropped(index));
-        let stays = has_local_key
-            || table.partitioning.method == PartitionMethod::Range
-            || sorted(&table.partitioning.columns) != sorted(&key);
-        if stays && column.is_some_and(|c| table.partitioning.columns.contains(&c)) {
-            return Err(Report::unsupported("dropping a column by which a table is cut"));
-        }
-        let mut columns = if stays { table.partitioning.columns.clone() } else { vec![number] };
-        let mut key_columns = columns.clone();
-        if stays {
-            key_columns.push(number);
-        }
-        columns.dedup();
-        let hashed =
-            if table.partitioning.method == PartitionMethod::Hash { columns.len() } else { 0 };
-        let key =
-            key_schema(&table.columns, &key_columns, hashed, table.partitioning.key.hash_buckets)?;
-        table.partitioning =
-            Partitioning { columns, key_columns, key, ..table.partitioning.clone() };
-        let (dropped, more) =
-            more.into_iter().partition::<Vec<_>, _>(|c| matches!(c, Change::DropIndex(_)));
-        let dropped = dropped
-            .into_iter()
-            .filter_map(|c| if let Change::DropIndex(oid) = c { Some(oid) } else { None })
-            .collect();
-        Ok(Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped, more, source: None })
-    })
-    .await
-    .map(|_| ())
-}
-
-fn sorted(attnums: &[i16]) -> Vec<i16> {
-    let mut sorted = attnums.to_vec();
-    sorted.sort_unstable();
-    sorted
 }
 
 /// RENAME COLUMN, in the table's own expressions too. Views keep the names that they know.

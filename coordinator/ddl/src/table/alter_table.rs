@@ -22,7 +22,6 @@ use crate::change::proposal::{
     ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs,
 };
 use crate::definition::draft::{CheckDraft, TableDraft};
-use crate::definition::ignored_options;
 use crate::definition::table_builder::TableBuilder;
 use crate::dependency::key_dependents::{cascade_to_foreign_keys, referencing_keys};
 use crate::expression::defaults::check_generated;
@@ -33,10 +32,11 @@ use crate::lookup::new_names::{constraint_names, refuse_taken_name};
 use crate::role::{owners, policies, roles};
 use crate::sequence::OwnedSequence;
 use crate::table::add_key::add_unique;
+use crate::table::drop_key::drop_key;
 use crate::table::inherited_constraints;
 use crate::table::{
-    alter_column, alter_foreign_key, identity, inherits, partitions, rewrite, typed_tables,
-    using_index,
+    alter_column, alter_foreign_key, identity, inherits, partitions, rewrite, storage_hints,
+    typed_tables, using_index,
 };
 use crate::trigger;
 
@@ -90,10 +90,7 @@ pub(crate) async fn action(
             .await
         }
         TableAction::Options(_) | TableAction::Storage { .. } => {
-            let state = session.state();
-            state
-                .table(table)
-                .map_or(Ok(()), |table| ignored_options::check_table(&state, &table, action))
+            storage_hints::alter(session, table, action).await
         }
         TableAction::Rule(name) => {
             let table =
@@ -140,16 +137,7 @@ pub(super) async fn plain(
             }
             let mut draft = TableDraft::default();
             add_column(session, table, column_def, &mut draft).await?;
-            for unique in draft.uniques {
-                add_unique(session, table, unique).await?;
-            }
-            for check in draft.checks {
-                Box::pin(inherited_constraints::add_check(session, table, check, false)).await?;
-            }
-            for key in &draft.foreign_keys {
-                alter_foreign_key::add(session, table, key, true).await?;
-            }
-            Ok(())
+            constrain_column(session, table, draft).await
         }
         AlterTableOperation::AlterColumn { column_name, op } => {
             alter_column::alter(session, table, &folded(column_name), op).await
@@ -170,6 +158,24 @@ pub(super) async fn plain(
             redefine(session, table, move |table, context| simple(table, context, &other)).await
         }
     }
+}
+
+/// Adds the constraints of a new column, which all descendants of the table have by now.
+pub(super) async fn constrain_column(
+    session: &mut SessionState,
+    table: Oid,
+    draft: TableDraft,
+) -> Result<(), Report> {
+    for unique in draft.uniques {
+        add_unique(session, table, unique).await?;
+    }
+    for check in draft.checks {
+        Box::pin(inherited_constraints::add_check(session, table, check, false)).await?;
+    }
+    for key in &draft.foreign_keys {
+        alter_foreign_key::add(session, table, key, true).await?;
+    }
+    Ok(())
 }
 
 fn simple(
@@ -279,7 +285,7 @@ async fn drop_constraint(
     })
     .await?;
     session.notices.extend(notice);
-    if is_key { alter_column::drop_key(session, oid, None).await } else { Ok(()) }
+    if is_key { drop_key(session, oid, None).await } else { Ok(()) }
 }
 
 /// The foreign keys that rest on a unique constraint go before it.

@@ -373,7 +373,7 @@ fn colocated(
 
 /// The changes that give the old table an empty global index for each unique key that `new` cannot
 /// check in one partition, which are noted in `new`.
-async fn global_indexes(
+pub(super) async fn global_indexes(
     session: &SessionState,
     context: &DdlContext,
     old: &Table,

@@ -1,0 +1,113 @@
+//! Dropping the primary key by which rows are stored, or a column of their storage key. The table
+//! is rewritten with another key: a primary key that remains, or else a hidden row id.
+
+use catalog::objects::{Enforcement, ForeignKey, IndexScope, PartitionMethod, Partitioning, Table};
+use catalog::state::changes::Change;
+use common::error::Report;
+use common::ids::Oid;
+use executor::session::SessionState;
+
+use crate::change::proposal::propose_now;
+use crate::change::table_locks::locked;
+use crate::definition::table_builder::{key_schema, row_id, sorted};
+use crate::dependency::column_dependents::without_column;
+use crate::dependency::key_dependents::referencing_keys;
+use crate::lookup::columns::attnum;
+use crate::lookup::context::DdlContext;
+use crate::table::repartition::global_indexes;
+use crate::table::rewrite::{Rewrite, rewrite};
+
+/// Drops the constraint that the storage key enforces, and a column of that key if one is given.
+pub(super) async fn drop_key(
+    session: &mut SessionState,
+    oid: Oid,
+    column: Option<i16>,
+) -> Result<(), Report> {
+    let old = locked(session, oid).await?;
+    let context = DdlContext::of(session);
+    let mut table = Table::clone(&old);
+    table.uniques.retain(|unique| unique.enforced_by != Enforcement::TableKey);
+    let (mut dropped, mut more) = (Vec::new(), Vec::new());
+    for change in column.into_iter().flat_map(|column| without_column(&mut table, column, &context))
+    {
+        match change {
+            Change::DropIndex(index) => dropped.push(index),
+            other => more.push(other),
+        }
+    }
+    let kept = kept_partition_columns(&context, &old, column, &dropped)?;
+    table.partitioning = partitioning(&mut table, kept)?;
+    dropped.extend(spare_primary_index(&context, &mut table));
+    let partitions = context.state.partition_map(old.storage).map_or(1, |map| map.partitions.len());
+    let mut remaining = Table::clone(&old);
+    remaining.indexes.retain(|index| !dropped.contains(index));
+    let changes = global_indexes(session, &context, &remaining, &mut table, partitions).await?;
+    if !changes.is_empty() {
+        propose_now(session, &changes).await?;
+    }
+    let plan =
+        Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped, more, source: None };
+    rewrite(session, oid, |_, _| Ok(plan)).await.map(drop)
+}
+
+/// The partition columns, if they stay.
+fn kept_partition_columns(
+    context: &DdlContext,
+    old: &Table,
+    column: Option<i16>,
+    dropped: &[Oid],
+) -> Result<Option<Vec<i16>>, Report> {
+    let Partitioning { method, columns, .. } = &old.partitioning;
+    let is_range = *method == PartitionMethod::Range;
+    let follows_key = old.primary_key().is_some_and(|key| sorted(&key.columns) == sorted(columns));
+    if column.is_some_and(|column| columns.contains(&column)) {
+        let is_chosen = old.partition_key.is_some() || old.colocated_with.is_some();
+        if is_range || is_chosen && !follows_key {
+            return Err(Report::unsupported("dropping a column of the partition key")
+                .with_hint("Choose another key first, with ALTER TABLE ... PARTITION BY."));
+        }
+        return Ok(None);
+    }
+    // With other partition columns it would have to become a global index.
+    let has_local_key = context.state.indexes_of(old).any(|index| {
+        index.unique && index.scope == IndexScope::Local && !dropped.contains(&index.oid)
+    });
+    Ok((is_range || has_local_key || !follows_key).then(|| columns.clone()))
+}
+
+/// The new partitioning. Adds a row id to a table that has nothing else to identify its rows.
+fn partitioning(table: &mut Table, kept: Option<Vec<i16>>) -> Result<Partitioning, Report> {
+    let has_row_id = table.columns.iter().find(|column| column.hidden && !column.dropped);
+    let primary = table.primary_key().filter(|key| table.timing_of(key).is_none());
+    let identity = match (has_row_id, primary) {
+        (Some(id), _) => vec![id.attnum],
+        (None, Some(key)) => key.columns.clone(),
+        (None, None) => {
+            let number = attnum(table.columns.len())?;
+            table.columns.push(row_id(number));
+            vec![number]
+        }
+    };
+    let columns = kept.unwrap_or_else(|| identity.clone());
+    let rest = identity.iter().filter(|attnum| !columns.contains(attnum));
+    let key_columns: Vec<i16> = columns.iter().chain(rest).copied().collect();
+    let old = &table.partitioning;
+    let hashed = if old.method == PartitionMethod::Hash { columns.len() } else { 0 };
+    let key = key_schema(&table.columns, &key_columns, hashed, old.key.hash_buckets)?;
+    Ok(Partitioning { columns, key_columns, key, ..old.clone() })
+}
+
+/// Lets the storage key enforce a primary key with the same columns, and returns that key's index.
+/// An index that a foreign key names stays.
+fn spare_primary_index(context: &DdlContext, table: &mut Table) -> Option<Oid> {
+    let key = table.primary_key()?;
+    let Enforcement::Index(index) = key.enforced_by else { return None };
+    let names_it = |_: &Table, foreign: &ForeignKey| foreign.unique == index;
+    if sorted(&key.columns) != sorted(&table.partitioning.key_columns)
+        || !referencing_keys(context, table, "", names_it).is_empty()
+    {
+        return None;
+    }
+    table.uniques.iter_mut().find(|key| key.is_primary)?.enforced_by = Enforcement::TableKey;
+    Some(index)
+}

@@ -1,0 +1,132 @@
+//! The actions of ALTER TABLE and ALTER INDEX that tell PostgreSQL how to store a relation. They
+//! have no effect, and are recorded for the catalog and for dumps.
+
+use catalog::objects::storage_hints::{ColumnHints, ReplicaIdentity};
+use catalog::objects::{Index, Table};
+use catalog::state::CatalogState;
+use catalog::state::changes::Change;
+use common::error::Report;
+use common::ids::Oid;
+use executor::session::SessionState;
+use schema::built_in::objects::indexes_of;
+use schema::names::folded;
+use schema::storage_parameters::Parameter;
+use sqlparser::ast::{Ident, ObjectName};
+use sqlparser::keywords::Keyword;
+use syntax::statement::alter_table::{StorageHint, TableAction};
+
+use crate::change::proposal::{propose_now, redefine};
+use crate::change::table_locks::locked;
+use crate::definition::ignored_options::{check_table, is_of_indexes, is_of_tables};
+use crate::definition::storage_parameters::option_value;
+use crate::lookup::context::DdlContext;
+use crate::table::repartition::Options;
+
+/// PostgreSQL lowers a larger statistics target to this.
+const STATISTICS_MAX: i32 = 10_000;
+
+/// Checks and records a [`TableAction::Options`] or a [`TableAction::Storage`].
+pub(super) async fn alter(
+    session: &SessionState,
+    oid: Oid,
+    action: &TableAction,
+) -> Result<(), Report> {
+    let state = session.state();
+    let Some(old) = state.table(oid) else { return Ok(()) };
+    check_table(&state, &old, action)?;
+    let mut new = Table::clone(&old);
+    record(&state, &mut new, action);
+    if (&new.options, &new.hints) == (&old.options, &old.hints) {
+        return Ok(());
+    }
+    redefine(session, oid, |table, context| {
+        record(&context.state, table, action);
+        Ok(Vec::new())
+    })
+    .await
+}
+
+/// Records PostgreSQL's own among the checked parameters of an index.
+pub(crate) async fn alter_index(
+    session: &mut SessionState,
+    name: &ObjectName,
+    options: &Options,
+) -> Result<(), Report> {
+    let has_any = options.iter().any(|(name, _)| is_of_indexes(&folded(name)));
+    let Some(found) = DdlContext::of(session).index(name)?.filter(|_| has_any) else {
+        return Ok(());
+    };
+    locked(session, found.table).await?;
+    let Some(index) = session.state().index(found.oid) else { return Ok(()) };
+    let mut index = Index::clone(&index);
+    set(&mut index.options, options, is_of_indexes);
+    propose_now(session, &[Change::AlterIndex(index)]).await
+}
+
+fn record(state: &CatalogState, table: &mut Table, action: &TableAction) {
+    match action {
+        TableAction::Options(options) => set(&mut table.options, options, is_of_tables),
+        // Older nodes would drop the hints from their copies of the catalog.
+        _ if !state.all_speak(6) => {}
+        TableAction::Storage { column: Some(name), hint, .. } => {
+            if let Some(attnum) = table.column_named(&folded(name)).map(|column| column.attnum) {
+                of_column(table.hints.column_mut(attnum), hint);
+            }
+        }
+        TableAction::Storage { hint, .. } => of_table(state, table, hint),
+        _ => {}
+    }
+}
+
+fn of_table(state: &CatalogState, table: &mut Table, hint: &StorageHint) {
+    let index = |table: &Table, name: &Ident| {
+        indexes_of(state, table).find(|index| index.name == folded(name)).map(|index| index.oid)
+    };
+    match hint {
+        StorageHint::Unlogged(is_unlogged) if !table.is_declaratively_partitioned() => {
+            table.hints.is_unlogged = *is_unlogged
+        }
+        StorageHint::WithoutCluster => table.hints.clustered_on = None,
+        StorageHint::ClusterOn(name) => table.hints.clustered_on = index(table, name),
+        StorageHint::ReplicaIdentity(name) => {
+            table.hints.replica_identity =
+                index(table, name).map(ReplicaIdentity::Index).unwrap_or_default();
+        }
+        StorageHint::ReplicaColumns(word) => {
+            table.hints.replica_identity = match word {
+                Keyword::FULL => ReplicaIdentity::Full,
+                Keyword::NOTHING => ReplicaIdentity::Nothing,
+                _ => ReplicaIdentity::Default,
+            };
+        }
+        _ => {}
+    }
+}
+
+fn of_column(hints: &mut ColumnHints, hint: &StorageHint) {
+    let code = |name: &Ident| match name.value.to_ascii_lowercase().as_str() {
+        "default" => None,
+        "extended" => Some('x'),
+        other => other.chars().next(),
+    };
+    match hint {
+        StorageHint::Statistics(target) => {
+            hints.statistics = Some(i32::try_from(*target).unwrap_or(i32::MAX).min(STATISTICS_MAX))
+        }
+        StorageHint::Storage(kind) => hints.storage = code(kind),
+        StorageHint::Compression(method) => hints.compression = code(method),
+        StorageHint::ColumnOptions(options) => set(&mut hints.options, options, |_| true),
+        _ => {}
+    }
+}
+
+/// Sets or resets some of the options. One that is set again moves to the end.
+fn set(stored: &mut Vec<Parameter>, options: &Options, is_wanted: fn(&str) -> bool) {
+    for (name, value) in options {
+        let name = folded(name);
+        if is_wanted(&name) {
+            stored.retain(|(known, _)| *known != name);
+            stored.extend(value.as_ref().map(|value| (name, option_value(value))));
+        }
+    }
+}
