@@ -6,6 +6,7 @@
 
 mod backups;
 mod horizon;
+mod leases;
 mod replicas;
 mod sequences;
 mod workers;
@@ -26,8 +27,8 @@ use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, WorkerId};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use rpc::catalog_api::{
-    CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer,
-    SequenceCall, UpdateStream,
+    CatalogApi, CatalogUpdate, Heartbeat, LeaseGrant, RegisterRequest, Registration,
+    SequenceAnswer, SequenceCall, UpdateStream,
 };
 use rpc::identity::{CatalogPosition, ClusterId, RunId};
 use rpc::worker_api::Answer;
@@ -36,6 +37,7 @@ use tokio_stream::wrappers::WatchStream;
 
 use self::backups::History;
 use self::horizon::{Horizon, SNAPSHOT_SILENCE};
+use self::leases::Leases;
 
 use self::workers::{Nodes, WORKER_SILENCE};
 use crate::error::{CatalogError, Mismatch};
@@ -106,6 +108,7 @@ pub struct CatalogService {
     /// The point up to which each group's prepares are decided.
     decided: Mutex<HashMap<GroupId, Timestamp>>,
     horizon: Mutex<Horizon>,
+    leases: Leases,
     /// The last horizon, before handovers held it back.
     unread_below: AtomicU64,
     /// When each coordinator was heard of.
@@ -140,6 +143,7 @@ impl CatalogService {
                 clock.monotonic(),
                 state.coordinators().map(|known| known.name.clone()),
             )),
+            leases: Leases::new(clock.monotonic(), &state),
             published: watch::Sender::new(Arc::clone(&state)),
             state: ArcSwap::new(state),
             unread_below: AtomicU64::new(0),
@@ -431,6 +435,20 @@ impl CatalogApi for CatalogService {
 
     async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()> {
         Ok(self.heard_of(heartbeat)?)
+    }
+
+    async fn renew_schema_lease(
+        &self,
+        name: String,
+        address: String,
+        seen: CatalogVersion,
+    ) -> Answer<LeaseGrant> {
+        Ok(self.grant_lease(name, address, seen)?)
+    }
+
+    async fn await_schema_leases(&self, version: CatalogVersion) -> Answer<()> {
+        self.leases.await_version(self.clock.as_ref(), version).await;
+        Ok(())
     }
 
     async fn coordinator_alive(&self, name: String, address: String) -> Answer<()> {

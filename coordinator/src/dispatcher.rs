@@ -13,9 +13,11 @@ use catalog::client::CatalogCache;
 use common::clock::Clock;
 use common::datum::Datum;
 use common::error::Report;
+use common::ids::FIRST_USER_OID;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use executor::execute::Origin;
+use executor::footprint::Footprint;
 use executor::hosts::{Running, SaltChange, StatementRunner};
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
@@ -136,19 +138,25 @@ pub(crate) async fn execute(
     session.refuse_in_failed_block(&prepared.statement)?;
     // A TRUNCATE that was cancelled leaves it set.
     session.statement.ignores_row_events = false;
-    let current = refreshed(session, prepared)?;
+    let lacks_lease = session.coordinator.has_lost_schema_lease();
+    let mut current = refreshed(session, prepared)?;
+    let kind = transaction_control::StatementKind::of(&current.bound.statement);
+    let may_be_stale = kind.queries() && session.settings.read_staleness().is_some();
+    let is_stale_alone = may_be_stale && Box::pin(session.begin_stale_read(&current)).await;
+    if lacks_lease && needs_schema_lease(session, &current, kind) {
+        Box::pin(session.coordinator.renew_schema_lease()).await?;
+        session.renew_roles();
+        current = refreshed(session, &current)?;
+    }
     if session.temporary_schema.is_some()
         && let Some(written) = current.bound.statement.written_tables()
     {
         temporary_tables::note_work(session, written.as_deref());
     }
-    let kind = transaction_control::StatementKind::of(&current.bound.statement);
     // A statement by itself that keeps a snapshot, or whose reads are validated, is a block of one
     // statement. So is one whose functions run statements of their own.
     let keeps_together =
         current.bound.calls_routines || session.settings.default_modes().isolation.keeps_snapshot();
-    let may_be_stale = kind.queries() && session.settings.read_staleness().is_some();
-    let is_stale_alone = may_be_stale && Box::pin(session.begin_stale_read(&current)).await;
     let is_alone = is_stale_alone || (kind.queries() && keeps_together && session.open_block(true));
     let result = match read_only::check(session, &current.bound) {
         Ok(()) => run(session, &current, parameters, kind, origin).await,
@@ -172,6 +180,25 @@ pub(crate) async fn execute(
             Err(error)
         }
     }
+}
+
+/// A node that cannot reach the catalog still serves stale reads, system views, and statements
+/// that concern only the session.
+fn needs_schema_lease(
+    session: &SessionState,
+    prepared: &Prepared,
+    kind: transaction_control::StatementKind,
+) -> bool {
+    let is_control = !kind.queries()
+        && matches!(
+            prepared.bound.statement,
+            BoundStatement::Empty | BoundStatement::Utility(_) | BoundStatement::Cursor(_)
+        );
+    let is_of_system = prepared.footprint() == Footprint::NoRows
+        && prepared.bound.accesses.relations.iter().all(|used| used.relation < FIRST_USER_OID);
+    let version = prepared.view.state().version();
+    let is_stale = session.reading(version, session.transaction.read_at()).may_follow;
+    !(is_control || is_of_system || is_stale)
 }
 
 async fn run(

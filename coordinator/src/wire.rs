@@ -68,6 +68,7 @@ use txn::advisory_locks::keep_sessions;
 use txn::keep_alive::keep_transactions_alive;
 use txn::peers::send_heartbeats;
 use txn::schema_changes::tend_schema_changes;
+use txn::schema_lease::keep_schema_lease;
 use txn::snapshots::report_oldest_snapshot;
 
 /// A client has this long to prove who it is.
@@ -124,6 +125,7 @@ async fn accept_clients(
         "schema_changes",
         tend_schema_changes(Arc::clone(coordinator), stop.clone()),
     );
+    common::tasks::spawn("schema_lease", keep_schema_lease(Arc::clone(coordinator), stop.clone()));
     common::tasks::spawn("alive", send_heartbeats(Arc::clone(coordinator), stop.clone()));
     common::tasks::spawn(
         "oldest_snapshot",

@@ -9,7 +9,7 @@ use common::ids::{
 use serde::{Deserialize, Serialize};
 
 use crate::catalog_api::{
-    CatalogApi, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall,
+    CatalogApi, Heartbeat, LeaseGrant, RegisterRequest, Registration, SequenceAnswer, SequenceCall,
     UpdateStream,
 };
 use crate::error::RpcError;
@@ -164,6 +164,9 @@ calls! {
     #[serde(rename = "VotesDecided")]
     PreparesDecided prepares_decided(group: GroupId, up_to: Timestamp) -> Vec<(GroupId, Timestamp)>;
     OldestSnapshot oldest_snapshot(node: String, oldest: Timestamp) -> Timestamp;
+    RenewSchemaLease renew_schema_lease(name: String, address: String, seen: CatalogVersion)
+        -> LeaseGrant;
+    AwaitSchemaLeases await_schema_leases(version: CatalogVersion) -> ();
     =>
     async fn watch(&self) -> Answer<UpdateStream> {
         self.0.watch().await

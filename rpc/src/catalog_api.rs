@@ -3,6 +3,7 @@
 
 use crate::host_api::Members;
 use std::pin::Pin;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -110,6 +111,20 @@ pub struct SequenceAnswer {
     pub increment: i64,
 }
 
+/// How long a schema lease lasts for its holder, from when the request was sent.
+pub const SCHEMA_LEASE: Duration = Duration::from_secs(2);
+/// How long it lasts for all others, whose clocks may run faster.
+pub const SCHEMA_LEASE_WAIT: Duration = Duration::from_millis(2_500);
+
+/// Lets a coordinator trust its copy of the catalog for [`SCHEMA_LEASE`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct LeaseGrant {
+    /// The lease holds only once the copy has reached this version.
+    pub version: CatalogVersion,
+    /// When it was granted.
+    pub at: Timestamp,
+}
+
 /// The step to a later catalog state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CatalogUpdate {
@@ -159,6 +174,16 @@ pub trait CatalogApi: Send + Sync {
     /// catalog's process). One that is not heard of is forgotten, with what its open transactions
     /// have in the catalog.
     async fn coordinator_alive(&self, name: String, address: String) -> Answer<()>;
+    /// The same, and the coordinator has `seen` a version and asks for a lease. Since protocol 6.
+    async fn renew_schema_lease(
+        &self,
+        name: String,
+        address: String,
+        seen: CatalogVersion,
+    ) -> Answer<LeaseGrant>;
+    /// Waits until every coordinator has seen a version or lost its lease, for
+    /// [`SCHEMA_LEASE_WAIT`] at most. Since protocol 6.
+    async fn await_schema_leases(&self, version: CatalogVersion) -> Answer<()>;
     /// Reports that every prepare of a group below `up_to` has its decision there; learns the same
     /// of all groups that have reported since the catalog began. A group that has committed below
     /// them all needs to remember that no more.

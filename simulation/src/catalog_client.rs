@@ -13,7 +13,7 @@ use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, WorkerId};
 use parking_lot::Mutex;
 use redb::StorageBackend;
 use rpc::catalog_api::{
-    CatalogApi, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall,
+    CatalogApi, Heartbeat, LeaseGrant, RegisterRequest, Registration, SequenceAnswer, SequenceCall,
     UpdateStream,
 };
 use rpc::error::RpcError;
@@ -89,6 +89,25 @@ impl CatalogApi for CatalogClient {
     async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()> {
         self.call("heartbeat", move |catalog| async move { catalog.heartbeat(heartbeat).await })
             .await
+    }
+
+    async fn renew_schema_lease(
+        &self,
+        name: String,
+        address: String,
+        seen: CatalogVersion,
+    ) -> Answer<LeaseGrant> {
+        self.call("renew_schema_lease", move |catalog| async move {
+            catalog.renew_schema_lease(name, address, seen).await
+        })
+        .await
+    }
+
+    async fn await_schema_leases(&self, version: CatalogVersion) -> Answer<()> {
+        self.call("await_schema_leases", move |catalog| async move {
+            catalog.await_schema_leases(version).await
+        })
+        .await
     }
 
     async fn coordinator_alive(&self, name: String, address: String) -> Answer<()> {

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use txn::coordinator::CoordinatorOptions;
 use txn::keep_alive::keep_transactions_alive;
 use txn::schema_changes::tend_schema_changes;
+use txn::schema_lease::keep_schema_lease;
 use txn::snapshots::report_oldest_snapshot;
 use worker::{Environment, Worker};
 
@@ -306,6 +307,8 @@ impl Cluster {
         let Environment { catalog, cache, directory, clock } = environment;
         let options = CoordinatorOptions {
             name: format!("coordinator-{}", node.0),
+            // Without a port, so that nobody calls it.
+            address: "simulated".to_owned(),
             ..CoordinatorOptions::default()
         };
         let dispatcher = Dispatcher::new(options, catalog, cache, directory, clock)?;
@@ -314,6 +317,10 @@ impl Cluster {
         common::tasks::spawn(
             "keep_alive",
             keep_transactions_alive(Arc::clone(coordinator), stop.clone()),
+        );
+        common::tasks::spawn(
+            "schema_lease",
+            keep_schema_lease(Arc::clone(coordinator), stop.clone()),
         );
         common::tasks::spawn(
             "schema_changes",

@@ -84,6 +84,9 @@ impl Client {
     async fn serve(&mut self) -> Result<(), ConnectionError> {
         loop {
             let Some(message) = self.next_message().await? else { return Ok(()) };
+            if self.session.coordinator.has_lost_schema_lease() {
+                Box::pin(self.session.coordinator.try_schema_lease()).await;
+            }
             self.session.take_over_settings();
             self.session.renew_roles();
             self.session.asked_micros = Some(self.session.asked_at());

@@ -65,7 +65,9 @@ impl Client {
         if !is_unknown || coordinator.options.address.is_empty() {
             return false;
         }
-        _ = tokio::time::timeout(CATCH_UP_WAIT, coordinator.catch_up()).await;
+        if !coordinator.knows_schema() {
+            _ = tokio::time::timeout(CATCH_UP_WAIT, coordinator.catch_up()).await;
+        }
         coordinator.cache.current().version() > bound_on
     }
 

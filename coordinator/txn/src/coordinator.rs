@@ -36,6 +36,7 @@ use crate::maintenance::frequent::FrequentStatements;
 use crate::notifications::Notifications;
 use crate::pending_notifications::Listening;
 use crate::row_cache::RowCache;
+use crate::schema_lease::SchemaLease;
 use crate::sequences::Sequences;
 use crate::snapshots::{Snapshot, Snapshots};
 use crate::stale_reads::StaleReads;
@@ -160,6 +161,7 @@ pub struct Coordinator {
     pub transactions: LiveTransactions,
     pub snapshots: Arc<Snapshots>,
     pub(crate) stale_reads: StaleReads,
+    pub(crate) lease: SchemaLease,
     pub row_cache: RowCache,
     pub frequent: FrequentStatements,
     pub counters: Counters,
@@ -215,6 +217,7 @@ impl Coordinator {
             transactions: LiveTransactions::default(),
             snapshots: Arc::default(),
             stale_reads,
+            lease: SchemaLease::default(),
             row_cache: RowCache::default(),
             frequent: FrequentStatements::default(),
             counters: Counters::default(),
@@ -270,7 +273,7 @@ impl Coordinator {
         self.directory.leader(id)
     }
 
-    /// Makes schema changes and waits until this coordinator sees them.
+    /// Makes schema changes and waits until they hold on this coordinator and all others.
     pub async fn propose(
         &self,
         base: CatalogVersion,
@@ -279,6 +282,7 @@ impl Coordinator {
         let version =
             self.catalog.propose(base, catalog::state::changes::serialize(changes)).await?;
         self.cache.wait_for(version, CATALOG_WAIT).await?;
+        self.await_coordinators(version, changes).await;
         Ok(version)
     }
 

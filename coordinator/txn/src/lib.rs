@@ -11,7 +11,7 @@
 //!   `pg_export_snapshot`, and `pg_xact_status`.
 //! - [`replicas`]: who leads each group, and how far its copies are. `stale_reads`: a snapshot that
 //!   followers can serve. [`effects`]: whether a statement may be run again after a failover.
-//! - [`schema_changes`]: DDL inside a transaction.
+//! - [`schema_changes`]: DDL inside a transaction. [`schema_lease`]: when it holds on all nodes.
 //! - [`maintenance`]: load, statistics, checks of indexes, and backups. [`row_cache`]: rows for
 //!   stale reads.
 //! - [`advisory_locks`] and [`sequences`].
@@ -50,6 +50,7 @@ mod plans;
 pub mod replicas;
 pub mod row_cache;
 pub mod schema_changes;
+pub mod schema_lease;
 pub mod sequences;
 pub mod snapshots;
 mod stale_reads;

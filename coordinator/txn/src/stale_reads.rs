@@ -75,8 +75,9 @@ impl Coordinator {
         }
         let ranges = ranges.as_ref()?;
         let at = choose(&ranges.closed, age(ranges), self.clock.unix_micros(), bound)?;
-        (at >= self.stale_reads.schema_changed_by(&self.cache.current()))
-            .then(|| self.snapshots.keep(at))
+        (self.knows_schema_at(at)
+            && at >= self.stale_reads.schema_changed_by(&self.cache.current()))
+        .then(|| self.snapshots.keep(at))
     }
 
     async fn nearest_ranges(&self) -> Vec<Closed> {

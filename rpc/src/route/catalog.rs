@@ -106,6 +106,9 @@ fn effect_of(call: &CatalogCall) -> Effect {
         | CatalogCall::AllocateIds { .. }
         | CatalogCall::AllocateSessionNumbers { .. }
         | CatalogCall::Sequence { .. } => Effect::None,
+        CatalogCall::RenewSchemaLease { .. } | CatalogCall::AwaitSchemaLeases { .. } => {
+            Effect::None
+        }
         _ => Effect::Idempotent,
     }
 }

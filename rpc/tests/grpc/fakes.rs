@@ -18,8 +18,8 @@ use common::ids::{
 use common::sqlstate::SqlState;
 use futures::{Stream, StreamExt, stream};
 use rpc::catalog_api::{
-    CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer,
-    SequenceCall, UpdateStream,
+    CatalogApi, CatalogUpdate, Heartbeat, LeaseGrant, RegisterRequest, Registration,
+    SequenceAnswer, SequenceCall, UpdateStream,
 };
 use rpc::coordinator_api::{
     ActivityState, CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, StatementInfo,
@@ -504,6 +504,21 @@ impl CatalogApi for FakeCatalog {
             return Err(failure());
         }
         self.note(format!("heartbeat {worker}"));
+        Ok(())
+    }
+
+    async fn renew_schema_lease(
+        &self,
+        name: String,
+        address: String,
+        seen: CatalogVersion,
+    ) -> Answer<LeaseGrant> {
+        self.note(format!("lease {name} {address}"));
+        Ok(LeaseGrant { version: seen, at: Timestamp::MIN })
+    }
+
+    async fn await_schema_leases(&self, version: CatalogVersion) -> Answer<()> {
+        self.note(format!("leases {version}"));
         Ok(())
     }
 

@@ -5,12 +5,13 @@
 //! - In one snapshot, a strong read through the index finds what a scan finds. In the end the index
 //!   itself has all entries.
 //! - What an acknowledged statement of DDL has made is there in the end, and what one has dropped
-//!   is not.
+//!   is not. No node binds a later statement with the schema from before.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
@@ -175,8 +176,27 @@ impl Relations {
             }
             let stays = self.cluster.network.random.permille(600);
             if stays || self.run(&connection, &drop).await.is_some() {
+                self.check_all_nodes(&query, stays).await;
                 self.expected.lock().insert(query, stays);
             }
+        }
+    }
+
+    /// Right after a change: a node that trusts its schema has the object, and none reads one that
+    /// was dropped.
+    async fn check_all_nodes(&self, query: &str, exists: bool) {
+        let checks = self.cluster.entrances().into_iter().map(|address| async move {
+            let has_lease = self.cluster.coordinator(address)?.1.coordinator.knows_schema();
+            let answer = Connection::open(&self.cluster, address, &[]).ok()?.run(query).await?;
+            let unknown = [SqlState::UNDEFINED_TABLE, SqlState::UNDEFINED_COLUMN];
+            let is_outdated = match &answer {
+                Ok(_) => !exists,
+                Err(error) => exists && has_lease && unknown.contains(&error.sqlstate),
+            };
+            is_outdated.then(|| format!("{address:?} has an old schema: {query}: {answer:?}"))
+        });
+        for why in futures::future::join_all(checks).await.into_iter().flatten() {
+            self.cluster.nodes.violate(why);
         }
     }
 
