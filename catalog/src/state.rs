@@ -12,6 +12,7 @@
 //! | `projection` | the part that a session sees: one database, without other transactions' uncommitted objects |
 //! | `lookups` | indexed lookups |
 //! | [`pending`] | schema changes of transactions that have not committed |
+//! | `index_changes` | which reads keep their plans when indexes change |
 //! | [`rebalancing`] | plans, and the partitions that are moving or have moved |
 //! | `backups` | the holds of backups, and a restore in progress |
 //! | [`databases`], `renumbering` | creating, copying and dropping databases |
@@ -32,6 +33,7 @@ pub(crate) mod contents;
 pub mod databases;
 pub mod delta;
 pub(crate) mod derived;
+mod index_changes;
 mod lookups;
 pub mod pending;
 mod policies;

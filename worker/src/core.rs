@@ -164,6 +164,15 @@ impl Core {
         self.refuse_old(dropped.map_or(at, |(_, dropped)| dropped.at))
     }
 
+    /// The same for a local index. Writers stop maintaining it when it is dropped, so a later
+    /// snapshot needs another plan.
+    pub(crate) fn refuse_removed_index(&self, index: RelationId, at: Timestamp) -> Result<()> {
+        if self.cache.current().is_dropped_at(index, at) {
+            return Err(WorkerError::StaleMap);
+        }
+        self.refuse_removed(index, at)
+    }
+
     /// Refuses a relation that a commit in doubt writes at or below `at`. Asked after the wait for
     /// the batches in flight.
     pub(crate) fn refuse_in_doubt(&self, relation: RelationId, at: Timestamp) -> Result<()> {

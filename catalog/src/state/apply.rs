@@ -25,6 +25,7 @@ impl CatalogState {
         next.version.0 += 1;
         next.made_at = at;
         apply_all(&mut next, changes)?;
+        super::index_changes::keep_readable(self.contents(), &mut next);
         if changes.iter().any(Change::is_schema_change) {
             next.schema_version = next.version;
         }

@@ -21,8 +21,8 @@ use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, 
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
 use crate::objects::{
-    ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table,
-    View, ViewQuery, Worker,
+    ClusterSettings, Comment, Coordinator, Group, Index, IndexState, PartitionMap, Schema,
+    Sequence, Table, View, ViewQuery, Worker,
 };
 use crate::state::pending::{PendingChanges, PendingStorage, PendingTable};
 use crate::state::renumbering;
@@ -58,6 +58,8 @@ impl Term {
     pub(crate) const TEMPORARY: Self = Self::new(Kind::Flag, 2);
     /// A table that stores its rows itself, and could get declarative partitions.
     pub(crate) const PARTITIONABLE: Self = Self::new(Kind::Flag, 3);
+    /// An index that readers may not use yet.
+    pub(crate) const BUILDING: Self = Self::new(Kind::Flag, 3);
 
     const fn new(kind: Kind, value: u64) -> Self {
         Self((kind as u64) << 56 | value & (u64::MAX >> 8))
@@ -174,6 +176,7 @@ impl Indexed for Index {
         );
         terms.push(Term::storage(self.storage));
         terms.extend(self.is_asynchronous().then_some(Term::ASYNCHRONOUS));
+        terms.extend((self.state == IndexState::Building).then_some(Term::BUILDING));
         terms
     }
 }

@@ -1,11 +1,10 @@
 //! How a statement changes the catalog.
 //!
-//! It locks what it changes (`table_locks`, `name_locks`), takes `ids` for new objects, and submits
-//! its changes through `proposal`. `transaction` has the rules about the surrounding transaction,
-//! and `temporary_schema` creates the session's schema on first use.
+//! It locks what it changes (`table_locks`, `object_locks`), takes `ids` for new objects, and
+//! submits its changes through `proposal`. `transaction` has the rules about the surrounding
+//! transaction, and `temporary_schema` creates the session's schema on first use.
 
 pub(crate) mod ids;
-pub(crate) mod name_locks;
 pub(crate) mod object_locks;
 pub(crate) mod proposal;
 pub(crate) mod table_locks;

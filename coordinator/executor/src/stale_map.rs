@@ -4,13 +4,17 @@ use std::time::Duration;
 
 use common::error::Report;
 use common::ids::CatalogVersion;
+use common::sqlstate::SqlState;
+use rpc::worker_api::{ReadAt, Reading};
 use txn::coordinator::Coordinator;
 pub(crate) use txn::transaction::is_stale;
 
+use crate::prepared::Prepared;
 use crate::session::SessionState;
 
-/// How often work is routed again.
-const RETRIES_MAX: u32 = 20;
+/// How often work is routed again while the schema stays the same, and how often in all.
+const IDLE_RETRIES_MAX: u32 = 20;
+const RETRIES_MAX: u32 = 500;
 /// The longest wait before the next attempt.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 
@@ -39,14 +43,20 @@ pub(crate) async fn retrying<W: Routed>(
     session: &mut SessionState,
     work: &mut W,
 ) -> Result<W::Output, Report> {
-    let mut retries = 0..RETRIES_MAX;
+    let (mut retries, mut idle) = (0..RETRIES_MAX, 0);
     loop {
         let version = work.version(session);
         let refusal = match work.attempt(session).await {
-            Err(error) if is_stale(&error) && retries.next().is_some() => error,
+            Err(error)
+                if is_stale(&error) && idle < IDLE_RETRIES_MAX && retries.next().is_some() =>
+            {
+                error
+            }
             outcome => return outcome,
         };
         Box::pin(pause(&session.coordinator, version)).await;
+        let has_changed = session.coordinator.cache.current().schema_version() > version;
+        idle = if has_changed { 0 } else { idle + 1 };
         Box::pin(work.reroute(session, refusal)).await?;
     }
 }
@@ -61,4 +71,35 @@ async fn pause(coordinator: &Coordinator, routed: CatalogVersion) {
         {}
     })
     .await;
+}
+
+/// Refuses a plan if one of its tables has lost an index between the binding and the snapshot. The
+/// index's owners would refuse too, but only once they know, and perhaps after the client has got
+/// rows.
+pub(crate) async fn require_indexes(
+    coordinator: &Coordinator,
+    prepared: &Prepared,
+    read: &Reading,
+) -> Result<(), Report> {
+    let (ReadAt::Snapshot(at), false) = (read.at, read.may_follow) else { return Ok(()) };
+    let (planned, mut newest) = (prepared.view.state(), coordinator.cache.current());
+    if newest.schema_version() <= planned.version() && !newest.has_index_changes() {
+        return Ok(());
+    }
+    let mut tables = Vec::new();
+    for access in &prepared.bound.accesses.relations {
+        tables.extend(planned.table(access.relation));
+        tables.extend(planned.descendants(access.relation));
+    }
+    if tables.iter().any(|table| newest.may_lose_index(table.oid)) {
+        Box::pin(coordinator.catch_up()).await?;
+        newest = coordinator.cache.current();
+    }
+    let mut indexes = tables.iter().flat_map(|table| planned.indexes_of(table));
+    if indexes.any(|index| newest.is_dropped_at(index.storage, at)) {
+        let stale =
+            Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "partition map is stale");
+        return Err(Report { retryable: true, ..stale });
+    }
+    Ok(())
 }

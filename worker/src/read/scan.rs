@@ -340,8 +340,9 @@ impl Scan {
             })
             .await?;
             self.core.require_known(&self.context)?;
-            for relation in std::iter::once(self.table).chain(self.index) {
-                self.core.refuse_removed(relation, self.at())?;
+            self.core.refuse_removed(self.table, self.at())?;
+            if let Some(index) = self.index {
+                self.core.refuse_removed_index(index, self.at())?;
             }
             if self.columns.rows() > 0 {
                 let batch = self.columns.finish()?;

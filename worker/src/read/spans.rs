@@ -11,6 +11,7 @@ use bytes::{Bytes, BytesMut};
 use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
 use partition::range::successor;
 use rpc::reads::{Hit, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
+use rpc::worker_api::ReadAt;
 use storage::{Engine, ReadOutcome, ScanEnd, ScanRange, View};
 
 use crate::core::Core;
@@ -60,8 +61,9 @@ impl Core {
                 SpanReader { request, is_short, response: ReadResponse::TooLarge },
             )
             .await?;
-        if let (Some(index), rpc::worker_api::ReadAt::Snapshot(at)) = (index, context.at) {
-            self.refuse_removed(index, at)?;
+        if let Some(index) = index {
+            let at = if let ReadAt::Snapshot(at) = context.at { at } else { Timestamp::MAX };
+            self.refuse_removed_index(index, at)?;
         }
         self.require_known(&context)?;
         Ok(reader.response)

@@ -29,7 +29,9 @@ use schema::target_table::TargetTable;
 use schema::write_set::{RefusalKind, WriteSet};
 use txn::transaction::{Committed, Transaction};
 
-use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
+use crate::change::proposal::{
+    ATTEMPTS_MAX, propose, propose_now, too_many_attempts, with_next_epochs,
+};
 use crate::index::progress::{self, Progress};
 use crate::index::transactional_build::{self, RowBatches};
 use txn::maintenance::owners;
@@ -47,18 +49,37 @@ pub(crate) async fn build(
     index: Oid,
     command: &str,
 ) -> Result<(), Report> {
+    build_into(session, version, (index, IndexState::Ready), command).await
+}
+
+/// The same for the copy of an index, which readers do not use before it replaces the original.
+pub(super) async fn build_copy(
+    session: &mut SessionState,
+    version: CatalogVersion,
+    index: Oid,
+    command: &str,
+) -> Result<(), Report> {
+    build_into(session, version, (index, IndexState::Building), command).await
+}
+
+async fn build_into(
+    session: &mut SessionState,
+    version: CatalogVersion,
+    (index, end): (Oid, IndexState),
+    command: &str,
+) -> Result<(), Report> {
     let _shown =
         session.state().index(index).map(|index| Progress::begin(session, &index, command));
     if session.schema_changes.is_some() {
         // A failure ends the transaction, and the index with it.
         own_entries(session, version, index).await?;
-        return set_ready(session, index, None).await.map(drop);
+        return complete(session, (index, end), None).await.map(drop);
     }
     for _ in 0..ATTEMPTS_MAX {
         let state = session.state();
         let before = partitions(&state, index);
         let Err(error) = entries(session, version.max(state.version()), index).await else {
-            if set_ready(session, index, Some(&before)).await? {
+            if complete(session, (index, end), Some(&before)).await? {
                 return Ok(());
             }
             continue;
@@ -70,9 +91,7 @@ pub(crate) async fn build(
             if partitions(&state, index) != before {
                 continue;
             }
-            if let Err(second) =
-                session.coordinator.propose(state.version(), &[Change::DropIndex(index)]).await
-            {
+            if let Err(second) = propose_now(session, &[Change::DropIndex(index)]).await {
                 tracing::warn!(
                     error = %second,
                     "an index that could not be built could not be dropped"
@@ -126,9 +145,9 @@ async fn own_entries(
 
 /// Answers false, and changes nothing, if the entries were made in other [`partitions`] than there
 /// are now.
-async fn set_ready(
+async fn complete(
     session: &SessionState,
-    oid: Oid,
+    (oid, end): (Oid, IndexState),
     built_in: Option<&[PartitionId]>,
 ) -> Result<bool, Report> {
     for _ in 0..ATTEMPTS_MAX {
@@ -138,6 +157,9 @@ async fn set_ready(
         };
         if built_in.is_some_and(|built_in| built_in != partitions(&state, oid)) {
             return Ok(false);
+        }
+        if end == IndexState::Building {
+            return Ok(true);
         }
         let ready = Index { state: IndexState::Ready, ..Index::clone(&index) };
         let table = state

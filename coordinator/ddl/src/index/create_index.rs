@@ -4,6 +4,7 @@ use common::user_types::extensions::Extension;
 
 use catalog::objects::{Enforcement, Index, IndexState, PartitionMap, Table};
 use catalog::state::changes::Change;
+use catalog::state::changes::claims::{Resource, WRITES};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -17,11 +18,11 @@ use syntax::ident::{is_only, without_only};
 use syntax::statement::partition_clause::PartitionClause;
 
 use crate::change::ids::Ids;
-use crate::change::name_locks;
+use crate::change::object_locks;
 use crate::change::proposal::{
     ATTEMPTS_MAX, propose, propose_now, too_many_attempts, with_next_epochs,
 };
-use crate::change::table_locks::locked_in;
+use crate::change::table_locks::locked_as;
 use crate::change::transaction::end_alone;
 use crate::definition::index_builder::{IndexDraft, copied_index};
 use crate::definition::inverted::with_tokens;
@@ -43,24 +44,39 @@ pub(crate) async fn execute(
     if clause.is_some_and(PartitionClause::is_declarative) {
         return Err(Report::unsupported("PARTITION BY a list or an expression of an index"));
     }
-    let is_alone = is_only(&create.table_name);
+    // By itself it has a transaction for its locks alone: the others write meanwhile, and the table
+    // stays what it is.
+    let is_alone = session.open_block(true);
+    let (effects, mut created) = (session.connected.effects.count(), Vec::new());
+    let done = create_all(session, create, clause, &mut created).await;
+    if done.is_err() && is_alone {
+        created.retain(|index| session.state().index(*index).is_some());
+        let drops: Vec<Change> = created.into_iter().map(Change::DropIndex).collect();
+        if drops.is_empty() || propose_now(session, &drops).await.is_ok() {
+            session.connected.effects.take_back_to(effects);
+        }
+    }
+    end_alone(session, is_alone, done.map(|()| StatementResult::Command("CREATE INDEX".into())))
+        .await
+}
+
+/// Creates the index and those of the table's partitions, and lists them in `created`.
+async fn create_all(
+    session: &mut SessionState,
+    create: &CreateIndex,
+    clause: Option<&PartitionClause>,
+    created: &mut Vec<Oid>,
+) -> Result<(), Report> {
+    let is_only = is_only(&create.table_name);
     let create = &CreateIndex { table_name: without_only(&create.table_name), ..create.clone() };
-    let found = DdlContext::of(session).table(&create.table_name)?.filter(|_| !is_alone);
-    let done = execute_alone(session, create, clause).await?;
-    let partitions = found
-        .filter(|table| table.is_declaratively_partitioned())
-        .map(|table| session.state().descendants(table.oid))
-        .unwrap_or_default();
-    for partition in partitions {
-        let context = DdlContext::of(session);
-        let whole = context.table(&create.table_name)?;
+    create_one(session, create, clause, created).await?;
+    let state = session.state();
+    let Some(index) = created.first().and_then(|oid| state.index(*oid)) else { return Ok(()) };
+    let whole = state.table(index.table).filter(|table| table.is_declaratively_partitioned());
+    let Some(whole) = whole.filter(|_| !is_only) else { return Ok(()) };
+    for partition in state.descendants(whole.oid) {
         // One that is there already becomes a part of it.
-        let new = whole.as_ref().and_then(|whole| {
-            context.state.indexes_of(whole).max_by_key(|index| index.oid).zip(Some(whole))
-        });
-        if new.is_some_and(|(index, whole)| {
-            partition_indexes::has_all(&context, &partition, whole, index)
-        }) {
+        if partition_indexes::has_all(&DdlContext::of(session), &partition, &whole, &index) {
             continue;
         }
         let schema = session
@@ -74,43 +90,51 @@ pub(crate) async fn execute(
             table_name: ObjectName::from(name.to_vec()),
             ..create.clone()
         };
-        execute_alone(session, &create, clause).await?;
+        create_one(session, &create, clause, created).await?;
     }
-    Ok(done)
+    Ok(())
 }
 
-async fn execute_alone(
+/// Locks the table and the index's name, which waits for a build of the same name. An index that
+/// an interrupted build has left under that name is dropped: IF NOT EXISTS must not accept it.
+async fn lock(
+    session: &mut SessionState,
+    table: &ObjectName,
+    name: Option<&str>,
+) -> Result<Oid, Report> {
+    let table = DdlContext::of(session).table(table)?.ok_or_else(|| missing_relation(table))?;
+    let is_online = session.schema_changes.is_none();
+    let mode = if is_online { LockMode::ShareUpdateExclusive } else { LockMode::Share };
+    let table = locked_as(session, table.oid, mode).await?;
+    let Some(name) = name else { return Ok(table.oid) };
+    object_locks::lock(session, Resource::relation_name(table.schema, name), WRITES).await?;
+    session.coordinator.await_committed_changes().await?;
+    let state = session.state();
+    let left = state
+        .indexes_of(&table)
+        .find(|index| index.name == name && index.state == IndexState::Building)
+        .map(|index| index.oid);
+    if let Some(left) = left {
+        propose_now(session, &[Change::DropIndex(left)]).await?;
+    }
+    Ok(table.oid)
+}
+
+async fn create_one(
     session: &mut SessionState,
     create: &CreateIndex,
     clause: Option<&PartitionClause>,
-) -> Result<StatementResult, Report> {
-    // By itself it has a transaction for its lock alone: the others write meanwhile, and the table
-    // stays what it is.
-    let is_alone = session.open_block(true);
-    let mode = if is_alone { LockMode::ShareUpdateExclusive } else { LockMode::Share };
-    let done = execute_locking(session, create, clause, mode).await;
-    end_alone(session, is_alone, done).await
-}
-
-async fn execute_locking(
-    session: &mut SessionState,
-    create: &CreateIndex,
-    clause: Option<&PartitionClause>,
-    mode: LockMode,
-) -> Result<StatementResult, Report> {
-    let done = || StatementResult::Command("CREATE INDEX".into());
+    created: &mut Vec<Oid>,
+) -> Result<(), Report> {
+    let given = create.name.as_ref().map(schema::names::split_name).transpose()?;
+    let given = given.map(|(_, name)| name);
+    let locked = lock(session, &create.table_name, given.as_deref()).await?;
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
-        let table = context
-            .table(&create.table_name)?
-            .ok_or_else(|| missing_relation(&create.table_name))?;
+        let table = context.table(&create.table_name)?.filter(|table| table.oid == locked);
+        let table = table.ok_or_else(object_locks::outdated)?;
         let schema_name =
             context.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
-        let given = create
-            .name
-            .as_ref()
-            .map(|n| schema::names::split_name(n).map(|(_, name)| name))
-            .transpose()?;
         if let Some(name) = &given
             && context.state.relation_named(&schema_name, name).is_some()
         {
@@ -122,20 +146,9 @@ async fn execute_locking(
                 session
                     .notices
                     .push(Report { message: format!("{}, skipping", report.message), ..report });
-                return Ok(done());
+                return Ok(());
             }
             return Err(report);
-        }
-        if let Some(name) = &given {
-            name_locks::claim(session, &schema_name, name).await?;
-        }
-        let is_moved = locked_in(session, table.oid, mode).await?.is_none_or(|now| now != table);
-        if is_moved
-            || given
-                .as_ref()
-                .is_some_and(|name| session.state().relation_named(&schema_name, name).is_some())
-        {
-            continue;
         }
         let partitions = storage_parameters::index_partitions_max(
             &context.state,
@@ -144,7 +157,7 @@ async fn execute_locking(
             &options(create),
         )?;
         let mut ids = Ids::take(session, 4 + partitions).await?;
-        let (index, map) = define(create, clause, &context, &table, given, &mut ids)?;
+        let (index, map) = define(create, clause, &context, &table, given.clone(), &mut ids)?;
         if index.unique {
             refuse_unique_index(&table, &index.columns)?;
         }
@@ -152,17 +165,11 @@ async fn execute_locking(
         let mut changes = vec![Change::CreateIndex(index)];
         changes.extend(map.map(Change::PutPartitionMap));
         changes.push(Change::PutPartitionMap(with_next_epochs(&context.state, &table)?));
-        let effects = session.connected.effects.count();
         if let Some(version) = propose(session, context.state.version(), &changes).await? {
             let command =
                 if create.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
-            if !is_built && let Err(error) = build(session, version, oid, command).await {
-                if session.state().index(oid).is_none() {
-                    session.connected.effects.take_back_to(effects);
-                }
-                return Err(error);
-            }
-            return Ok(done());
+            created.push(oid);
+            return if is_built { Ok(()) } else { build(session, version, oid, command).await };
         }
     }
     Err(too_many_attempts())

@@ -32,7 +32,7 @@ use crate::change::proposal::{propose_now, with_next_epochs};
 use crate::change::table_locks::locked_in;
 use crate::change::transaction::{end_alone, refuse_in_block};
 use crate::definition::inverted::with_tokens;
-use crate::index::build::build;
+use crate::index::build::build_copy;
 use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::{generated_name, is_name_taken};
@@ -295,11 +295,11 @@ pub(super) async fn rebuild(
     changes.push(Change::PutPartitionMap(with_next_epochs(&state, table)?));
     propose_now(session, &changes).await?;
     let version = session.state().version();
-    build(session, version, oid, command).await?;
+    build_copy(session, version, oid, command).await?;
     let state = session.state();
     let mut changes =
         vec![Change::DropIndex(oid), Change::PutPartitionMap(with_next_epochs(&state, table)?)];
-    // DROP INDEX does not wait for the table's lock.
+    // A failover may have released the table's lock.
     if let Some(now) = state.index(old.oid) {
         let key = if now.has_entries() { now.key.clone() } else { old.key.clone() };
         let exchange = Change::ExchangeStorage {

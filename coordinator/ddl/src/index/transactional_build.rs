@@ -4,18 +4,21 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::objects::{Index, Table};
+use catalog::objects::{Index, Partition, Table};
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::CatalogVersion;
+use common::ids::Timestamp;
 use executor::routine_calls::answering;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
-use rpc::worker_api::{Precondition, RangeRequest, ReadAt};
+use rpc::worker_api::{Precondition, RangeRequest, RangeResponse, ReadAt};
 use schema::sync_index::SyncIndex;
 use schema::target_table::TargetTable;
 use schema::write_set::{Destination, Refusal, WriteSet};
+use txn::transaction::is_stale;
 
+use crate::change::proposal::{ATTEMPTS_MAX, too_many_attempts};
 use crate::index::build::duplicate_in_build;
 
 /// Rows that are read and written at a time.
@@ -56,7 +59,7 @@ impl<'a> RowBatches<'a> {
                 reverse: false,
                 limit: ROWS_AT_ONCE,
             };
-            let found = session.coordinator.leader(partition.group)?.range(request).await?;
+            let found = read_range(session, partition, request).await?;
             match found.rows.last() {
                 Some((last, _)) if found.more => {
                     let mut next = last.to_vec();
@@ -71,6 +74,30 @@ impl<'a> RowBatches<'a> {
         }
         Ok(Vec::new())
     }
+}
+
+/// Follows the partition's epoch, which rises when another transaction commits an index.
+async fn read_range(
+    session: &SessionState,
+    partition: &Partition,
+    mut request: RangeRequest,
+) -> Result<RangeResponse, Report> {
+    for _ in 0..ATTEMPTS_MAX {
+        let refusal =
+            match session.coordinator.leader(partition.group)?.range(request.clone()).await {
+                Err(error) if is_stale(&error) => error,
+                answer => return answer,
+            };
+        session.coordinator.catch_up().await?;
+        let (state, known) = (session.coordinator.state(), request.partition);
+        let is_readable =
+            state.is_still_readable(request.relation, known.id, known.epoch, Timestamp::MAX);
+        let epoch = state.partition(request.relation, known.id).map(|now| now.epoch);
+        request.partition.epoch =
+            epoch.filter(|epoch| is_readable && *epoch != known.epoch).ok_or(refusal)?;
+        request.context.catalog_version = state.version();
+    }
+    Err(too_many_attempts())
 }
 
 /// Rewrites all rows of a table, so that they get their entries in a new index.

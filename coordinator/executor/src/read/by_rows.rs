@@ -179,6 +179,7 @@ impl<'a> ByRows<'a> {
         reader: Reader<'_>,
         context: Option<&StatementContext>,
     ) -> Result<Option<Answer>, Report> {
+        crate::stale_map::require_indexes(&session.coordinator, self.prepared, reader.read).await?;
         let context = context.filter(|_| self.reads_session());
         let execution = Execution {
             reader,

@@ -15,8 +15,8 @@ const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [2, 1, 0], [1, 0, 2], [1, 2, 0], [2,
 /// A statement runs alone, in a block, or in a block that also writes rows.
 const FORMS: [&str; 3] =
     ["{}", "BEGIN; {}; COMMIT", "BEGIN; INSERT INTO public.log VALUES (1); {}; COMMIT"];
-const RESET: &str = "DROP SCHEMA IF EXISTS s, s2 CASCADE; DROP ROLE IF EXISTS r1, r2, r3; \
-                     CREATE SCHEMA s";
+const RESET: &str = "DROP SCHEMA IF EXISTS s2 CASCADE; DROP SCHEMA IF EXISTS s CASCADE; \
+                     DROP ROLE IF EXISTS r1, r2, r3; CREATE SCHEMA s";
 
 /// Statements that concern the same objects.
 #[derive(Default)]
@@ -80,6 +80,7 @@ fn round(clients: &mut [Client], topics: &[Topic<'_>], seed: u64) -> Result<usiz
     let mut random = Random::new(seed, "schema changes");
     let (catalog, topic) = (&topics[0], random.pick(&topics[1..]));
     let changes = [(); 3].map(|()| random.word(&FORMS).replace("{}", random.word(&topic.changes)));
+    eprintln!("{seed}: {changes:?}");
     topic.reset(&mut clients[0]);
     let outcomes = overlap(clients, &changes);
     let client = &mut clients[random.below(3)];
