@@ -4,7 +4,7 @@
 SELECT current_user AS "user", current_database() AS database, rolsuper AS is_superuser FROM pg_roles WHERE rolname = current_user;
 
 -- name: nodes
-SELECT w.worker, w.address, w.sql_address, w.zone, w.health, w.partitions, w.bytes, w.requests_per_s,
+SELECT w.worker, w.address, w.sql_address, w.zone, w.health, w.total_partitions AS partitions, w.total_bytes AS bytes, w.requests_per_s,
        coalesce(r.leads, 0) AS leads, coalesce(r.copies, 0) AS copies, r.leads_catalog, r.lag_ms
 FROM partita.workers w
 LEFT JOIN (SELECT worker, count(*) FILTER (WHERE role = 'leader' AND group_id > 0) AS leads, count(*) FILTER (WHERE group_id > 0) AS copies,

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use catalog::objects::{PartitionMap, PartitionMethod, Partitioning, WorkerState};
+use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::{Oid, PartitionId, WorkerId};
 use common::types::SqlType;
@@ -136,20 +137,26 @@ fn literal(value: &Datum, ty: SqlType, format: &FormatSettings) -> String {
 
 pub(crate) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
-        let (sizes, leaders) = tokio::join!(reading.sizes(), reading.leaders());
-        let mut owned: HashMap<Option<WorkerId>, Vec<_>> = HashMap::new();
-        for partition in reading.catalog.partition_maps().flat_map(|map| &map.partitions) {
-            owned.entry(leaders.worker_of(partition.group)).or_default().push(partition.id);
-        }
+        let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
+        let whole = coordinator.cache.current();
+        let (sizes, all_sizes, leaders) = tokio::join!(
+            reading.sizes(),
+            Sizes::ask(&whole, &coordinator.directory),
+            reading.leaders()
+        );
+        let (own, all) = (by_leader(reading.catalog, &leaders), by_leader(&whole, &leaders));
         let rumours = reading.rumours().await;
         let row = |worker: &catalog::objects::Worker| {
-            let partitions = owned.get(&Some(worker.id)).map_or(&[][..], Vec::as_slice);
+            let [(count, bytes), (total_count, total_bytes)] = [(&own, &sizes), (&all, &all_sizes)]
+                .map(|(led, sizes)| {
+                    let partitions = led.get(&Some(worker.id)).map_or(&[][..], Vec::as_slice);
+                    let size = sizes.sum(partitions.iter().copied());
+                    (big(partitions.len() as u64), size.map_or(NULL, |size| big(size.bytes)))
+                });
             let state = match worker.state {
                 WorkerState::Up => "up",
                 WorkerState::Down => "down",
             };
-            let bytes = sizes.sum(partitions.iter().copied()).map_or(NULL, |size| big(size.bytes));
-            let count = big(u64::try_from(partitions.len()).unwrap_or(u64::MAX));
             // A worker of `partita start` has no address of its own.
             let address = if worker.address.is_empty() { "this process" } else { &worker.address };
             let rumour = rumours.iter().find(|rumour| rumour.worker == worker.id);
@@ -174,11 +181,24 @@ pub(crate) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
                 sql_address,
                 text(health),
                 load,
+                total_count,
+                total_bytes,
             ]
         };
         reading.catalog.workers().map(|worker| row(worker)).collect()
     }
     .boxed()
+}
+
+fn by_leader(
+    state: &CatalogState,
+    leaders: &Survey,
+) -> HashMap<Option<WorkerId>, Vec<PartitionId>> {
+    let mut led: HashMap<_, Vec<_>> = HashMap::new();
+    for partition in state.partition_maps().flat_map(|map| &map.partitions) {
+        led.entry(leaders.worker_of(partition.group)).or_default().push(partition.id);
+    }
+    led
 }
 
 /// The coordinators that the catalog has heard of lately.
