@@ -126,6 +126,7 @@ async fn in_context(
     if context.kept.is_some() && !context.read.may_follow {
         session.coordinator.require_routes(prepared.view.state().version()).await?;
     }
+    crate::stale_map::require_indexes(&session.coordinator, prepared, &context.read).await?;
     let optimised = match prepared.optimised.get() {
         Some(plan) => plan.clone(),
         None => {
