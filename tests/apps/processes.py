@@ -29,6 +29,8 @@ FOREIGN_PREFIXES = (
     "PG",
     "PARTITA_",
     "PREFECT_",
+    "DBT_",
+    "DATA_SOURCE_",
     "DJANGO_",
     "PSYCOPG_",
     "PYTEST_",

@@ -9,7 +9,7 @@ from typing import ClassVar
 
 import installation
 from processes import Failure, run
-from servers import Database
+from servers import POSTGRES_BIN, Database
 
 PROJECTS = Path(__file__).resolve().parent.parent / "projects"
 
@@ -76,6 +76,23 @@ class NodeProgram(Program):
 
     def executable(self, name: str) -> Path:
         return Path(name) if name == "node" else self.installed / "node_modules" / ".bin" / name
+
+
+class DebianProgram(Program):
+    """A program whose package `tests/install` has unpacked."""
+
+    @classmethod
+    def install(cls) -> Path:
+        folder = installation.CACHE / cls.name
+        if not folder.is_dir():
+            raise Failure(f"{cls.name} is not in {folder}: run `tests/install full`")
+        return folder
+
+    def executable(self, name: str) -> Path:
+        return POSTGRES_BIN / name if name == "psql" else self.installed / "usr" / "bin" / name
+
+    def run_script(self, script: str | Path) -> str:
+        return self.run("psql", "-XAtqw", "-v", "ON_ERROR_STOP=1", "-f", script)
 
 
 def expect(what: str, found: object, wanted: object) -> None:

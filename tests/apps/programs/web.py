@@ -1,4 +1,4 @@
-"""A client of the JSON interfaces that programs serve on loopback."""
+"""A client of the HTTP interfaces that programs serve on loopback."""
 
 from __future__ import annotations
 
@@ -21,6 +21,9 @@ class Client:
     token: str = ""
 
     def request(self, method: str, path: str, body: object = None) -> Any:
+        return json.loads(self.text(method, path, body))
+
+    def text(self, method: str, path: str, body: object = None) -> str:
         headers = {
             "Content-Type": "application/json",
             **({"Authorization": f"Bearer {self.token}"} if self.token else {}),
@@ -31,7 +34,7 @@ class Client:
         )
         try:
             with WITHOUT_PROXY.open(request, timeout=REQUEST_SECONDS_MAX) as response:
-                return json.load(response)
+                return response.read().decode()
         except urllib.error.HTTPError as error:
             raise Failure(
                 f"{method} {path}: {error}: {error.read().decode(errors='replace')}"
@@ -41,7 +44,7 @@ class Client:
 
     def answers(self, path: str) -> bool:
         try:
-            self.request("GET", path)
+            self.text("GET", path)
         except Failure:
             return False
         return True
