@@ -24,7 +24,7 @@ use crate::ids::Oid;
 use crate::interned::{Definition, Fnv, Interned, Pool};
 use crate::ranges::RangeKind;
 use crate::row::{RowError, RowReader, encode_values};
-use crate::type_aliases::TypeAlias;
+use crate::type_aliases::{REFCURSOR, TypeAlias};
 use crate::types::{SCALARS, Scalar, SqlType};
 
 /// The oids of `record` and `record[]`.
@@ -234,7 +234,13 @@ pub(crate) fn built_in(oid: Oid) -> Option<SqlType> {
             .iter()
             .filter(|row| row.2 != 0)
             .map(|row| (row.2, SqlType::array_of(row.0.into())));
-        SCALARS.iter().map(|row| (row.1, SqlType::from(row.0))).chain(arrays).collect()
+        let cursors = [*REFCURSOR, SqlType::array_of(*REFCURSOR)].map(|ty| (ty.oid().0, ty));
+        SCALARS
+            .iter()
+            .map(|row| (row.1, SqlType::from(row.0)))
+            .chain(arrays)
+            .chain(cursors)
+            .collect()
     });
     TYPES.get(&oid.0).copied()
 }

@@ -9,7 +9,7 @@ use crate::collations::Collation;
 use crate::composites::version_of;
 use crate::ids::Oid;
 use crate::interned::{Definition, Fnv, Interned, Pool};
-use crate::types::SqlType;
+use crate::types::{Scalar, SqlType};
 
 /// A definition.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -35,6 +35,22 @@ pub struct AliasDefinition {
 
 /// An interned definition.
 pub type TypeAlias = Interned<AliasDefinition>;
+
+/// `refcursor`, the name of a cursor. Its values are text, but routines can be overloaded on it,
+/// and clients see its own oid.
+pub static REFCURSOR: LazyLock<SqlType> = LazyLock::new(|| {
+    let alias = TypeAlias::intern(AliasDefinition {
+        oid: Oid(1790),
+        array_oid: Oid(2201),
+        name: "refcursor".to_owned(),
+        display_name: "refcursor".to_owned(),
+        of_arrays: false,
+        reported_oid: Oid(1790),
+        collation: None,
+        typmod: None,
+    });
+    SqlType { alias: Some(alias), ..Scalar::Text.into() }
+});
 
 impl Definition for AliasDefinition {
     fn oids(&self) -> (Oid, Oid) {

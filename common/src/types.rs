@@ -450,7 +450,7 @@ impl From<Scalar> for SqlType {
 
 /// The modifier that makes `int2vector` of smallint[] and `oidvector` of oid[]: types of system
 /// catalogs that are arrays with subscripts from 0 and another text form. A vector casts
-/// implicitly to the array, but not the other way.
+/// implicitly to the array, and the array only explicitly to it.
 const VECTOR: i32 = -2;
 /// Their oids and names, with their elements.
 const VECTORS: [(Scalar, u32, &str); 2] =

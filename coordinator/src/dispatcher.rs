@@ -111,7 +111,9 @@ impl StatementRunner for Dispatcher {
             BoundStatement::TwoPhase(two_phase) => {
                 Box::pin(transaction_control::execute_two_phase(session, two_phase))
             }
-            BoundStatement::Utility(tree) => Box::pin(utility::execute(session, prepared, tree)),
+            BoundStatement::Utility(tree) => {
+                Box::pin(utility::execute(session, prepared, tree, parameters))
+            }
             _ => Box::pin(ready(Err(Report::internal(
                 "a query or DML statement was dispatched as a utility statement",
             )))),

@@ -51,11 +51,12 @@ pub(crate) async fn execute(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     tree: &Statement,
+    parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
     if let Some(result) = transaction_control::execute(session, prepared, tree).await? {
         return Ok(result);
     }
-    if let Some(result) = Box::pin(ddl::execute(session, prepared, tree)).await? {
+    if let Some(result) = Box::pin(ddl::execute(session, prepared, tree, parameters)).await? {
         return Ok(result);
     }
     let done = |tag: &str| Ok(StatementResult::Command(tag.to_owned()));

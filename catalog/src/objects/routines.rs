@@ -1,6 +1,7 @@
 //! User-defined functions and procedures.
 
 use common::ids::Oid;
+use common::type_aliases::REFCURSOR;
 use common::types::SqlType;
 use serde::{Deserialize, Serialize};
 
@@ -108,6 +109,9 @@ pub struct Routine {
     /// What an aggregate is made of.
     #[serde(default)]
     pub aggregate: Option<Box<Aggregate>>,
+    /// False for a routine from before data format 6, whose signature has `text` for `refcursor`.
+    #[serde(default)]
+    pub knows_refcursor: bool,
 }
 
 /// What an aggregate is made of.
@@ -180,7 +184,21 @@ impl Routine {
 
     /// Whether another routine takes the same types: there cannot be both under one name.
     pub fn takes_the_same(&self, other: &Self) -> bool {
-        self.inputs().map(|argument| &argument.ty).eq(other.inputs().map(|argument| &argument.ty))
+        self.takes(&other.inputs().map(|argument| argument.ty.clone()).collect::<Vec<_>>())
+    }
+
+    /// Whether a statement that lists these argument types means this routine.
+    pub fn takes(&self, types: &[RoutineType]) -> bool {
+        self.inputs().count() == types.len()
+            && self.inputs().zip(types).all(|(own, ty)| self.is_declared_as(&own.ty, ty))
+    }
+
+    /// Whether a type of its signature is the one that a statement writes.
+    pub fn is_declared_as(&self, stored: &RoutineType, written: &RoutineType) -> bool {
+        stored == written
+            || !self.knows_refcursor
+                && *written == RoutineType::Value(*REFCURSOR)
+                && *stored == RoutineType::Value(REFCURSOR.without_alias())
     }
 }
 
@@ -205,6 +223,17 @@ pub(crate) mod tests {
             options: Vec::new(),
             result_domain: None,
             aggregate: None,
+            knows_refcursor: true,
         }
+    }
+
+    #[test]
+    fn refcursor_names_text_only_in_routines_of_earlier_formats() {
+        let [cursor, text] = [*REFCURSOR, REFCURSOR.without_alias()].map(RoutineType::Value);
+        let new = routine(Oid(1), Oid(2));
+        let old = Routine { knows_refcursor: false, ..new.clone() };
+        assert!(old.is_declared_as(&text, &cursor) && old.is_declared_as(&text, &text));
+        assert!(new.is_declared_as(&cursor, &cursor) && !new.is_declared_as(&text, &cursor));
+        assert!(!old.is_declared_as(&old.result, &cursor));
     }
 }

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use common::datum::Datum;
 use common::error::Report;
 use executor::constraints::set_constraints;
 use executor::prepared::Prepared;
@@ -42,6 +43,7 @@ pub async fn execute(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     tree: &Statement,
+    parameters: &[Datum],
 ) -> Result<Option<StatementResult>, Report> {
     let is_ddl = matches!(
         tree,
@@ -72,7 +74,7 @@ pub async fn execute(
     // It concerns all rows that there are now, whatever the transaction sees.
     let snapshot = if is_online { session.transaction.exchange_snapshot(None) } else { None };
     let done = match begun {
-        Ok(()) => execute_open(session, prepared, tree).await,
+        Ok(()) => execute_open(session, prepared, tree, parameters).await,
         Err(error) => Err(error),
     };
     let has_query = matches!(tree, Statement::CreateView(_))
@@ -90,6 +92,7 @@ async fn execute_open(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     tree: &Statement,
+    parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
     statement_checks::of_statement(session, prepared, tree)?;
     let clause = prepared.statement.partitioning.clone();
@@ -105,7 +108,14 @@ async fn execute_open(
         }
         Statement::CreateCollation(create) => collations::create(session, create).await?,
         Statement::CreateTable(create) => {
-            Box::pin(create_table::execute(session, prepared, create, clause.as_deref())).await?
+            Box::pin(create_table::execute(
+                session,
+                prepared,
+                create,
+                clause.as_deref(),
+                parameters,
+            ))
+            .await?
         }
         Statement::CreateIndex(create) => {
             Box::pin(create_index::execute(session, create, clause.as_deref())).await?

@@ -151,6 +151,11 @@ fn other_object(
         "pg_show_all_settings" => Ok(Datum::Array(
             rows::pg_catalog::activity::settings(system).into_iter().flatten().collect(),
         )),
+        "pg_operator_is_visible" => {
+            let oid = Oid(args.oid(0).ok()?);
+            let operator = system.catalog.operators().find(|operator| operator.oid == oid)?;
+            Ok(Datum::Bool(system.is_in_search_path(operator.schema)))
+        }
         "pg_get_keywords" => Ok(server::keywords()),
         "pg_get_catalog_foreign_keys" => Ok(server::catalog_foreign_keys(system)),
         "pg_settings_get_flags" => args.text(0).map(|name| server::setting_flags(system, name)),

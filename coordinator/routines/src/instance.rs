@@ -6,6 +6,7 @@ use common::collations::Collation;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
+use common::type_aliases::REFCURSOR;
 use common::types::{Scalar, SqlType};
 use executor::prepared::Prepared;
 use executor::routine_calls::expression::Expression;
@@ -134,7 +135,8 @@ fn declared_type(
     };
     Ok(match &variable.ty {
         DeclaredType::Record => plain(Scalar::Record.into())?,
-        DeclaredType::Cursor | DeclaredType::Given => plain(Scalar::Text.into())?,
+        DeclaredType::Cursor => plain(*REFCURSOR)?,
+        DeclaredType::Given => plain(Scalar::Text.into())?,
         DeclaredType::Named(text) => {
             let tree = syntax::parse::parse_type(text)?;
             plain(binder::expr::type_name::sql_type(&tree, settings).map_err(|e| e.report())?)?

@@ -25,8 +25,8 @@ use Path::{Catalog, Relabel, Settings, Value, Widen};
 /// The weakest context in which the cast is allowed, and its path; `None` where there is no such
 /// cast.
 pub(crate) fn find(from: SqlType, to: SqlType) -> Option<(CastContext, Path)> {
-    if from.is_array && to.is_vector() {
-        return (from == to).then_some((Implicit, Relabel));
+    if from.is_array && to.is_vector() && from != to {
+        return (from.scalar == to.scalar).then_some((Explicit, Value));
     }
     if from.is_array && to.is_array {
         return match find(from.element(), to.element())? {

@@ -1,5 +1,6 @@
 //! Casts of single values.
 
+use common::array::Array;
 use common::composites::RowDefinition;
 use common::datum::Datum;
 use common::numeric::Numeric;
@@ -46,6 +47,12 @@ fn convert(
         return Ok(Datum::Null);
     }
     if let (Datum::Array(elements), true, true) = (value, from.is_array, to.is_array) {
+        if to.is_vector() {
+            if elements.dimensions().len() > 1 || elements.iter().any(Datum::is_null) {
+                return fail(SqlState::DATATYPE_MISMATCH, format!("array is not a valid {to}"));
+            }
+            return Ok(Datum::Array(Array::vector(elements.to_vec())));
+        }
         return elements
             .try_map(|e| cast_value(e, from.element(), to.element(), env))
             .map(Datum::Array);

@@ -1,13 +1,14 @@
 //! The entry point for a whole statement: dispatches on its kind.
 
 use std::cell::Cell;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::effects::live_settings::Readers;
-use sqlparser::ast::Statement;
+use sqlparser::ast::{Expr as Tree, Query, Statement, Value, visit_expressions};
 use syntax::parse::{ParsedStatement, Syntax};
 use syntax::statement::routine::RoutineStatement;
 
@@ -96,8 +97,35 @@ impl Binder<'_> {
                     statement: Box::new(self.statement(statement)?),
                 }
             }
+            Statement::CreateTable(create) if let Some(query) = &create.query => {
+                self.note_parameters(query)?;
+                BoundStatement::Utility(Box::new(tree.clone()))
+            }
             other => BoundStatement::Utility(Box::new(other.clone())),
         })
+    }
+
+    /// Finds the parameters and variables in the query of CREATE TABLE AS, which is bound again
+    /// when the table is filled.
+    fn note_parameters(&self, query: &Query) -> Result<()> {
+        let found = visit_expressions(query, |part| match part {
+            Tree::Value(value) if matches!(value.value, Value::Placeholder(_)) => {
+                ControlFlow::Break(())
+            }
+            _ => ControlFlow::Continue(()),
+        });
+        if self.names.is_none() && found.is_continue() {
+            return Ok(());
+        }
+        let binder = Binder {
+            names: self.names,
+            ..Binder::new(self.view, &self.settings, self.parameters, self.source)
+        };
+        match binder.query_statement(query) {
+            // A routine may create what the query reads, so its errors wait for the execution.
+            Err(error) if self.names.is_none() => Err(error),
+            _ => Ok(()),
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 
 use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
+use common::type_aliases::REFCURSOR;
 use common::types::{SCALARS, Scalar, Shape, SqlType};
 use common::user_types::extensions::Extension;
 use sqlparser::ast::{
@@ -111,7 +112,7 @@ pub fn interval(
 /// The error for a name that means no type.
 pub fn unknown(name: &str) -> Report {
     /// Types that PostgreSQL has.
-    const MISSING: [&str; 3] = ["xml", "aclitem", "refcursor"];
+    const MISSING: [&str; 2] = ["xml", "aclitem"];
     if MISSING.contains(&name) {
         return Report::unsupported(format!("the type {name}"));
     }
@@ -137,8 +138,8 @@ pub fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, Report
         return custom(&sqlparser::ast::Ident::new(element).into(), modifiers)
             .map(SqlType::array_of);
     }
-    if let Some(vector) = SqlType::vector_named(last) {
-        return if modifiers.is_empty() { Ok(vector) } else { Err(no_modifier(last)) };
+    if let Some(ty) = SqlType::vector_named(last).or((last == "refcursor").then(|| *REFCURSOR)) {
+        return if modifiers.is_empty() { Ok(ty) } else { Err(no_modifier(last)) };
     }
     let ty = scalar(last);
     let modifier = modifiers.first().and_then(|m| m.parse::<u64>().ok());

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use binder::pinning::uses;
-use catalog::objects::operators::Cast;
+use catalog::objects::operators::{Cast, CastMethod};
 use catalog::objects::routines::{Routine, RoutineKind, RoutineType};
 use catalog::objects::{Table, View};
 use catalog::state::changes::Change;
@@ -383,10 +383,16 @@ pub(crate) fn dropped_with(context: &DdlContext, ty: &UserType) -> Vec<Change> {
         .collect()
 }
 
-/// What drops the casts from and to a type.
-pub(crate) fn casts_of_type(context: &DdlContext, ty: Oid) -> impl Iterator<Item = Change> {
-    let is_of = move |cast: &&Arc<Cast>| {
-        [cast.from, cast.to].iter().any(|side| side.oid() == ty || side.element().oid() == ty)
+/// What drops the casts whose types or functions these changes drop.
+pub(crate) fn orphaned_casts(context: &DdlContext, changes: &[Change]) -> Vec<Change> {
+    let needs = |cast: &Cast, change: &Change| match change {
+        Change::DropType(ty) => {
+            [cast.from, cast.to].iter().any(|side| [side.oid(), side.element().oid()].contains(ty))
+        }
+        Change::DropRoutine(function) => cast.method == CastMethod::Function(*function),
+        _ => false,
     };
-    context.state.casts().filter(is_of).map(|cast| Change::DropCast(cast.oid))
+    let casts =
+        context.state.casts().filter(|cast| changes.iter().any(|change| needs(cast, change)));
+    casts.map(|cast| Change::DropCast(cast.oid)).collect()
 }

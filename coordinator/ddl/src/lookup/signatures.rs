@@ -49,7 +49,6 @@ pub(crate) fn routine_type(context: &DdlContext, ty: &DataType) -> Result<Routin
     let ty: SqlType = match name.as_str() {
         "void" => Scalar::Void.into(),
         "record" => Scalar::Record.into(),
-        "refcursor" => Scalar::Text.into(),
         _ => sql_type(ty, &context.settings).map_err(|error| error.report())?,
     };
     if ty.scalar == Scalar::Cstring {
@@ -98,11 +97,8 @@ pub(crate) fn find_routine(
         None => context.settings.relation_schemas().collect(),
     };
     for schema in schemas.into_iter().filter_map(|schema| context.state.schema_named(schema)) {
-        let fits = |routine: &&Arc<Routine>| {
-            let takes =
-                |types: &Vec<RoutineType>| routine.inputs().map(|argument| &argument.ty).eq(types);
-            types.as_ref().is_none_or(takes)
-        };
+        let fits =
+            |routine: &&Arc<Routine>| types.as_ref().is_none_or(|types| routine.takes(types));
         let mut found = context.state.routines_named(schema.oid, &name).filter(fits);
         match (found.next(), found.next()) {
             (Some(_), Some(_)) => {

@@ -277,7 +277,8 @@ impl Checks<'_> {
             CommentObject::Column => {
                 let mut relation = name.clone();
                 relation.0.pop();
-                let Some(oid) = self.relation(&relation)? else { return Ok(()) };
+                let composite = || Some(self.context.user_type(&relation).ok()??.oid);
+                let Some(oid) = self.relation(&relation)?.or_else(composite) else { return Ok(()) };
                 must_own(self.state(), self.role, oid, "relation", &split_name(&relation)?.1)
             }
             CommentObject::Database => Ok(()),

@@ -105,6 +105,7 @@ pub(super) fn definition(
         is_strict: false,
         options: Vec::new(),
         result_domain: None,
+        knows_refcursor: true,
         aggregate: Some(Box::new(aggregate)),
     })
 }

@@ -270,8 +270,9 @@ async fn put(
         }
         Some(known) => {
             must_own(&context.state, session.role(), known.oid, "function", &known.name)?;
-            let result = |routine: &Routine| (routine.result.clone(), routine.returns_set);
-            if result(known) != result(&routine) {
+            if !known.is_declared_as(&known.result, &routine.result)
+                || known.returns_set != routine.returns_set
+            {
                 return Err(Report::new(
                     SqlState::INVALID_FUNCTION_DEFINITION,
                     "cannot change return type of existing function",
@@ -365,6 +366,7 @@ fn definition(context: &DdlContext, create: &CreateRoutine) -> Result<Routine, R
         options: Vec::new(),
         result_domain,
         aggregate: None,
+        knows_refcursor: true,
     };
     apply(&mut routine, &create.options);
     if !create.options.iter().any(|option| matches!(option, RoutineOption::Body(_))) {

@@ -7,9 +7,12 @@ use binder::bound::BoundStatement;
 use catalog::objects::declarative_partitions::PartitionBound;
 use catalog::objects::{Column, Inheritance, Materialized, OnCommit, Table};
 use catalog::state::changes::Change;
+use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::types::SqlType;
+use executor::execute::Origin;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
@@ -39,12 +42,13 @@ pub(crate) async fn execute(
     prepared: &Arc<Prepared>,
     create: &CreateTable,
     clause: Option<&PartitionClause>,
+    parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
     let resolved = create_as_execute::resolved(session, create)?;
     let create = resolved.as_ref().unwrap_or(create);
     refuse_unknown(create)?;
     match (define(session, prepared, create, clause, None).await?, &create.query) {
-        (Some(_), Some(query)) => fill(session, create, query).await,
+        (Some(_), Some(query)) => fill(session, prepared, create, query, parameters).await,
         _ => Ok(StatementResult::Command("CREATE TABLE".into())),
     }
 }
@@ -285,7 +289,7 @@ fn draft(
     }
     if let Some(query) = &create.query {
         let parsed = prepared.statement.with_statement(Statement::Query(query.clone()));
-        let bound = session.prepare(&parsed, Vec::new())?;
+        let bound = session.prepare(&parsed, parameter_types(prepared))?;
         let main = if let BoundStatement::Parts(parts) = &bound.bound.statement {
             &parts.main
         } else {
@@ -312,7 +316,7 @@ fn draft(
                 ty: column.ty,
                 not_null: false,
                 default: None,
-                missing: common::datum::Datum::Null,
+                missing: Datum::Null,
                 dropped: false,
                 hidden: false,
                 domain: column.ty.alias_oid(),
@@ -347,11 +351,17 @@ fn draft(
     Ok(draft)
 }
 
+fn parameter_types(prepared: &Prepared) -> Vec<Option<SqlType>> {
+    prepared.bound.parameters.iter().copied().map(Some).collect()
+}
+
 /// The rows of CREATE TABLE AS.
 async fn fill(
     session: &mut SessionState,
+    prepared: &Prepared,
     create: &CreateTable,
     query: &Query,
+    parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
     if create.with_data.as_ref().is_some_and(|w| w.to_string().contains("NO DATA")) {
         return Ok(StatementResult::Command("CREATE TABLE AS".into()));
@@ -364,13 +374,17 @@ async fn fill(
         }
         None => format!("INSERT INTO {} {query}", create.name),
     };
-    let parsed = syntax::parse::parse_generated(&text)?
+    let mut parsed = syntax::parse::parse_generated(&text)?
         .into_iter()
         .next()
         .ok_or_else(|| Report::internal("no statement"))?;
-    let mut insert = Prepared::bind(session, &parsed, Vec::new())?;
+    parsed.names.clone_from(&prepared.statement.names);
+    let mut insert = Prepared::bind(session, &parsed, parameter_types(prepared))?;
     insert.allow_insert(session);
-    match executor::execute::execute_inside(session, &Arc::new(insert)).await? {
+    let insert = Arc::new(insert);
+    let inserted =
+        executor::execute::execute(session, &insert, parameters.to_vec(), Origin::Nested);
+    match Box::pin(inserted).await? {
         StatementResult::Command(tag) => {
             let count = tag.rsplit(' ').next().unwrap_or("0").to_owned();
             Ok(StatementResult::Command(format!("SELECT {count}")))

@@ -233,6 +233,7 @@ fn constructor(
         is_strict: is_multirange,
         options: Vec::new(),
         result_domain: None,
+        knows_refcursor: true,
         aggregate: None,
     }
 }

@@ -19,7 +19,7 @@ use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
-use crate::dependency::type_dependents::{casts_of_type, dropped_with};
+use crate::dependency::type_dependents::{dropped_with, orphaned_casts};
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::cascades_to;
 use crate::lookup::type_names::range_of;
@@ -82,8 +82,8 @@ pub(crate) fn drop_type(
         changes = dependents.dropped(context)?;
     }
     changes.extend(dropped_with(context, ty));
-    changes.extend(casts_of_type(context, ty.oid));
     changes.push(Change::DropType(ty.oid));
+    changes.extend(orphaned_casts(context, &changes));
     Ok(changes)
 }
 

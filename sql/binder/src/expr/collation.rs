@@ -12,7 +12,8 @@ use crate::error::{BindError, Result};
 /// made.
 pub fn named_collation(name: &ObjectName, settings: &SessionSettings) -> Result<Collation> {
     let parts = syntax::ident::name_parts(name)?;
-    let found = match parts.as_slice() {
+    let has_database = parts.len() == 3 && *parts[0] == *settings.database;
+    let found = match &parts[usize::from(has_database)..] {
         [single] => unqualified(
             single,
             settings

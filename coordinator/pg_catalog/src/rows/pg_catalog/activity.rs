@@ -5,12 +5,14 @@ use catalog::objects::roles::READ_ALL_STATS;
 use common::datum::Datum;
 use common::ids::GroupId;
 use common::interval::Interval;
+use common::types::Scalar;
 use executor::cursors::Cursor;
 use executor::session::prepared_statements::PreparedStatement;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use rpc::coordinator_api::{ActivityState, SessionInfo};
 use rpc::locks::LockWaiter;
+use schema::built_in::definitions;
 use schema::settings::DescribedSetting;
 use types::format_settings::TimeZone;
 
@@ -142,6 +144,26 @@ fn of_each_session<'a>(
 /// No log is archived.
 pub(crate) fn pg_stat_archiver(_: &Reading<'_>) -> Vec<Row> {
     vec![vec![Datum::Int8(0), NULL, NULL, Datum::Int8(0)]]
+}
+
+pub(crate) fn pg_stat_bgwriter(reading: &Reading<'_>) -> Vec<Row> {
+    vec![with_zero_counters(reading, "pg_stat_bgwriter", Vec::new())]
+}
+
+/// Completes a row of a statistics view with the counters that are not kept here. They are 0 since
+/// the node's start, because monitoring programs reject a row in which one is NULL.
+pub(super) fn with_zero_counters(reading: &Reading<'_>, view: &str, mut row: Row) -> Row {
+    let columns =
+        definitions::named("pg_catalog", view).into_iter().flat_map(|view| view.columns.iter());
+    let started = reading.system.coordinator.as_ref().map(|node| node.started_micros);
+    let counters = columns.skip(row.len()).map(|column| match column.ty.scalar {
+        Scalar::Int8 => Datum::Int8(0),
+        Scalar::Float8 => Datum::Float8(0.0),
+        _ if column.name == "stats_reset" => started.map_or(NULL, Datum::Timestamp),
+        _ => NULL,
+    });
+    row.extend(counters);
+    row
 }
 
 /// A row of what nobody counts.

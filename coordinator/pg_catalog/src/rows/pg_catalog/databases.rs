@@ -92,6 +92,7 @@ pub(crate) fn pg_stat_database(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> 
         let shared = vec![NONE, NULL, Datum::Int4(0), big(0), big(0)];
         std::iter::once(shared)
             .chain(reading.catalog.databases().map(|database| row(database)))
+            .map(|row| super::activity::with_zero_counters(&reading, "pg_stat_database", row))
             .collect()
     }
     .boxed()

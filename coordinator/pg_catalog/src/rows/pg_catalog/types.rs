@@ -209,7 +209,14 @@ fn domain_row(reading: &Reading<'_>, ty: &UserType, common: &list::PgType) -> Op
     own[24] = Datum::Bool(domain.not_null);
     let shown = |stored: &str| {
         text(
-            definition_text::expression(reading.system, &[], stored, Some(domain.base), false).text,
+            definition_text::expression(
+                reading.system,
+                &[],
+                stored,
+                Some(domain.base.without_typmod()),
+                false,
+            )
+            .text,
         )
     };
     // typdefaultbin, typdefault
