@@ -1,6 +1,7 @@
 //! A system relation in a plan: its rows are computed when they are read, from the statement's own
 //! catalog state.
 
+mod awaiting;
 mod class_sizes;
 pub(super) mod kept;
 pub(super) mod narrowing;
@@ -105,11 +106,19 @@ impl SystemSource for SystemView {
             DataFusionError::Internal("a system view is read outside of a coordinator".into())
         })?;
         let (state, reading) = (&statement.catalog, Reading::new(&statement.catalog, system));
-        if !class_sizes::are_read(self.relation, columns) {
-            return self.computed(reading, sought).await;
+        let has_sizes = class_sizes::are_read(self.relation, columns);
+        let known = if has_sizes {
+            system.measured_classes.get().cloned()
+        } else {
+            computed_before(system, self.relation)
+        };
+        if let Some(all) = known {
+            return Ok(all);
         }
-        if let Some(all) = system.measured_classes.get() {
-            return Ok(Arc::clone(all));
+        let awaiting = awaiting::tables(self.relation, statement, sought).await;
+        let reading = Reading { awaiting: &awaiting, ..reading };
+        if !has_sizes {
+            return self.computed(reading, sought).await;
         }
         if let Some(only) = narrowing::relations(self.relation, state, sought) {
             let rows = pg_catalog::relations::pg_class(&Reading { only: Some(&only), ..reading });
@@ -145,7 +154,7 @@ impl SystemView {
             RowSource::Asked(rows) => return of(rows(reading).await),
             RowSource::Computed(compute) => compute,
         };
-        let is_kept = kept::is_kept(self.relation);
+        let is_kept = kept::is_kept(self.relation) && reading.awaiting.is_empty();
         let own = computed_before(system, self.relation);
         if let Some(rows) = own.or_else(|| is_kept.then(|| kept::find(oid, &reading)).flatten()) {
             return Ok(rows);

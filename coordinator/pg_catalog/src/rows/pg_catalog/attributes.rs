@@ -64,7 +64,11 @@ fn attributes(reading: &Reading<'_>) -> Vec<Row> {
                         dropped: column.dropped,
                         generated: None,
                     };
-                    rows.push(attribute(*class, &column.name, column.ty, attnum, shape));
+                    let mut row = attribute(*class, &column.name, column.ty, attnum, shape);
+                    if let Some(collation) = column.collation {
+                        row[21] = oid(collation.definition().oid);
+                    }
+                    rows.push(row);
                 }
             }
             Listed::Sequence(sequence) => {
