@@ -23,7 +23,7 @@ mod numbering;
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, Operator, lit};
+use datafusion::logical_expr::{Expr, Operator, ScalarUDF, lit};
 
 use crate::effects::{has_subquery, waits};
 use crate::literals::{fold, literal};
@@ -59,9 +59,9 @@ pub fn is_of_row(expr: &Expr) -> bool {
     call_of(OF_ROW, expr).is_some()
 }
 
-/// Whether this step of an expression calls [`MATCHED`].
-pub fn records_matches(part: &Expr) -> bool {
-    [EQUAL, AMONG, LESS, LESS_OR_EQUAL].iter().any(|signature| call_of(signature, part).is_some())
+/// Whether a function calls [`MATCHED`].
+pub fn records_matches(function: &ScalarUDF) -> bool {
+    [EQUAL, AMONG, LESS, LESS_OR_EQUAL].contains(&function.name())
 }
 
 /// Whether a type is `tid`.

@@ -49,10 +49,16 @@ struct Call {
 /// What one evaluation brings.
 pub struct Inputs<'a> {
     pub rows: usize,
-    /// For functions that are not immutable, in place of what they were compiled with.
+    /// For functions that [`needs_session`] names, in place of what they were compiled with.
     pub session: Option<&'a Arc<ConfigOptions>>,
     /// The value of a column of the schema.
     pub value: &'a mut dyn FnMut(usize) -> Result<ColumnarValue>,
+}
+
+/// Whether a function must be given the session of each execution.
+pub fn needs_session(function: &ScalarUDF) -> bool {
+    function.signature().volatility != Volatility::Immutable
+        || functions::tid::records_matches(function)
 }
 
 impl Direct {
@@ -160,9 +166,7 @@ impl Call {
             self.args.iter().map(|arg| arg.evaluate(inputs)).collect::<Result<_>>()?;
         let is_of_constants =
             !args.is_empty() && args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
-        let session = inputs
-            .session
-            .filter(|_| self.function.signature().volatility != Volatility::Immutable);
+        let session = inputs.session.filter(|_| needs_session(&self.function));
         let value = self.function.invoke_with_args(ScalarFunctionArgs {
             args,
             arg_fields: self.arg_fields.clone(),

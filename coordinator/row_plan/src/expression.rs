@@ -19,7 +19,7 @@ use datafusion::logical_expr::{ColumnarValue, Expr, Volatility};
 use datafusion::physical_expr::expressions::{self, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physical_expr};
 use functions::effects::has_part;
-use query::direct::{Direct, Inputs};
+use query::direct::{Direct, Inputs, needs_session};
 use query::memory::batch_sizes::fixed_width;
 use query::optimizer::short_circuit;
 use query::optimizer::simplify::computed;
@@ -180,9 +180,8 @@ impl Computed {
                     self.parameters[position],
                 )?))));
             }
-            let Some(call) = part
-                .downcast_ref::<ScalarFunctionExpr>()
-                .filter(|call| call.fun().signature().volatility != Volatility::Immutable)
+            let Some(call) =
+                part.downcast_ref::<ScalarFunctionExpr>().filter(|call| needs_session(call.fun()))
             else {
                 return Ok(Transformed::no(part));
             };
@@ -206,10 +205,7 @@ impl Computed {
 /// Whether an expression reads the clock, the settings or the catalog.
 pub(crate) fn reads_session(expr: &Expr) -> bool {
     has_part(expr, |part| match part {
-        Expr::ScalarFunction(call) => {
-            call.func.signature().volatility != Volatility::Immutable
-                || functions::tid::records_matches(part)
-        }
+        Expr::ScalarFunction(call) => needs_session(&call.func),
         _ => false,
     })
 }

@@ -201,7 +201,7 @@ impl Binder<'_> {
         {
             return Ok(field);
         }
-        let args = self.in_domains_of_call(args, |types| {
+        let args = self.in_domains_of_call(self.with_searchable_tids(name, args)?, |types| {
             resolve::call_signature(&self.cx(), name, types, variadic)
         })?;
         let value = resolve::call(&self.cx(), name, args.clone(), variadic).map_err(|error| {

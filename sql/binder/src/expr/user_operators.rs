@@ -60,6 +60,7 @@ impl Binder<'_> {
                 _ => FunctionError::UndefinedOperator(shown(name, &types)).into(),
             });
         }
+        let operands = self.with_searchable_tids(symbol, operands)?;
         let mut operands = self.in_domains_of_call(operands, |types| {
             resolve::operator_signature(&self.cx(), symbol, types)
         })?;

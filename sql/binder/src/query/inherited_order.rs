@@ -63,9 +63,13 @@ impl Binder<'_> {
         })
     }
 
-    /// The rows of FROM, sorted again if their order would be lost.
-    pub(super) fn in_inherited_order(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        let rows = self.keyed(&plan, false)?.filter(|rows| rows.is_shuffled);
+    /// The rows of FROM, sorted again if a join or a WHERE clause could lose their order.
+    pub(super) fn in_inherited_order(
+        &self,
+        plan: LogicalPlan,
+        has_filter: bool,
+    ) -> Result<LogicalPlan> {
+        let rows = self.keyed(&plan, false)?.filter(|rows| rows.is_shuffled || has_filter);
         Ok(rows.map_or(plan, |rows| sorted(rows.plan, rows.keys)))
     }
 

@@ -238,7 +238,9 @@ impl Binder<'_> {
         plan: LogicalPlan,
     ) -> Result<(LogicalPlan, Collected)> {
         let numbered = if called(select, depends_on_order).is_some() {
-            self.numbered_by_sort(&self.in_inherited_order(plan.clone())?)?
+            self.numbered_by_sort(
+                &self.in_inherited_order(plan.clone(), select.selection.is_some())?,
+            )?
         } else {
             None
         };

@@ -1,15 +1,49 @@
 //! Columns of type `tid`. Their bytes can only be compared if all values are the `ctid` of rows, or
 //! none is ([`functions::tid`]).
 
+use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::tid;
+use functions::typed_expr::TypedExpr;
 
 use crate::context::Binder;
 use crate::context::relation::Relation;
 use crate::error::Result;
 use crate::query::row_locks::LockedRows;
 
+/// The functions and operators that compare the elements of arrays.
+const SEARCHES: [&str; 9] = [
+    "array_position",
+    "array_positions",
+    "array_remove",
+    "array_replace",
+    "@>",
+    "<@",
+    "&&",
+    "=",
+    "<>",
+];
+
 impl Binder<'_> {
+    /// The arguments of a call, with short values if it searches an array of `tid`.
+    pub(crate) fn with_searchable_tids(
+        &self,
+        name: &str,
+        args: Vec<TypedExpr>,
+    ) -> Result<Vec<TypedExpr>> {
+        let is_array = |arg: &TypedExpr| arg.ty.scalar == Scalar::Tid && arg.ty.is_array;
+        if !args.iter().any(is_array) || !SEARCHES.contains(&name) {
+            return Ok(args);
+        }
+        let shortened = |arg: TypedExpr| match arg.ty {
+            ty @ SqlType { scalar: Scalar::Tid, .. } => {
+                self.cast_to(self.cast_to(arg, Scalar::Text.into())?, ty)
+            }
+            _ => Ok(arg),
+        };
+        args.into_iter().map(shortened).collect()
+    }
+
     /// Whether a value over a plan's rows is known to be a `ctid` that the statement has read.
     pub(crate) fn is_ctid(&self, value: &Expr, plan: &LogicalPlan) -> bool {
         let column = match value {
