@@ -12,7 +12,6 @@ use std::any::Any;
 use std::cell::RefCell;
 use std::sync::{Arc, LazyLock};
 
-use async_trait::async_trait;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -293,9 +292,11 @@ pub fn settings_of(config: &ConfigOptions) -> &SessionSettings {
     config.extensions.get::<SessionSettings>().unwrap_or(&DEFAULTS)
 }
 
+/// The result of [`CatalogLookup::ask`].
+pub type Asking<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Datum, Report>> + Send + 'a>>;
+
 /// What functions may ask the catalog. The coordinator answers, from the state that the statement
 /// sees.
-#[async_trait]
 pub trait CatalogLookup:
     types::system::object_names::ObjectNames + Any + std::fmt::Debug + Send + Sync
 {
@@ -307,7 +308,9 @@ pub trait CatalogLookup:
     fn live_settings(&self) -> Result<Box<SessionSettings>, Report>;
     /// A function for which other nodes are asked, or waited for: advisory locks,
     /// `pg_blocking_pids`.
-    async fn ask(&self, name: &str, args: &[Datum]) -> Result<Datum, Report>;
+    ///
+    /// With `async_trait` the compiler would take minutes to prove that the future is `Send`.
+    fn ask<'a>(&'a self, name: &'a str, args: &'a [Datum]) -> Asking<'a>;
     /// Runs a function that a user made, for the arguments of several rows: their results, for sets
     /// as arrays.
     fn run_routine(

@@ -1,12 +1,13 @@
 //! A host at the other end of the simulated network. A node calls its own host directly, as a
 //! process does.
 
+use std::any::Any;
 use std::sync::Arc;
 
-use ::cluster::Host;
 use async_trait::async_trait;
 use bytes::Bytes;
 use common::ids::{GroupId, WorkerId};
+use futures::future::BoxFuture;
 use rpc::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use rpc::catalog_api::UpdateStream;
 use rpc::error::RpcError;
@@ -29,7 +30,9 @@ pub(crate) fn rpc_address(address: Address) -> String {
 
 /// The hosts as one life sees them, and as [`HostApi`] the one that its link leads to.
 pub(crate) struct SimulatedTransport {
-    pub(crate) cluster: Arc<Cluster>,
+    /// The [`Cluster`]. With its own type, the compiler would prove for each method of the trait
+    /// that all of a node's types are `Sync`, which takes minutes.
+    pub(crate) cluster: Arc<dyn Any + Send + Sync>,
     pub(crate) from: Link,
 }
 
@@ -58,32 +61,38 @@ impl Transport for SimulatedTransport {
 }
 
 impl SimulatedTransport {
+    fn cluster(&self) -> Arc<Cluster> {
+        Arc::clone(&self.cluster).downcast().expect("the field holds the cluster")
+    }
+
     fn is_direct(&self) -> bool {
         self.from.to == self.from.from
     }
 
-    async fn send<T, W>(
+    fn send<T, W>(
         &self,
         name: &'static str,
-        work: impl FnOnce(Arc<Host>) -> W + Send + 'static,
-    ) -> Answer<T>
+        work: impl FnOnce(Arc<dyn HostApi>) -> W + Send + 'static,
+    ) -> BoxFuture<'static, Answer<T>>
     where
         T: Send + 'static,
         W: Future<Output = Answer<T>> + Send + 'static,
     {
-        let (cluster, link) = (Arc::clone(&self.cluster), self.from);
+        let (cluster, link) = (self.cluster(), self.from);
+        let (network, is_direct) = (Arc::clone(&cluster.network), self.is_direct());
         let carried_out = move || async move {
             let host = nodes::life(&cluster, link.to).ok_or(RpcError::NotServed("host"))?.host;
             work(host).await
         };
-        if !self.is_direct() {
-            return self.cluster.network.call(link, name, carried_out).await;
-        }
-        if self.cluster.network.is_dead(link.caller) {
-            std::future::pending().await
-        } else {
-            carried_out().await
-        }
+        Box::pin(async move {
+            if !is_direct {
+                network.call(link, name, carried_out).await
+            } else if network.is_dead(link.caller) {
+                std::future::pending().await
+            } else {
+                carried_out().await
+            }
+        })
     }
 }
 
@@ -103,7 +112,7 @@ impl HostApi for SimulatedTransport {
 
     async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream> {
         let (network, link, is_direct) =
-            (Arc::clone(&self.cluster.network), self.from, self.is_direct());
+            (Arc::clone(&self.cluster().network), self.from, self.is_direct());
         let carry = move |batches| if is_direct { batches } else { network.stream(link, batches) };
         self.send(
             "fragment",
@@ -123,7 +132,7 @@ impl HostApi for SimulatedTransport {
 
     async fn watch_catalog(&self, context: CatalogContext) -> Answer<UpdateStream> {
         let (network, link, is_direct) =
-            (Arc::clone(&self.cluster.network), self.from, self.is_direct());
+            (Arc::clone(&self.cluster().network), self.from, self.is_direct());
         let carry = move |updates| if is_direct { updates } else { network.stream(link, updates) };
         self.send("watch_catalog", move |host| async move {
             host.watch_catalog(context).await.map(carry)
@@ -157,9 +166,9 @@ impl SimulatedTransport {
     /// No two nodes may ever hold the lease of one group. This is looked at with each message about
     /// the group.
     fn check_lease(&self, group: GroupId) {
-        let holders = nodes::lease_holders(&self.cluster, group);
+        let holders = nodes::lease_holders(&self.cluster(), group);
         if holders.len() > 1 {
-            self.cluster
+            self.cluster()
                 .nodes
                 .violate(format!("{holders:?} hold the lease of group {group} at once"));
         }

@@ -209,7 +209,7 @@ pub(crate) async fn begin(
             .transpose()
     };
     let transport = Arc::new(SimulatedTransport {
-        cluster: Arc::clone(cluster),
+        cluster: Arc::clone(cluster) as _,
         from: Link { from: address, caller: node, to: address },
     });
     let clock: Arc<dyn Clock> = Arc::new(SkewedClock {

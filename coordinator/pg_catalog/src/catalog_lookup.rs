@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use catalog::objects::privileges::Members;
 use catalog::objects::roles::SIGNAL_BACKEND;
 use catalog::state::CatalogState;
@@ -12,7 +11,7 @@ use common::error::Report;
 use common::ids::{Oid, WorkerId};
 use common::sqlstate::SqlState;
 use common::types::Scalar;
-use functions::context::CatalogLookup;
+use functions::context::{Asking, CatalogLookup, SessionSettings};
 use rpc::coordinator_api::{SessionEnd, SessionInfo};
 use schema::built_in::{self, pg_type};
 use txn::coordinator::{CATALOG_WAIT, Coordinator};
@@ -22,7 +21,6 @@ use crate::context::SystemContext;
 use crate::rows::pg_catalog::locks;
 use crate::{call, health, hot_spots, rebalancing};
 
-#[async_trait]
 impl CatalogLookup for SystemContext {
     fn is_visible(&self, kind: Scalar, oid: u32) -> Option<bool> {
         let oid = Oid(oid);
@@ -44,11 +42,27 @@ impl CatalogLookup for SystemContext {
         call::call(self, name, args)
     }
 
-    fn live_settings(&self) -> Result<Box<functions::context::SessionSettings>, Report> {
+    fn live_settings(&self) -> Result<Box<SessionSettings>, Report> {
         self.current_expression_settings().map(Box::new)
     }
 
-    async fn ask(&self, name: &str, args: &[Datum]) -> Result<Datum, Report> {
+    fn ask<'a>(&'a self, name: &'a str, args: &'a [Datum]) -> Asking<'a> {
+        Box::pin(self.waiting_call(name, args))
+    }
+
+    fn run_routine(
+        &self,
+        invocation: functions::routines::Invocation,
+        rows: Vec<Vec<Datum>>,
+    ) -> Result<Vec<Datum>, Report> {
+        let caller = self.caller.lock().clone();
+        let missing = || Report::unsupported("a call of a function of this kind in this place");
+        caller.ok_or_else(missing)?.call(invocation, rows)
+    }
+}
+
+impl SystemContext {
+    async fn waiting_call(&self, name: &str, args: &[Datum]) -> Result<Datum, Report> {
         let Some((coordinator, session)) = self.coordinator.as_ref().zip(self.locks.as_ref())
         else {
             return Err(Report::unsupported(format!("function {name}()")));
@@ -94,18 +108,6 @@ impl CatalogLookup for SystemContext {
         }
     }
 
-    fn run_routine(
-        &self,
-        invocation: functions::routines::Invocation,
-        rows: Vec<Vec<Datum>>,
-    ) -> Result<Vec<Datum>, Report> {
-        let caller = self.caller.lock().clone();
-        let missing = || Report::unsupported("a call of a function of this kind in this place");
-        caller.ok_or_else(missing)?.call(invocation, rows)
-    }
-}
-
-impl SystemContext {
     /// Declares a worker gone for good.
     async fn remove_worker(&self, coordinator: &Coordinator, number: i64) -> Result<(), Report> {
         if !self.catalog.is_superuser(self.settings.role) {
