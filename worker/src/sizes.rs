@@ -20,6 +20,9 @@ use common::ids::{PartitionId, RelationId};
 use parking_lot::Mutex;
 use rpc::worker_api::PartitionSize;
 
+/// Fewer rows are so cheap to count that any uncertain write has them counted again.
+const SMALL_ROWS: u64 = 4_096;
+
 /// What writes change.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct SizeChange {
@@ -108,8 +111,8 @@ impl Sizes {
     /// Whether it must be counted; marks that it is being.
     fn claim(&self, counted: Counted, now: Duration) -> bool {
         self.update(counted, |known| {
-            let is_due =
-                !known.complete || (known.uncertain > known.size.rows / 10 && now >= known.next);
+            let tolerated = if known.size.rows < SMALL_ROWS { 0 } else { known.size.rows / 10 };
+            let is_due = !known.complete || (known.uncertain > tolerated && now >= known.next);
             let claimed = is_due && !known.size.is_counting;
             known.size.is_counting |= claimed;
             claimed

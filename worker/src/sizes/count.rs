@@ -13,7 +13,7 @@ use common::ids::{OwnWrites, PartitionId, RelationId, Timestamp};
 use rpc::worker_api::PartitionSize;
 use storage::{ScanEnd, ScanRange};
 
-use super::Counted;
+use super::{Counted, SMALL_ROWS};
 use crate::core::{Core, OwnedPartition};
 use crate::error::{Result, WorkerError};
 use crate::index::entries::with_prefix;
@@ -130,8 +130,7 @@ fn count(core: &Core, counted: Counted, partition: &OwnedPartition) {
         lo = next;
     }
     let now = core.clock.monotonic();
-    // A count of one chunk is cheap enough to repeat at once.
-    let pause = if size.rows < PUBLISH_ROWS { 0 } else { PAUSE_FACTOR };
+    let pause = if size.rows < SMALL_ROWS { 0 } else { PAUSE_FACTOR };
     core.sizes.update(counted, |known| {
         known.size.is_counting = false;
         known.complete = true;

@@ -48,6 +48,7 @@ impl Binder<'_> {
         let is_at_risk = rows.is_shuffled
             || is_distinct
             || self.locks_rows.get()
+            || !parts.windows.iter().all(|call| keeps_order(call, &[]))
             || !(parts.order.is_empty() && parts.distinct_on.is_empty())
             || parts.outputs.iter().any(|output| has_subquery(&output.value.expr))
             || parts.sets.iter().any(|set| has_subquery(&set.expr.expr));
