@@ -258,7 +258,7 @@ pub(crate) async fn execute(
     let context = statement_context(session, &prepared.view).await?;
     let given = PlanInputs::new(Arc::clone(&context), prepared, parameters);
     let mut source = run_plan(session, &context, prepared, &bound.source, parameters).await?;
-    let checks = RowChecks::new(session, &targets, &bound.checks, &given)?;
+    let checks = RowChecks::new(session, &types, &bound.checks, &given)?;
     let mut returned = Returned::new(returning.as_ref(), &given);
     let Outcome { count, rows } = if let Some(on_conflict) = &bound.on_conflict {
         let upsert = Upsert { targets: &targets, on_conflict, given: &given, checks: &checks };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use binder::bound::{BoundReturning, BoundStatement, ROW_IDENTITY};
+use binder::bound::{BoundReturning, BoundStatement, ROW_IDENTITY, RowCheck};
 use catalog::objects::View;
 use common::datum::Datum;
 use common::error::Report;
@@ -17,12 +17,15 @@ use crate::session::SessionState;
 use crate::triggers::{Event, instead_of};
 use crate::write::insert::finished;
 use crate::write::returning::{Outcome, Returned, Returning};
+use crate::write::row_checks::RowChecks;
 
 /// A change of a view's rows.
 pub(crate) struct Change<'a> {
     event: Event,
     source: &'a LogicalPlan,
     returning: Option<&'a BoundReturning>,
+    /// Of the views above it.
+    checks: &'a [RowCheck],
 }
 
 /// The view that a statement changes by triggers; `None`: it is another statement.
@@ -30,21 +33,21 @@ pub(crate) fn of<'a>(
     prepared: &Prepared,
     statement: &'a BoundStatement,
 ) -> Option<(Arc<View>, Change<'a>)> {
-    let (target, event, source, returning) = match statement {
+    let (target, event, source, returning, checks) = match statement {
         BoundStatement::Insert(bound) => {
-            (bound.target, Event::Insert, &bound.source, &bound.returning)
+            (bound.target, Event::Insert, &bound.source, &bound.returning, bound.checks.as_slice())
         }
         BoundStatement::Update(bound) => {
-            (bound.target, Event::Update, &bound.source, &bound.returning)
+            (bound.target, Event::Update, &bound.source, &bound.returning, bound.checks.as_slice())
         }
         BoundStatement::Delete(bound) => {
-            (bound.target, Event::Delete, &bound.source, &bound.returning)
+            (bound.target, Event::Delete, &bound.source, &bound.returning, &[][..])
         }
         _ => return None,
     };
     Some((
         prepared.view.state().view(target)?,
-        Change { event, source, returning: returning.as_ref() },
+        Change { event, source, returning: returning.as_ref(), checks },
     ))
 }
 
@@ -92,11 +95,13 @@ impl Change<'_> {
             .transpose()?;
         let rows = given.rows(session, self.source, &self.types(&visible, &from)).await?;
         let mut returned = Returned::new(returning.as_ref(), given);
+        let checks = RowChecks::new(session, &visible, self.checks, given)?;
         for row in rows {
             let (old, new, beside) = self.split(row, visible.len());
             let Some(row) = instead_of(session, view, self.event, old, new).await? else {
                 continue;
             };
+            checks.view_violation(session, &row).await?.map_or(Ok(()), Err)?;
             returned.add(session, &row, &beside).await?;
         }
         returned.finish(session).await

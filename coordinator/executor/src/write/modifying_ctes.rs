@@ -278,7 +278,7 @@ impl Attempt<'_> {
             Err(stale) => return Ok(Err(stale)),
         };
         let mut unsent = self.begin_writes(&change.targets);
-        let checks = RowChecks::new(session, &change.targets, change.checks, &self.given)?;
+        let checks = RowChecks::new(session, &change.visible, change.checks, &self.given)?;
         let mut returned = Returned::new(change.returning.as_ref(), &self.given);
         while let Some(row) = locked.next_row()? {
             change.add(session, &checks, row, &mut unsent, &mut returned).await?;
@@ -315,7 +315,7 @@ impl Attempt<'_> {
         let types = targets.root().visible_types();
         let returning = self.returning(session, insert.returning.as_ref(), &types)?;
         let mut unsent = self.begin_writes(&targets);
-        let checks = RowChecks::new(session, &targets, &insert.checks, &self.given)?;
+        let checks = RowChecks::new(session, &types, &insert.checks, &self.given)?;
         let mut returned = Returned::new(returning.as_ref(), &self.given);
         if let Some(on_conflict) = &insert.on_conflict {
             let rows = self.given.rows(session, &insert.source, &types).await?;
@@ -396,7 +396,8 @@ impl Attempt<'_> {
             inserted_before.fill(0);
         }
         let mut unsent = self.begin_writes(&targets);
-        let checks = RowChecks::new(session, &targets, &bound.checks, &self.given)?;
+        let checks =
+            RowChecks::new(session, &targets.root().visible_types(), &bound.checks, &self.given)?;
         let (mut row_ids, mut inserted, mut count) = (RowIds::default(), 0, 0);
         for due in inserted_before.into_iter().chain([usize::MAX]) {
             while inserted < due {

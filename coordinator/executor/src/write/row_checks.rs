@@ -14,7 +14,7 @@ use functions::effects::{has_subquery, plan_has_part, waits};
 use functions::routines::as_call;
 use parking_lot::Mutex;
 use query::row_expression::RowExpression;
-use schema::target_tree::{Member, TargetTree};
+use schema::target_tree::Member;
 
 use crate::read::local_rows::PlanInputs;
 use crate::routine_calls::{answering, with_calls};
@@ -41,11 +41,11 @@ struct Check<'a> {
 impl<'a> RowChecks<'a> {
     pub(crate) fn new(
         session: &SessionState,
-        targets: &TargetTree,
+        types: &[SqlType],
         checks: &'a [RowCheck],
         given: &'a PlanInputs<'a>,
     ) -> Result<Self, Report> {
-        let check = |bound| Check::new(session, bound, targets.root().visible_types(), given);
+        let check = |bound| Check::new(session, bound, types.to_vec(), given);
         checks.iter().map(check).collect::<Result<_, _>>().map(Self)
     }
 
@@ -77,19 +77,31 @@ impl<'a> RowChecks<'a> {
         member: &Member,
         visible: &[Datum],
     ) -> Result<(), Report> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        let (target, row) = (&member.target, member.shown(visible.to_vec()));
+        let Some(report) = Box::pin(self.view_violation(session, &row)).await? else {
+            return Ok(());
+        };
+        let shown = target.failing_row(visible, session.settings.format());
+        Err(target.named(report, None).with_violation(shown))
+    }
+
+    /// That error without its detail, for a row of the named relation.
+    pub(crate) async fn view_violation(
+        &self,
+        session: &mut SessionState,
+        row: &[Datum],
+    ) -> Result<Option<Report>, Report> {
         for check in &self.0 {
             let RowCheckKind::View(view) = &check.bound.kind else { continue };
-            if !Box::pin(check.holds(session, member.shown(visible.to_vec()))).await? {
+            if !Box::pin(check.holds(session, row.to_vec())).await? {
                 let message = format!("new row violates check option for view \"{view}\"");
-                return Err(member
-                    .target
-                    .named(Report::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message), None)
-                    .with_violation(
-                        member.target.failing_row(visible, session.settings.format()),
-                    ));
+                return Ok(Some(Report::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message)));
             }
         }
-        Ok(())
+        Ok(None)
     }
 }
 

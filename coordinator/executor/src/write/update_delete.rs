@@ -52,7 +52,7 @@ pub(crate) struct Change<'a> {
     /// For each of the targets: positions of the named table's visible columns that it assigns and
     /// that belong to a unique key there.
     assigned_keys: Vec<Vec<usize>>,
-    visible: Vec<SqlType>,
+    pub visible: Vec<SqlType>,
     from: Vec<SqlType>,
     pub returning: Option<Returning>,
     pub checks: &'a [RowCheck],
@@ -184,7 +184,7 @@ impl<'a> Change<'a> {
                 Err(stale) if keeps_snapshot => return Err(concurrent_change(stale.is_deleted)),
                 Err(_) => continue,
             };
-            let checks = RowChecks::new(session, &self.targets, self.checks, &given)?;
+            let checks = RowChecks::new(session, &self.visible, self.checks, &given)?;
             let mut unsent = Unsent::new(&self.targets);
             let mut returned = Returned::new(self.returning.as_ref(), &given);
             while let Some(row) = locked.next_row()? {

@@ -6,9 +6,14 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use datafusion::common::ScalarValue;
+use arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
+use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, Volatility, lit};
+use datafusion::physical_expr::create_physical_expr;
 use functions::described_call;
 use functions::effects::is_null_call;
 
@@ -17,7 +22,34 @@ const STEPS_MAX: usize = 1_000_000;
 
 /// Whether `goal` is true for each row for which `known` is.
 pub(super) fn implies(known: &Expr, goal: &Expr) -> bool {
-    known == goal || Formula::of(known, true).proves(&Formula::of(goal, true), &mut 0)
+    known == goal
+        || Formula::of(&folded(known), true).proves(&Formula::of(&folded(goal), true), &mut 0)
+}
+
+/// A condition with its immutable calls on constants evaluated, such as the sort keys of bounds.
+fn folded(condition: &Expr) -> Expr {
+    let fold = |part: Expr| Ok(Transformed::yes(value_of(&part).map_or(part, lit)));
+    condition.clone().transform_up(fold).map_or_else(|_| condition.clone(), |done| done.data)
+}
+
+fn value_of(part: &Expr) -> Option<ScalarValue> {
+    let is_constant = match part {
+        Expr::Cast(cast) => cast.expr.as_literal().is_some(),
+        Expr::ScalarFunction(call) => {
+            call.func.signature().volatility == Volatility::Immutable
+                && call.args.iter().all(|arg| arg.as_literal().is_some())
+        }
+        _ => false,
+    };
+    if !is_constant || crate::context::needs_plan(part) {
+        return None;
+    }
+    let (schema, context) = (DFSchema::empty(), PhysicalPlanningContext::default());
+    let physical = create_physical_expr(part, &schema, &ExecutionProps::new(), &context).ok()?;
+    let options = RecordBatchOptions::new().with_row_count(Some(1));
+    let row = RecordBatch::try_new_with_options(Arc::clone(schema.inner()), Vec::new(), &options);
+    let value = physical.evaluate(&row.ok()?).ok()?.into_array(1).ok()?;
+    ScalarValue::try_from_array(&value, 0).ok()
 }
 
 #[derive(PartialEq)]
