@@ -14,6 +14,7 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use executor::inner_queries::has_row;
 use executor::session::SessionState;
+use executor::session::definer::AsOwner;
 use query::row_expression::RowExpression;
 use schema::partition_routing::{ends, part_sql};
 use sqlparser::ast::{Expr, ForValues, PartitionBoundValue};
@@ -82,7 +83,7 @@ pub(super) async fn bound(
             format!("SELECT 1 FROM {} WHERE {condition} LIMIT 1", qualified(&context, &default))
         });
         if let Some(wanted) = wanted
-            && has_row_now(session, &wanted).await?
+            && has_row_now(session, &default, &wanted).await?
         {
             let message = format!(
                 "updated partition constraint for default partition \"{}\" would be violated by \
@@ -95,8 +96,13 @@ pub(super) async fn bound(
     Ok(bound)
 }
 
-/// Whether a query has a row in the newest state, whatever the transaction sees.
-pub(super) async fn has_row_now(session: &mut SessionState, text: &str) -> Result<bool, Report> {
+/// Whether a query of a table has a row in the newest state, whatever the transaction sees.
+pub(super) async fn has_row_now(
+    session: &mut SessionState,
+    table: &Table,
+    text: &str,
+) -> Result<bool, Report> {
+    let session = &mut *AsOwner::of(session, table.oid)?;
     let snapshot = session.transaction.exchange_snapshot(None);
     let found = has_row(session, text).await;
     session.transaction.exchange_snapshot(snapshot);

@@ -272,8 +272,12 @@ async fn has_row_outside(
         (of_part, whole) = (whole.partition_bound.clone(), next);
     }
     let name = qualified(&context, table);
-    if has_row_now(session, &format!("SELECT 1 FROM {name} WHERE {} LIMIT 1", outside.join(" OR ")))
-        .await?
+    if has_row_now(
+        session,
+        table,
+        &format!("SELECT 1 FROM {name} WHERE {} LIMIT 1", outside.join(" OR ")),
+    )
+    .await?
     {
         return Ok(true);
     }
