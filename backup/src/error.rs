@@ -23,7 +23,7 @@ pub enum BackupError {
     )]
     Incomplete(String),
     /// `covered` names what the other backups have.
-    #[error("{cause}. {covered}")]
+    #[error("{cause}. Use --until to choose another backup. {covered}")]
     Unusable { cause: Box<Self>, covered: String },
     #[error("{}", .0.join("; "))]
     Faults(Vec<String>),

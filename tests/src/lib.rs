@@ -71,3 +71,13 @@ pub fn cache() -> PathBuf {
         PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".cache/partita")
     })
 }
+
+/// A program in the path, or of a package that `tests/install` has put into the cache.
+pub fn installed(package: &str, program: &str) -> PathBuf {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path)
+        .chain([cache().join(package).join("bin")])
+        .map(|folder| folder.join(program))
+        .find(|path| path.is_file())
+        .unwrap_or_else(|| panic!("{program} is missing: `tests/install full` installs it"))
+}

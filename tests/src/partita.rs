@@ -50,9 +50,9 @@ pub fn binary() -> &'static Path {
 pub fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(binary());
     command.args(arguments);
-    for (name, _) in
-        std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("PARTITA_"))
-    {
+    let is_setting =
+        |name: &str| ["PARTITA_", "PG", "AWS_"].iter().any(|own| name.starts_with(own));
+    for (name, _) in std::env::vars_os().filter(|(name, _)| is_setting(&name.to_string_lossy())) {
         command.env_remove(name);
     }
     let log = std::env::var("PARTITA_TEST_LOG").unwrap_or_else(|_| "warn".to_owned());

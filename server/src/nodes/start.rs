@@ -26,14 +26,8 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) -> Result<(), ServerError> {
     let clients = Clients::bind(&settings.client).await?;
-    let http = Http::open(
-        settings.http.as_ref(),
-        Some(&clients),
-        RemoteTrust::IfConfigured,
-        Some(&settings.data),
-        &stop,
-    )
-    .await?;
+    let (port, trust) = (settings.http.as_ref(), RemoteTrust::IfConfigured);
+    let http = Http::open(port, Some(&clients), trust, Some(&settings.data), &stop).await?;
     let data = DataDirectory::claim(&settings.data, Kind::Start)?;
     let count = data.workers(settings.workers)?;
     let share = nodes::storage_memory(settings.client.memory_bytes_max) / count as usize;

@@ -26,6 +26,12 @@ fn host(address: &Address) -> String {
     format!("host=127.0.0.1 port={}", address.port)
 }
 
+/// This machine's own address on its network, which is not loopback.
+pub(crate) fn own_address() -> Option<std::net::Ipv4Addr> {
+    let addresses = Command::new("hostname").arg("-I").output().ok()?.stdout;
+    String::from_utf8(addresses).unwrap().split_whitespace().find_map(|word| word.parse().ok())
+}
+
 /// A server that asks everybody for a password, and how its superuser connects.
 fn with_passwords(directory: &TempDir) -> (Partita, String) {
     let partita = Partita::start_with(
@@ -180,14 +186,7 @@ fn other_machines_need_a_password_once_the_superuser_has_one() {
         |partita: &Partita| partita.process.log_end().matches("without a password").count();
     let partita = open();
     assert_eq!(warnings(&partita), 1);
-    // This machine's own address on its network is not loopback.
-    let addresses =
-        Command::new("hostname").arg("-I").output().map(|output| output.stdout).unwrap_or_default();
-    let own = String::from_utf8(addresses)
-        .unwrap()
-        .split_whitespace()
-        .find_map(|word| word.parse::<std::net::Ipv4Addr>().ok());
-    let remote = own.map(|own| format!("host={own} port={}", partita.address().port));
+    let remote = own_address().map(|own| format!("host={own} port={}", partita.address().port));
     remote.iter().for_each(|remote| admitted(remote));
     psql::run(&host(partita.address()), "ALTER ROLE postgres PASSWORD 'secret'; CREATE USER other")
         .unwrap();

@@ -311,7 +311,9 @@ fn a_missing_or_damaged_file_is_named() {
             None,
         ] {
             damaged.map_or_else(|| fs::remove_file(file), |bytes| fs::write(file, bytes)).unwrap();
-            for refused in [verify(&location), restore(target.partita.address(), &location, &[])] {
+            let is_needed = !file.ends_with("LATEST");
+            let restored = is_needed.then(|| restore(target.partita.address(), &location, &[]));
+            for refused in restored.into_iter().chain([verify(&location)]) {
                 assert!(
                     refused.as_ref().is_err_and(|error| error.contains(name)),
                     "{name}: {refused:?}"
@@ -329,6 +331,73 @@ fn a_missing_or_damaged_file_is_named() {
     );
     restore(target.partita.address(), &location, &[]).unwrap();
     assert_eq!(target.run("SELECT count(*), min(id) FROM t"), "10|11");
+}
+
+#[test]
+fn a_damaged_file_hides_no_other_backup() {
+    let server = Server::new(1);
+    server.run("CREATE TABLE t (id int PRIMARY KEY) WITH (partitions = 1)");
+    let moments = [1, 2, 3].map(|id| {
+        server.run(&format!("INSERT INTO t VALUES ({id})"));
+        let printed = server.back_up(if id == 2 { &["--incremental"] } else { &[] });
+        printed.split_once("as of ").unwrap().1.split_once(".\n").unwrap().0.to_owned()
+    });
+    let location = server.location();
+    for file in files(&location) {
+        let name = file.strip_prefix(&location).unwrap().to_str().unwrap();
+        let usable: &[usize] = match &name[..6] {
+            "000001" => &[3],
+            "000002" => &[1, 3],
+            "000003" => &[1, 2],
+            _ => &[1, 2, 3],
+        };
+        let (intact, newest) = (fs::read(&file).unwrap(), usable[usable.len() - 1]);
+        for is_removed in [false, true] {
+            if is_removed { fs::remove_file(&file) } else { fs::write(&file, "") }.unwrap();
+            let printed = verify(&location).unwrap_err();
+            assert!(printed.contains(name), "{name}: {printed}");
+            assert_eq!(printed.matches("is intact").count(), usable.len(), "{name}: {printed}");
+            let target = Server::new(1);
+            let (address, moment) = (target.partita.address(), &moments[newest - 1]);
+            let last = restore(address, &location, &[]);
+            assert_eq!(last.is_ok(), newest == 3, "{name}: {last:?}");
+            if let Err(error) = last {
+                assert!(error.contains(moment) && !error.contains(&moments[2]), "{name}: {error}");
+                restore(address, &location, &["--until", moment]).unwrap();
+            }
+            assert_eq!(target.run("SELECT count(*) FROM t"), newest.to_string(), "{name}");
+        }
+        fs::write(&file, intact).unwrap();
+    }
+}
+
+#[test]
+fn a_new_backup_does_not_build_on_a_damaged_file() {
+    let server = Server::new(1);
+    server.run("CREATE TABLE t AS SELECT 7 AS n");
+    server.back_up(&[]);
+    let location = server.location();
+    for (file, expected) in [
+        ("000001/manifest", "Backup 2 (full"),
+        ("LATEST", "Backup 3 (incremental"),
+        ("000002/plan", "Backup 4 (full"),
+    ] {
+        fs::write(location.join(file), "").unwrap();
+        let foreign = back_up(Server::new(1).partita.address(), &location, &[]).unwrap_err();
+        assert!(foreign.contains("another cluster"), "{foreign}");
+        let printed = server.back_up(&["--incremental"]);
+        assert!(printed.contains(file) && printed.contains(expected), "{printed}");
+        assert_eq!(server.run("SELECT count(*) FROM partita.backup_holds"), "1");
+        assert_eq!(server.restored(1, &[]).run("TABLE t"), "7");
+    }
+    // An interrupted backup, with a damaged piece before intact ones.
+    server.run("DROP TABLE t");
+    server.run(LARGE);
+    server.back_up(&[]);
+    fs::remove_file(location.join("000005/manifest")).unwrap();
+    fs::write(location.join("000005/rows/0-0"), "").unwrap();
+    assert!(server.back_up(&[]).contains("goes on"));
+    assert_eq!(server.restored(1, &[]).run(DIGEST), server.run(DIGEST));
 }
 
 #[test]

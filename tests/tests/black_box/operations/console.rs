@@ -235,3 +235,74 @@ fn the_demo_adds_stops_and_drains_nodes_and_leaves_nothing() {
     assert!(cars == "30000|t" && page.1.contains("<title>Partita"), "{cars} {page:?}");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }
+
+/// The status of the superuser's login.
+fn login_status(host: &str, port: u16, password: &str, headers: &[&str]) -> u16 {
+    let body =
+        format!(r#"{{"user": "postgres", "password": "{password}", "database": "postgres"}}"#);
+    let mut arguments = vec!["--json", &body];
+    arguments.extend(headers.iter().flat_map(|header| ["--header", *header]));
+    curl(&format!("http://{host}:{port}/api/login"), &arguments).0
+}
+
+#[test]
+fn it_works_behind_a_proxy_that_ends_tls() {
+    let (folder, port) = (directory(), client_port());
+    let arguments = ["--http", &port.to_string(), "--http-hosts", "db.test"];
+    let _partita = Partita::start_with(folder.path(), &arguments, &[]).unwrap();
+    for (headers, status) in [
+        ("Origin: https://db.test; Host: db.test", 200),
+        ("Origin: https://db.test; Host: db.test:443", 200),
+        ("Origin: https://db.test:8443; Host: db.test:8443", 200),
+        ("Origin: https://db.test; X-Forwarded-Host: db.test", 200),
+        ("Origin: https://db.test:8443; Sec-Fetch-Site: same-origin", 200),
+        ("Origin: https://db.test:8443; Host: db.test; Sec-Fetch-Site: same-site", 403),
+        ("Origin: https://other.test; Host: db.test", 403),
+        ("Origin: https://other.test; X-Forwarded-Host: other.test", 403),
+        ("Origin: https://other.test; Sec-Fetch-Site: same-origin", 403),
+        ("Origin: https://", 403),
+    ] {
+        let headers: Vec<&str> = headers.split("; ").collect();
+        assert_eq!(login_status("127.0.0.1", port, "", &headers), status, "{headers:?}");
+    }
+}
+
+#[test]
+fn other_machines_need_a_password_unless_the_operator_trusts_them() {
+    let Some(own) = crate::authentication::own_address() else {
+        return tests::skip("console logins from another address: this machine has only loopback");
+    };
+    for (options, status) in [
+        ("start", 403),
+        ("start --auth trust", 200),
+        ("node --rpc 127.0.0.1:0", 403),
+        ("node --rpc 127.0.0.1:0 --auth trust", 403),
+        ("node --rpc 127.0.0.1:0 --insecure", 200),
+    ] {
+        let (folder, port) = (directory(), client_port());
+        let (data, http) = (folder.path().join("data"), format!("0.0.0.0:{port}"));
+        let mut arguments: Vec<&str> = options.split(' ').collect();
+        arguments.extend([
+            "--listen",
+            "127.0.0.1:0",
+            "--http",
+            &http,
+            "--data",
+            data.to_str().unwrap(),
+        ]);
+        let (process, ready) =
+            tests::partita::start(&arguments, &[], &folder.path().join("log")).unwrap();
+        let remote = |password| login_status(&own.to_string(), port, password, &[]);
+        assert_eq!(remote(""), status, "{options}");
+        assert_eq!(process.log_end().contains("takes no logins"), status == 403, "{options}");
+        assert_eq!(login_status("127.0.0.1", port, "", &[]), 200, "{options}");
+        assert_eq!(curl(&format!("http://{own}:{port}/metrics"), &[]).0, 200, "{options}");
+        if !options.contains("trust") {
+            let mut client = Client::connect(&client_address(&ready)).unwrap();
+            run(&mut client, "ALTER ROLE postgres PASSWORD 'secret'");
+            assert_eq!([remote(""), remote("secret")], [401, 200], "{options}");
+            run(&mut client, "ALTER ROLE postgres PASSWORD NULL");
+            assert_eq!(remote(""), status, "{options}");
+        }
+    }
+}

@@ -1,5 +1,7 @@
 //! Metrics, probes, statistics, the log of slow statements, and `partita status`.
 
+use std::process::Command;
+
 use regex::Regex;
 use tests::client::Client;
 use tests::nodes::{Nodes, Role, client_port};
@@ -12,6 +14,8 @@ use crate::replication::{SOON, await_rows, directory, refusal, run};
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int, w int) WITH (partitions = 6); \
                      CREATE INDEX by_v ON t (v) WITH (scope = global, maintenance = async); \
                      CREATE INDEX by_w ON t (w)";
+
+const OPEN_METRICS: [&str; 2] = ["--header", "Accept: application/openmetrics-text"];
 
 /// The sum of the series that begin so.
 fn metric(port: u16, series: &str) -> f64 {
@@ -27,7 +31,7 @@ fn metric(port: u16, series: &str) -> f64 {
 fn assert_serves_documented_series(port: u16) {
     let (manual, served) = (
         std::fs::read_to_string(tests::workspace_directory().join("docs/monitoring.md")).unwrap(),
-        curl(&format!("http://127.0.0.1:{port}/metrics"), &[]).1,
+        curl(&format!("http://127.0.0.1:{port}/metrics"), &OPEN_METRICS).1,
     );
     for name in Regex::new(r"partita_(\w+?)(_total|_bucket|_count)?\b")
         .unwrap()
@@ -36,6 +40,60 @@ fn assert_serves_documented_series(port: u16) {
     {
         assert!(served.contains(&format!("# TYPE partita_{name} ")), "{name}");
     }
+}
+
+fn promtool(arguments: &[&str], input: &str) {
+    let folder = directory();
+    let path = folder.path().join("input");
+    std::fs::write(&path, input).unwrap();
+    let mut promtool = Command::new(tests::installed("apps/prometheus/usr", "promtool"));
+    outcome(promtool.args(arguments).stdin(std::fs::File::open(path).unwrap())).unwrap();
+}
+
+fn assert_prometheus_accepts(port: u16) {
+    let url = format!("http://127.0.0.1:{port}/metrics");
+    let texts = [curl(&url, &[]).1, curl(&url, &OPEN_METRICS).1];
+    promtool(&["check", "metrics"], &texts[0]);
+    // promtool does not notice a histogram without its last bucket.
+    for text in texts {
+        let histograms = text.matches("_seconds_count").count();
+        assert!(histograms > 0 && text.matches("le=\"+Inf\"").count() == histograms, "{text}");
+    }
+}
+
+#[test]
+fn prometheus_accepts_the_metrics_of_each_role_and_the_alert_rules() {
+    let folder = directory();
+    let mut nodes = Nodes::new(folder.path());
+    for role in [Role::Catalog, Role::Worker, Role::Coordinator] {
+        let port = client_port();
+        nodes.add(role, &["--http", &port.to_string()]);
+        assert_prometheus_accepts(port);
+    }
+    let manual =
+        std::fs::read_to_string(tests::workspace_directory().join("docs/monitoring.md")).unwrap();
+    let rules = manual.split("```").find_map(|block| block.strip_prefix("yaml")).unwrap();
+    promtool(&["check", "rules", "/dev/stdin"], rules);
+}
+
+#[test]
+fn status_counts_the_partitions_of_all_databases() {
+    let folder = directory();
+    let partita = Partita::start(folder.path(), 1).unwrap();
+    let mut client = Client::connect(partita.address()).unwrap();
+    run(&mut client, "CREATE TABLE t (id int PRIMARY KEY) WITH (partitions = 2)");
+    run(&mut client, "CREATE DATABASE shop");
+    let mut shop = partita.address().clone();
+    shop.database = "shop".to_owned();
+    run(
+        &mut Client::connect(&shop).unwrap(),
+        "CREATE TABLE t (id int PRIMARY KEY, v text) WITH (partitions = 8); INSERT INTO t SELECT \
+         g, repeat('x', 500) FROM generate_series(1, 100) g",
+    );
+    let counts = "SELECT partitions, bytes, total_partitions FROM partita.workers";
+    assert_eq!(run(&mut client, counts), "2|0|10");
+    let printed = outcome(&mut operator(partita.address(), &["status"])).unwrap();
+    assert!(Regex::new(r" 10 +\d+ kB").unwrap().is_match(&printed), "{printed}");
 }
 
 #[test]
@@ -107,6 +165,7 @@ fn three_nodes_show_their_work_and_their_troubles() {
         "{output:?}"
     );
     assert_serves_documented_series(ports[0]);
+    assert_prometheus_accepts(ports[0]);
     nodes.kill(1);
     wait::until(SOON, || (probe("ready") == 503).then_some(())).unwrap();
     assert_eq!(probe("health"), 200);
