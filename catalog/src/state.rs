@@ -12,6 +12,7 @@
 //! | `projection` | the part that a session sees: one database, without other transactions' uncommitted objects |
 //! | `lookups` | indexed lookups |
 //! | [`pending`] | schema changes of transactions that have not committed |
+//! | [`claims`] | which schema changes conflict |
 //! | `index_changes` | which reads keep their plans when indexes change |
 //! | [`rebalancing`] | plans, and the partitions that are moving or have moved |
 //! | `backups` | the holds of backups, and a restore in progress |
@@ -27,6 +28,7 @@
 pub(crate) mod apply;
 mod backups;
 pub mod changes;
+pub mod claims;
 pub(crate) mod cluster;
 pub(crate) mod collection;
 pub(crate) mod contents;

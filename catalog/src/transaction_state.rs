@@ -16,7 +16,7 @@ use crate::objects::{Index, IndexState, PartitionMap, Table};
 use crate::state::CatalogState;
 use crate::state::apply::apply_all;
 use crate::state::changes::Change;
-use crate::state::changes::claims::Claims;
+use crate::state::claims::Claims;
 use crate::state::collection::Difference;
 use crate::state::contents::Contents;
 use crate::state::pending::{self, PendingChanges, PendingTable, hidden_name, transient_oid};

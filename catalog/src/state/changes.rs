@@ -1,7 +1,5 @@
 //! What a proposal consists of. A list of changes takes effect as a whole, as one new version.
 
-pub mod claims;
-
 use bytes::Bytes;
 use common::collations::CollationDefinition;
 use common::ids::{GroupId, Oid, RelationId, TransactionId, WorkerId};

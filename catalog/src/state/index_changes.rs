@@ -10,7 +10,7 @@ use common::ids::{Oid, RelationId, Timestamp};
 
 use crate::objects::{Index, IndexState, Table};
 use crate::state::CatalogState;
-use crate::state::changes::claims::is_redefined;
+use crate::state::claims::is_redefined;
 use crate::state::collection::Difference;
 use crate::state::contents::Contents;
 use crate::state::terms::Term;

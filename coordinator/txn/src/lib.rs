@@ -46,7 +46,6 @@ mod notification_outbox;
 mod notifications;
 pub mod peers;
 pub mod pending_notifications;
-mod plans;
 pub mod replicas;
 pub mod row_cache;
 pub mod schema_changes;

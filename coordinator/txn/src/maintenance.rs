@@ -6,6 +6,7 @@
 //! - [`counters`]: calls of statements and uses of tables. `statistics`: their sum over the
 //!   cluster. [`timeline`]: throughput and load over the last minutes.
 //! - `backup`: reads and writes for `partita backup` and `partita restore`.
+//! - `plans`: rebalancing plans.
 //! - [`transient`]: schemas that last as long as a task.
 
 mod backup;
@@ -13,6 +14,7 @@ pub mod counters;
 pub mod frequent;
 pub mod index_check;
 pub mod load;
+mod plans;
 mod statistics;
 pub mod timeline;
 pub mod transient;

@@ -6,7 +6,7 @@
 //! one step, together with the rows, or discards it.
 //!
 //! The changes are validated against each later state of the catalog, by their claims
-//! ([`catalog::state::changes::claims`]). A statement locks them at its end, and runs again if they
+//! ([`catalog::state::claims`]). A statement locks them at its end, and runs again if they
 //! conflict by then (see the crate `ddl`). A later conflict, with a change that takes no such
 //! locks, fails the transaction with 40001.
 
@@ -21,7 +21,7 @@ use catalog::error::CatalogError;
 use catalog::objects::Table;
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
-use catalog::state::changes::claims::{Claims, is_redefined};
+use catalog::state::claims::{Claims, is_redefined};
 use catalog::state::pending::{Prepared, Step};
 use catalog::transaction_state::TransactionState;
 use common::error::Report;

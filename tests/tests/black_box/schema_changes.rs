@@ -4,6 +4,7 @@
 mod indexes;
 mod leases;
 mod serial_order;
+mod size;
 
 use std::sync::Barrier;
 use std::time::Duration;

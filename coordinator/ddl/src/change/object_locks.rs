@@ -1,4 +1,4 @@
-//! Locks on the objects and names that a change claims ([`catalog::state::changes::claims`]).
+//! Locks on the objects and names that a change claims ([`catalog::state::claims`]).
 //!
 //! A statement's claims are known once it has computed its changes, so it locks them at its end. If
 //! a transaction that it has waited for has changed any of them, it is undone and runs again.
@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use catalog::state::CatalogState;
-use catalog::state::changes::claims::{DROPS, Resource, USES};
+use catalog::state::claims::{DROPS, Resource, USES};
 use common::error::Report;
 use common::ids::{GroupId, RelationId};
 use common::sqlstate::SqlState;
@@ -82,10 +82,13 @@ pub(crate) async fn lock(
         Resource::Object(oid) => oid.0,
         Resource::Key(hash) => hash as u32,
     };
-    // Without a worker, validation alone finds the conflicts.
+    // A REVOKE must not depend on a worker. Without one, validation alone finds the conflicts.
     if session.coordinator.state().live_groups().next().is_none() {
         return Ok(());
     }
     let keeper = keeper_id(&session.coordinator)?;
-    lock_at(session, keeper, RelationId(number | RESOURCES), mode).await
+    match lock_at(session, keeper, RelationId(number | RESOURCES), mode).await {
+        Err(error) if error.sqlstate == SqlState::CONNECTION_FAILURE => Ok(()),
+        locked => locked,
+    }
 }

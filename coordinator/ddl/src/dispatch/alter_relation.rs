@@ -28,6 +28,7 @@ use crate::dispatch::rename;
 use crate::index::{partition_indexes, placement};
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{key_constraint, skipped_relation, unsupported_action, wrong_kind};
+use crate::permissions::privileges::must_own;
 use crate::role::{owners, roles};
 use crate::table::{alter_children, repartition, storage_hints};
 use crate::user_type::domains;
@@ -57,6 +58,13 @@ pub(super) async fn execute(
             .await?
         }
         [TableAction::OwnerTo(to)] => {
+            if let Some(table) = DdlContext::of(session).table(name)?
+                && must_own(&session.state(), session.role(), table.oid, "table", &table.name)
+                    .is_ok()
+            {
+                // A sequence that is added meanwhile would keep the old owner.
+                locked_as(session, table.oid, LockMode::ShareUpdateExclusive).await?;
+            }
             let object = OwnedObject::Relation { kind, if_exists, name: name.clone() };
             roles::work_through(session, 0, |work, _| owners::change(work, &object, to)).await?;
         }

@@ -6,11 +6,12 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
+use rpc::worker_api::LockMode;
 use sqlparser::ast::ObjectName;
 use syntax::statement::object::ObjectKind;
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
-use crate::change::table_locks::locked;
+use crate::change::table_locks::{locked, locked_as};
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::{is_name_taken, refuse_taken_name};
 use crate::lookup::relations::{key_constraint, skipped_relation, wrong_kind};
@@ -30,6 +31,9 @@ pub(super) async fn execute(
 ) -> Result<(), Report> {
     if let Some(table) = DdlContext::of(session).table(name)? {
         locked(session, table.oid).await?;
+    } else if let Some(index) = DdlContext::of(session).index(name)? {
+        // A rebuild in progress would bring the old name back.
+        locked_as(session, index.table, LockMode::ShareUpdateExclusive).await?;
     }
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);

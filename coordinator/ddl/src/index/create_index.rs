@@ -4,7 +4,7 @@ use common::user_types::extensions::Extension;
 
 use catalog::objects::{Enforcement, Index, IndexState, PartitionMap, Table};
 use catalog::state::changes::Change;
-use catalog::state::changes::claims::{Resource, WRITES};
+use catalog::state::claims::{Resource, WRITES};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -75,6 +75,8 @@ async fn create_all(
     let whole = state.table(index.table).filter(|table| table.is_declaratively_partitioned());
     let Some(whole) = whole.filter(|_| !is_only) else { return Ok(()) };
     for partition in state.descendants(whole.oid) {
+        let mode = lock_mode(session);
+        let partition = locked_as(session, partition.oid, mode).await?;
         // One that is there already becomes a part of it.
         if partition_indexes::has_all(&DdlContext::of(session), &partition, &whole, &index) {
             continue;
@@ -95,6 +97,11 @@ async fn create_all(
     Ok(())
 }
 
+/// Only an online build lets others write.
+fn lock_mode(session: &SessionState) -> LockMode {
+    if session.schema_changes.is_none() { LockMode::ShareUpdateExclusive } else { LockMode::Share }
+}
+
 /// Locks the table and the index's name, which waits for a build of the same name. An index that
 /// an interrupted build has left under that name is dropped: IF NOT EXISTS must not accept it.
 async fn lock(
@@ -103,8 +110,7 @@ async fn lock(
     name: Option<&str>,
 ) -> Result<Oid, Report> {
     let table = DdlContext::of(session).table(table)?.ok_or_else(|| missing_relation(table))?;
-    let is_online = session.schema_changes.is_none();
-    let mode = if is_online { LockMode::ShareUpdateExclusive } else { LockMode::Share };
+    let mode = lock_mode(session);
     let table = locked_as(session, table.oid, mode).await?;
     let Some(name) = name else { return Ok(table.oid) };
     object_locks::lock(session, Resource::relation_name(table.schema, name), WRITES).await?;

@@ -48,7 +48,14 @@ pub(crate) async fn execute(
     let create = resolved.as_ref().unwrap_or(create);
     refuse_unknown(create)?;
     match (define(session, prepared, create, clause, None).await?, &create.query) {
-        (Some(_), Some(query)) => fill(session, prepared, create, query, parameters).await,
+        (Some(_), Some(query)) => {
+            let filled = fill(session, prepared, create, query, parameters).await?;
+            // The table does not depend on its sources, so their changes matter only to a failure.
+            if let Some(changes) = &session.schema_changes {
+                changes.validate_statement();
+            }
+            Ok(filled)
+        }
         _ => Ok(StatementResult::Command("CREATE TABLE".into())),
     }
 }
@@ -290,6 +297,9 @@ fn draft(
     if let Some(query) = &create.query {
         let parsed = prepared.statement.with_statement(Statement::Query(query.clone()));
         let bound = session.prepare(&parsed, parameter_types(prepared))?;
+        if let Some(changes) = &session.schema_changes {
+            bound.bound.accesses.relations.iter().for_each(|used| changes.note_read(used.relation));
+        }
         let main = if let BoundStatement::Parts(parts) = &bound.bound.statement {
             &parts.main
         } else {

@@ -58,3 +58,14 @@ fn a_node_that_was_paused_and_cannot_reach_the_catalog_serves_no_table() {
     cluster.restart_catalog().unwrap();
     await_rows(&mut guest, "SELECT has_table_privilege('t', 'SELECT')", "f");
 }
+
+#[test]
+fn a_revoke_needs_no_worker() {
+    let directory = directory();
+    let mut cluster = Cluster::start(directory.path(), 1).unwrap();
+    let mut owner = Client::connect(cluster.address()).unwrap();
+    run(&mut owner, SETUP);
+    cluster.workers[0].process.kill();
+    run(&mut owner, REVOKE);
+    assert_eq!(run(&mut owner, "SELECT has_table_privilege('guest', 't', 'SELECT')"), "f");
+}
