@@ -12,6 +12,7 @@ use datafusion::catalog::{Session, TableProvider};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
+use futures::future::BoxFuture;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::context::StatementContext;
@@ -24,7 +25,6 @@ pub struct Sought<'a> {
 }
 
 /// Where the rows of a system relation come from. The crate `pg_catalog` implements it.
-#[async_trait]
 pub trait SystemSource: Debug + Send + Sync {
     /// Whether it is known which rows there are without asking another node.
     fn is_local(&self) -> bool;
@@ -33,12 +33,12 @@ pub trait SystemSource: Debug + Send + Sync {
     fn guess(&self, column: Option<usize>) -> f64;
 
     /// At least the rows that satisfy all of `sought`. Only `columns` will be read.
-    async fn rows(
-        &self,
-        statement: &StatementContext,
-        sought: &[Sought<'_>],
-        columns: &[usize],
-    ) -> Result<Arc<SystemRows>>;
+    fn rows<'a>(
+        &'a self,
+        statement: &'a StatementContext,
+        sought: &'a [Sought<'a>],
+        columns: &'a [usize],
+    ) -> BoxFuture<'a, Result<Arc<SystemRows>>>;
 }
 
 /// A system relation in a plan.

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, UInt32Array};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
-use async_trait::async_trait;
 use binder::schema::TABLE_OID;
 use common::array::Array;
 use common::columns::array_from;
@@ -19,6 +18,7 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::{Scalar, SqlType};
 use datafusion::error::{DataFusionError, Result};
+use futures::future::BoxFuture;
 use query::context::StatementContext;
 use query::system::{Sought, SystemRows, SystemSource, SystemTable};
 use schema::built_in::definitions::SystemRelation;
@@ -72,7 +72,6 @@ impl std::fmt::Debug for SystemView {
     }
 }
 
-#[async_trait]
 impl SystemSource for SystemView {
     fn is_local(&self) -> bool {
         !matches!(self.source, RowSource::Asked(_))
@@ -95,37 +94,41 @@ impl SystemSource for SystemView {
         }
     }
 
-    async fn rows(
-        &self,
-        statement: &StatementContext,
-        sought: &[Sought<'_>],
-        columns: &[usize],
-    ) -> Result<Arc<SystemRows>> {
-        let system = SystemContext::of(statement);
-        let system = system.ok_or_else(|| {
-            DataFusionError::Internal("a system view is read outside of a coordinator".into())
-        })?;
-        let (state, reading) = (&statement.catalog, Reading::new(&statement.catalog, system));
-        let has_sizes = class_sizes::are_read(self.relation, columns);
-        let known = if has_sizes {
-            system.measured_classes.get().cloned()
-        } else {
-            computed_before(system, self.relation)
-        };
-        if let Some(all) = known {
-            return Ok(all);
-        }
-        let awaiting = awaiting::tables(self.relation, statement, sought).await;
-        let reading = Reading { awaiting: &awaiting, ..reading };
-        if !has_sizes {
-            return self.computed(reading, sought).await;
-        }
-        if let Some(only) = narrowing::relations(self.relation, state, sought) {
-            let rows = pg_catalog::relations::pg_class(&Reading { only: Some(&only), ..reading });
-            return class_sizes::measured(system, state, self.in_columns(&rows)?).await;
-        }
-        let all = class_sizes::measured(system, state, self.computed(reading, &[]).await?).await?;
-        Ok(Arc::clone(system.measured_classes.get_or_init(|| all)))
+    fn rows<'a>(
+        &'a self,
+        statement: &'a StatementContext,
+        sought: &'a [Sought<'a>],
+        columns: &'a [usize],
+    ) -> BoxFuture<'a, Result<Arc<SystemRows>>> {
+        Box::pin(async move {
+            let system = SystemContext::of(statement);
+            let system = system.ok_or_else(|| {
+                DataFusionError::Internal("a system view is read outside of a coordinator".into())
+            })?;
+            let (state, reading) = (&statement.catalog, Reading::new(&statement.catalog, system));
+            let has_sizes = class_sizes::are_read(self.relation, columns);
+            let known = if has_sizes {
+                system.measured_classes.get().cloned()
+            } else {
+                computed_before(system, self.relation)
+            };
+            if let Some(all) = known {
+                return Ok(all);
+            }
+            let awaiting = awaiting::tables(self.relation, statement, sought).await;
+            let reading = Reading { awaiting: &awaiting, ..reading };
+            if !has_sizes {
+                return self.computed(reading, sought).await;
+            }
+            if let Some(only) = narrowing::relations(self.relation, state, sought) {
+                let rows =
+                    pg_catalog::relations::pg_class(&Reading { only: Some(&only), ..reading });
+                return class_sizes::measured(system, state, self.in_columns(&rows)?).await;
+            }
+            let all =
+                class_sizes::measured(system, state, self.computed(reading, &[]).await?).await?;
+            Ok(Arc::clone(system.measured_classes.get_or_init(|| all)))
+        })
     }
 }
 

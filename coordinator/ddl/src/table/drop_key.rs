@@ -98,16 +98,19 @@ fn partitioning(table: &mut Table, kept: Option<Vec<i16>>) -> Result<Partitionin
 }
 
 /// Lets the storage key enforce a primary key with the same columns, and returns that key's index.
-/// An index that a foreign key names stays.
+/// If a foreign key names the index, the constraint takes its oid.
 fn spare_primary_index(context: &DdlContext, table: &mut Table) -> Option<Oid> {
     let key = table.primary_key()?;
     let Enforcement::Index(index) = key.enforced_by else { return None };
     let names_it = |_: &Table, foreign: &ForeignKey| foreign.unique == index;
-    if sorted(&key.columns) != sorted(&table.partitioning.key_columns)
-        || !referencing_keys(context, table, "", names_it).is_empty()
-    {
+    if sorted(&key.columns) != sorted(&table.partitioning.key_columns) {
         return None;
     }
-    table.uniques.iter_mut().find(|key| key.is_primary)?.enforced_by = Enforcement::TableKey;
+    let is_named = !referencing_keys(context, table, "", names_it).is_empty();
+    let key = table.uniques.iter_mut().find(|key| key.is_primary)?;
+    key.enforced_by = Enforcement::TableKey;
+    if is_named {
+        key.oid = index;
+    }
     Some(index)
 }

@@ -133,7 +133,7 @@ pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
         | ("SET", "CONSTRAINTS")
         | ("ALTER", "SCHEMA")
         | ("REFRESH", "MATERIALIZED") => true,
-        ("CREATE", "TEMP" | "TEMPORARY") => first[2] == "SEQUENCE",
+        ("CREATE", "TEMP" | "TEMPORARY" | "UNLOGGED") => first[2] == "SEQUENCE",
         ("CREATE", "SCHEMA") => {
             first[2..].contains(&"CREATE") || words.any(|word| word == "CREATE")
         }
@@ -203,6 +203,7 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<ObjectStatement> {
     if parser.parse_keyword(Keyword::CREATE) {
         let temporary =
             parser.parse_one_of_keywords(&[Keyword::TEMP, Keyword::TEMPORARY]).is_some();
+        let _ = temporary || parser.parse_keyword(Keyword::UNLOGGED);
         parser.expect_keyword(Keyword::SEQUENCE)?;
         let if_not_exists = parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
         let name = parser.parse_object_name(false)?;

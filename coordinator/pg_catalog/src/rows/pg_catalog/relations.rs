@@ -130,6 +130,15 @@ fn persistence(reading: &Reading<'_>, listed: &Listed<'_>) -> &'static str {
         }
         Listed::Table(table) if table.hints.is_unlogged => "u",
         Listed::Index(index) if index.table.hints.is_unlogged => "u",
+        Listed::Sequence(sequence)
+            if let Some(owner) = sequence.owner
+                && reading
+                    .catalog
+                    .table_ref(owner.table)
+                    .is_some_and(|table| table.hints.is_unlogged) =>
+        {
+            "u"
+        }
         _ => "p",
     }
 }
