@@ -6,9 +6,12 @@ use binder::bound::OutputColumn;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use common::type_aliases::REFCURSOR;
 use common::types::Scalar;
-use executor::cursors::missing;
+use executor::cursors::{missing, statements};
 use plpgsql::tree::{CursorQuery, Fragment, IntoClause, Movement, Query, Target, VariableId};
+use sqlparser::ast::{SetExpr, Statement};
+use syntax::parse::Syntax;
 use types::text::quoting::quote_ident;
 
 use crate::interpreter::Interpreter;
@@ -40,9 +43,53 @@ impl Interpreter<'_> {
                         "query string argument of EXECUTE is null",
                     ));
                 };
-                self.dynamic_text(&format!("{declare} {query}"), using).await.map(|_| ())
+                if self.is_for_declare(&query) {
+                    return self
+                        .dynamic_text(&format!("{declare} {query}"), using)
+                        .await
+                        .map(|_| ());
+                }
+                Box::pin(self.open_result(cursor, &query, using)).await
             }
         }
+    }
+
+    /// False for the statements that can return rows, but that DECLARE does not take.
+    fn is_for_declare(&self, text: &str) -> bool {
+        let Ok(parsed) = self.session.hosts.statements.parse(text) else { return true };
+        let [only] = &parsed[..] else { return true };
+        let Syntax::Statement(tree) = &only.syntax else { return true };
+        match tree.as_ref() {
+            Statement::Query(query) => {
+                !matches!(*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_))
+                    && !query.with.iter().flat_map(|with| &with.cte_tables).any(binder::is_change)
+            }
+            Statement::Insert(_)
+            | Statement::Update(_)
+            | Statement::Delete(_)
+            | Statement::Execute { .. }
+            | Statement::Explain { .. }
+            | Statement::ShowVariable { .. } => false,
+            _ => true,
+        }
+    }
+
+    /// Runs such a statement, and opens the cursor over its result.
+    async fn open_result(
+        &mut self,
+        cursor: VariableId,
+        text: &str,
+        using: &[Fragment],
+    ) -> Result<(), Report> {
+        let Datum::Text(name) = self.slots[cursor.0].whole()? else {
+            return Err(Report::internal("a cursor is opened without a name"));
+        };
+        let outcome = self.dynamic_text(text, using).await?;
+        let Some(rows) = outcome.rows else {
+            let message = "cannot open a query that returns no rows as a cursor";
+            return Err(Report::new(SqlState::INVALID_CURSOR_DEFINITION, message));
+        };
+        statements::open_result(self.session, name, text, outcome.columns, rows).await
     }
 
     /// Opens the query that a cursor variable is bound to.
@@ -92,7 +139,7 @@ impl Interpreter<'_> {
             Some(false) => " NO SCROLL",
         };
         let declare = format!("DECLARE {}{scroll} CURSOR FOR", quoted(&name));
-        self.slots[cursor.0] = Slot::Value(Scalar::Text.into(), Datum::Text(name));
+        self.slots[cursor.0] = Slot::Value(*REFCURSOR, Datum::Text(name));
         Ok(declare)
     }
 
@@ -160,7 +207,7 @@ impl Interpreter<'_> {
         self.session.cursors.close(&name);
         // One that had no name of its own gets another when it is opened again.
         if name.starts_with("<unnamed") {
-            self.slots[cursor.0] = Slot::Value(Scalar::Text.into(), Datum::Null);
+            self.slots[cursor.0] = Slot::Value(*REFCURSOR, Datum::Null);
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
-use binder::bound::{BoundCursor, BoundDeclare, BoundStatement};
+use binder::bound::{BoundCursor, BoundDeclare, BoundStatement, OutputColumn};
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -13,7 +13,7 @@ use crate::cursors::{self, Cursor, CursorParts, KEY_COLUMNS, Scroll, ScrollRows,
 use crate::execute::execute_by_plan;
 use crate::prepared::{Prepared, result_columns};
 use crate::result::stream::{ResultStream, batch_of};
-use crate::result::{Rows, RowsTag, StatementResult};
+use crate::result::{RowReader, Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
 
 /// The cursor that a statement goes through or ends; `None` for other statements.
@@ -118,6 +118,50 @@ async fn declare(
         session.cursors.end_block(true);
     }
     Ok(StatementResult::Command("DECLARE CURSOR".into()))
+}
+
+/// Opens a cursor over the result of a statement that DECLARE does not take, such as EXECUTE or DML
+/// with RETURNING. The statement runs to its end now.
+pub async fn open_result(
+    session: &mut SessionState,
+    name: String,
+    statement: &str,
+    columns: Arc<[OutputColumn]>,
+    rows: RowReader,
+) -> Result<(), Report> {
+    let batches = futures::stream::try_unfold((rows, Arc::clone(&columns)), next_batch);
+    let mut rows = ScrollRows::new(Box::pin(batches), Scroll::Always, 0);
+    rows.read_all().await?;
+    let parts = CursorParts {
+        name,
+        statement: statement.into(),
+        columns,
+        keys: Vec::new(),
+        state: session.state(),
+        is_binary: false,
+        formats: vec![0],
+        is_holdable: false,
+        created_micros: session.coordinator.clock.unix_micros(),
+        rows,
+    };
+    session.cursors.open(parts, session.transaction.savepoints())?;
+    Ok(())
+}
+
+type Unread = (RowReader, Arc<[OutputColumn]>);
+
+async fn next_batch((mut rows, columns): Unread) -> Result<Option<(RecordBatch, Unread)>, Report> {
+    const ROWS_MAX: usize = 1024;
+    let mut read = Vec::new();
+    while read.len() < ROWS_MAX
+        && let Some(row) = rows.next().await?
+    {
+        read.push(row);
+    }
+    if read.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some((batch_of(&columns, &read)?, (rows, columns))))
 }
 
 /// The rows of a query, by its plan.

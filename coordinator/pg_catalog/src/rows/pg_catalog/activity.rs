@@ -185,11 +185,7 @@ fn session_row(
     };
     let transaction = wait.and_then(|(_, wait)| wait.owner.transaction);
     let inet = |text| {
-        types::value::text_input::parse(
-            text,
-            common::types::Scalar::Inet.into(),
-            &reading.system.settings.format,
-        )
+        types::value::text_input::parse(text, Scalar::Inet.into(), &reading.system.settings.format)
     };
     let (address, port) = match session.client_address.rsplit_once(':') {
         Some((address, port)) => (
