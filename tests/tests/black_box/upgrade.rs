@@ -11,7 +11,7 @@ use tests::process::{Process, Signal};
 
 use crate::replication::{await_rows, run};
 
-const FORMATS: [&str; 5] = ["format-1", "format-2", "format-3", "format-4", "format-5"];
+const FORMATS: [&str; 6] = ["format-1", "format-2", "format-3", "format-4", "format-5", "format-6"];
 
 fn fixtures() -> PathBuf {
     tests::crate_directory().join("fixtures")

@@ -503,10 +503,12 @@ fn what_cannot_work_is_refused_or_explained() {
 
 #[test]
 fn a_backup_of_format_1_is_restored_through_a_coordinator() {
-    let folder = unpack("format-5", "backup");
-    let mut nodes = Nodes::new(folder.path());
-    let [.., coordinator] = [Role::Catalog, Role::Worker, Role::Worker, Role::Coordinator]
-        .map(|role| nodes.add(role, &[]));
-    restore(nodes.address(coordinator), &folder.path().join("backup"), &[]).unwrap();
-    assert_answers("format-5", nodes.address(coordinator), || nodes.log_end());
+    for format in ["format-5", "format-6"] {
+        let folder = unpack(format, "backup");
+        let mut nodes = Nodes::new(folder.path());
+        let [.., coordinator] = [Role::Catalog, Role::Worker, Role::Worker, Role::Coordinator]
+            .map(|role| nodes.add(role, &[]));
+        restore(nodes.address(coordinator), &folder.path().join("backup"), &[]).unwrap();
+        assert_answers(format, nodes.address(coordinator), || nodes.log_end());
+    }
 }
