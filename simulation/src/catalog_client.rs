@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use catalog::service::CatalogService;
 use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, WorkerId};
 use parking_lot::Mutex;
 use redb::StorageBackend;
@@ -34,13 +33,13 @@ impl CatalogClient {
     async fn call<T, F, W>(&self, name: &'static str, work: F) -> Answer<T>
     where
         T: Send + 'static,
-        F: FnOnce(Arc<CatalogService>) -> W + Send + 'static,
+        F: FnOnce(Arc<dyn CatalogApi>) -> W + Send + 'static,
         W: Future<Output = Answer<T>> + Send + 'static,
     {
         let registry = Arc::clone(&self.registry);
-        let carried_out = move || async move {
-            work(registry.catalog().ok_or(RpcError::NotServed("catalog"))?).await
-        };
+        let served = move || registry.catalog().map(|catalog| catalog as Arc<dyn CatalogApi>);
+        let carried_out =
+            move || async move { work(served().ok_or(RpcError::NotServed("catalog"))?).await };
         self.network.call(self.link, name, carried_out).await
     }
 }

@@ -31,7 +31,7 @@ pub(crate) fn rpc_address(address: Address) -> String {
 /// The hosts as one life sees them, and as [`HostApi`] the one that its link leads to.
 pub(crate) struct SimulatedTransport {
     /// The [`Cluster`]. With its own type, the compiler would prove for each method of the trait
-    /// that all of a node's types are `Sync`, which takes minutes.
+    /// that all of a node's types are `Sync`.
     pub(crate) cluster: Arc<dyn Any + Send + Sync>,
     pub(crate) from: Link,
 }

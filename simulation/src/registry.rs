@@ -1,5 +1,6 @@
 //! The registry of the objects that serve at each address.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -12,7 +13,9 @@ use crate::network::Address;
 
 #[derive(Default)]
 struct State {
-    catalog: Option<Arc<CatalogService>>,
+    /// The [`CatalogService`]. With its own type, the compiler would prove for each method of the
+    /// clients that the whole catalog is `Sync`.
+    catalog: Option<Arc<dyn Any + Send + Sync>>,
     workers: BTreeMap<Address, Arc<dyn WorkerApi>>,
     addresses: BTreeMap<GroupId, Address>,
     kept_alive: BTreeSet<(Address, TransactionId)>,
@@ -24,11 +27,11 @@ pub(crate) struct Registry(Mutex<State>);
 
 impl Registry {
     pub(crate) fn catalog(&self) -> Option<Arc<CatalogService>> {
-        self.0.lock().catalog.clone()
+        self.0.lock().catalog.clone()?.downcast().ok()
     }
 
     pub(crate) fn set_catalog(&self, catalog: Option<Arc<CatalogService>>) {
-        self.0.lock().catalog = catalog;
+        self.0.lock().catalog = catalog.map(|catalog| catalog as _);
     }
 
     pub(crate) fn worker(&self, address: Address) -> Option<Arc<dyn WorkerApi>> {
