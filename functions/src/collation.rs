@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use common::collations::{Collation, CollationDefinition, DEFAULT, folded, has_texts, of_names};
+use common::collations::{Collation, CollationDefinition, DEFAULT, has_texts, of_names};
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -27,7 +27,6 @@ use crate::error::{FunctionError, Result, internal, raise};
 use crate::family::Family;
 use crate::kernels::on_array;
 use crate::literals::{literal, null};
-use crate::operators::keys::{collated_key, write_key_by};
 use crate::typed_expr::TypedExpr;
 
 /// How an expression came to its collation.
@@ -278,35 +277,6 @@ pub(crate) fn compared(text: &TypedExpr, rules: &CollationDefinition) -> TypedEx
         "collation_class(text,text) bytea"
     };
     by_rules(key, text, rules, Scalar::Bytea)
-}
-
-/// The expression by which `=` compares values in a nondeterministic collation.
-pub fn class_expr(value: Expr, ty: SqlType, collation: Collation) -> Expr {
-    let value = TypedExpr::new(value, ty).collated(Derivation::Implicit(collation));
-    collated_key(value, collation.definition()).expr
-}
-
-/// What [`class_expr`] makes of a value: the same bytes for all that are equal. Without a
-/// collation, a value stands for itself.
-pub fn class_of(
-    value: Datum,
-    ty: SqlType,
-    collation: Option<Collation>,
-) -> Result<Datum, ValueError> {
-    let Some(locale) = collation.and_then(|of| of.definition().locale.as_ref()) else {
-        return Ok(value);
-    };
-    let (rules, mut class) = (Rules::of(locale)?, Vec::new());
-    match (&value, ty.scalar) {
-        (Datum::Null, _) => return Ok(value),
-        (Datum::Text(text), Scalar::Bpchar) => {
-            rules.write_class(text.trim_end_matches(' '), &mut class)
-        }
-        (Datum::Text(text), Scalar::Citext) => rules.write_class(&folded(text), &mut class),
-        (Datum::Text(text), _) => rules.write_class(text, &mut class),
-        _ => write_key_by(&value, ty, collation, &mut class)?,
-    }
-    Ok(Datum::Bytea(class.into()))
 }
 
 /// A key that sorts as a text does, and contains the text; see [`text_of`].

@@ -1,9 +1,6 @@
 //! Side effects of evaluating an expression or a plan: fail, answer something else
 //! each time, run subqueries.
 
-pub mod call_order;
-pub mod live_settings;
-
 use common::interrupt;
 use common::types::Scalar;
 use datafusion::common::ScalarValue;

@@ -2,6 +2,7 @@
 //! [`interrupt::detached`] from the statement.
 
 pub mod scalars;
+pub mod sizes;
 
 use common::columns::{array_from, cell};
 use common::datum::Datum;

@@ -13,7 +13,7 @@
 //! | [`typed_expr`], `literals`, [`collation`], `set_returning` | expressions with their SQL types and collations |
 //! | [`context`], [`routines`], [`user_casts`] | the session's settings and parameters, and its user-defined functions, operators and casts |
 //! | [`effects`] | which expressions may fail or have side effects |
-//! | [`barrier`] | security barriers in plans, and the leakproof expressions that may pass them |
+//! | [`evaluation`] | security barriers, the order of volatile calls, and settings that a statement changes |
 //! | [`large_values`] | single values between DataFusion's form and ours, and how a statement is interrupted while it computes with one huge value |
 //! | `kernels`, [`sizes`], [`error`] | loops over columns, limits on the size of results, errors |
 //!
@@ -29,7 +29,6 @@
 
 mod aggregates;
 pub mod answers;
-pub mod barrier;
 mod casts;
 pub mod collation;
 pub mod context;
@@ -37,6 +36,7 @@ mod definition;
 pub mod domains;
 pub mod effects;
 pub mod error;
+pub mod evaluation;
 mod family;
 mod kernels;
 pub mod large_values;
@@ -46,8 +46,6 @@ mod operators;
 pub mod resolve;
 pub mod routines;
 mod set_returning;
-pub mod sizes;
-pub mod tid;
 pub mod typed_expr;
 mod udf_names;
 pub mod user_casts;
@@ -55,10 +53,12 @@ mod vectorised;
 mod windows;
 
 pub use effects::is_required_row;
+pub use large_values::sizes;
 pub use library::system::catalog_information::{
     CURSOR_ROW_KEY, CURSOR_ROW_TABLE, cursor_row_key, cursor_row_table, required_row,
 };
 pub use library::text::operators::{with_native_operators, with_own_operators};
+pub use operators::{collation_classes, tid};
 pub use vectorised::{DescribedCall, described_call, described_types};
 
 pub use library::system::statistics::{StatisticsColumn, statistics_columns};

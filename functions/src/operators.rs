@@ -2,9 +2,12 @@
 //!
 //! - `arithmetic`: integers and floats. `decimals`: numerics, as Arrow decimals or as bytes.
 //! - `comparison`: comparisons. `keys`: the bytewise keys that values are compared, sorted and
-//!   grouped by.
+//!   grouped by. `collation_classes`: those of nondeterministic collations.
+//! - `tid`: the `ctid` of a row, and its comparisons.
 
 pub(crate) mod arithmetic;
+pub mod collation_classes;
 pub(crate) mod comparison;
 pub(crate) mod decimals;
 pub(crate) mod keys;
+pub mod tid;

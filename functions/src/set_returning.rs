@@ -103,7 +103,7 @@ pub(crate) fn series(
         if out.len() >= ELEMENTS_MAX {
             return too_long();
         }
-        crate::sizes::check_result(out.len() * size_of::<Datum>())?;
+        crate::large_values::sizes::check_result(out.len() * size_of::<Datum>())?;
         out.push(value);
     }
     Ok(Datum::Array(out.into()))

@@ -35,9 +35,9 @@ use crate::context::settings_of;
 use crate::definition::{Args, Body, Call, Definition, WaitFn};
 use crate::error::{internal, raise, raise_row};
 use crate::large_values::scalars::{datum_of, plain_scalar};
+use crate::large_values::sizes::ResultSize;
 use crate::large_values::{LARGE_BYTES, has_large_value};
 use crate::routines::Invocation;
-use crate::sizes::ResultSize;
 
 /// What a call costs besides its rows, in [`interrupt::ticks`].
 const ROWLESS_TICKS: usize = 64;
@@ -142,8 +142,8 @@ impl VectorisedFunction {
         Self { collation, ..self }
     }
 
-    /// The [live](crate::effects::live_settings) form of a stable built-in function. It equals the stable
-    /// one, so that a select list still matches its GROUP BY.
+    /// The [live](crate::evaluation::live_settings) form of a stable built-in function. It equals
+    /// the stable one, so that a select list still matches its GROUP BY.
     pub(crate) fn live(&self) -> Option<Self> {
         (self.signature.volatility == Volatility::Stable && self.only_computes()).then(|| Self {
             signature: Signature::user_defined(Volatility::Volatile),

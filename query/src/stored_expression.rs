@@ -24,7 +24,7 @@ use datafusion::execution::TaskContext;
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan, ScalarUDF, lit};
 use datafusion_proto::logical_plan::{LogicalExtensionCodec, from_proto, to_proto};
 use datafusion_proto::protobuf::LogicalExprNode;
-use functions::collation::class_of;
+use functions::collation_classes::class_of;
 use functions::context::SessionSettings;
 use functions::resolve::registry;
 use prost::Message;

@@ -9,7 +9,7 @@
 //! | `change/` | proposing catalog changes; ids, table locks and object locks |
 //! | `expression/` | defaults, index expressions and queries in their stored form |
 //! | `dependency/` | what depends on an object, and what CASCADE drops with it |
-//! | `sequence`, `trigger`, `comment`, `cluster_settings` | sequences, triggers, COMMENT ON, ALTER SYSTEM |
+//! | `sequence`, `trigger`, `statistics`, `comment`, `cluster_settings` | sequences, triggers, CREATE STATISTICS, COMMENT ON, ALTER SYSTEM |
 //! | `definition/` | from a table or index as written to its catalog objects |
 //! | `role/`, `routine/` | roles, grants, owners and policies; functions, aggregates, operators and casts |
 //! | `index/` | CREATE INDEX, REINDEX |
@@ -54,6 +54,7 @@ mod permissions;
 mod role;
 mod routine;
 mod sequence;
+mod statistics;
 mod table;
 mod trigger;
 mod user_type;

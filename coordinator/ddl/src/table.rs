@@ -14,7 +14,6 @@
 //! | `inherits`, `partitions`, `typed_tables` | INHERITS; PARTITION OF, ATTACH and DETACH; OF and NOT OF |
 //! | `partition_bounds` | FOR VALUES |
 //! | `truncate`, `temporary` | TRUNCATE; ON COMMIT and DISCARD TEMP |
-//! | `statistics` | CREATE, ALTER and DROP STATISTICS |
 
 mod add_key;
 pub(crate) mod alter_children;
@@ -36,7 +35,6 @@ pub(crate) mod repartition;
 pub(crate) mod rewrite;
 pub(crate) mod salting;
 pub(crate) mod split_merge;
-pub(crate) mod statistics;
 pub(crate) mod storage_hints;
 pub(crate) mod temporary;
 pub(crate) mod truncate;

@@ -12,7 +12,7 @@ use common::user_types::UserTypeKind;
 use schema::built_in::objects::{ListedIndex, schema_name};
 use schema::names::qualified;
 use schema::operator_classes;
-use schema::storage_parameters::shown::for_role;
+use schema::privileges::visible_parameters;
 use schema::storage_parameters::{OF_INDEXES, PARTITIONS};
 use syntax::ident::ONLY;
 use syntax::rewrite::domain::VALUE;
@@ -49,7 +49,7 @@ pub(super) fn index(
         text.push_str(" NULLS NOT DISTINCT");
     }
     let (state, role) = (&system.catalog, system.settings.role);
-    let mut parameters = for_role(state, role, index.table, index.parameters(state));
+    let mut parameters = visible_parameters(state, role, index.table, index.parameters(state));
     // One partition is what CREATE TABLE gives the global index of a constraint. pg_dump takes the
     // parameters of constraints from pg_class.
     parameters

@@ -21,7 +21,7 @@ use datafusion::datasource::{MemTable, source_as_provider};
 use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection, TableScan, lit};
-use functions::barrier::Barrier;
+use functions::evaluation::barrier::Barrier;
 use query::access::table::PartitaTable;
 use query::system::SystemTable;
 

@@ -13,7 +13,7 @@ use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use functions::collation::class_of;
+use functions::collation_classes::class_of;
 use functions::context::SessionSettings;
 use functions::resolve::casts_implicitly;
 use partition::key::{KeyColumn, KeySchema};

@@ -25,6 +25,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use crate::built_in::{functions, lookup};
 use crate::schema_view::{has_option, query_info};
+use crate::storage_parameters::{Parameter, SPLIT_AT};
 
 /// Relations of the system that only superusers read.
 const PRIVATE: [&str; 8] = [
@@ -348,6 +349,17 @@ pub fn may_see_bounds(state: &CatalogState, role: Oid, table: &Table) -> bool {
     state.has_privileges_of(role, state.owner(table.oid))
         || may_see_keys(state, role, table.oid)
             && state.family(table.storage).into_iter().all(is_open)
+}
+
+/// The parameters of a table, or of one of its indexes, that a role may see.
+pub fn visible_parameters(
+    state: &CatalogState,
+    role: Oid,
+    table: &Table,
+    mut parameters: Vec<Parameter>,
+) -> Vec<Parameter> {
+    parameters.retain(|(name, _)| name != SPLIT_AT || may_see_bounds(state, role, table));
+    parameters
 }
 
 /// The schemas that a role may not look into.

@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use arrow::datatypes::{Field, Schema};
-use binder::bound::ViewCheck;
 use binder::schema::{
     CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo, RelationKind, RowSecurity,
     UniqueKey, ViewInfo, ViewUse,
@@ -187,36 +186,16 @@ impl SchemaView {
         Ok(Some(target))
     }
 
-    /// What writing to a table through views takes.
-    pub(crate) fn target_through(
-        &self,
-        oid: Oid,
-        checks: &[ViewCheck],
-        settings: &SessionSettings,
-    ) -> Result<Option<Arc<TargetTable>>, Report> {
-        if checks.is_empty() {
-            return self.target_table(oid, settings);
-        }
-        let Some(table) = self.state.table(oid) else { return Ok(None) };
-        Ok(Some(Arc::new(
-            TargetTable::new(&self.state, &table, settings)?.through_views(checks, settings)?,
-        )))
-    }
-
     /// What writing to a table and those that inherit from it takes.
     pub fn target_tree(
         &self,
         oid: Oid,
-        checks: &[ViewCheck],
         settings: &SessionSettings,
     ) -> Result<Arc<TargetTree>, Report> {
-        if !checks.is_empty() {
-            return TargetTree::new(self, oid, checks, settings).map(Arc::new);
-        }
         if let Some(found) = self.trees.lock().get(&oid) {
             return Ok(Arc::clone(found));
         }
-        let tree = Arc::new(TargetTree::new(self, oid, &[], settings)?);
+        let tree = Arc::new(TargetTree::new(self, oid, settings)?);
         self.trees.lock().insert(oid, Arc::clone(&tree));
         Ok(tree)
     }

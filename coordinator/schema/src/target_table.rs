@@ -9,7 +9,6 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use binder::bound::ViewCheck;
 use bytes::Bytes;
 use catalog::objects::triggers::Trigger;
 use catalog::objects::{Enforcement, Generated, Index, PartitionMap, Table};
@@ -88,8 +87,6 @@ pub struct TargetTable {
     /// For each key column, its position in the stored row.
     pub key_positions: Vec<usize>,
     pub checks: Vec<CompiledCheck>,
-    /// What the views through which rows are written want of them.
-    view_checks: Vec<CompiledCheck>,
     /// What domains want of visible columns.
     domains: Vec<(usize, Guard)>,
     /// (position in the visible row, expression that computes its value)
@@ -177,7 +174,6 @@ impl TargetTable {
             missing: table.missing_values().into(),
             key_positions: table.partitioning.key_columns.iter().map(|a| position(*a)).collect(),
             checks,
-            view_checks: Vec::new(),
             membership: Membership::new(state, table),
             is_watched: watchers(state, table).next().is_some(),
             domains,
@@ -190,26 +186,6 @@ impl TargetTable {
             foreign_keys: TableKeys::new(state, table, settings)?,
             table: Arc::clone(table),
         })
-    }
-
-    /// The same for rows that are written through views.
-    pub(crate) fn through_views(
-        mut self,
-        checks: &[ViewCheck],
-        settings: &SessionSettings,
-    ) -> Result<Self, Report> {
-        let types: Vec<SqlType> = self.visible.iter().map(|&at| self.row_types[at]).collect();
-        for check in checks {
-            let condition = RowExpression::compile(
-                &check.condition,
-                &[("t", &types)],
-                &[],
-                Scalar::Bool.into(),
-                settings,
-            )?;
-            self.view_checks.push(CompiledCheck { name: check.view.clone(), condition });
-        }
-        Ok(self)
     }
 
     /// Of visible columns that an UPDATE assigns, by position, those that belong to a unique key.
@@ -384,16 +360,6 @@ impl TargetTable {
                     .with_violation(self.failing_row(visible, format)),
                 None,
             ));
-        }
-        for check in &self.view_checks {
-            if !check.condition.holds(&[visible], &[])? {
-                let message = format!("new row violates check option for view \"{}\"", check.name);
-                let error = Report::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message);
-                // Redaction needs the table.
-                return Err(
-                    self.named(error.with_violation(self.failing_row(visible, format)), None)
-                );
-            }
         }
         Ok(())
     }

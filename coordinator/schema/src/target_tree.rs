@@ -8,15 +8,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use binder::bound::ViewCheck;
 use catalog::objects::{Enforcement, UniqueConstraint};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
-use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::logical_expr::Expr;
 use functions::context::SessionSettings;
 use types::format_settings::FormatSettings;
 
@@ -44,16 +40,10 @@ pub struct Member {
 }
 
 impl TargetTree {
-    /// The tables that changing the rows of one changes; new rows fulfil `checks`, which are over
-    /// the columns of the named one.
-    pub fn new(
-        view: &SchemaView,
-        named: Oid,
-        checks: &[ViewCheck],
-        settings: &SessionSettings,
-    ) -> Result<Self, Report> {
+    /// The tables that changing the rows of one changes.
+    pub fn new(view: &SchemaView, named: Oid, settings: &SessionSettings) -> Result<Self, Report> {
         let gone = || Report::internal("the target of a change has gone");
-        let root = view.target_through(named, checks, settings)?.ok_or_else(gone)?;
+        let root = view.target_table(named, settings)?.ok_or_else(gone)?;
         let mut tree = Self {
             members: vec![Member { target: root, positions: None }],
             by_oid: HashMap::new(),
@@ -73,11 +63,7 @@ impl TargetTree {
                 .visible_columns()
                 .map(|column| position(&column.name))
                 .collect::<Result<Vec<usize>, _>>()?;
-            let checks = checks
-                .iter()
-                .map(|check| moved(check, &positions))
-                .collect::<Result<Vec<_>, _>>()?;
-            let target = view.target_through(heir.oid, &checks, settings)?.ok_or_else(gone)?;
+            let target = view.target_table(heir.oid, settings)?.ok_or_else(gone)?;
             tree.members.push(Member { target, positions: Some(positions) });
         }
         tree.by_oid = tree
@@ -234,18 +220,4 @@ impl Member {
             None => named.to_vec(),
         }
     }
-}
-
-/// A condition over columns `t.<i>` that have other positions.
-fn moved(check: &ViewCheck, positions: &[usize]) -> Result<ViewCheck, Report> {
-    let condition = check.condition.clone().transform(|part| {
-        let Expr::Column(column) = &part else { return Ok(Transformed::no(part)) };
-        let position = column.name.parse().ok().and_then(|at: usize| positions.get(at));
-        let moved = position.map(|position| {
-            Expr::Column(Column::new(column.relation.clone(), position.to_string()))
-        });
-        Ok(moved.map_or_else(|| Transformed::no(part.clone()), Transformed::yes))
-    });
-    let condition = condition.map_err(|e| query::errors::report(&e))?.data;
-    Ok(ViewCheck { view: check.view.clone(), condition })
 }

@@ -37,7 +37,7 @@ use crate::notifications::Notifications;
 use crate::pending_notifications::Listening;
 use crate::row_cache::RowCache;
 use crate::schema_lease::SchemaLease;
-use crate::sequences::Sequences;
+use crate::sequences::supply::Sequences;
 use crate::snapshots::{Snapshot, Snapshots};
 use crate::stale_reads::StaleReads;
 use crate::transaction_ids::TransactionIds;

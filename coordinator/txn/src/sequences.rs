@@ -10,7 +10,7 @@
 //! catalog; its values are counted in the session, and [`SequenceMemory::settle`] writes into the
 //! changes where it stands.
 
-mod supply;
+pub mod supply;
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -29,8 +29,6 @@ use rpc::catalog_api::{SequenceAnswer, SequenceCall};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::coordinator::{CATALOG_WAIT, Coordinator};
-
-pub use self::supply::Sequences;
 
 /// What one session has seen of sequences.
 #[derive(Debug, Default)]

@@ -15,8 +15,8 @@ use types::value::order::compare;
 
 use super::udf::{Plan, packed, row_of, unpacked};
 use crate::error::raise;
+use crate::large_values::sizes::row_bytes;
 use crate::operators::keys::write_key;
-use crate::sizes::row_bytes;
 
 /// Whether a row takes part at all.
 fn counts(plan: &Plan, row: &[Datum]) -> DataFusionResult<bool> {

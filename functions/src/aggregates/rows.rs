@@ -10,7 +10,7 @@ use types::value::order::compare;
 
 use super::table::{RowKind, Shape};
 use crate::definition::fail;
-use crate::sizes::{row_bytes, value_bytes};
+use crate::large_values::sizes::{row_bytes, value_bytes};
 
 /// The running state of one aggregate over one group.
 pub(crate) trait RowState: Send + Sync + std::fmt::Debug {

@@ -25,7 +25,7 @@ use super::table::{self, Implementation, RowKind, Shape};
 use super::totals;
 use crate::definition::Definition;
 use crate::error::{internal, raise, raise_row};
-use crate::sizes::{check_column, check_value};
+use crate::large_values::sizes::{check_column, check_value};
 use crate::udf_names::{read_type, read_types, write_type, write_types};
 
 /// How one sort key sorts.

@@ -17,7 +17,7 @@ use crate::kernels;
 use crate::literals::{constant, fold, literal};
 use crate::operators::decimals;
 use crate::operators::keys::order_key;
-use crate::tid;
+use crate::operators::tid;
 use crate::typed_expr::TypedExpr;
 
 /// The comparison operators.

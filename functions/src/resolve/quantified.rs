@@ -20,12 +20,12 @@ use crate::definition::{ArgType, Call, Definition, columns, fail};
 use crate::error::{FunctionError, Result, internal, raise, raise_row};
 use crate::literals::{constant, literal, null};
 use crate::operators::keys::write_key_by;
+use crate::operators::tid;
 use crate::resolve::binary_operator;
 use crate::resolve::coercion::coerce;
 use crate::resolve::common_types::of_two;
 use crate::resolve::overloads::{Selection, select_operator};
 use crate::resolve::registry::call_collated;
-use crate::tid;
 use crate::typed_expr::{TypedExpr, type_word};
 
 /// The operators that ANY and ALL apply to elements one at a time.

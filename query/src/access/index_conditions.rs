@@ -18,7 +18,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction;
-use functions::collation::class_expr;
+use functions::collation_classes::class_expr;
 
 use crate::access::constraints::Constraints;
 use crate::errors::report;

@@ -6,7 +6,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
-use functions::barrier::Barrier;
+use functions::evaluation::barrier::Barrier;
 use rpc::coordinator_api::Shape;
 
 use crate::access::table::PartitaTable;

@@ -32,7 +32,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning,
     PlanProperties,
 };
-use functions::effects::call_order::{RowCalls, are_columns};
+use functions::evaluation::call_order::{RowCalls, are_columns};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::exec::coordinator_only::is_bound_to_coordinator;

@@ -13,7 +13,7 @@ pub(crate) fn is_bound_to_coordinator(part: &Arc<dyn PhysicalExpr>) -> bool {
     let stays = |call: &ScalarFunctionExpr| {
         reads_session(call.fun().name())
             || functions::effects::names_objects(call.fun())
-            || functions::effects::live_settings::is_live(call.fun())
+            || functions::evaluation::live_settings::is_live(call.fun())
             || registry::scalar_udf(call.fun().name()).is_none()
     };
     part.downcast_ref::<ScalarSubqueryExpr>().is_some() || part.downcast_ref().is_some_and(stays)

@@ -1,4 +1,4 @@
-//! [Security barriers](functions::barrier) in the batch executor.
+//! [Security barriers](functions::evaluation::barrier) in the batch executor.
 //!
 //! DataFusion's logical rules move no expression through a node that they do not know. A barrier is
 //! no operator: it is removed when the plan becomes physical, where filters stay in their order.
@@ -8,8 +8,8 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
-use functions::barrier::{Barrier, is_leakproof};
 use functions::effects::has_subquery;
+use functions::evaluation::barrier::{Barrier, is_leakproof};
 
 use crate::access::table::PartitaTable;
 use crate::optimizer::apply::Apply;

@@ -17,8 +17,8 @@ use datafusion::logical_expr::{Expr, Filter, LogicalPlan, lit};
 use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::simplify_expressions::simplify_predicates;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
-use functions::barrier::Barrier;
 use functions::effects::{has_part, needs_guard};
+use functions::evaluation::barrier::Barrier;
 
 use crate::optimizer::apply::Apply;
 use crate::optimizer::barriers::place_around;

@@ -115,14 +115,6 @@ pub enum RowCheckKind {
     View(String),
 }
 
-/// What a row that is written through a view must fulfil.
-#[derive(Clone, Debug)]
-pub struct ViewCheck {
-    pub view: String,
-    /// Over the table's columns, `t.<i>`.
-    pub condition: Expr,
-}
-
 /// How many columns identify a table row: its key, its version, and the oid of its
 /// table, which may be one that inherits from the table named.
 pub const ROW_IDENTITY: usize = 3;

@@ -33,7 +33,7 @@ use datafusion::common::Column;
 use datafusion::logical_expr::Expr;
 use functions::context::{ExprContext, ParameterTypes, SessionSettings};
 use functions::effects::has_subquery;
-use functions::effects::live_settings::Readers;
+use functions::evaluation::live_settings::Readers;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::Ident;
 use syntax::position::Location;

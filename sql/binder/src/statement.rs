@@ -7,7 +7,7 @@ use std::sync::Arc;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use functions::context::{ParameterTypes, SessionSettings};
-use functions::effects::live_settings::Readers;
+use functions::evaluation::live_settings::Readers;
 use sqlparser::ast::{Expr as Tree, Query, Statement, Value, visit_expressions};
 use syntax::parse::{ParsedStatement, Syntax};
 use syntax::statement::routine::RoutineStatement;

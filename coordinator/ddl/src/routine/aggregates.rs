@@ -41,11 +41,8 @@ pub(super) fn definition(
     let state = routine_type(context, state)?;
     let transition =
         create.transition.as_ref().ok_or_else(|| wrong("aggregate sfunc must be specified"))?;
-    let arguments = create
-        .arguments
-        .iter()
-        .map(|given| argument(context, given))
-        .collect::<Result<Vec<RoutineArgument>, _>>()?;
+    let arguments = create.arguments.iter().map(|given| argument(context, given));
+    let arguments = arguments.collect::<Result<Vec<RoutineArgument>, _>>()?;
     let types: Vec<RoutineType> = arguments.iter().map(|argument| argument.ty.clone()).collect();
     let direct = create.direct.unwrap_or(0);
     let kind = match create.direct {

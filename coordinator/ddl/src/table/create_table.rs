@@ -132,13 +132,9 @@ async fn define(
         table.partition_key =
             partition_key(declared.as_ref(), &options, &table, &context.settings)?;
         let of_parent = ancestry.settle(&context, &mut table, &mut ids)?;
-        table.materialized = match &materialized {
-            Some((query, _)) => Some(Materialized {
-                query: stored_query(session, &context, query)?,
-                is_populated: false,
-            }),
-            None => None,
-        };
+        let query = materialized.as_ref().map(|(query, _)| stored_query(session, &context, query));
+        table.materialized =
+            query.transpose()?.map(|query| Materialized { query, is_populated: false });
         let oid = table.oid;
         let mut changes = vec![Change::CreateTable(table)];
         changes.extend(indexes.into_iter().map(Change::CreateIndex));

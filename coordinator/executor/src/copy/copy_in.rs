@@ -9,7 +9,7 @@ use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::{CatalogLookup, SessionSettings};
-use functions::effects::call_order::RowCalls;
+use functions::evaluation::call_order::RowCalls;
 use query::row_expression::RowExpression;
 use schema::target_table::TargetTable;
 use schema::target_tree::Member;
@@ -187,7 +187,7 @@ fn writer(
         let written = of_view(session, &view, Event::Insert);
         return Ok((None, Writer::View(view, 0), written, true));
     }
-    let targets = view.target_tree(table.relation.oid, &[], settings)?;
+    let targets = view.target_tree(table.relation.oid, settings)?;
     let target = Arc::clone(targets.root());
     let written = of_table(&target, Event::Insert);
     let has_consequences = has_more(&targets.members()[0])

@@ -302,7 +302,7 @@ impl<'a> Locking<'a> {
         let wanted = not_negative(&wanted, "LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
         let settings = session.expression_settings();
         let target = |lock: &'a BoundRowLock| {
-            Ok((lock, prepared.view.target_tree(lock.relation, &[], &settings)?))
+            Ok((lock, prepared.view.target_tree(lock.relation, &settings)?))
         };
         let locks = bound.locks.iter().map(target).collect::<Result<_, Report>>()?;
         Ok(Self {

@@ -247,7 +247,7 @@ pub(crate) async fn execute(
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
     let settings = session.expression_settings();
-    let targets = prepared.view.target_tree(bound.target, &[], &settings)?;
+    let targets = prepared.view.target_tree(bound.target, &settings)?;
     let types: Vec<SqlType> = targets.root().visible_types();
     let parameter_types = &prepared.bound.parameters;
     let returning = bound

@@ -418,7 +418,7 @@ impl Attempt<'_> {
     }
 
     fn targets(&self, session: &SessionState, oid: Oid) -> Result<Arc<TargetTree>, Report> {
-        self.prepared.view.target_tree(oid, &[], &session.expression_settings())
+        self.prepared.view.target_tree(oid, &session.expression_settings())
     }
 
     fn returning(

@@ -108,7 +108,7 @@ impl<'a> Change<'a> {
         checks: &'a [RowCheck],
     ) -> Result<Self, Report> {
         let settings = session.expression_settings();
-        let targets = prepared.view.target_tree(target, &[], &settings)?;
+        let targets = prepared.view.target_tree(target, &settings)?;
         let visible = targets.root().visible_types();
         let from = returning.map(|r| r.from_types.clone()).unwrap_or_default();
         let returning = returning

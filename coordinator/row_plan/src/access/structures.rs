@@ -11,7 +11,7 @@ use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
-use functions::collation::class_expr;
+use functions::collation_classes::class_expr;
 use partition::key::KeySchema;
 use query::errors::raise;
 use query::inverted::{is_inverted, searched_type};
@@ -72,17 +72,7 @@ pub(crate) fn structures(
                 (index.storage, partitioning.key.clone(), Some(partitioning.columns.len()))
             }
         };
-        let mut subjects = Vec::with_capacity(index.columns.len());
-        for indexed in &index.columns {
-            let value = match &indexed.expression {
-                Some(expression) => Some(over_slots(expression, item, props)?),
-                None => item.column(indexed.attnum),
-            };
-            subjects.push(match indexed.classes {
-                Some(by) => value.map(|value| class_expr(value, indexed.ty(table), by)),
-                None => value,
-            });
-        }
+        let mut subjects = subjects(index, item, props)?;
         let predicate = index
             .predicate
             .as_ref()
@@ -125,6 +115,22 @@ pub(crate) fn structures(
         all.push(structure(key, subjects, None));
     }
     Ok(all)
+}
+
+/// What each column of an index holds.
+fn subjects(index: &Index, item: &TableItem, props: &ExecutionProps) -> Result<Vec<Option<Expr>>> {
+    let mut subjects = Vec::with_capacity(index.columns.len());
+    for indexed in &index.columns {
+        let value = match &indexed.expression {
+            Some(expression) => Some(over_slots(expression, item, props)?),
+            None => item.column(indexed.attnum),
+        };
+        subjects.push(match indexed.classes {
+            Some(by) => value.map(|value| class_expr(value, indexed.ty(&item.table), by)),
+            None => value,
+        });
+    }
+    Ok(subjects)
 }
 
 /// What an index computes, in the form that conditions have.

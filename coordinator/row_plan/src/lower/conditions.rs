@@ -6,7 +6,7 @@
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, lit};
-use functions::barrier::is_leakproof;
+use functions::evaluation::barrier::is_leakproof;
 
 use super::Lowering;
 use crate::relation::{Block, Item, Query, Relation, Usage};

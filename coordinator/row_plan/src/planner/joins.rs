@@ -7,8 +7,8 @@
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
-use functions::barrier::is_leakproof;
 use functions::effects::needs_guard;
+use functions::evaluation::barrier::is_leakproof;
 
 use super::{PipelineBuilder, Planner, Variation};
 use crate::access::paths::{Access, Requirements, Sorted, TABLE_ROWS, TablePaths};

@@ -291,7 +291,7 @@ impl Run<'_> {
         // Several volatile calls take turns, row by row.
         if frame.len() == 1
             || values.iter().map(|(_, value)| value.volatile_calls()).sum::<usize>() <= 1
-            || !functions::effects::call_order::RowCalls::of(
+            || !functions::evaluation::call_order::RowCalls::of(
                 values.iter().map(|(_, value)| &value.source),
             )
             .interleave()

@@ -194,7 +194,7 @@ impl Run<'_> {
         let is_order_free = values.iter().flatten().map(Expression::volatile_calls).sum::<usize>()
             <= values.len()
             || values.len() > 1
-                && functions::effects::call_order::are_columns(values, |cell| &cell.source);
+                && functions::evaluation::call_order::are_columns(values, |cell| &cell.source);
         for at in 0..slots.len() {
             whole.push(self.whole_column(values, at, is_order_free, (rows, &frame))?);
         }

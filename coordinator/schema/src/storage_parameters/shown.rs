@@ -11,14 +11,13 @@ use catalog::objects::{
 };
 use catalog::state::CatalogState;
 use common::datum::Datum;
-use common::ids::{Oid, RelationId};
+use common::ids::RelationId;
 use common::types::{Scalar, SqlType};
 use partition::hash::{buckets_for, buckets_to_grow};
 use types::format_settings::FormatSettings;
 use types::text::quoting::quote_ident;
 
 use super::colocation::ColocationGroups;
-use crate::privileges::may_see_bounds;
 use crate::storage_parameters::{
     BUCKETS, COLOCATION_GROUP, IndexShape, KEY_COLUMNS, MAINTENANCE, OF_INDEXES, OF_TABLES,
     PARTITION_BY, PARTITIONS, PARTITIONS_PER_NODE, POLICY, Parameter, SCOPE, SPLIT_AT, SPLIT_SIZE,
@@ -60,17 +59,6 @@ pub fn of_table(state: &CatalogState, groups: &ColocationGroups, table: &Table) 
     shown
         .retain(|(name, _)| name != super::REFERENCE || partition_count(state, table.storage) == 1);
     shown
-}
-
-/// The parameters of a table, or of one of its indexes, that a role may see.
-pub fn for_role(
-    state: &CatalogState,
-    role: Oid,
-    table: &Table,
-    mut parameters: Vec<Parameter>,
-) -> Vec<Parameter> {
-    parameters.retain(|(name, _)| name != SPLIT_AT || may_see_bounds(state, role, table));
-    parameters
 }
 
 /// Whether a table is in a session's temporary schema.

@@ -1,6 +1,6 @@
 //! Expressions of a statement that changes settings while it runs.
 
-use functions::effects::live_settings::{self, Readers};
+use functions::evaluation::live_settings::{self, Readers};
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::Expr as Tree;
 

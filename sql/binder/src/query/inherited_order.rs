@@ -137,7 +137,7 @@ impl Binder<'_> {
             }
             LogicalPlan::Limit(node) => (&node.input, &[], true),
             LogicalPlan::Window(node) => (&node.input, &node.window_expr, true),
-            _ => match functions::barrier::Barrier::beneath(plan) {
+            _ => match functions::evaluation::barrier::Barrier::beneath(plan) {
                 Some(input) => (input, &[], false),
                 None => return Ok(None),
             },

@@ -1,10 +1,10 @@
-//! Placement of [security barriers](functions::barrier) above a table's policies, and above the
-//! conditions of a view with `security_barrier`.
+//! Placement of [security barriers](functions::evaluation::barrier) above a table's policies, and
+//! above the conditions of a view with `security_barrier`.
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result as PlanResult;
 use datafusion::logical_expr::LogicalPlan;
-use functions::barrier::Barrier;
+use functions::evaluation::barrier::Barrier;
 
 use crate::context::Binder;
 use crate::error::Result;

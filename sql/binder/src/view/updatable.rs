@@ -20,7 +20,7 @@ use syntax::embedded::Step;
 use syntax::ident::ident_name;
 
 use crate::accesses::AccessKind;
-use crate::bound::{BoundReturning, ConflictAction, OnConflict, ViewCheck};
+use crate::bound::{BoundReturning, ConflictAction, OnConflict};
 use crate::context::Binder;
 use crate::context::environment::Environment;
 use crate::context::outer_references::substituted;
@@ -76,6 +76,14 @@ impl ViewChange {
         .with_hint(hint)
         .into()
     }
+}
+
+/// What a row that is written through a view must fulfil.
+#[derive(Clone, Debug)]
+pub(crate) struct ViewCheck {
+    pub(crate) view: String,
+    /// Over the table's columns, `t.<i>`.
+    pub(crate) condition: Expr,
 }
 
 /// A column of a view over the row of the table.

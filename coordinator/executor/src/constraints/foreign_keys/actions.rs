@@ -92,7 +92,7 @@ async fn change_children(
     gone: &[RemovedParent],
     assigned: Option<&Assigned>,
 ) -> Result<HashSet<Bytes>, Report> {
-    let targets = session.view().target_tree(key.child, &[], &session.expression_settings())?;
+    let targets = session.view().target_tree(key.child, &session.expression_settings())?;
     let (mut unsent, mut unchanged) = (Unsent::new(&targets), HashSet::new());
     let mut found = locked_children(session, key, gone, assigned).await?;
     for parent in gone {

@@ -10,6 +10,7 @@ use common::ids::Oid;
 use common::user_types::extensions::Extension;
 use schema::built_in::definitions::{self, PG_CATALOG};
 use schema::built_in::objects::{self, Listed, ListedIndex};
+use schema::privileges::visible_parameters;
 use schema::storage_parameters::PARTITION_BY;
 use schema::storage_parameters::colocation::ColocationGroups;
 use schema::storage_parameters::shown;
@@ -94,7 +95,8 @@ struct Class {
 fn table_class(reading: &Reading<'_>, groups: &ColocationGroups, table: &Table) -> Class {
     let is_partitioned = reading.is_partitioned(table);
     let (state, role) = (reading.catalog, reading.system.settings.role);
-    let mut parameters = shown::for_role(state, role, table, shown::of_table(state, groups, table));
+    let mut parameters =
+        visible_parameters(state, role, table, shown::of_table(state, groups, table));
     parameters.retain(|(name, _)| !is_partitioned || name != PARTITION_BY);
     Class {
         access_method: if is_partitioned { NONE } else { oid(HEAP) },
@@ -154,7 +156,7 @@ fn class_of(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'_
             columns: index.columns.len() + index.include.len(),
             checks: 0,
             replica_identity: "n",
-            options: options(&shown::for_role(
+            options: options(&visible_parameters(
                 reading.catalog,
                 reading.system.settings.role,
                 index.table,

@@ -26,13 +26,15 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, Operator, ScalarUDF, lit};
 
 use crate::effects::{has_subquery, waits};
+use crate::family::Family;
 use crate::literals::{fold, literal};
-use crate::resolve::registry::call_hidden;
 use crate::routines::has_call;
 use crate::typed_expr::TypedExpr;
 use crate::vectorised::{DescribedCall, described_call};
 use kernels::{AMONG, EQUAL, KEY_BOUND, LESS, LESS_OR_EQUAL, OF_CATALOG_ROW, OF_ROW, SHORTENED};
 use numbering::SHORT_BYTES;
+
+static FAMILY: Family = Family::new(kernels::definitions);
 
 /// The call of [`crate::context::CatalogLookup`] that records a match. Its arguments are a short
 /// value followed by a table's oid, and the key of the row that it has found there.
@@ -46,12 +48,12 @@ pub fn of_row(key: Expr, table: Expr, key_column: Option<TypedExpr>) -> Expr {
         types.push(column.ty);
         args.push(column.expr);
     }
-    call_hidden(OF_ROW, types, Scalar::Tid.into(), args)
+    FAMILY.call(OF_ROW, types, Scalar::Tid.into(), args)
 }
 
 /// The `ctid` of a system catalog's row, from its columns.
 pub fn of_catalog_row(columns: Vec<Expr>, types: Vec<SqlType>) -> Expr {
-    call_hidden(OF_CATALOG_ROW, types, Scalar::Tid.into(), columns)
+    FAMILY.call(OF_CATALOG_ROW, types, Scalar::Tid.into(), columns)
 }
 
 /// Whether an expression is the `ctid` of a table's row, and so a full value.
@@ -71,7 +73,7 @@ pub fn is_tid(ty: SqlType) -> bool {
 
 /// A value as a client would send it back.
 pub fn shortened(value: Expr) -> Expr {
-    call_hidden(SHORTENED, vec![Scalar::Tid.into()], Scalar::Tid.into(), vec![value])
+    FAMILY.call(SHORTENED, vec![Scalar::Tid.into()], Scalar::Tid.into(), vec![value])
 }
 
 /// `left op right`; `None` where comparing the bytes gives the answer.
@@ -102,7 +104,7 @@ pub(crate) fn comparison(left: &Expr, op: Operator, right: &Expr) -> Option<Expr
 /// `value = ANY (array)`.
 pub(crate) fn among(value: Expr, array: Expr) -> Expr {
     let types = vec![Scalar::Tid.into(), SqlType::array_of(Scalar::Tid.into())];
-    call_hidden(AMONG, types, Scalar::Bool.into(), vec![value, array])
+    FAMILY.call(AMONG, types, Scalar::Bool.into(), vec![value, array])
 }
 
 /// A filter's condition, after what its comparisons of `ctid` imply and a planner can use: a range
@@ -139,7 +141,7 @@ fn implied(condition: &Expr) -> Option<Expr> {
     let bound = |is_upper: bool| {
         let types = vec![call.arg_types[at], Scalar::Oid.into(), Scalar::Bool.into()];
         let (args, ty) = (vec![sought.clone(), table.clone(), lit(is_upper)], row.arg_types[2]);
-        fold(TypedExpr::new(call_hidden(KEY_BOUND, types, ty, args), ty)).expr
+        fold(TypedExpr::new(FAMILY.call(KEY_BOUND, types, ty, args), ty)).expr
     };
     let range = || column.clone().gt_eq(bound(false)).and(column.clone().lt_eq(bound(true)));
     [EQUAL, AMONG].iter().any(is).then(range)
@@ -147,7 +149,7 @@ fn implied(condition: &Expr) -> Option<Expr> {
 
 fn compared(signature: &str, left: &Expr, right: &Expr) -> Expr {
     let args = vec![left.clone(), right.clone()];
-    let call = call_hidden(signature, vec![Scalar::Tid.into(); 2], Scalar::Bool.into(), args);
+    let call = FAMILY.call(signature, vec![Scalar::Tid.into(); 2], Scalar::Bool.into(), args);
     fold(TypedExpr::new(call, Scalar::Bool)).expr
 }
 
