@@ -60,7 +60,7 @@ pub(super) fn keep_readable(old: &Contents, next: &mut Contents) {
             }
         }
         if let Some(map) = old.maps.get(&before.storage)
-            && next.maps.stamp(&before.storage) != old.maps.stamp(&before.storage)
+            && next.maps.get(&before.storage).is_some_and(|now| now != map)
         {
             let epochs = map.partitions.iter().map(|partition| partition.epoch);
             let readable_from = map.readable_from.or(epochs.max());

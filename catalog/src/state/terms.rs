@@ -59,7 +59,7 @@ impl Term {
     /// A table that stores its rows itself, and could get declarative partitions.
     pub(crate) const PARTITIONABLE: Self = Self::new(Kind::Flag, 3);
     /// An index that readers may not use yet.
-    pub(crate) const BUILDING: Self = Self::new(Kind::Flag, 3);
+    pub(crate) const BUILDING: Self = Self::new(Kind::Flag, 4);
 
     const fn new(kind: Kind, value: u64) -> Self {
         Self((kind as u64) << 56 | value & (u64::MAX >> 8))
