@@ -211,3 +211,18 @@ copy_blind() {
 duplicate=$(copy_blind 1 || true)
 [[ $duplicate == *'duplicate key value'* && $duplicate != *DETAIL* ]]
 psql -X -q "$dsn" -c 'DROP TABLE copied_blind' -c 'DROP ROLE copy_writer'
+
+# Defaults of the columns that the data lack: sequences over several batches, and functions.
+sql() { psql -X -q -At -v ON_ERROR_STOP=1 "$dsn" "$@"; }
+sql <<'SQL'
+CREATE TABLE copied_serial (id serial PRIMARY KEY, other bigserial, n int CHECK (n > 0));
+CREATE FUNCTION copied_tag() RETURNS text LANGUAGE plpgsql AS $$ BEGIN RETURN 't' || lastval(); END $$;
+CREATE TABLE copied_called (id serial, tag text DEFAULT upper(copied_tag()), n int);
+SQL
+seq 2500 | sql -c 'COPY copied_serial (n) FROM STDIN'
+[ "$(sql -c 'SELECT count(*) FROM copied_serial WHERE id = n AND other = n')" = 2500 ]
+[ "$(sql -c "SELECT nextval('copied_serial_id_seq')")" = 2501 ]
+[[ "$(printf '1\n0\nx\n' | sql -c 'COPY copied_serial (n) FROM STDIN' 2>&1)" == *'line 2: "0"'* ]]
+seq 2 | sql -c 'COPY copied_called (n) FROM STDIN'
+[ "$(sql -c "SELECT string_agg(tag, ' ' ORDER BY n) FROM copied_called")" = 'T1 T2' ]
+sql -c 'DROP TABLE copied_serial, copied_called' -c 'DROP FUNCTION copied_tag'

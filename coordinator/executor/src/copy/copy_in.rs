@@ -10,6 +10,7 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::{CatalogLookup, SessionSettings};
 use functions::evaluation::call_order::RowCalls;
+use functions::routines::has_call;
 use query::row_expression::RowExpression;
 use schema::target_table::TargetTable;
 use schema::target_tree::Member;
@@ -27,6 +28,7 @@ use crate::copy::target::CopyTable;
 use crate::execute::end_statement;
 use crate::prepared::Prepared;
 use crate::redaction::redact;
+use crate::routine_calls::expression::Expression;
 use crate::session::SessionState;
 use crate::transaction_control::end_implicit;
 use crate::transcoder::Transcoder;
@@ -41,6 +43,8 @@ const SHOWN_BYTES_MAX: usize = 100;
 enum Source {
     Field(usize),
     Default(Option<RowExpression>),
+    /// A default that calls user-defined functions. It is computed after the row is decoded.
+    Called(Box<Expression>),
 }
 
 /// A COPY that takes data.
@@ -157,7 +161,12 @@ pub fn begin(
     let may_wait = condition.is_none()
         && target.as_ref().is_some_and(|target| target.table.triggers.is_empty());
     let (sources, batch) = sources(&table, &settings, &lookup, may_wait)?;
-    let transcoder = Transcoder::of(session);
+    let has_calls = calls_routines(&sources);
+    if has_calls && condition.is_some() {
+        return Err(Report::unsupported(
+            "COPY with WHERE and a user-defined function as a default",
+        ));
+    }
     let rows = RowDecoder {
         name: table.relation.name.clone(),
         target,
@@ -167,9 +176,9 @@ pub fn begin(
         condition,
         header_is_due,
         null,
-        transcoder,
+        transcoder: Transcoder::of(session),
     };
-    let ends_block = has_consequences && session.open_block(true);
+    let ends_block = (has_consequences || has_calls) && session.open_block(true);
     Ok(CopyIn { file, reader, rows, batch, writer, ends_block, written, has_begun: false })
 }
 
@@ -213,6 +222,12 @@ fn sources(
             (None, Some(text)) => {
                 let bound = binder::bind_expression(text, &[], column.ty, &reader)
                     .map_err(|e| e.report())?;
+                if has_call(&bound.expr)
+                    && let Some(called) = Expression::new(&bound.expr, column.ty, &[], settings)?
+                {
+                    sources.push(Source::Called(Box::new(called)));
+                    continue;
+                }
                 if bound.expr.is_volatile() {
                     volatile.push((visible, bound.expr.clone()));
                 }
@@ -229,7 +244,7 @@ fn sources(
     }
     let mut batch = SerialBatch::default();
     let calls = RowCalls::of(volatile.iter().map(|(_, expr)| expr));
-    if may_wait && calls.use_sequence() && !calls.interleave() {
+    if may_wait && !calls_routines(&sources) && calls.use_sequence() && !calls.interleave() {
         for (at, _) in volatile {
             if let Source::Default(default) = &mut sources[at] {
                 batch.defaults.extend(default.take().map(|default| (at, default)));
@@ -237,6 +252,10 @@ fn sources(
         }
     }
     Ok((sources, batch))
+}
+
+fn calls_routines(sources: &[Source]) -> bool {
+    sources.iter().any(|source| matches!(source, Source::Called(_)))
 }
 
 /// The name and type of the column of each field of the data.
@@ -343,6 +362,7 @@ impl CopyIn {
         if !std::mem::replace(&mut self.has_begun, true) {
             fire_for_statement(session, &self.written, true).await?;
         }
+        let has_calls = calls_routines(&self.rows.sources);
         let names =
             session.object_names(&self.rows.fields.iter().map(|(_, ty)| *ty).collect::<Vec<_>>());
         loop {
@@ -358,7 +378,7 @@ impl CopyIn {
                     return Err(self.rows.with_line(error.report(), line, shown));
                 }
             };
-            let visible = match types::system::object_names::with(names.clone(), || {
+            let mut visible = match types::system::object_names::with(names.clone(), || {
                 self.rows.take(&row, &session.input_format())
             }) {
                 Ok(None) => continue,
@@ -377,6 +397,9 @@ impl CopyIn {
                     return Err(self.rows.with_line(report, self.reader.line(), Some(context)));
                 }
             };
+            if has_calls && let Err(report) = self.rows.call_defaults(session, &mut visible).await {
+                return Err(self.rows.with_line(report, line, None));
+            }
             if !self.batch.defaults.is_empty() {
                 let (bytes, line) = (row.line().len(), SerialBatch::excerpt(row.line()));
                 self.batch
@@ -418,6 +441,20 @@ fn shown(bytes: &[u8]) -> String {
 type Fault = Box<(Report, Option<usize>)>;
 
 impl RowDecoder {
+    async fn call_defaults(
+        &self,
+        session: &mut SessionState,
+        visible: &mut [Datum],
+    ) -> Result<(), Report> {
+        let view = session.view();
+        for (source, value) in self.sources.iter().zip(visible) {
+            if let Source::Called(default) = source {
+                *value = default.compute(session, &view, &[], &[]).await?;
+            }
+        }
+        Ok(())
+    }
+
     fn redacted(&self, session: &SessionState, error: Report) -> Report {
         // A trigger may have failed on another table.
         let is_own = error.table.as_ref() == Some(&self.name);
@@ -510,7 +547,7 @@ impl RowDecoder {
                     });
                     checked.map_err(|report| Fault::new((report, Some(*field))))?
                 }
-                Source::Default(None) => Datum::Null,
+                Source::Default(None) | Source::Called(_) => Datum::Null,
                 Source::Default(Some(default)) => {
                     default.evaluate(&[], &[]).map_err(|report| Fault::new((report, None)))?
                 }
