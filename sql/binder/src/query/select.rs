@@ -156,6 +156,9 @@ impl Binder<'_> {
             }
             plan = self.with_ordered_sets(plan, &mut parts, distinct.is_none() && !with_ties)?;
         }
+        if parts.order.is_empty() && distinct.is_none() {
+            plan = self.settings_before_subqueries(plan, &mut parts.outputs)?;
+        }
         self.finish(plan, parts, distinct, keeps_open)
     }
 
