@@ -151,7 +151,7 @@ impl Coordinator {
                         Report::new(SqlState::CONNECTION_FAILURE, "a coordinator does not answer")
                     }
                 };
-                let is_gone = !self.others().iter().any(|known| known.address() == other.address());
+                let is_gone = !self.others().iter().any(|known| known.name() == other.name());
                 if is_gone {
                     return Ok(Vec::new());
                 }

@@ -312,3 +312,13 @@ fn a_rolling_restart_gives_no_error_to_the_clients_of_other_nodes() {
                 (SELECT sum(delta) FROM history)";
     assert_eq!(run(&mut nodes.client(0), sums), format!("{0}|{0}|{0}", total.lock().unwrap()));
 }
+
+#[test]
+fn a_database_is_created_right_after_a_node_has_restarted_at_its_address() {
+    let directory = directory();
+    let mut nodes = cluster(&directory, 3);
+    without(&mut nodes, 2, Signal::Kill, |_| ());
+    let mut client = nodes.client(0);
+    run(&mut client, "CREATE DATABASE later");
+    assert_eq!(run(&mut client, "SELECT count(*) FROM pg_database WHERE datname = 'later'"), "1");
+}
