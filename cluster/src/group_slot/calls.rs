@@ -230,8 +230,8 @@ impl GroupSlot {
     }
 }
 
-/// Whether a call has failed on a damaged copy whose term then ends, so that the caller is told of
-/// a failover instead.
+/// Whether a call has failed on a damaged copy whose term then ends, so that the caller gets the
+/// error of a failover instead.
 async fn gives_way(
     replica: Option<Arc<Replica>>,
     ended: &CancellationToken,
