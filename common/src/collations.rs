@@ -23,6 +23,10 @@ pub const DEFAULT: Oid = Oid(100);
 /// The oid of the first collation of [`SYSTEM_LOCALES`].
 const FIRST_SYSTEM_OID: u32 = 15000;
 
+/// Identifies the sort keys that this build computes. Indexes store such keys, so it must rise with
+/// every update of ICU's code or data that changes one.
+pub const COLLATOR_VERSION: u32 = 1;
+
 const ICU_LOCALES: &str = include_str!("collations/icu_locales.txt");
 /// Those that have built-in collations. Positions are oids, so new ones go to the end.
 const SYSTEM_LOCALES: &str = "en_US en_GB en_AU en_CA en_IE en_IN en_NZ bg_BG ca_ES cs_CZ da_DK \

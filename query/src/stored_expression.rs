@@ -15,6 +15,7 @@ use catalog::objects::{Index, IndexScope, RowComputation, Table};
 use common::collations::Collation;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
+use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
@@ -145,6 +146,8 @@ pub struct IndexedValues {
     predicate: Option<Source>,
     is_unique: bool,
     nulls_distinct: bool,
+    /// Why it cannot enforce uniqueness.
+    refusal: Option<Box<Report>>,
 }
 
 impl IndexedValues {
@@ -189,6 +192,7 @@ impl IndexedValues {
             classes: classes.map(|column| (column.ty(table), column.classes)).collect(),
             is_unique: index.unique,
             nulls_distinct: !index.nulls_not_distinct,
+            refusal: check_collator(index).err().filter(|_| index.unique).map(Box::new),
         })
     }
 
@@ -210,6 +214,9 @@ impl IndexedValues {
 
     /// The indexed values of a stored row, as keys have them.
     pub fn of(&self, stored: &[Datum]) -> Result<Vec<Datum>, Report> {
+        if let Some(refusal) = &self.refusal {
+            return Err(Report::clone(refusal));
+        }
         let mut values = self.originals(stored)?;
         for (value, (ty, collation)) in values.iter_mut().zip(&self.classes) {
             *value = class_of(std::mem::replace(value, Datum::Null), *ty, *collation)
@@ -265,6 +272,7 @@ pub fn compiled(expr: &Expr, ty: SqlType, types: &[SqlType]) -> Result<RowExpres
 
 /// The key of an index's entry with these values.
 pub fn entry_key(table: &Table, index: &Index, values: &[Datum]) -> Result<Bytes, Report> {
+    check_collator(index)?;
     let schema = match &index.scope {
         IndexScope::Local => &index.key,
         IndexScope::Global { partitioning, .. } => &partitioning.key,
@@ -275,4 +283,14 @@ pub fn entry_key(table: &Table, index: &Index, values: &[Datum]) -> Result<Bytes
         .map(|(value, column)| class_of(value.clone(), column.ty(table), column.classes));
     let classes: Vec<Datum> = classes.collect::<Result<_, _>>().map_err(|e| e.report())?;
     schema.key(&classes).map(Bytes::from).map_err(|e| e.report())
+}
+
+/// A constraint would miss the entries that another collator has made.
+fn check_collator(index: &Index) -> Result<(), Report> {
+    if !index.has_other_collator() {
+        return Ok(());
+    }
+    let message = format!("index \"{}\" was built with another collator version", index.name);
+    Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_hint("Rebuild it with REINDEX."))
 }

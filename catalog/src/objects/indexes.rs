@@ -1,7 +1,7 @@
 //! Local and global indexes, and the format of their entries.
 
 use bytes::Bytes;
-use common::collations::Collation;
+use common::collations::{COLLATOR_VERSION, Collation};
 use common::ids::{Oid, RelationId};
 use common::types::SqlType;
 use partition::key::KeySchema;
@@ -55,16 +55,23 @@ pub struct IndexColumn {
     pub nulls_first: bool,
     #[serde(default)]
     pub expression: Option<RowComputation>,
-    /// The operator class as it was named, which changes nothing.
+    /// The operator class as it was named.
     #[serde(default)]
     pub operator_class: Option<String>,
     /// The collation as it was named.
     #[serde(default)]
     pub collation: Option<Collation>,
-    /// The nondeterministic collation whose classes the keys have in place of the values: the same
-    /// bytes for all values that are equal. Otherwise texts are in the order of code points.
+    /// The collation whose sort keys the entries have in place of the values: the same bytes for
+    /// each class of equal values. Otherwise texts are in the order of code points.
     #[serde(default)]
     pub classes: Option<Collation>,
+    /// The [`COLLATOR_VERSION`] of those sort keys.
+    #[serde(default = "first_collator_version")]
+    pub collator_version: u32,
+}
+
+fn first_collator_version() -> u32 {
+    1
 }
 
 impl IndexColumn {
@@ -103,6 +110,7 @@ impl IndexColumn {
             operator_class: None,
             collation: None,
             classes: None,
+            collator_version: COLLATOR_VERSION,
         }
     }
 }
@@ -162,11 +170,11 @@ pub struct Damage {
 
 impl Index {
     /// Whether each row has an entry of its values. The methods that look into values have entries
-    /// of tokens or none, and an index that calls user-defined functions has entries only to be
-    /// unique.
+    /// of tokens or none. Workers cannot run user-defined functions, so a local index that calls
+    /// one has no entries.
     pub fn has_entries(&self) -> bool {
         (self.is_ordered || Self::has_entries_by(self.method.as_deref()))
-            && (self.unique || !self.calls_routines())
+            && (self.scope != IndexScope::Local || !self.calls_routines())
     }
 
     /// Whether keys have [classes](IndexColumn::classes) of some values.
@@ -174,9 +182,14 @@ impl Index {
         self.columns.iter().any(|column| column.classes.is_some())
     }
 
-    /// Whether rows can be found by their values in it.
+    /// Whether its sort keys may differ from those that this build computes.
+    pub fn has_other_collator(&self) -> bool {
+        self.columns.iter().any(|c| c.classes.is_some() && c.collator_version != COLLATOR_VERSION)
+    }
+
+    /// Whether any node can compute the entry of a row, and find the row by it.
     pub fn is_searchable(&self) -> bool {
-        self.has_entries() && !self.calls_routines()
+        self.has_entries() && !self.calls_routines() && !self.has_other_collator()
     }
 
     /// Whether it computes something with user-defined functions.

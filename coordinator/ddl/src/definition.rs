@@ -9,6 +9,7 @@
 //! | `foreign_key` | resolving FOREIGN KEY constraints |
 //! | `storage_parameters`, `split_points` | partitioning as given in `WITH (…)`; the bounds of the initial partitions |
 //! | `exclusion` | EXCLUDE constraints |
+//! | `index_keys` | which columns of an index are stored as sort keys |
 //! | `inverted` | which indexes have entries of tokens |
 //! | `partition_triggers` | the copies of row triggers in partitions |
 //! | `partition_key` | the key of a declaratively partitioned table |
@@ -20,6 +21,7 @@ mod exclusion;
 pub(crate) mod foreign_key;
 pub(crate) mod ignored_options;
 pub(crate) mod index_builder;
+pub(crate) mod index_keys;
 pub(crate) mod inverted;
 pub(crate) mod like;
 pub(crate) mod of_type;

@@ -244,17 +244,19 @@ fn slow_workers(rumours: &[Rumour]) -> impl Iterator<Item = Problem> {
     })
 }
 
-/// The indexes of all databases that differed from their tables when they were checked last.
+/// The indexes of all databases that differed from their tables when they were checked last, or
+/// whose sort keys are outdated.
 fn damaged_indexes(state: &CatalogState) -> impl Iterator<Item = Problem> {
     state.indexes().filter_map(|index| {
-        let Damage { missing, surplus, .. } = index.known_damage()?;
+        let fault = if index.has_other_collator() {
+            "was built with another collator version".to_owned()
+        } else {
+            let Damage { missing, surplus, .. } = index.known_damage()?;
+            format!("lacks {missing} entries and has {surplus} too many")
+        };
         let schema = state.schema(index.schema)?;
         let (name, database) = (&index.name, &state.database(schema.database)?.name);
-        let text = format!(
-            "index {}.{name} of database {database} lacks {missing} entries and has {surplus} too \
-             many",
-            schema.name
-        );
+        let text = format!("index {}.{name} of database {database} {fault}", schema.name);
         Some(Problem { kind: Kind::DamagedIndex, group: None, worker: None, text })
     })
 }

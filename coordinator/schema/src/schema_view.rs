@@ -405,14 +405,6 @@ pub fn view_info(view: &View, schema: &str) -> RelationInfo {
 }
 
 impl CatalogView for SchemaView {
-    fn only_key_column(&self, table: Oid) -> Option<i16> {
-        let partitioning = &self.state.table_ref(table)?.partitioning;
-        match (partitioning.key_columns.as_slice(), partitioning.key.columns.as_slice()) {
-            ([attnum], [encoding]) if !encoding.descending => Some(*attnum),
-            _ => None,
-        }
-    }
-
     fn row_security(
         &self,
         table: Oid,
@@ -482,11 +474,6 @@ pub struct LoggedView<'a> {
 }
 
 impl CatalogView for LoggedView<'_> {
-    /// The table has been logged when it was looked up.
-    fn only_key_column(&self, table: Oid) -> Option<i16> {
-        self.view.only_key_column(table)
-    }
-
     fn row_security(
         &self,
         table: Oid,

@@ -1,11 +1,14 @@
 //! The entries of synchronous global indexes, which a coordinator writes together with their rows.
 
 use functions::context::SessionSettings;
+use functions::typed_expr::TypedExpr;
 use query::row_expression::RowExpression;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::objects::{Column, Index, IndexScope, Maintenance, PartitionMap, Table};
+use catalog::objects::{
+    Column, Index, IndexScope, Maintenance, PartitionMap, RowComputation, Table,
+};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -142,9 +145,7 @@ pub fn indexed_values(
     settings: &SessionSettings,
 ) -> Result<IndexedValues, Report> {
     IndexedValues::bound_by(table, index, |computation| {
-        let (columns, reader) = (stored_columns(&table.columns), settings.for_definition());
-        let bound = binder::bind_expression(&computation.text, &columns, computation.ty, &reader)
-            .map_err(|e| e.report())?;
+        let bound = bind_computation(table, computation, settings)?;
         RowExpression::compile(
             &bound.expr,
             &[("t", &table.row_types())],
@@ -153,6 +154,17 @@ pub fn indexed_values(
             settings,
         )
     })
+}
+
+/// An index's expression or predicate over the stored row, bound from its text.
+pub fn bind_computation(
+    table: &Table,
+    computation: &RowComputation,
+    settings: &SessionSettings,
+) -> Result<TypedExpr, Report> {
+    let (columns, reader) = (stored_columns(&table.columns), settings.for_definition());
+    binder::bind_expression(&computation.text, &columns, computation.ty, &reader)
+        .map_err(|e| e.report())
 }
 
 /// The table key in the value of an index entry.

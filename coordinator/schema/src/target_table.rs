@@ -160,7 +160,7 @@ impl TargetTable {
         let unique_indexes: Vec<Arc<Index>> =
             state.indexes_of(table).filter(|index| index.unique).cloned().collect();
         calls_routines |= domains.iter().any(|(_, guard)| guard.calls_routines())
-            || unique_indexes.iter().any(|index| index.calls_routines());
+            || state.indexes_of(table).any(|index| index.has_entries() && index.calls_routines());
         Ok(Self {
             key_columns: key_columns(table, &unique_indexes),
             calls_routines,

@@ -64,6 +64,7 @@ static FAMILY: Family = Family::new(definitions);
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = tid::kernels::definitions();
+    out.extend(super::collation_classes::definitions());
     for symbol in SYMBOLS {
         for group in PAIRS {
             for left in *group {

@@ -144,12 +144,18 @@ pub(crate) fn collated_key(expr: TypedExpr, rules: &CollationDefinition) -> Type
         );
         return TypedExpr::new(key, Scalar::Bytea);
     }
-    let text = match expr.ty.scalar {
+    collation::compared(&compared_text(expr), rules)
+}
+
+/// A text without what its type ignores. A domain gives the same expression as its base type, so
+/// that both match an index.
+pub(super) fn compared_text(expr: TypedExpr) -> TypedExpr {
+    let expr = TypedExpr::new(expr.expr, expr.ty.scalar);
+    match expr.ty.scalar {
         Scalar::Bpchar => keyed("bpchar_key(bpchar) text", expr, Scalar::Text),
         Scalar::Citext => keyed(CITEXT_KEY, expr, Scalar::Text),
         _ => expr,
-    };
-    collation::compared(&text, rules)
+    }
 }
 
 /// A constant float that is its own key.

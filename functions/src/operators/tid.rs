@@ -23,7 +23,7 @@ mod numbering;
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, Operator, ScalarUDF, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF};
 
 use crate::effects::{has_subquery, waits};
 use crate::family::Family;
@@ -31,7 +31,7 @@ use crate::literals::{fold, literal};
 use crate::routines::has_call;
 use crate::typed_expr::TypedExpr;
 use crate::vectorised::{DescribedCall, described_call};
-use kernels::{AMONG, EQUAL, KEY_BOUND, LESS, LESS_OR_EQUAL, OF_CATALOG_ROW, OF_ROW, SHORTENED};
+use kernels::{AMONG, EQUAL, LESS, LESS_OR_EQUAL, OF_CATALOG_ROW, OF_ROW, SHORTENED};
 use numbering::SHORT_BYTES;
 
 static FAMILY: Family = Family::new(kernels::definitions);
@@ -40,15 +40,59 @@ static FAMILY: Family = Family::new(kernels::definitions);
 /// value followed by a table's oid, and the key of the row that it has found there.
 pub const MATCHED: &str = "tid_matched";
 
-/// The `ctid` of a table's row. `key_column` is the table's key, if that is one integer or bigint;
-/// it lets [`with_implied_conditions`] look the row up.
-pub fn of_row(key: Expr, table: Expr, key_column: Option<TypedExpr>) -> Expr {
-    let (mut types, mut args) = (vec![Scalar::Bytea.into(), Scalar::Oid.into()], vec![key, table]);
-    if let Some(column) = key_column {
-        types.push(column.ty);
-        args.push(column.expr);
+/// Where the rows of a table are that equal a value.
+#[derive(Debug)]
+pub enum Location<'a> {
+    Nowhere,
+    /// Under this storage key.
+    Key(&'a [u8]),
+    /// Under this value, if the table's key is one integer or bigint.
+    Integer(i64),
+    Anywhere,
+}
+
+/// A condition that holds only if one value equals another, or an element of it.
+#[derive(Debug)]
+pub struct Equality<'a> {
+    pub left: &'a Expr,
+    pub right: &'a Expr,
+    /// `right` is an array.
+    pub is_among: bool,
+    /// Both are known to be full values.
+    pub is_full: bool,
+}
+
+/// The `ctid` of a table's row.
+pub fn of_row(key: Expr, table: Expr) -> Expr {
+    let types = vec![Scalar::Bytea.into(), Scalar::Oid.into()];
+    FAMILY.call(OF_ROW, types, Scalar::Tid.into(), vec![key, table])
+}
+
+/// The key that was given to [`of_row`].
+pub fn row_key(expr: &Expr) -> Option<&Expr> {
+    call_of(OF_ROW, expr)?.args.first()
+}
+
+/// Locates a value in the table with this oid.
+pub fn locate(table: u32, tid: &[u8]) -> Location<'_> {
+    match tid.get(SHORT_BYTES..).filter(|rest| !rest.is_empty()) {
+        Some(rest) => {
+            rest.strip_prefix(&table.to_be_bytes()).map_or(Location::Nowhere, Location::Key)
+        }
+        None => numbering::integer_key(table, tid).map_or(Location::Anywhere, Location::Integer),
     }
-    FAMILY.call(OF_ROW, types, Scalar::Tid.into(), args)
+}
+
+/// A condition as an equality of `tid` values, if it is one.
+pub fn as_equality(condition: &Expr) -> Option<Equality<'_>> {
+    if let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition {
+        let equality = Equality { left, right, is_among: false, is_full: true };
+        return (is_of_row(left) || is_of_row(right)).then_some(equality);
+    }
+    let among = call_of(AMONG, condition);
+    let [left, right] = among.or_else(|| call_of(EQUAL, condition))?.args else { return None };
+    let is_full = is_of_row(left) && is_of_row(right);
+    Some(Equality { left, right, is_among: among.is_some(), is_full })
 }
 
 /// The `ctid` of a system catalog's row, from its columns.
@@ -107,8 +151,8 @@ pub(crate) fn among(value: Expr, array: Expr) -> Expr {
     FAMILY.call(AMONG, types, Scalar::Bool.into(), vec![value, array])
 }
 
-/// A filter's condition, after what its comparisons of `ctid` imply and a planner can use: a range
-/// of the table's key, or that no row matches.
+/// A filter's condition, after what its comparisons of `ctid` imply and a planner can use: that no
+/// row matches.
 pub fn with_implied_conditions(condition: Expr) -> Expr {
     let implied: Vec<Expr> =
         split_conjunction(&condition).into_iter().filter_map(implied).collect();
@@ -118,33 +162,21 @@ pub fn with_implied_conditions(condition: Expr) -> Expr {
 fn implied(condition: &Expr) -> Option<Expr> {
     let call = described_call(condition)?;
     let [left, right] = call.args else { return None };
-    let (row, at) = match call_of(OF_ROW, left) {
-        Some(row) => (row, 1),
-        None => (call_of(OF_ROW, right)?, 0),
-    };
+    let at = 1 - [left, right].into_iter().position(is_of_row)?;
     let sought = &call.args[at];
     if sought.any_column_refs() || sought.contains_outer() || !is_repeatable(sought) {
         return None;
     }
     let is = |signature: &&str| call_of(signature, condition).is_some();
-    if let Some(order) = [LESS, LESS_OR_EQUAL].into_iter().find(is) {
-        // If it does not hold for the lowest or highest full value, it holds for no row.
-        let full = |byte: u8| {
-            literal(&Datum::Bytea(vec![byte; SHORT_BYTES + 1].into()), Scalar::Tid.into()).expr
-        };
-        return Some(match at {
-            1 => compared(order, &full(0), sought),
-            _ => compared(order, sought, &full(u8::MAX)),
-        });
-    }
-    let [_, table, column] = row.args else { return None };
-    let bound = |is_upper: bool| {
-        let types = vec![call.arg_types[at], Scalar::Oid.into(), Scalar::Bool.into()];
-        let (args, ty) = (vec![sought.clone(), table.clone(), lit(is_upper)], row.arg_types[2]);
-        fold(TypedExpr::new(FAMILY.call(KEY_BOUND, types, ty, args), ty)).expr
+    let order = [LESS, LESS_OR_EQUAL].into_iter().find(is)?;
+    // If it does not hold for the lowest or highest full value, it holds for no row.
+    let full = |byte: u8| {
+        literal(&Datum::Bytea(vec![byte; SHORT_BYTES + 1].into()), Scalar::Tid.into()).expr
     };
-    let range = || column.clone().gt_eq(bound(false)).and(column.clone().lt_eq(bound(true)));
-    [EQUAL, AMONG].iter().any(is).then(range)
+    Some(match at {
+        1 => compared(order, &full(0), sought),
+        _ => compared(order, sought, &full(u8::MAX)),
+    })
 }
 
 fn compared(signature: &str, left: &Expr, right: &Expr) -> Expr {

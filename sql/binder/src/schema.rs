@@ -172,10 +172,6 @@ pub trait CatalogView: Send + Sync {
     ) -> Result<Option<Arc<RowSecurity>>, Report> {
         Ok(None)
     }
-    /// The attnum of the column that a table's rows are stored by, if it is only one.
-    fn only_key_column(&self, _table: Oid) -> Option<i16> {
-        None
-    }
     /// False for expressions that are bound by themselves, as those of a table's definition are.
     fn has_relations(&self) -> bool {
         true

@@ -202,6 +202,16 @@ mod tests {
         texts
     }
 
+    /// After an update of these crates, raise the version unless no sort key has changed.
+    #[test]
+    fn the_collator_version_follows_icu() {
+        let (lock, releases) = (include_str!("../../../Cargo.lock"), ["2.4.0"]);
+        let release = releases[common::collations::COLLATOR_VERSION as usize - 1];
+        for name in ["icu_collator", "icu_collator_data", "icu_normalizer_data"] {
+            assert!(lock.contains(&format!("\"{name}\"\nversion = \"{release}\"")), "{name}");
+        }
+    }
+
     #[test]
     fn each_language_has_its_order() {
         assert_eq!(

@@ -9,16 +9,15 @@ use catalog::placement;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
-use functions::collation::is_collatable;
-use functions::context::SessionSettings;
 use partition::hash::{buckets_for, buckets_to_grow};
 use partition::key::{KeyColumn, KeySchema};
 use syntax::statement::partition_clause::{Method, PartitionClause};
 
+use crate::definition::index_keys::{KeyUse, assign_classes, key_columns};
 use crate::definition::partition_policy;
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
-use crate::definition::table_builder::{TableBuilder, ordered};
-use crate::expression::index_expression::{bound_again, collation_of, index_column_name};
+use crate::definition::table_builder::TableBuilder;
+use crate::expression::index_expression::{bound_again, index_column_name};
 
 impl TableBuilder<'_> {
     /// An index with its map, if it has one of its own.
@@ -33,11 +32,16 @@ impl TableBuilder<'_> {
             .filter_map(|column| column.expression.as_ref())
             .chain(&draft.predicate);
         let is_definition =
-            !draft.unique && computations.any(|computation| computation.calls_routines);
+            draft.local && computations.any(|computation| computation.calls_routines);
         let has_entries =
             !is_definition && (draft.is_ordered || Index::has_entries_by(draft.method.as_deref()));
         if has_entries && !draft.is_ordered {
-            assign_classes(self.state, self.settings, table, &mut draft.columns, draft.unique)?;
+            let usage = KeyUse {
+                is_unique: draft.unique,
+                method: draft.method.as_deref(),
+                is_range_partitioned: draft.clause.is_some_and(|by| by.method == Method::Range),
+            };
+            assign_classes(self.state, self.settings, table, &mut draft.columns, usage)?;
         }
         let key_columns =
             if has_entries { key_columns(table, &draft.columns)? } else { Vec::new() };
@@ -142,42 +146,6 @@ impl TableBuilder<'_> {
             lowers,
         ))
     }
-}
-
-/// Gives [`IndexColumn::classes`] to the columns with a nondeterministic collation. Unless it is
-/// unique, an index does without them while some node cannot compute them.
-pub(crate) fn assign_classes(
-    state: &CatalogState,
-    settings: &SessionSettings,
-    table: &Table,
-    columns: &mut [IndexColumn],
-    is_unique: bool,
-) -> Result<(), Report> {
-    for column in columns {
-        let collation = match (column.collation_in(table), &column.expression) {
-            _ if !is_collatable(column.ty(table)) => None,
-            (None, Some(expression)) => collation_of(&expression.text, &table.columns, settings)?,
-            (named, _) => named,
-        };
-        column.classes = collation
-            .filter(|of| !of.definition().compares_bytes() && (is_unique || state.all_speak(6)));
-        if column.classes.is_some() {
-            state.require_protocol(6, "a unique key with a nondeterministic collation")?;
-        }
-    }
-    Ok(())
-}
-
-/// How the columns of an index are encoded.
-pub(crate) fn key_columns(
-    table: &Table,
-    columns: &[IndexColumn],
-) -> Result<Vec<KeyColumn>, Report> {
-    let encoded = |column: &IndexColumn| {
-        let IndexColumn { descending, nulls_first, .. } = *column;
-        Ok(KeyColumn { descending, nulls_first, ..ordered(column.key_type(table))? })
-    };
-    columns.iter().map(encoded).collect()
 }
 
 /// An index as written.

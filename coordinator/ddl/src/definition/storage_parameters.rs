@@ -253,6 +253,22 @@ pub(crate) fn index_placement(
     }
 }
 
+/// The same for an index that calls user-defined functions. Only coordinators can run these, so it
+/// is global and synchronous.
+pub(crate) fn function_index_placement(
+    table: &Table,
+    shape: IndexShape<'_>,
+    written: Option<&PartitionClause>,
+    parameters: &[Parameter],
+) -> Result<IndexPlacement, Report> {
+    let global = [(SCOPE.to_owned(), "global".to_owned())];
+    let placement = index_placement(table, shape, written, &[&global[..], parameters].concat())?;
+    if placement.maintenance == Maintenance::Async {
+        return Err(Report::unsupported("an asynchronous index that calls user-defined functions"));
+    }
+    Ok(IndexPlacement { local: false, ..placement })
+}
+
 /// The most partitions that a new index of the table can have: each needs an id.
 pub(crate) fn index_partitions_max(
     state: &CatalogState,

@@ -25,7 +25,8 @@ use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::change::ids::Ids;
 use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
-use crate::definition::index_builder::{IndexDraft, assign_classes, copied_index};
+use crate::definition::index_builder::{IndexDraft, copied_index};
+use crate::definition::index_keys::{KeyUse, assign_classes};
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
 use crate::definition::storage_parameters::index_placement;
 use crate::expression::defaults::check_generated;
@@ -393,7 +394,8 @@ impl<'a> TableBuilder<'a> {
             Enforcement::TableKey
         } else {
             let mut plain: Vec<_> = columns.iter().map(|a| IndexColumn::plain(*a)).collect();
-            assign_classes(self.state, self.settings, &new.table, &mut plain, true)?;
+            let usage = KeyUse { is_unique: true, method: None, is_range_partitioned: false };
+            assign_classes(self.state, self.settings, &new.table, &mut plain, usage)?;
             let shape = IndexShape { columns: &plain, unique: true, has_entries: true };
             let placement = index_placement(&new.table, shape, None, &draft.parameters)?;
             let included = |name: &String| {

@@ -59,17 +59,15 @@ fn element(
         other => (other, None),
     };
     let plain = IndexColumn {
-        attnum: 0,
         descending,
         nulls_first: options.nulls_first.unwrap_or(descending),
-        expression: None,
         operator_class: tree
             .operator_class
             .as_ref()
             .map(|name| if is_ordered { ordering_class(name) } else { bare_name(name) })
             .transpose()?,
         collation,
-        classes: None,
+        ..IndexColumn::plain(0)
     };
     if let Expr::Identifier(ident) = expression {
         let name = schema::names::folded(ident);
@@ -113,8 +111,7 @@ fn bare_name(name: &sqlparser::ast::ObjectName) -> Result<String, Report> {
     schema::names::split_name(name).map(|(_, name)| name)
 }
 
-/// The name of an operator class of btree. None of them changes what an index can do: text is
-/// ordered by its bytes in any case.
+/// The name of an operator class of btree.
 fn ordering_class(name: &sqlparser::ast::ObjectName) -> Result<String, Report> {
     let name = bare_name(name)?;
     let pattern =

@@ -411,13 +411,15 @@ pub(super) async fn global_indexes(
     };
     let mut changes = Vec::new();
     for index in rescoped {
-        let (Index { storage, scope, state, .. }, map) =
+        let (Index { storage, scope, state, columns, key, .. }, map) =
             builder.index(old, draft(&index.name, index.columns.clone()))?;
         let options = index.options.iter().filter(|(name, _)| name != SCOPE).cloned().collect();
         changes.push(Change::AlterIndex(Index {
             storage,
             scope,
             state,
+            columns,
+            key,
             options,
             ..Index::clone(index)
         }));

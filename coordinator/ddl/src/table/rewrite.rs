@@ -33,7 +33,7 @@ use types::value::{text_input, text_output};
 use crate::change::ids::Ids;
 use crate::change::proposal::propose_now;
 use crate::change::table_locks::locked;
-use crate::definition::index_builder::{assign_classes, key_columns};
+use crate::definition::index_keys::with_current_keys;
 use crate::expression::index_expression::bound_again;
 
 /// What becomes of a table.
@@ -200,18 +200,7 @@ fn retyped(
     index: &Index,
     table: &Table,
 ) -> Result<Index, Report> {
-    let mut new = bound_again(index, &table.columns, settings)?;
-    if !new.has_entries() {
-        return Ok(new);
-    }
-    if !new.is_ordered {
-        assign_classes(state, settings, table, &mut new.columns, new.unique)?;
-    }
-    new.key.columns = key_columns(table, &new.columns)?;
-    if let IndexScope::Global { partitioning, .. } = &mut new.scope {
-        partitioning.key.columns.clone_from(&new.key.columns);
-    }
-    Ok(new)
+    with_current_keys(state, settings, table, bound_again(index, &table.columns, settings)?)
 }
 
 /// INSERT INTO hidden SELECT … FROM old.

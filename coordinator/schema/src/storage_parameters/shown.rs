@@ -167,7 +167,8 @@ pub fn of_index(state: &CatalogState, table: &Table, index: &Index) -> Vec<Param
             let has_key = partitioning.method == PartitionMethod::Range
                 || partitioning.columns.len() < index.columns.len();
             derived.extend(
-                (is_given(SCOPE) || can_be_local && !has_key).then(|| (SCOPE, "global".to_owned())),
+                (is_given(SCOPE) || can_be_local && !has_key && !index.calls_routines())
+                    .then(|| (SCOPE, "global".to_owned())),
             );
             if has_key {
                 derived.push((

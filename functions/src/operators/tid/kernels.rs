@@ -7,7 +7,6 @@ use common::columns::cell;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
-use common::types::Scalar;
 use datafusion::arrow::array::BooleanArray;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
@@ -17,7 +16,7 @@ use types::error::ValueError;
 use super::MATCHED;
 use super::numbering::{self, SHORT_BYTES};
 use crate::context::catalog_of;
-use crate::definition::{Args, Call, Definition, columns, from_report, row};
+use crate::definition::{Call, Definition, columns, from_report, row};
 use crate::error::{raise, raise_row};
 
 pub(super) const OF_ROW: &str = "pg_tid_of_row(variadic any) tid";
@@ -27,8 +26,6 @@ pub(super) const EQUAL: &str = "pg_tid_equal(tid,tid) bool";
 pub(super) const LESS: &str = "pg_tid_less(tid,tid) bool";
 pub(super) const LESS_OR_EQUAL: &str = "pg_tid_less_or_equal(tid,tid) bool";
 pub(super) const AMONG: &str = "pg_tid_among(tid,tid[]) bool";
-/// `(a value or an array, table, is upper)`: an end of the range of integer keys that they find.
-pub(super) const KEY_BOUND: &str = "pg_tid_key_bound(any,oid,bool) any";
 
 /// The first and last position that a row in block 0 can have in PostgreSQL.
 const FIRST_PLACE: (u64, u64) = (0, 1);
@@ -44,7 +41,6 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row(LESS, |a| less(a.call, a.bytes(0)?, a.bytes(1)?).map(Datum::Bool)),
         row(LESS_OR_EQUAL, |a| Ok(Datum::Bool(!less(a.call, a.bytes(1)?, a.bytes(0)?)?))),
         columns(AMONG, among).nullable(),
-        row(KEY_BOUND, key_bound),
         // The `ctid` in the fragments that coordinators of protocol 5 send.
         row("row_place(bytea,oid) tid", |a| {
             let identity = [&a.oid(1)?.to_be_bytes()[..], a.bytes(0)?].concat();
@@ -169,24 +165,4 @@ fn among(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Columna
         }
     }
     Ok(ColumnarValue::Array(Arc::new(BooleanArray::from(found))))
-}
-
-fn key_bound(args: &Args<'_>) -> Result<Datum, ValueError> {
-    let (table, is_upper) = (args.oid(1)?, matches!(args.value(2), Datum::Bool(true)));
-    let values: &[Datum] = match args.value(0) {
-        Datum::Array(all) => all,
-        one => std::slice::from_ref(one),
-    };
-    let open = if is_upper { i64::MAX } else { i64::MIN };
-    let keys = values
-        .iter()
-        .filter_map(bytes)
-        .map(|tid| numbering::integer_key(table, tid).unwrap_or(open));
-    let bound = if is_upper { keys.max() } else { keys.min() }.unwrap_or_default();
-    Ok(match args.call.result.scalar {
-        Scalar::Int8 => Datum::Int8(bound),
-        _ => {
-            Datum::Int4(i32::try_from(bound).unwrap_or(if bound < 0 { i32::MIN } else { i32::MAX }))
-        }
-    })
 }

@@ -30,12 +30,8 @@ const COLUMNS: [(&str, Scalar, i16); 6] = [
 /// The `xmin` of the rows of catalogs.
 const FROZEN: u32 = common::row::FIRST_XMIN - 1;
 
-/// Those of a scan under an alias. `key` is the attnum of the key, if that has only one column.
-pub(crate) fn of_scan(
-    info: &RelationInfo,
-    alias: &TableReference,
-    key: Option<i16>,
-) -> Result<Vec<ScopeColumn>> {
+/// Those of a scan under an alias.
+pub(crate) fn of_scan(info: &RelationInfo, alias: &TableReference) -> Result<Vec<ScopeColumn>> {
     let column = |name: &str| Expr::Column(Column::new(Some(alias.clone()), name));
     let is_catalog = info.kind == RelationKind::SystemView;
     let is_stored = matches!(info.kind, RelationKind::Table | RelationKind::MaterializedView);
@@ -54,13 +50,9 @@ pub(crate) fn of_scan(
         let (values, types) = info.columns.iter().map(|own| (column(&own.name), own.ty)).unzip();
         (if_there(tid::of_catalog_row(values, types))?, number(FROZEN)?)
     } else if info.tree.is_some() {
-        (tid::of_row(column(ROW_KEY), table.clone(), None), column(ROW_XMIN))
+        (tid::of_row(column(ROW_KEY), table.clone()), column(ROW_XMIN))
     } else {
-        let key = info.columns.iter().find(|own| Some(own.attnum) == key);
-        let key = key
-            .filter(|key| [Scalar::Int4.into(), Scalar::Int8.into()].contains(&key.ty))
-            .map(|key| TypedExpr::new(column(&key.name), key.ty));
-        (tid::of_row(column(ROW_KEY), lit(info.oid.0), key), column(ROW_XMIN))
+        (tid::of_row(column(ROW_KEY), lit(info.oid.0)), column(ROW_XMIN))
     };
     let zero = number(0)?;
     let values =

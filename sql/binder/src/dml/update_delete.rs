@@ -266,7 +266,8 @@ impl Binder<'_> {
                     return filter(plan, current.expr);
                 }
                 let env = Environment::new(&target.scope, None, ctes, "WHERE").filtering();
-                filter(plan, self.condition(tree, &env, "WHERE")?)
+                let holds = self.with_full_tids(self.condition(tree, &env, "WHERE")?, &[&plan]);
+                filter(plan, holds)
             }
         }
     }

@@ -297,6 +297,7 @@ impl Binder<'_> {
         let columns: Vec<TypedExpr> =
             relation.columns.iter().map(|column| column.value.clone()).collect();
         let holds = self.compare_rows(&inner, sought.op, &columns)?.expr;
+        let holds = self.with_full_tids(holds, &[&relation.plan]);
         let matches = if sought.truth { holds } else { !holds };
         if env.truth.get() != Truth::Value {
             // Where NULL counts as FALSE, existence says it all.

@@ -433,7 +433,7 @@ impl Binder<'_> {
             beneath: [(ROW_KEY, DataType::Binary), (ROW_XMIN, DataType::UInt32)]
                 .map(|(name, ty)| (Column::new(Some(alias.clone()), name), ty))
                 .into(),
-            system: system_columns::of_scan(info, &alias, self.view.only_key_column(info.oid))?,
+            system: system_columns::of_scan(info, &alias)?,
             primary_key: primary.iter().filter_map(position).collect(),
             row: (info.kind == RelationKind::Table).then_some(ScopeRow {
                 reference: alias,

@@ -118,6 +118,7 @@ impl Binder<'_> {
                 scope.append(right.scope)?;
                 let env = Environment::new(&scope, outer, ctes, "JOIN conditions").filtering();
                 let on = self.condition(condition, &env, "JOIN/ON")?;
+                let on = self.with_full_tids(on, &[&left.plan, &right.plan]);
                 let plan = if kind == JoinType::Inner && crate::context::needs_plan(&on) {
                     filter(join_plan(left.plan, right.plan, kind, lit(true))?, on)?
                 } else {

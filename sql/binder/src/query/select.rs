@@ -110,7 +110,8 @@ impl Binder<'_> {
         let outputs = self.select_list(&select.projection, &env)?;
         if let Some(condition) = &select.selection {
             let env = Environment::new(&source.scope, outer, ctes, "WHERE").filtering();
-            plan = filter(plan, self.condition(condition, &env, "WHERE")?)?;
+            let holds = self.with_full_tids(self.condition(condition, &env, "WHERE")?, &[&plan]);
+            plan = filter(plan, holds)?;
         }
         let mut parts = self.expressions(
             select,

@@ -2,6 +2,7 @@
 //! none is ([`functions::tid`]).
 
 use common::types::{Scalar, SqlType};
+use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::tid;
 use functions::typed_expr::TypedExpr;
@@ -42,6 +43,19 @@ impl Binder<'_> {
             _ => Ok(arg),
         };
         args.into_iter().map(shortened).collect()
+    }
+
+    /// A condition over some plans' rows, after a comparison of bytes for each of its equalities
+    /// between two `ctid` columns. That tells the planner that the values contain their rows' keys.
+    pub(crate) fn with_full_tids(&self, condition: Expr, plans: &[&LogicalPlan]) -> Expr {
+        let is_full = |value: &Expr| plans.iter().any(|plan| self.is_ctid(value, plan));
+        let implied: Vec<Expr> = split_conjunction(&condition)
+            .into_iter()
+            .filter_map(tid::as_equality)
+            .filter(|equal| !equal.is_full && is_full(equal.left) && is_full(equal.right))
+            .map(|equal| equal.left.clone().eq(equal.right.clone()))
+            .collect();
+        implied.into_iter().fold(condition, |rest, first| first.and(rest))
     }
 
     /// Whether a value over a plan's rows is known to be a `ctid` that the statement has read.
