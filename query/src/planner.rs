@@ -199,7 +199,8 @@ impl Planner {
         plan: Arc<dyn ExecutionPlan>,
         context: &Arc<StatementContext>,
     ) -> Result<BatchStream, Report> {
-        let task = memory::task(self.config_for(context), memory::runtime());
+        let config = self.config_for(context).with_extension(Arc::new(telemetry::tally::scanned()));
+        let task = memory::task(config, memory::runtime());
         yielding::start(Polled::InPlace, || {
             let streams = streams(&plan, &Arc::new(task)).map_err(|e| report(&e))?;
             Ok(futures::stream::iter(streams)

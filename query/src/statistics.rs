@@ -1,44 +1,64 @@
-//! What the batch executor knows of tables when it plans a join: their sizes, and a sample of each
-//! one's rows.
+//! What planners know of tables: their rows, a sample of them, and the distribution of each column.
 //!
-//! There are no histograms. Conditions are computed over the sample itself, so any immutable
-//! condition has an estimate, and correlated ones too.
+//! Each coordinator derives them for the tables that it uses, in the background, and keeps them in
+//! memory. They are no part of the catalog, so they change no schema version, and a restart,
+//! failover or restore only has them derived again. They cover rows that policies hide: whoever
+//! shows them, or evaluates a user's function over the sample, must check that first.
 //!
-//! - `samples`: fetches and keeps the samples. `estimates`: from them to the rows of each operator.
+//! - `store`: the tables, within a limit of memory. `tracked`: one of them, and its task.
+//! - `refresh`: when a table is sampled. `samples`: the calls to its groups.
+//! - `table`, `columns`: what is derived from a sample.
+//! - `estimates`: from that to the rows of each operator of the batch executor.
 
+mod columns;
 pub(crate) mod estimates;
+mod refresh;
 mod samples;
+mod store;
+mod table;
+mod tracked;
 
 use std::any::Any;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use bytes::Bytes;
+use catalog::client::CatalogCache;
 use catalog::objects::Table;
+use common::clock::Clock;
 use common::ids::{GroupId, Oid, RelationId};
 use datafusion::common::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionOptions};
 use datafusion::error::{DataFusionError, Result};
 use futures::future::join_all;
+use rpc::directory::WorkerDirectory;
+use rpc::statistics::Analyses;
 use rpc::worker_api::Share;
+use tokio::sync::Semaphore;
 
-use self::samples::Samples;
-use crate::context::{JoinSettings, StatementContext};
+pub use self::columns::ColumnStatistics;
+pub use self::refresh::{AUTOANALYZE_ROWS, Urgency};
+use self::store::{SAMPLINGS_MAX, Source, Store};
+pub use self::table::TableStatistics;
+pub use self::tracked::Tracked;
+use crate::context::{JoinSettings, Reader, StatementContext};
 use crate::table_sizes::TableSizes;
 
-type StoredRows = Arc<[Bytes]>;
+/// How long a join of the batch executor waits for statistics that are on their way.
+const JOIN_WAIT: Duration = Duration::from_secs(2);
+/// Tables that [`Statistics::refresh`] checks at once.
+const REFRESHES_MAX: usize = 16;
 
 /// What one coordinator has learnt of tables.
 #[derive(Debug, Default)]
 pub struct Statistics {
     pub sizes: Arc<TableSizes>,
-    samples: Samples,
+    store: Arc<Store>,
 }
 
 /// What one plan is made with. Physical rules find it in DataFusion's options.
 #[derive(Clone, Debug)]
 pub(crate) struct PlanStatistics {
-    /// The rows of each table, and its sample, which may be empty.
-    pub(crate) tables: Arc<HashMap<RelationId, (u64, StoredRows)>>,
+    pub(crate) tables: Arc<HashMap<RelationId, Arc<TableStatistics>>>,
     pub(crate) joins: JoinSettings,
     /// Whether a table has [`JoinSettings::large_rows`].
     pub(crate) is_large: bool,
@@ -49,14 +69,70 @@ pub(crate) struct PlanStatistics {
 }
 
 impl Statistics {
-    /// The next plan counts and samples a table again.
-    pub fn forget(&self, storage: RelationId) {
-        self.sizes.forget(storage);
-        self.samples.forget(storage);
+    /// Names the cluster whose tables are meant. Until then no table has statistics.
+    pub fn attach(
+        &self,
+        catalog: Arc<CatalogCache>,
+        directory: Arc<dyn WorkerDirectory>,
+        clock: Arc<dyn Clock>,
+    ) {
+        let samplings = Semaphore::new(SAMPLINGS_MAX);
+        self.store.source.get_or_init(|| Source { catalog, directory, clock, samplings });
     }
 
-    /// Tables are sampled if one is large, or if `is_explained`. If the plan has security barriers,
-    /// `hidden` has the tables beneath them.
+    /// Those of a table's own rows, without its children's. Never waits; starts a refresh in the
+    /// background if one is due.
+    pub fn table(&self, reader: &Reader<'_>, table: &Arc<Table>) -> Arc<Tracked> {
+        if reader.catalog.partition_map(table.storage).is_none() {
+            let unstored = Tracked::new(Weak::new(), table, None);
+            unstored.evict();
+            return unstored;
+        }
+        let tracked = self.store.track(table);
+        tracked.generation();
+        tracked
+    }
+
+    /// Reports that an estimate for a table was far off. It is checked soon, unless it was
+    /// suspected in the last seconds.
+    pub fn suspect(&self, reader: &Reader<'_>, table: &Arc<Table>) {
+        self.table(reader, table).suspect();
+    }
+
+    /// Has a table checked now, in the background: it has changed, or is about to be queried.
+    pub fn prefetch(&self, table: &Arc<Table>) {
+        self.store.track(table).request(Urgency::Routine);
+    }
+
+    /// Those that are here already. It is no use of the table.
+    pub fn known(&self, table: &Arc<Table>) -> Option<Arc<TableStatistics>> {
+        self.store.find(table)?.current()
+    }
+
+    /// Checks tables, and waits for that. One whose workers do not answer keeps what it has, since
+    /// only estimates depend on it.
+    pub async fn refresh(&self, tables: &[Arc<Table>], urgency: Urgency) {
+        for some in tables.chunks(REFRESHES_MAX) {
+            let all: Vec<_> = some.iter().map(|table| self.store.track(table)).collect();
+            all.iter().for_each(|tracked| tracked.request(urgency));
+            for tracked in all {
+                tracked.settled().await;
+            }
+        }
+    }
+
+    /// When and how often this coordinator has sampled each table.
+    pub fn analyses(&self) -> Vec<(Oid, Analyses)> {
+        self.store.analyses()
+    }
+
+    /// Resets [`Self::analyses`] for some tables.
+    pub fn reset_analyses(&self, is_meant: impl Fn(Oid) -> bool) {
+        self.store.reset_analyses(is_meant);
+    }
+
+    /// Samples are used if a table is large, or if `is_explained`. If the plan has security
+    /// barriers, `hidden` has the tables beneath them.
     pub(crate) async fn plan_statistics(
         &self,
         context: &StatementContext,
@@ -66,10 +142,14 @@ impl Statistics {
     ) -> PlanStatistics {
         let (reader, joins, catalog) = (&context.reader(), context.joins, &context.catalog);
         let size = |table: Arc<Table>| async move {
+            let tracked = self.table(reader, &table);
             if is_explained {
-                self.sizes.forget(table.storage);
+                tracked.request(Urgency::Shown);
             }
-            Some((self.sizes.rows(reader, table.storage).await?, table))
+            if is_explained || tracked.current().is_none_or(|known| known.sample_rows() == 0) {
+                let _late = tokio::time::timeout(JOIN_WAIT, tracked.settled()).await;
+            }
+            Some((tracked.current()?, table))
         };
         let sized: Vec<_> =
             join_all(tables.into_iter().filter_map(|oid| catalog.table(oid)).map(size))
@@ -77,25 +157,19 @@ impl Statistics {
                 .into_iter()
                 .flatten()
                 .collect();
-        let is_large = sized.iter().any(|(rows, _)| *rows >= joins.large_rows);
-        let sample = |(rows, table): (u64, Arc<Table>)| async move {
+        let is_large = sized.iter().any(|(known, _)| known.rows >= joins.large_rows as f64);
+        let sample = |(known, table): (Arc<TableStatistics>, Arc<Table>)| {
             // An estimate would reveal rows that a policy or a view hides.
             let is_wanted = (is_large || is_explained)
                 && !catalog.row_security(table.oid).is_enabled
                 && hidden.is_none_or(|hidden| !hidden.contains(&table.oid));
+            let rows = known.rows;
             (
                 table.storage,
-                (
-                    rows,
-                    if is_wanted {
-                        self.samples.of(reader, table.storage, rows).await
-                    } else {
-                        Arc::default()
-                    },
-                ),
+                if is_wanted { known } else { Arc::new(TableStatistics::counted(rows)) },
             )
         };
-        let tables = Arc::new(join_all(sized.into_iter().map(sample)).await.into_iter().collect());
+        let tables = Arc::new(sized.into_iter().map(sample).collect());
         let exchanges = is_large
             && catalog
                 .hosts()

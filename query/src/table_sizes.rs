@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use catalog::state::CatalogState;
 use common::ids::{GroupId, PartitionId, RelationId};
-use futures::future::{join_all, try_join_all};
+use futures::future::try_join_all;
 use parking_lot::Mutex;
 use rpc::directory::WorkerDirectory;
 use tokio::time::Instant;
@@ -20,9 +20,6 @@ use crate::context::Reader;
 const AGE_MAX: Duration = Duration::from_secs(2);
 /// How long a statement waits for a table's first number.
 const FIRST_WAIT: Duration = Duration::from_millis(250);
-/// How often [`await_counts`] asks, and the pause after each time.
-const COUNT_POLLS_MAX: usize = 6_000;
-const COUNT_POLL_PAUSE: Duration = Duration::from_millis(100);
 /// With more tables than this, all are forgotten.
 const TABLES_MAX: usize = 16_384;
 
@@ -40,11 +37,6 @@ impl TableSizes {
     /// The rows of a key space, if anybody has asked for them before.
     pub fn known(&self, storage: RelationId) -> Option<u64> {
         self.0.lock().get(&storage)?.rows
-    }
-
-    /// The next to ask for a key space waits for a new number.
-    pub fn forget(&self, storage: RelationId) {
-        self.0.lock().remove(&storage);
     }
 
     /// The rows of a key space; `None` while they are being counted, or if a worker does not
@@ -95,26 +87,6 @@ impl TableSizes {
             known.rows = Some(sizes.iter().flatten().map(|size| size.rows).sum());
         }
     }
-}
-
-/// Waits until the workers have counted the rows of these key spaces. One that does not answer is
-/// left out, since only estimates depend on it.
-pub async fn await_counts(
-    state: &CatalogState,
-    directory: &Arc<dyn WorkerDirectory>,
-    spaces: &[RelationId],
-) {
-    let counts = by_group(state, spaces).into_iter().map(|(group, partitions)| async move {
-        for _ in 0..COUNT_POLLS_MAX {
-            let Ok(leader) = directory.leader(group) else { return };
-            match tokio::time::timeout(2 * AGE_MAX, leader.sizes(partitions.clone())).await {
-                Ok(Ok(sizes)) if sizes.iter().any(|size| size.is_counting) => {}
-                _ => return,
-            }
-            tokio::time::sleep(COUNT_POLL_PAUSE).await;
-        }
-    });
-    join_all(counts).await;
 }
 
 fn by_group(

@@ -74,6 +74,11 @@ pub struct StatementInfo {
     pub text: String,
     pub calls: u64,
     pub shape: Shape,
+    /// By all its calls.
+    #[serde(default)]
+    pub rows_read: u64,
+    #[serde(default)]
+    pub rows_returned: u64,
 }
 
 /// How a statement looks for rows.

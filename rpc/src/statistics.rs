@@ -28,6 +28,28 @@ pub struct Statistics {
     pub uses: Vec<Uses>,
     pub throughput: Vec<Throughput>,
     pub load: Vec<LoadCell>,
+    /// By table; they come with the uses.
+    #[serde(default)]
+    pub analyses: Vec<(Oid, Analyses)>,
+}
+
+/// How often a table was sampled by ANALYZE and in the background, and when last (as
+/// [`Throughput::at`]).
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Analyses {
+    pub manual: u64,
+    pub last_manual: Option<i64>,
+    pub automatic: u64,
+    pub last_automatic: Option<i64>,
+}
+
+impl std::ops::AddAssign for Analyses {
+    fn add_assign(&mut self, more: Self) {
+        self.manual += more.manual;
+        self.automatic += more.automatic;
+        self.last_manual = self.last_manual.max(more.last_manual);
+        self.last_automatic = self.last_automatic.max(more.last_automatic);
+    }
 }
 
 /// What makes calls those of one statement.
@@ -47,6 +69,8 @@ pub struct StatementTotals {
     pub plan: Option<Arc<str>>,
     pub calls: u64,
     pub rows: u64,
+    #[serde(default)]
+    pub rows_read: u64,
     pub partitions: u64,
     pub partitions_max: u64,
     pub time: f64,
@@ -66,6 +90,7 @@ impl StatementTotals {
             (self.time + more.time, self.time_squared + more.time_squared);
         (self.calls, self.rows, self.partitions) =
             (self.calls + more.calls, self.rows + more.rows, self.partitions + more.partitions);
+        self.rows_read += more.rows_read;
         if more.plan.is_some() {
             self.plan.clone_from(&more.plan);
         }

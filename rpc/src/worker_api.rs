@@ -50,6 +50,7 @@ use common::ids::{
 };
 use futures::Stream;
 use serde::{Deserialize, Serialize};
+pub use telemetry::tally::RowsRead;
 
 use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockWaiter, WaitTicket};
@@ -462,6 +463,8 @@ pub struct FragmentRequest {
     pub settings: Bytes,
     /// For a fragment that another fragment reads.
     pub share: Option<Share>,
+    /// Receives the number of rows that its scans read. A host below protocol 7 reports none.
+    pub rows_read: RowsRead,
 }
 
 /// One reader's part of a fragment's rows. The fragment runs once for all readers that ask at about
@@ -538,6 +541,9 @@ pub struct PartitionSize {
     /// The partition is being counted, so a later answer will be better.
     #[serde(default)]
     pub is_counting: bool,
+    /// The rows that commits have written since this leader was first asked. Since protocol 7.
+    #[serde(default)]
+    pub writes: u64,
 }
 
 /// What an operator asks of a group's disk.

@@ -2,6 +2,8 @@
 //! whole life; elsewhere these functions do nothing.
 
 use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +40,27 @@ impl std::ops::AddAssign for Count {
 /// The uses of a table, which is named by its oid.
 pub type Uses = ((u32, Use), Count);
 
+/// Counts the rows that scans read for a statement, in whichever task. Clones share the count.
+#[derive(Clone, Debug, Default)]
+pub struct RowsRead(Arc<AtomicU64>);
+
+impl RowsRead {
+    /// Counts more rows.
+    pub fn add(&self, rows: u64) {
+        self.0.fetch_add(rows, Ordering::Relaxed);
+    }
+
+    /// The count so far.
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// The count so far, which begins again at 0.
+    pub fn take(&self) -> u64 {
+        self.0.swap(0, Ordering::Relaxed)
+    }
+}
+
 /// That of one statement.
 #[derive(Debug, Default)]
 pub struct Tally {
@@ -45,12 +68,23 @@ pub struct Tally {
     /// So many of them were different at the last look.
     distinct: usize,
     pub uses: Vec<Uses>,
+    /// What the batch executor has read, which is not in `uses`.
+    pub scanned: RowsRead,
     /// The statement whose plan is wanted, by a number that its executor knows it by.
     pub wants_plan_of: Option<usize>,
     pub plan: Option<Vec<String>>,
 }
 
 impl Tally {
+    /// The rows and index entries that both executors have read so far.
+    pub fn rows_read(&self) -> u64 {
+        let rows = |((_, kind), count): &Uses| match kind {
+            Use::Scan | Use::Key | Use::Index(_) => count.rows,
+            Use::Insert | Use::Update | Use::Delete => 0,
+        };
+        self.scanned.get() + self.uses.iter().map(rows).sum::<u64>()
+    }
+
     /// How many partitions were touched; they are forgotten.
     pub fn take_partitions(&mut self) -> usize {
         self.remove_repeats();
@@ -97,6 +131,11 @@ pub fn count(table: u32, kind: Use, times: usize, rows: usize) {
         Some((_, count)) => *count += more,
         None => tally.uses.push(((table, kind), more)),
     });
+}
+
+/// This task's [`Tally::scanned`], for the tasks that work for it.
+pub fn scanned() -> RowsRead {
+    with(|tally| tally.scanned.clone()).unwrap_or_default()
 }
 
 /// Whether the plan of that statement is wanted.

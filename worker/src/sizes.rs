@@ -10,6 +10,7 @@
 
 pub(crate) mod count;
 pub(crate) mod sample;
+mod walk;
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -94,7 +95,10 @@ impl Sizes {
             if let Some(KnownPartition { own, local_indexes, .. }) = known.get_mut(partition) {
                 own.size.rows = own.size.rows.saturating_add_signed(change.rows);
                 own.size.bytes = own.size.bytes.saturating_add_signed(change.bytes);
-                own.uncertain += change.uncertain;
+                own.size.writes += change.writes;
+                // A count that is running may or may not see them.
+                own.uncertain +=
+                    if own.size.is_counting { change.writes } else { change.uncertain };
                 local_indexes.values_mut().for_each(|index| index.uncertain += change.writes);
             }
         }

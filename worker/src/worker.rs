@@ -199,7 +199,7 @@ impl Worker {
 
     /// Who reads this worker's rows for plans in this process.
     pub fn scan_source(&self) -> Arc<dyn ScanSource> {
-        Arc::new(StorageScan::new(&self.core))
+        Arc::new(StorageScan::new(&self.core, Default::default()))
     }
 
     /// Ends the tasks, and writes what is queued or deferred. The engine stays open.

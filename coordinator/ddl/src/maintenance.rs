@@ -2,17 +2,20 @@
 //!
 //! Workers remove old row versions by themselves, and rows are always in the order of their key. So
 //! VACUUM and CLUSTER check what they name; VACUUM and ANALYZE also make this coordinator take new
-//! samples of it, and wait until its rows are counted. VACUUM FULL compacts the workers' files,
+//! samples of it, and wait for them. VACUUM FULL compacts the workers' files,
 //! which all tables share.
+
+use std::sync::Arc;
 
 use catalog::objects::Table;
 use catalog::objects::privileges::Members;
 use catalog::objects::roles::CHECKPOINT;
 use common::error::Report;
-use common::ids::{Oid, RelationId};
+use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use query::statistics::Urgency;
 use schema::names::{folded, split_name};
 use sqlparser::ast::{Ident, ObjectName};
 use syntax::parse::ParsedStatement;
@@ -72,36 +75,34 @@ async fn analyze(
     tables: &[TableColumns],
     verb: &str,
 ) -> Result<bool, Report> {
-    let mut spaces = Vec::new();
-    let is_any_left = check_tables(session, tables, verb, &mut spaces)?;
-    let (state, coordinator) = (DdlContext::of(session).state, &session.coordinator);
-    query::table_sizes::await_counts(&state, &coordinator.directory, &spaces).await;
-    spaces.into_iter().for_each(|space| coordinator.planner.statistics.forget(space));
+    let mut found = Vec::new();
+    let is_any_left = check_tables(session, tables, verb, &mut found)?;
+    session.coordinator.planner.statistics.refresh(&found, Urgency::Analyze).await;
     Ok(is_any_left)
 }
 
 /// Checks the tables of a VACUUM or an ANALYZE, and warns of those that it skips; answers whether
-/// one is left. Adds their key spaces to `spaces`.
+/// one is left. Adds the others to `found`.
 fn check_tables(
     session: &mut SessionState,
     tables: &[TableColumns],
     verb: &str,
-    spaces: &mut Vec<RelationId>,
+    found: &mut Vec<Arc<Table>>,
 ) -> Result<bool, Report> {
     let (context, role) = (DdlContext::of(session), session.role());
     let state = &context.state;
     let owns = |object: Oid| state.has_privileges_of(role, state.owner(object));
     let may = |table: Oid| owns(state.own_database()) || owns(table);
     if tables.is_empty() {
-        spaces.extend(state.tables().filter(|table| may(table.oid)).map(|table| table.storage));
+        found.extend(state.tables().filter(|table| may(table.oid)).cloned());
         return Ok(owns(state.own_database()) || state.tables().any(|table| owns(table.oid)));
     }
     let mut is_any_left = false;
     for TableColumns { table: name, columns } in tables {
         let reason = match find_relation(&context, name)? {
             Relation::Table(table) if may(table.oid) => {
-                spaces.push(table.storage);
-                spaces.extend(state.descendants(table.oid).iter().map(|below| below.storage));
+                found.extend(state.table(table.oid));
+                found.extend(state.descendants(table.oid));
                 check_columns(&table, columns).map(|()| None)?
             }
             Relation::Catalog(oid) if may(oid) => None,

@@ -142,6 +142,7 @@ async fn analyze_change(
     parameters: &[Datum],
 ) -> Result<Vec<String>, Report> {
     let start = session.coordinator.clock.monotonic();
+    let read_before = crate::usage::rows_read();
     let by_key = match &point {
         Some(point) => point
             .execute(session, prepared, parameters)
@@ -170,6 +171,7 @@ async fn analyze_change(
         }
         _ => return Err(Report::internal("a change of rows gave an unexpected result")),
     };
+    text.push(format!("Rows Read: {}", crate::usage::rows_read().saturating_sub(read_before)));
     push_totals(&mut text, &rows, session.coordinator.clock.monotonic().saturating_sub(start));
     Ok(text)
 }

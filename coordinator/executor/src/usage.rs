@@ -6,11 +6,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use binder::bound::BoundStatement;
+use common::ids::Oid;
 use rpc::coordinator_api::Shape;
 use rpc::statistics::StatementKey;
 use rpc::worker_api::PartitionRef;
 use schema::target_table::TargetTable;
-use telemetry::tally::{self, Use};
+use telemetry::tally::{self, Tally, Use};
 use txn::maintenance::counters::Call;
 use txn::maintenance::frequent::Calls;
 
@@ -19,6 +20,8 @@ use crate::session::SessionState;
 
 /// Bytes of a plan that are kept.
 const PLAN_BYTES_MAX: usize = 4 << 10;
+/// A statement that writes so many rows of a table has the table's statistics checked.
+const BULK_ROWS: u64 = 500;
 
 /// Where the calls of one binding are counted.
 #[derive(Default)]
@@ -71,12 +74,30 @@ impl Measurement {
                 let plan = tally.plan.take().or_else(by_key).unwrap_or_default().join("\n");
                 plan[..plan.floor_char_boundary(PLAN_BYTES_MAX)].into()
             });
+            if let Some(rows) = rows {
+                if let Some(Some(calls)) = prepared.usage.by_shape.get() {
+                    calls.rows_read.fetch_add(tally.rows_read(), Ordering::Relaxed);
+                    calls.rows_returned.fetch_add(rows, Ordering::Relaxed);
+                }
+                note_bulk_writes(session, tally);
+            }
             let call = Call { key: identity.key, text: &identity.text, took, rows, plan };
             if session.coordinator.counters.record(session.connected.pid, call, tally) {
                 identity.wants_plan.store(true, Ordering::Relaxed);
             }
         });
         took
+    }
+}
+
+fn note_bulk_writes(session: &SessionState, tally: &Tally) {
+    for ((table, kind), count) in &tally.uses {
+        if count.rows >= BULK_ROWS
+            && matches!(kind, Use::Insert | Use::Update | Use::Delete)
+            && let Some(table) = session.state().table(Oid(*table))
+        {
+            session.coordinator.planner.statistics.prefetch(&table);
+        }
     }
 }
 
@@ -97,6 +118,11 @@ fn identity<'a>(session: &SessionState, prepared: &'a Prepared) -> &'a Identity 
     })
 }
 
+/// The rows that the client's statement has read so far.
+pub(crate) fn rows_read() -> u64 {
+    tally::with(|tally| tally.rows_read()).unwrap_or(0)
+}
+
 /// Counts the lookup of one row by its key.
 pub(crate) fn count_lookup(target: &TargetTable, partition: PartitionRef, is_found: bool) {
     tally::touch([partition.id.0]);
@@ -106,7 +132,7 @@ pub(crate) fn count_lookup(target: &TargetTable, partition: PartitionRef, is_fou
 /// Counts a call by its shape.
 pub(crate) fn count(session: &SessionState, prepared: &Prepared) {
     if let Some(calls) = prepared.usage.by_shape.get_or_init(|| enter(session, prepared)) {
-        calls.fetch_add(1, Ordering::Relaxed);
+        calls.count.fetch_add(1, Ordering::Relaxed);
     }
 }
 

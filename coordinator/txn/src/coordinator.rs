@@ -203,6 +203,7 @@ impl Coordinator {
     ) -> Result<Arc<Self>, Report> {
         let public = cache.current().public();
         let planner = Planner::new()?;
+        planner.statistics.attach(Arc::clone(&cache), Arc::clone(&directory), Arc::clone(&clock));
         let stale_reads = StaleReads::default();
         stale_reads.schema_changed_by(&public);
         Ok(Arc::new(Self {

@@ -212,6 +212,7 @@ impl ExecutionPlan for ExchangeExec {
                     output,
                     settings: settings.clone(),
                     share: Some(share.clone()),
+                    rows_read: fragment.rows_read.clone(),
                 },
             )
         };

@@ -28,8 +28,11 @@ pub(crate) const MERGED_BATCH_ROWS: usize = 128;
 pub fn run(request: FragmentRequest, source: Arc<dyn ScanSource>) -> Answer<BatchStream> {
     let settings = SessionSettings::from_bytes(&request.settings)
         .ok_or_else(|| Report::internal("the settings of a fragment cannot be read"))?;
-    let mut config = memory::session_config()
-        .with_extension(Arc::new(FragmentContext { read: request.context, source }));
+    let mut config = memory::session_config().with_extension(Arc::new(FragmentContext {
+        read: request.context,
+        source,
+        rows_read: request.rows_read,
+    }));
     config.options_mut().extensions.insert(settings);
     let mut context = Arc::new(memory::task(config, memory::runtime()));
     let plan = decoded(&request.plan, &context)?;

@@ -88,6 +88,8 @@ pub fn fetch(
             output: 0,
             settings: settings.to_bytes().into(),
             share: None,
+            // The copy serves many statements.
+            rows_read: Default::default(),
         })
     }
 }

@@ -29,7 +29,7 @@ use datafusion::physical_plan::{
 };
 use futures::{StreamExt, TryStreamExt};
 use rpc::hedging::Scatter;
-use rpc::worker_api::{Answer, FragmentPlan, FragmentRequest, LocalPlan, PartitionRef};
+use rpc::worker_api::{Answer, FragmentPlan, FragmentRequest, LocalPlan, PartitionRef, RowsRead};
 
 use crate::access::paths::Route;
 use crate::context::StatementContext;
@@ -418,6 +418,11 @@ impl ExecutionPlan for ScatterExec {
             output: u32::try_from(partition).unwrap_or(u32::MAX),
             settings: statement.settings.to_bytes().into(),
             share: None,
+            rows_read: context
+                .session_config()
+                .get_extension::<RowsRead>()
+                .map(Arc::unwrap_or_clone)
+                .unwrap_or_default(),
         };
         let (requests, directory, group) =
             (Arc::clone(&self.requests), Arc::clone(&statement.directory), target.group);

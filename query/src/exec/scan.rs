@@ -16,7 +16,7 @@ use datafusion::physical_plan::{
 };
 use partition::hash::bucket_ranges;
 use partition::range::KeyRange;
-use rpc::worker_api::ReadContext;
+use rpc::worker_api::{ReadContext, RowsRead};
 
 use crate::scan::{MergeColumn, ScanPiece, ScanSource, ScanSpec};
 
@@ -25,6 +25,7 @@ use crate::scan::{MergeColumn, ScanPiece, ScanSource, ScanSpec};
 pub struct FragmentContext {
     pub read: ReadContext,
     pub source: Arc<dyn ScanSource>,
+    pub rows_read: RowsRead,
 }
 
 /// How the rows of a hash table are sorted within each bucket.

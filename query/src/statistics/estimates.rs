@@ -10,8 +10,6 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::Schema;
-use arrow::row::{RowConverter, SortField};
-use common::columns::BatchBuilder;
 use datafusion::common::JoinType;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
@@ -104,22 +102,6 @@ fn computed(expr: &Expr, sample: &RecordBatch) -> Option<ArrayRef> {
     is_repeatable(expr).then(|| {
         expr.evaluate(sample).and_then(|values| values.into_array(sample.num_rows())).ok()
     })?
-}
-
-/// Of a column of a table with so many rows, by the estimator of Haas and Stokes.
-fn distinct_values(sample: &ArrayRef, table_rows: f64) -> Option<f64> {
-    let encoded = RowConverter::new(vec![SortField::new(sample.data_type().clone())])
-        .ok()?
-        .convert_columns(&[Arc::clone(sample)])
-        .ok()?;
-    let mut hashes: Vec<u64> =
-        encoded.iter().map(|value| xxhash_rust::xxh3::xxh3_64(value.as_ref())).collect();
-    hashes.sort_unstable();
-    let (seen, once) = hashes
-        .chunk_by(u64::eq)
-        .fold((0.0, 0.0), |(seen, once), same| (seen + 1.0, once + f64::from(same.len() == 1)));
-    let rows = hashes.len() as f64;
-    (rows > 0.0).then(|| rows * seen / (rows - once + once * rows / table_rows.max(rows)))
 }
 
 /// Estimates the operators of a plan, each once.
@@ -215,39 +197,28 @@ impl<'a> Estimator<'a> {
 
     fn scan(&self, scan: &ScanExec) -> Option<Estimate> {
         let (spec, schema) = (scan.spec(), scan.schema());
-        let (rows, sampled) = self
-            .plan_statistics
-            .tables
-            .get(&spec.storage)
-            .map(|(rows, sampled)| (*rows as f64, sampled))?;
-        let column = |(column, field): (&ScanColumn, &Arc<arrow::datatypes::Field>)| {
-            let ScanColumn::Stored(position) = *column else { return None };
-            let alone = Arc::new(Schema::new([Arc::clone(field)]));
-            let mut builder = BatchBuilder::new(
-                (&spec.row_types, &spec.missing),
-                &[position],
-                alone,
-                sampled.len(),
-            );
-            sampled.iter().try_for_each(|row| builder.append(row)).ok()?;
-            builder.finish().ok()?.columns().first().cloned()
-        };
-        let columns: Vec<Option<ArrayRef>> =
-            spec.columns.iter().zip(schema.fields()).map(column).collect();
-        let distinct = columns
-            .iter()
-            .map(|values| {
-                values.as_ref().and_then(|values| distinct_values(values, rows)).unwrap_or(rows)
+        let table = self.plan_statistics.tables.get(&spec.storage)?;
+        let (rows, sampled) = (table.rows, table.sample_rows());
+        let positions = || {
+            spec.columns.iter().map(|column| {
+                if let ScanColumn::Stored(position) = *column { Some(position) } else { None }
             })
+        };
+        // NULL is a group too.
+        let distinct = positions()
+            .map(|position| table.column(position?))
+            .map(|known| known.map_or(rows, |known| known.distinct + known.null_share.ceil()))
             .collect();
-        let filled = columns.into_iter().zip(schema.fields()).map(|(values, field)| {
-            values.unwrap_or_else(|| new_null_array(field.data_type(), sampled.len()))
+        let filled = positions().zip(schema.fields()).map(|(position, field)| {
+            position
+                .and_then(|position| table.sample(position))
+                .unwrap_or_else(|| new_null_array(field.data_type(), sampled))
         });
         Some(Estimate {
             rows,
             unfiltered: rows,
             distinct,
-            sample: batch_of(&schema, filled.collect(), sampled.len()),
+            sample: batch_of(&schema, filled.collect(), sampled),
             layout: None,
         })
     }
@@ -300,25 +271,4 @@ fn batch_of(schema: &Schema, columns: Vec<ArrayRef>, rows: usize) -> Option<Reco
         &RecordBatchOptions::new().with_row_count(Some(rows)),
     )
     .ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use arrow::array::Int32Array;
-
-    use super::*;
-
-    #[test]
-    fn distinct_values_of_a_sample() {
-        let distinct = |value: fn(i32) -> i32| {
-            distinct_values(
-                &(Arc::new(Int32Array::from_iter_values((0..2_000).map(value))) as _),
-                1e6,
-            )
-            .unwrap()
-        };
-        assert_eq!((distinct(|row| row % 7), distinct(|row| row)), (7.0, 1e6));
-        // 20 values twice, as 100,000 would give.
-        assert!((80_000.0..120_000.0).contains(&distinct(|row| row % 1_980)));
-    }
 }

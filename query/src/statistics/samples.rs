@@ -1,115 +1,84 @@
-//! Samples of tables' stored rows. One is taken when a plan needs it, and again when it is old or
-//! its table has grown or shrunk.
+//! Asks the groups of a table for its size and for a sample of its stored rows.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::ids::RelationId;
+use catalog::state::CatalogState;
+use common::ids::{GroupId, PartitionId, RelationId};
 use futures::future::try_join_all;
-use parking_lot::Mutex;
+use rpc::directory::WorkerDirectory;
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
-use tokio::time::Instant;
 
-use crate::context::Reader;
+/// A sample has about so many rows, or fewer if they would exceed the bytes.
+const ROWS: f64 = 8_000.0;
+const BYTES: f64 = 3e6;
+/// The limit of one group's part.
+const GROUP_BYTES_MAX: u32 = 4 << 20;
+const SIZE_WAIT: Duration = Duration::from_secs(4);
+const SAMPLE_WAIT: Duration = Duration::from_secs(60);
 
-/// Rows of a sample, and its bytes at most.
-const ROWS: f64 = 2_048.0;
-const BYTES_MAX: usize = 2 << 20;
-/// Beyond so many bytes or samples, the oldest go.
-const KEPT_BYTES_MAX: usize = 32 << 20;
-const KEPT_MAX: usize = 256;
-const AGE_MAX: Duration = Duration::from_secs(300);
-/// A table has changed when its rows differ by one in so many.
-const CHANGED_PART: u64 = 5;
-/// A plan is made without a sample that takes longer.
-const WAIT: Duration = Duration::from_secs(2);
-
-#[derive(Debug)]
-struct Sample {
-    storage: RelationId,
-    taken: Instant,
-    /// Of the table then.
-    table_rows: u64,
-    rows: Arc<[Bytes]>,
-    bytes: usize,
+/// The sum over a table's partitions.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Size {
+    /// With those that open transactions have added, which their own statements read.
+    pub(super) rows: u64,
+    bytes: u64,
+    /// See [`rpc::worker_api::PartitionSize::writes`].
+    pub(super) writes: u64,
+    pub(super) is_counting: bool,
 }
 
-/// The newest first.
-#[derive(Debug, Default)]
-pub(super) struct Samples(Mutex<VecDeque<Sample>>);
+/// The partitions of a table, by group.
+pub(super) struct Placement {
+    relation: RelationId,
+    groups: BTreeMap<GroupId, Vec<(RelationId, PartitionId)>>,
+}
 
-impl Samples {
-    pub(super) fn forget(&self, storage: RelationId) {
-        self.0.lock().retain(|sample| sample.storage != storage);
-    }
-
-    /// That of a table with so many rows; empty if a worker does not answer.
-    pub(super) async fn of(
-        &self,
-        reader: &Reader<'_>,
-        storage: RelationId,
-        table_rows: u64,
-    ) -> Arc<[Bytes]> {
-        let serves = |sample: &&Sample| {
-            sample.storage == storage
-                && sample.taken.elapsed() < AGE_MAX
-                && sample.table_rows.abs_diff(table_rows) <= table_rows / CHANGED_PART
-        };
-        if let Some(sample) = self.0.lock().iter().find(serves) {
-            return Arc::clone(&sample.rows);
+impl Placement {
+    pub(super) fn of(state: &CatalogState, relation: RelationId) -> Option<Self> {
+        let mut groups: BTreeMap<GroupId, Vec<_>> = BTreeMap::new();
+        for partition in &state.partition_map(relation)?.partitions {
+            groups.entry(partition.group).or_default().push((relation, partition.id));
         }
-        let rows: Arc<[Bytes]> = tokio::time::timeout(WAIT, take(reader, storage, table_rows))
-            .await
-            .ok()
-            .flatten()
-            .unwrap_or_default()
-            .into();
-        self.forget(storage);
-        let (mut kept, mut bytes) = (self.0.lock(), 0);
-        kept.truncate(KEPT_MAX - 1);
-        kept.push_front(Sample {
-            storage,
-            taken: Instant::now(),
-            table_rows,
-            bytes: rows.iter().map(Bytes::len).sum(),
-            rows: Arc::clone(&rows),
-        });
-        kept.retain(|sample| {
-            bytes += sample.bytes;
-            bytes <= KEPT_BYTES_MAX
-        });
-        rows
+        Some(Self { relation, groups })
     }
-}
 
-async fn take(reader: &Reader<'_>, relation: RelationId, table_rows: u64) -> Option<Vec<Bytes>> {
-    let groups: BTreeSet<_> = reader
-        .catalog
-        .partition_map(relation)?
-        .partitions
-        .iter()
-        .map(|partition| partition.group)
-        .collect();
-    let (share, bytes_max) = (
-        (ROWS / table_rows.max(1) as f64).min(1.0),
-        u32::try_from(BYTES_MAX / groups.len().max(1)).ok()?,
-    );
-    let calls = groups.into_iter().map(|group| async move {
-        reader
-            .directory
-            .leader(group)?
-            .maintenance(MaintenanceRequest::Sample { relation, share, bytes_max })
-            .await
-    });
-    let replies = try_join_all(calls).await.ok()?;
-    Some(
-        replies
-            .into_iter()
-            .flat_map(
-                |reply| if let MaintenanceReply::Sample(rows) = reply { rows } else { Vec::new() },
-            )
-            .collect(),
-    )
+    /// `None` if a group does not answer.
+    pub(super) async fn size(&self, directory: &dyn WorkerDirectory) -> Option<Size> {
+        let calls = self.groups.clone().into_iter().map(|(group, partitions)| async move {
+            directory.leader(group)?.sizes(partitions).await
+        });
+        let sizes = tokio::time::timeout(SIZE_WAIT, try_join_all(calls)).await.ok()?.ok()?;
+        Some(sizes.iter().flatten().fold(Size::default(), |sum, size| Size {
+            rows: sum.rows + size.rows + size.uncommitted_rows.max(0).cast_unsigned(),
+            bytes: sum.bytes + size.bytes + size.uncommitted_bytes,
+            writes: sum.writes + size.writes,
+            is_counting: sum.is_counting || size.is_counting,
+        }))
+    }
+
+    /// Committed rows; `None` if a group does not answer.
+    pub(super) async fn sample(
+        &self,
+        directory: &dyn WorkerDirectory,
+        size: Size,
+    ) -> Option<Vec<Bytes>> {
+        if size.rows == 0 {
+            return Some(Vec::new());
+        }
+        let share = (ROWS / size.rows as f64).min(BYTES / size.bytes.max(1) as f64).min(1.0);
+        let (relation, bytes_max) = (self.relation, GROUP_BYTES_MAX);
+        let groups: Vec<GroupId> = self.groups.keys().copied().collect();
+        let calls = groups.into_iter().map(|group| async move {
+            let request = MaintenanceRequest::Sample { relation, share, bytes_max };
+            directory.leader(group)?.maintenance(request).await
+        });
+        let replies = tokio::time::timeout(SAMPLE_WAIT, try_join_all(calls)).await.ok()?.ok()?;
+        let rows = |reply| match reply {
+            MaintenanceReply::Sample(rows) => rows,
+            _ => Vec::new(),
+        };
+        Some(replies.into_iter().flat_map(rows).collect())
+    }
 }

@@ -18,12 +18,13 @@ use futures::{Stream, StreamExt};
 use crate::error::RpcError;
 use crate::grpc::CHUNK_MAX;
 use crate::grpc::envelope::Envelope;
-use crate::worker_api::{Answer, BatchStream};
+use crate::worker_api::{Answer, BatchStream, RowsRead};
 
 struct Encoding {
     batches: Option<BatchStream>,
     encoder: Option<StreamEncoder>,
     ready: VecDeque<Envelope>,
+    rows_read: RowsRead,
 }
 
 impl Encoding {
@@ -71,6 +72,13 @@ impl Encoding {
             self.batches = None;
             self.ready.push_back(Envelope::error(&report));
         }
+        let rows_read = self.rows_read.take();
+        if rows_read > 0 {
+            // A fragment that returns no batch has no other message to carry them.
+            let mut first = self.ready.pop_front().unwrap_or_default();
+            first.rows_read = rows_read;
+            self.ready.push_front(first);
+        }
         Some(())
     }
 }
@@ -80,10 +88,13 @@ fn encode_failed(error: ArrowError) -> Report {
 }
 
 /// The messages for the batches. It runs ahead of its reader by one batch at most.
-pub(crate) fn encode(batches: BatchStream) -> impl Stream<Item = Envelope> + Send {
+pub(crate) fn encode(
+    batches: BatchStream,
+    rows_read: RowsRead,
+) -> impl Stream<Item = Envelope> + Send {
     let start = VecDeque::from([Envelope::default()]);
     futures::stream::unfold(
-        Encoding { batches: Some(batches), encoder: None, ready: start },
+        Encoding { batches: Some(batches), encoder: None, ready: start, rows_read },
         |mut encoding| async move {
             loop {
                 if let Some(envelope) = encoding.ready.pop_front() {

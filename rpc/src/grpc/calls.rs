@@ -8,7 +8,7 @@ use crate::calls::{CatalogCall, WorkerCall};
 use crate::coordinator_api::{Notified, SessionEnd};
 use crate::host_api::{Addressee, CatalogContext, PeerCall, ReplicaMessage};
 use crate::statistics::StatisticsCall;
-use crate::worker_api::{Answer, FragmentPlan, FragmentRequest, ReadContext, Share};
+use crate::worker_api::{Answer, FragmentPlan, FragmentRequest, ReadContext, RowsRead, Share};
 
 /// A request with one answer.
 #[derive(Debug, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ pub(crate) struct EncodedFragment {
 impl EncodedFragment {
     /// The request as it is sent.
     pub(crate) fn new(request: FragmentRequest) -> Answer<Self> {
-        let FragmentRequest { context, plan, output, settings, share } = request;
+        let FragmentRequest { context, plan, output, settings, share, rows_read: _ } = request;
         let plan = match plan {
             FragmentPlan::Encoded(plan) => plan,
             FragmentPlan::Local(plan) => plan.encode()?,
@@ -79,8 +79,15 @@ impl EncodedFragment {
     }
 
     /// The request as it was meant.
-    pub(crate) fn into_request(self) -> FragmentRequest {
+    pub(crate) fn into_request(self, rows_read: RowsRead) -> FragmentRequest {
         let Self { context, plan, output, settings, share } = self;
-        FragmentRequest { context, plan: FragmentPlan::Encoded(plan), output, settings, share }
+        FragmentRequest {
+            context,
+            plan: FragmentPlan::Encoded(plan),
+            output,
+            settings,
+            share,
+            rows_read,
+        }
     }
 }

@@ -86,9 +86,11 @@ impl HostApi for HostClient {
 
     async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream> {
         let (peer, connection) = (Peer::Worker(to.worker), self.0.clone());
+        let rows_read = request.rows_read.clone();
         let envelopes = connection
             .stream(peer, &StreamCall::Fragment { to, fragment: EncodedFragment::new(request)? })
             .await?;
+        let envelopes = envelopes.inspect_ok(move |envelope| rows_read.add(envelope.rows_read));
         Ok(batches::decode(envelopes.map_err(move |status| connection.failed(peer, &status))))
     }
 

@@ -35,6 +35,9 @@ pub(crate) struct Envelope {
     protocol: u32,
     #[prost(bytes = "bytes", tag = "5")]
     cluster: Bytes,
+    /// In the stream of a fragment: the rows that it has read since the last message.
+    #[prost(uint64, tag = "6")]
+    pub(crate) rows_read: u64,
 }
 
 impl Envelope {

@@ -140,8 +140,9 @@ impl Node {
         })? {
             StreamCall::Fragment { to, fragment } => {
                 let host = self.host(format_args!("worker {}", to.worker))?;
-                let batches = host.fragment(to, fragment.into_request()).await?;
-                Ok(until(batches::encode(batches), self.closed.clone()))
+                let rows_read = crate::worker_api::RowsRead::default();
+                let batches = host.fragment(to, fragment.into_request(rows_read.clone())).await?;
+                Ok(until(batches::encode(batches, rows_read), self.closed.clone()))
             }
             StreamCall::Watch(context) => {
                 let updates = self.host("the catalog")?.watch_catalog(context).await?.map(answered);

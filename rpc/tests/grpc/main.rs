@@ -107,6 +107,7 @@ fn fragment(plan: FragmentPlan) -> FragmentRequest {
         output: 1,
         settings: Bytes::from_static(b"settings"),
         share: None,
+        rows_read: Default::default(),
     }
 }
 

@@ -18,6 +18,7 @@ impl Core {
         self.state(request.context.catalog_version).await?;
         // Its snapshot is older than any later seal.
         self.pass_gates(|gate| gate.is_complete).await?;
-        Ok(query::distributed::fragment::run(request, Arc::new(StorageScan::new(self)))?)
+        let source = Arc::new(StorageScan::new(self, request.rows_read.clone()));
+        Ok(query::distributed::fragment::run(request, source)?)
     }
 }

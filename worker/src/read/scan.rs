@@ -30,7 +30,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::TryStreamExt;
 use partition::range::{KeyRange, successor};
 use query::scan::{AccessPath, ScanPiece, ScanSource, ScanSpec};
-use rpc::worker_api::{BatchStream, FragmentRequest, ReadContext};
+use rpc::worker_api::{BatchStream, FragmentRequest, ReadContext, RowsRead};
 use storage::{Progress, ScanEnd, ScanRange, View};
 
 use self::columns::Columns;
@@ -67,11 +67,12 @@ const INLINE_ROWS: usize = 128;
 #[derive(Clone, Debug)]
 pub(crate) struct StorageScan {
     core: Arc<Core>,
+    rows_read: RowsRead,
 }
 
 impl StorageScan {
-    pub(crate) fn new(core: &Arc<Core>) -> Self {
-        Self { core: Arc::clone(core) }
+    pub(crate) fn new(core: &Arc<Core>, rows_read: RowsRead) -> Self {
+        Self { core: Arc::clone(core), rows_read }
     }
 
     fn scan(
@@ -138,6 +139,7 @@ impl StorageScan {
             single_rows: 0,
             ready: VecDeque::new(),
             last: Vec::new(),
+            rows_read: self.rows_read.clone(),
         })
     }
 }
@@ -310,6 +312,7 @@ struct Scan {
     ready: VecDeque<RecordBatch>,
     /// The last key that was visited.
     last: Vec<u8>,
+    rows_read: RowsRead,
 }
 
 impl Scan {
@@ -356,6 +359,7 @@ impl Scan {
                 .lock()
                 .entry((self.index.unwrap_or(self.table), self.is_whole))
                 .or_default() += rows;
+            self.rows_read.add(rows);
             self.batch_rows = BATCH_ROWS.min(4 * self.batch_rows);
             if !self.ready.is_empty() {
                 // An undecided transaction is met again by the next call.

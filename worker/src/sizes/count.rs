@@ -2,34 +2,24 @@
 //! or too uncertain.
 
 use std::collections::HashMap;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use catalog::objects::IndexState;
 use catalog::state::CatalogState;
-use common::ids::{OwnWrites, PartitionId, RelationId, Timestamp};
+use common::ids::{PartitionId, RelationId};
 use rpc::worker_api::PartitionSize;
-use storage::{ScanEnd, ScanRange};
 
+use super::walk::walk;
 use super::{Counted, SMALL_ROWS};
 use crate::core::{Core, OwnedPartition};
-use crate::error::{Result, WorkerError};
 use crate::index::entries::with_prefix;
-use crate::read::after;
 
 /// How long an asker waits for a first count before it gets what has been counted so far.
 const FIRST_COUNT_WAIT: Duration = Duration::from_millis(1_500);
 
-/// A running count is published after this many rows.
-const PUBLISH_ROWS: u64 = 4_096;
-
 /// Counting again takes at most this part of the time.
 const PAUSE_FACTOR: u32 = 20;
-
-/// Undecided transactions that a count meets in one step before it gives up.
-const UNDECIDED_MAX: u32 = 16;
 
 /// The sizes of partitions of this worker; nothing for others.
 pub(crate) async fn sizes(
@@ -44,8 +34,7 @@ pub(crate) async fn sizes(
         if let Some((counted, owned)) = own
             && core.sizes.claim(counted, core.clock.monotonic())
         {
-            let core = Arc::clone(core);
-            counts.push(common::tasks::spawn_blocking(move || count(&core, counted, &owned)));
+            counts.push(common::tasks::spawn("count", count(Arc::clone(core), counted, owned)));
         }
     }
     if !counts.is_empty() {
@@ -100,35 +89,37 @@ fn uncommitted(core: &Core) -> HashMap<PartitionId, (i64, u64)> {
     sums
 }
 
-fn count(core: &Core, counted: Counted, partition: &OwnedPartition) {
+async fn count(core: Arc<Core>, counted: Counted, partition: OwnedPartition) {
     let began = core.clock.monotonic();
     let first = core.sizes.update(counted, |known| {
         known.uncertain = 0;
         !known.complete
     });
     let space = counted.local_index.unwrap_or(counted.relation);
-    let mut size = PartitionSize { is_counting: true, ..PartitionSize::default() };
-    let mut lo = Some(partition.range.lo.clone());
-    while let Some(from) = lo {
-        let (chunk, next) = match count_chunk(core, space, partition, &from) {
-            Ok(chunk) => chunk,
-            Err(error) => {
-                tracing::warn!(
-                    %error,
-                    partition = %partition.id,
-                    "a partition could not be counted"
-                );
-                core.sizes.update(counted, |known| known.size.is_counting = false);
-                return;
-            }
-        };
-        size.rows += chunk.rows;
-        size.bytes += chunk.bytes;
-        if first || next.is_none() {
-            core.sizes.update(counted, |known| known.size = size);
+    let add = |size: &mut PartitionSize, key: &[u8], row: &[u8]| {
+        size.rows += 1;
+        size.bytes += (key.len() + row.len()) as u64;
+    };
+    let publish = |size: &PartitionSize| {
+        core.sizes.update(counted, |known| {
+            (known.size.rows, known.size.bytes) = (size.rows, size.bytes);
+        });
+    };
+    let progress = |size: &PartitionSize| {
+        if first {
+            publish(size);
         }
-        lo = next;
-    }
+    };
+    let size = match walk(&core, (space, &partition), PartitionSize::default(), add, progress).await
+    {
+        Ok(size) => size,
+        Err(error) => {
+            tracing::warn!(%error, partition = %partition.id, "a partition could not be counted");
+            core.sizes.update(counted, |known| known.size.is_counting = false);
+            return;
+        }
+    };
+    publish(&size);
     let now = core.clock.monotonic();
     let pause = if size.rows < SMALL_ROWS { 0 } else { PAUSE_FACTOR };
     core.sizes.update(counted, |known| {
@@ -136,35 +127,4 @@ fn count(core: &Core, counted: Counted, partition: &OwnedPartition) {
         known.complete = true;
         known.next = now + now.saturating_sub(began) * pause;
     });
-}
-
-/// Counts some rows; answers where to go on. A transaction that is not decided is taken as
-/// committed: this is an estimate.
-fn count_chunk(
-    core: &Core,
-    relation: RelationId,
-    partition: &OwnedPartition,
-    lo: &[u8],
-) -> Result<(PartitionSize, Option<Bytes>)> {
-    let view = core.engine.view(partition.shard);
-    let range = ScanRange { relation, lo, hi: partition.range.hi.as_deref(), reverse: false };
-    let mut own = None;
-    for _ in 0..UNDECIDED_MAX {
-        let (mut size, mut last) = (PartitionSize::default(), None);
-        let end = view.scan(range, Timestamp::MAX, own, &mut |key, _, value| {
-            size.rows += 1;
-            size.bytes += (key.len() + value.len()) as u64;
-            if size.rows < PUBLISH_ROWS {
-                return ControlFlow::Continue(());
-            }
-            last = Some(after(key));
-            ControlFlow::Break(())
-        })?;
-        match end {
-            ScanEnd::Done => return Ok((size, None)),
-            ScanEnd::Stopped => return Ok((size, last)),
-            ScanEnd::Undecided(transaction) => own = Some(OwnWrites::all(transaction)),
-        }
-    }
-    Err(WorkerError::Undecided(own.map(|own| own.transaction).unwrap_or_default()))
 }

@@ -1,11 +1,14 @@
-//! Takes a sample of a table's rows without reading all of it.
+//! Takes a sample of a table's rows.
 //!
-//! A partition is split in two somewhere between its first and its last key, then each piece
-//! likewise, until there are enough pieces; each gives one row. So the cost is three seeks for a
-//! row, and gaps between keys take no part of the sample. Dense ranges of keys get less than
-//! their share.
+//! Up to [`SCANNED_ROWS_MAX`] rows are scanned, and those whose keys have the lowest hashes are
+//! taken. That sample is uniform, and changes no more than the table does.
+//!
+//! Of a larger table, each partition is split in two somewhere between its first and its last key,
+//! then each piece likewise, until there are enough pieces; each gives one row. So the cost is
+//! three seeks for a row, and gaps between keys take no part of the sample. Dense ranges of keys
+//! get less than their share.
 
-use std::collections::VecDeque;
+use std::collections::{BinaryHeap, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -14,17 +17,67 @@ use common::ids::{RelationId, Timestamp};
 use storage::{ScanRange, View};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::walk::walk;
 use crate::core::{Core, OwnedPartition};
 use crate::error::Result;
 use crate::read::{after, read};
 
 /// No request gets more rows.
 const ROWS_MAX: usize = 8_192;
+/// A table with more rows or bytes in this group is not scanned.
+const SCANNED_ROWS_MAX: u64 = 2_000_000;
+const SCANNED_BYTES_MAX: u64 = 256 << 20;
 /// A piece gives one of its first so many rows: the very first tends to be the first of its kind.
 const OFFSETS: u64 = 16;
 
 /// See [`rpc::maintenance_api::MaintenanceRequest::Sample`]. The partitions have been counted.
 pub(crate) async fn sample(
+    core: &Arc<Core>,
+    relation: RelationId,
+    share: f64,
+    bytes_max: usize,
+) -> Result<Vec<Bytes>> {
+    let partitions = core.owned(&core.cache.current(), relation);
+    let (rows, bytes) = partitions.iter().fold((0, 0), |(rows, bytes), partition| {
+        let size = core.sizes.get(partition.id).size;
+        (rows + size.rows, bytes + size.bytes)
+    });
+    if rows > SCANNED_ROWS_MAX || bytes > SCANNED_BYTES_MAX {
+        return by_seeks(core, relation, share, bytes_max).await;
+    }
+    let hash_max = (share * u64::MAX as f64) as u64;
+    let mut lowest = Lowest { rows: BinaryHeap::new(), hash_max, bytes: 0, bytes_max };
+    for partition in &partitions {
+        lowest = walk(core, (relation, partition), lowest, Lowest::offer, |_| {}).await?;
+    }
+    Ok(lowest.rows.into_sorted_vec().into_iter().map(|(_, row)| row).collect())
+}
+
+/// The rows whose keys have the lowest hashes so far.
+struct Lowest {
+    rows: BinaryHeap<(u64, Bytes)>,
+    hash_max: u64,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl Lowest {
+    fn offer(&mut self, key: &[u8], row: &[u8]) {
+        let hash = xxh3_64(key);
+        if hash > self.hash_max || row.len() > self.bytes_max {
+            return;
+        }
+        self.bytes += row.len();
+        self.rows.push((hash, Bytes::copy_from_slice(row)));
+        while (self.rows.len() > ROWS_MAX || self.bytes > self.bytes_max)
+            && let Some((hash, row)) = self.rows.pop()
+        {
+            (self.hash_max, self.bytes) = (hash, self.bytes - row.len());
+        }
+    }
+}
+
+async fn by_seeks(
     core: &Arc<Core>,
     relation: RelationId,
     share: f64,

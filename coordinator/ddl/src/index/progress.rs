@@ -19,14 +19,14 @@ impl Progress {
         let rows = session
             .state()
             .table(index.table)
-            .and_then(|table| session.coordinator.planner.statistics.sizes.known(table.storage));
+            .and_then(|table| session.coordinator.planner.statistics.known(&table));
         let (command, phase) = (command.to_owned(), BUILDING.to_owned());
         let build = IndexBuild {
             command,
             phase,
             table: index.table,
             index: index.oid,
-            rows: rows.unwrap_or(0),
+            rows: rows.map_or(0, |known| known.rows as u64),
             rows_done: 0,
         };
         *session.connected.index_build.lock() = Some(build);

@@ -80,6 +80,8 @@ fn query(lines: &[String]) -> Entries {
             after.push(("Execution Time", Value::Number(time.trim_end_matches(" ms").to_owned())));
         } else if let Some(rows) = text.strip_prefix("Rows: ") {
             after.push(("Rows", Value::Number(rows.to_owned())));
+        } else if let Some(rows) = text.strip_prefix("Rows Read: ") {
+            after.push(("Rows Read", Value::Number(rows.to_owned())));
         } else if let Some((name, total)) = TOTALS
             .iter()
             .find_map(|name| Some((*name, line.strip_prefix(name)?.strip_prefix(": ")?)))

@@ -14,7 +14,8 @@ use rpc::calls::{ByValue, Caller, Fragments, WorkerCall, WorkerReply};
 use rpc::directory::WorkerDirectory;
 use rpc::hedging::Budget;
 use rpc::reads::ReadResponse;
-use rpc::worker_api::{Answer, BatchStream, FragmentRequest, ReadAt, WorkerApi};
+use rpc::worker_api::{Answer, BatchStream, FragmentRequest, ReadAt, RowsRead, WorkerApi};
+use telemetry::tally;
 use tokio::time::Instant;
 use txn::coordinator::Coordinator;
 use txn::maintenance::owners;
@@ -29,6 +30,9 @@ struct Totals {
     answered_rounds: u64,
     bytes: usize,
     hedges: u64,
+    /// The rows and index entries that lookups have found, and those that fragments have scanned.
+    found: usize,
+    scanned: RowsRead,
     slowest: Option<(Duration, GroupId)>,
     /// The asynchronous indexes that were read, and the timestamp that each had to have reached.
     indexes: BTreeSet<(Oid, Timestamp)>,
@@ -55,15 +59,28 @@ impl Traffic {
         coordinator: &Coordinator,
         context: &StatementContext,
     ) -> Vec<String> {
-        let Totals { calls, remote_calls, rounds, bytes, hedges, slowest, indexes, .. } =
-            std::mem::take(&mut *self.totals.lock());
-        let Some((took, group)) = slowest else { return Vec::new() };
+        let Totals {
+            calls,
+            remote_calls,
+            rounds,
+            bytes,
+            hedges,
+            slowest,
+            indexes,
+            found,
+            scanned,
+            ..
+        } = std::mem::take(&mut *self.totals.lock());
+        tally::scanned().add(scanned.get());
+        let rows_read = format!("Rows Read: {}", found as u64 + scanned.get());
+        let Some((took, group)) = slowest else { return vec![rows_read] };
         let worker = coordinator
             .survey()
             .await
             .worker_of(group)
             .map_or_else(|| "unknown".to_owned(), |worker| worker.to_string());
         let mut lines = vec![
+            rows_read,
             format!(
                 "Traffic: rounds={rounds} calls={calls} remote={remote_calls} bytes={bytes} \
                  hedges={hedges}"
@@ -191,6 +208,7 @@ impl Caller<WorkerCall, WorkerReply> for Measured {
         } else {
             None
         };
+        let rows_max = if let WorkerCall::Read { request } = &call { request.rows_max } else { 0 };
         let reply = call.run(self.replica.as_ref()).await?;
         let mut totals = self.traffic.totals.lock();
         totals.indexes.extend(fresh.filter(|_| matches!(reply, WorkerReply::IndexFresh(true))));
@@ -201,6 +219,13 @@ impl Caller<WorkerCall, WorkerReply> for Measured {
             }
             _ => 0,
         };
+        totals.found += match &reply {
+            WorkerReply::Get(rows) => rows.iter().flatten().count(),
+            WorkerReply::Range(range) => range.rows.len(),
+            WorkerReply::Read(ReadResponse::Found(hits)) => hits.iter().map(Vec::len).sum(),
+            WorkerReply::Read(ReadResponse::TooLarge) => rows_max as usize,
+            _ => 0,
+        };
         drop(totals);
         Ok(reply)
     }
@@ -208,7 +233,8 @@ impl Caller<WorkerCall, WorkerReply> for Measured {
 
 #[async_trait]
 impl Fragments for Measured {
-    async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
+    async fn fragment(&self, mut request: FragmentRequest) -> Answer<BatchStream> {
+        request.rows_read = self.traffic.totals.lock().scanned.clone();
         let call = self.traffic.begin(self.group);
         self.replica.fragment(request).await.map(|batches| call.over(batches))
     }

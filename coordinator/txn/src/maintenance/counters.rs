@@ -63,6 +63,8 @@ impl Counters {
     /// Counts a call, and empties its tally. Answers whether the next call should come with its
     /// plan.
     pub fn record(&self, session: i32, call: Call<'_>, tally: &mut Tally) -> bool {
+        let rows_read = tally.rows_read();
+        tally.scanned.take();
         let (partitions, shard) = (tally.take_partitions(), &mut *self.shard(session).lock());
         shard.by_route[partitions.min(ROUTES.len() - 1)].observe(call.took);
         tally
@@ -85,6 +87,7 @@ impl Counters {
             (totals.time + time, totals.time_squared + time * time, totals.time_max.max(time));
         (totals.calls, totals.rows, totals.partitions) =
             (totals.calls + 1, totals.rows + rows, totals.partitions + partitions);
+        totals.rows_read += rows_read;
         totals.partitions_max = totals.partitions_max.max(partitions);
         totals.plan = call.plan.or(totals.plan.take());
         totals.plan.is_none()

@@ -17,7 +17,15 @@ const STATEMENTS_MAX: usize = 1_000;
 const TEXT_MAX: usize = 1_024;
 
 /// The calls of one statement.
-pub type Calls = Arc<AtomicU64>;
+pub type Calls = Arc<CallTotals>;
+
+/// See [`StatementInfo`].
+#[derive(Debug, Default)]
+pub struct CallTotals {
+    pub count: AtomicU64,
+    pub rows_read: AtomicU64,
+    pub rows_returned: AtomicU64,
+}
 
 /// By database, role and shape.
 type Key = (Oid, Oid, Shape);
@@ -32,7 +40,7 @@ impl FrequentStatements {
         let mut all = self.0.lock();
         if all.len() >= STATEMENTS_MAX {
             let mut ranked: Vec<_> = all.drain().collect();
-            ranked.sort_by_cached_key(|(_, (_, calls))| calls.load(Ordering::Relaxed));
+            ranked.sort_by_cached_key(|(_, (_, calls))| calls.count.load(Ordering::Relaxed));
             all.extend(ranked.split_off(STATEMENTS_MAX / 2));
         }
         Arc::clone(
@@ -48,7 +56,9 @@ impl FrequentStatements {
                 database: *database,
                 role: *role,
                 text: text.clone(),
-                calls: calls.load(Ordering::Relaxed),
+                calls: calls.count.load(Ordering::Relaxed),
+                rows_read: calls.rows_read.load(Ordering::Relaxed),
+                rows_returned: calls.rows_returned.load(Ordering::Relaxed),
                 shape: shape.clone(),
             };
         self.0.lock().iter().map(info).collect()
@@ -63,7 +73,11 @@ impl FrequentStatements {
         for info in others.chain(self.all()) {
             merged
                 .entry((info.database, info.role, info.shape.clone()))
-                .and_modify(|known| known.calls += info.calls)
+                .and_modify(|known| {
+                    known.calls += info.calls;
+                    known.rows_read += info.rows_read;
+                    known.rows_returned += info.rows_returned;
+                })
                 .or_insert(info);
         }
         let mut all: Vec<StatementInfo> =
