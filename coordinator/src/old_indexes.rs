@@ -1,12 +1,12 @@
-//! Builds the entries of the GIN indexes that an earlier release has stored as definitions alone,
-//! once every worker can maintain them.
+//! Builds the index entries that an earlier release did not store, once every worker can maintain
+//! them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::objects::Index;
-use catalog::rebalance::planning::require_protocol;
 use common::error::Report;
+use rpc::grpc::PROTOCOL;
 use tokio_util::sync::CancellationToken;
 
 use crate::dispatcher::Dispatcher;
@@ -16,19 +16,23 @@ use crate::own_session::OwnSession;
 const PAUSE: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
-/// Ends when there is no such index, since this release makes none.
+/// Between two looks when no index is left. The restore of an old backup can bring more.
+const IDLE_PAUSE: Duration = Duration::from_secs(60);
+
+/// Runs until it is stopped.
 pub(crate) async fn fill(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
     let (coordinator, mut pause) = (&dispatcher.coordinator, PAUSE);
     let rounds = async {
         loop {
             tokio::time::sleep(pause).await;
             let state = coordinator.state();
-            if require_protocol(&state).is_err() {
+            if !state.all_speak(PROTOCOL) || state.restore().is_some() {
                 continue;
             }
             let indexes = ddl::unfilled_indexes(&state);
             if indexes.is_empty() {
-                return;
+                pause = IDLE_PAUSE;
+                continue;
             }
             for index in &indexes {
                 let Some(database) =
@@ -43,7 +47,7 @@ pub(crate) async fn fill(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
                         index = index.name,
                         database = database.name,
                         %error,
-                        "a GIN index could not be given its entries"
+                        "an index could not be given its entries"
                     );
                 }
             }

@@ -1,280 +1,221 @@
-//! Inverted indexes: a row has an entry for each *token* of its value. GIN and GiST indexes of the
-//! types below are stored so.
+//! Inverted indexes: a row has an entry for each *token* of its values. GIN, GiST and SP-GiST
+//! indexes are stored so.
 //!
-//! A token is a hash of the index's column and a part of the value:
+//! A token is a hash (bigint) and a *position* (bytea). An index whose tokens are all of data
+//! format 4 or 5 has the hash alone as its key.
 //!
-//! | type | parts |
-//! | --- | --- |
-//! | array | the elements |
-//! | jsonb | each scalar with the keys that lead to it; each key at the top, which counts as a string there |
-//! | hstore | each key, and each pair |
-//! | text, with a class of pg_trgm | the trigrams |
-//! | tsvector | the lexemes; the token begins with the column and the lexeme's first bytes, so that a prefix is a range |
+//! | kind of column | the hash is of the column and | position |
+//! | --- | --- | --- |
+//! | array, jsonb, hstore, tsvector, trigrams | a part of the value (`parts`) | empty |
+//! | scalar | nothing else | the value as a key |
+//! | range, multirange | the scope | its length class and a bound (`intervals`) |
+//! | ltree, network | the scope | its path from the root (`hierarchies`) |
 //!
-//! Tokens may collide and say nothing of nesting or order, so whoever reads entries checks the
-//! rows. They are stored, and must never be computed otherwise.
+//! A *scope* is the values of the index's first scalar columns, and a value has a token in each:
+//! under `(hotel, room, during)`, the range has three, in `()`, `(hotel)` and `(hotel, room)`. So
+//! a search reads only the neighbours that share the values which it names.
 //!
-//! Example: `{"a": [1, {"b": 2}]}` has the tokens of `"a"`, `a: 1` and `a.b: 2`.
+//! Hashes may collide and positions are approximate, so whoever reads entries checks the rows.
+//! Tokens are stored, and must never be computed otherwise.
 
-use std::ops::RangeInclusive;
+mod hierarchies;
+mod intervals;
+mod parts;
+mod search;
 
 use catalog::objects::{Index, IndexColumn, IndexScope, Table};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::{Scalar, SqlType};
-use partition::hash::hash_of;
 use partition::key::{KeyColumn, KeySchema};
-use types::hstore::Hstore;
-use types::json::{Json, parse_jsonb};
-use types::text::trigrams::{self, Trigram};
-use types::text_search::document::Document;
-use types::text_search::query::{Connective, Node, Operand, Query};
 
-/// The number of a lexeme's bytes that its token holds.
-const LEXEME_PREFIX: usize = 4;
+pub use search::{Operand, Relation, Search, Sought};
 
-/// What a condition asks of a value.
+/// The first version of the rpc protocol whose workers maintain tokens with positions.
+pub const POSITIONS_PROTOCOL: u32 = 7;
+
+/// The most columns of a scope.
+const SCOPE_MAX: usize = 3;
+/// A longer position is truncated.
+const POSITION_BYTES_MAX: usize = 512;
+
+/// A hash and a position.
+type Token = (i64, Vec<u8>);
+
+/// Which tokens a column's values have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Search {
-    /// `@>`.
-    Contains,
-    /// `&&`.
-    Overlaps,
-    /// `?` and `?|`.
-    AnyKey,
-    /// `?&`.
-    AllKeys,
-    /// `@@`.
-    Matches,
-    /// LIKE and ILIKE.
-    Pattern,
-    /// `%` and its relatives, under a threshold above zero.
-    Similar,
+enum Kind {
+    Array,
+    Json,
+    Hstore,
+    Lexemes,
+    Trigrams,
+    Scalar,
+    Range,
+    Ltree,
+    Network,
 }
 
-impl Search {
-    /// Whether the tokens of a type say anything about it.
-    pub fn suits(self, ty: SqlType) -> bool {
-        let is_text = !ty.is_array && ty.scalar.category() == 'S';
-        is_text == matches!(self, Self::Pattern | Self::Similar)
-    }
+/// A column of an inverted index whose values have tokens.
+#[derive(Clone, Copy, Debug)]
+pub struct SearchedColumn {
+    /// Its index among the columns of the index.
+    pub at: usize,
+    pub ty: SqlType,
+    kind: Kind,
+    scope: [Option<(usize, SqlType)>; SCOPE_MAX],
+    /// Whether the index's key has positions.
+    has_positions: bool,
 }
 
-/// Where the entries of all matching rows are.
-#[derive(Clone, Debug, Default)]
-pub struct Sought {
-    pub tokens: Vec<RangeInclusive<i64>>,
-    /// A matching row has a token in each of the ranges; otherwise in at least one.
-    pub needs_all: bool,
-}
-
-/// Whether it has entries of tokens. A GIN index of an earlier release, or of other types, is a
-/// definition alone, and has no key.
+/// Whether it has entries of tokens. An index that has no entries at all has no key.
 pub fn is_inverted(index: &Index) -> bool {
     !index.has_entries() && !index.key.columns.is_empty()
 }
 
-/// The key with which an index can be inverted.
-pub fn key_for(table: &Table, index: &Index) -> Option<KeySchema> {
-    let is_gin =
-        matches!(index.method.as_deref(), Some("gin" | "gist")) && index.scope == IndexScope::Local;
-    let key = KeySchema {
-        columns: vec![KeyColumn::ascending(Scalar::Int8.into())],
-        hash_columns: 0,
-        hash_buckets: 0,
-        salts: Vec::new(),
+/// The key with which an index can be inverted, if that serves it better than the order that it
+/// may have.
+pub fn key_for(table: &Table, index: &Index, allows_positions: bool) -> Option<KeySchema> {
+    let columns = columns_with_tokens(table, index, allows_positions);
+    let can_be_inverted = matches!(index.method.as_deref(), Some("gin" | "gist" | "spgist"))
+        && index.scope == IndexScope::Local
+        && columns.iter().any(|column| !index.is_ordered || column.kind.is_scoped());
+    // The token of an empty array is as new as positions are.
+    let is_new = |column: &SearchedColumn| {
+        column.kind == Kind::Array || !column.kind.predates_positions(column.ty)
     };
-    (is_gin && index.columns.iter().any(|column| searched_type(table, column).is_some()))
-        .then_some(key)
+    let has_positions = allows_positions && columns.iter().any(is_new);
+    let types = [Scalar::Int8].into_iter().chain(has_positions.then_some(Scalar::Bytea));
+    can_be_inverted.then(|| key_of(types.map(SqlType::from)))
 }
 
-/// The type of an indexed column, if its values have tokens.
-pub fn searched_type(table: &Table, column: &IndexColumn) -> Option<SqlType> {
-    let ty = column
-        .expression
-        .as_ref()
-        .map(|expression| expression.ty)
-        .or_else(|| table.column(column.attnum).map(|column| column.ty))?;
-    let has_plain_elements = matches!(
-        ty.scalar,
-        Scalar::Int2 | Scalar::Int4 | Scalar::Int8 | Scalar::Text | Scalar::Varchar | Scalar::Uuid
-    );
-    let has_trigrams =
-        column.operator_class.as_deref().is_some_and(|class| class.ends_with("_trgm_ops"));
-    let has_parts =
-        has_trigrams || matches!(ty.scalar, Scalar::Jsonb | Scalar::Hstore | Scalar::Tsvector);
-    (if ty.is_array { has_plain_elements } else { has_parts }).then_some(ty)
+/// The columns of an inverted index that have tokens.
+pub fn searched_columns(table: &Table, index: &Index) -> Vec<SearchedColumn> {
+    columns_with_tokens(table, index, index.key.columns.len() > 1)
 }
 
-/// Adds the tokens of a value of a [`searched_type`], in the index's column at this position.
-pub fn add_tokens(
-    column: usize,
-    ty: SqlType,
-    value: &Datum,
-    out: &mut Vec<i64>,
-) -> Result<(), Report> {
-    let root = column as u64;
-    match (value, ty.scalar) {
-        (Datum::Text(text), Scalar::Jsonb) => {
-            let document = parse_jsonb(text).map_err(|error| error.report())?;
-            add_scalars(root, &document, out);
-            add_keys(root, &document, out);
-        }
-        (Datum::Text(text), _) => add_trigrams(root, trigrams::trigrams(text), out),
-        (Datum::Bytea(bytes), Scalar::Hstore) => {
-            let pairs = Hstore::from_bytes(bytes)?;
-            out.extend(pairs.pairs().iter().map(|(key, _)| token(root, b's', key.as_bytes())));
-            add_pairs(root, &pairs, out);
-        }
-        (Datum::Bytea(bytes), _) => out.extend(
-            Document::from_bytes(bytes)?
-                .lexemes
-                .iter()
-                .map(|lexeme| of_lexeme(column, &lexeme.text)),
-        ),
-        (other, _) => add_strings_or_elements(root, other, out),
+/// The distinct tokens of a row's indexed values in their order, as values of the index's key.
+pub fn tokens(columns: &[SearchedColumn], values: &[Datum]) -> Result<Vec<Vec<Datum>>, Report> {
+    let mut tokens = Vec::new();
+    columns.iter().try_for_each(|column| column.add_tokens(values, &mut tokens))?;
+    tokens.sort_unstable();
+    tokens.dedup();
+    let has_positions = columns.iter().any(|column| column.has_positions);
+    let as_values = |(hash, position): Token| match has_positions {
+        true => vec![Datum::Int8(hash), Datum::Bytea(position.into())],
+        false => vec![Datum::Int8(hash)],
+    };
+    Ok(tokens.into_iter().map(as_values).collect())
+}
+
+/// How values of these types are encoded in a scope or a position.
+pub fn key_of(types: impl IntoIterator<Item = SqlType>) -> KeySchema {
+    let columns = types.into_iter().map(KeyColumn::ascending).collect();
+    KeySchema { columns, hash_columns: 0, hash_buckets: 0, salts: Vec::new() }
+}
+
+fn columns_with_tokens(table: &Table, index: &Index, has_positions: bool) -> Vec<SearchedColumn> {
+    let described = |(at, column): (usize, &IndexColumn)| {
+        let ty = column.ty(table);
+        let kind = Kind::of(index, column, ty)
+            .filter(|kind| has_positions || kind.predates_positions(ty))?;
+        Some(SearchedColumn { at, ty, kind, scope: [None; SCOPE_MAX], has_positions })
+    };
+    let mut columns: Vec<_> = index.columns.iter().enumerate().filter_map(described).collect();
+    let mut scalars = columns.iter().filter(|column| column.is_scalar());
+    let scope = std::array::from_fn(|_| scalars.next().map(|column| (column.at, column.ty)));
+    for column in columns.iter_mut().filter(|column| column.kind.is_scoped()) {
+        column.scope = scope;
     }
-    Ok(())
+    columns
 }
 
-/// The tokens that a search for this value goes by. `None`: rows without any may match.
-pub fn searched_tokens(column: usize, search: Search, value: &Datum) -> Option<Sought> {
-    let (root, mut tokens) = (column as u64, Vec::new());
-    match (search, value) {
-        (_, Datum::Null) => return Some(Sought::default()),
-        (Search::Matches, Datum::Bytea(query)) => {
-            return of_query(column, &Query::from_bytes(query).ok()?);
+impl Kind {
+    fn of(index: &Index, column: &IndexColumn, ty: SqlType) -> Option<Self> {
+        let class = column.operator_class.as_deref().unwrap_or_default();
+        let is_by_network = match index.method.as_deref() {
+            Some("gist") => class == "inet_ops",
+            method => method == Some("spgist"),
+        };
+        Some(match ty.scalar {
+            scalar if ty.is_array => is_keyed(scalar).then_some(Self::Array)?,
+            _ if class.ends_with("_trgm_ops") => Self::Trigrams,
+            Scalar::Jsonb => Self::Json,
+            Scalar::Hstore => Self::Hstore,
+            Scalar::Tsvector => Self::Lexemes,
+            Scalar::Ltree => Self::Ltree,
+            Scalar::Inet | Scalar::Cidr if is_by_network => Self::Network,
+            Scalar::Range(kind) | Scalar::Multirange(kind) => {
+                intervals::has_coordinates(kind).then_some(Self::Range)?
+            }
+            scalar => is_keyed(scalar).then_some(Self::Scalar)?,
+        })
+    }
+
+    fn is_scoped(self) -> bool {
+        matches!(self, Self::Range | Self::Ltree | Self::Network)
+    }
+
+    fn predates_positions(self, ty: SqlType) -> bool {
+        match self {
+            Self::Array => parts::is_plain_element(ty.scalar),
+            Self::Json | Self::Hstore | Self::Lexemes | Self::Trigrams => true,
+            Self::Scalar | Self::Range | Self::Ltree | Self::Network => false,
         }
-        (Search::Pattern, Datum::Text(pattern)) => {
-            add_trigrams(root, trigrams::of_pattern(pattern), &mut tokens)
-        }
-        (Search::Similar, Datum::Text(text)) => {
-            add_trigrams(root, trigrams::trigrams(text), &mut tokens)
-        }
-        (Search::Contains, Datum::Bytea(pairs)) => {
-            add_pairs(root, &Hstore::from_bytes(pairs).ok()?, &mut tokens)
-        }
-        (Search::Contains, Datum::Text(text)) => {
-            let document = parse_jsonb(text).ok()?;
-            add_scalars(root, &document, &mut tokens);
-            if tokens.is_empty() {
-                add_keys(root, &document, &mut tokens);
+    }
+}
+
+/// Whether values of a type are indexed by their keys.
+fn is_keyed(scalar: Scalar) -> bool {
+    use Scalar as S;
+    parts::is_plain_element(scalar)
+        || matches!(scalar, S::Bool | S::Float4 | S::Float8 | S::Numeric | S::Money | S::Oid)
+        || matches!(scalar, S::Date | S::Time | S::Timetz | S::Timestamp | S::Timestamptz)
+        || matches!(scalar, S::Name | S::Bpchar | S::Citext | S::Bytea | S::Bit | S::Varbit)
+        || matches!(scalar, S::Enum(_) | S::Inet | S::Cidr | S::Macaddr | S::Macaddr8)
+}
+
+impl SearchedColumn {
+    /// Whether its positions are the keys of its values.
+    pub fn is_scalar(&self) -> bool {
+        self.kind == Kind::Scalar
+    }
+
+    /// Whether it has a token in each scope.
+    pub fn is_scoped(&self) -> bool {
+        self.kind.is_scoped()
+    }
+
+    /// The columns of its narrowest scope, with their types.
+    pub fn scope(&self) -> impl Iterator<Item = (usize, SqlType)> {
+        self.scope.into_iter().flatten()
+    }
+
+    fn add_tokens(&self, values: &[Datum], out: &mut Vec<Token>) -> Result<(), Report> {
+        let encode = |at: usize, ty, out: &mut Vec<u8>| {
+            KeyColumn::ascending(ty).encode(&values[at], out).map_err(|error| error.report())
+        };
+        let (mut position, mut scope) = (Vec::new(), Vec::new());
+        match (self.kind, &values[self.at]) {
+            (Kind::Scalar, _) => encode(self.at, self.ty, &mut position)?,
+            (Kind::Range, Datum::Bytea(range)) => position = intervals::position(range, self.ty)?,
+            (Kind::Ltree, Datum::Bytea(path)) => position = hierarchies::of_path(path),
+            (Kind::Network, Datum::Bytea(network)) => position = network.to_vec(),
+            (_, value) => {
+                out.extend(parts::hashes(self, value)?.into_iter().map(|hash| (hash, Vec::new())));
+                return Ok(());
             }
         }
-        (_, other) => add_strings_or_elements(root, other, &mut tokens),
+        position.truncate(POSITION_BYTES_MAX);
+        for (at, ty) in self.scope() {
+            encode(at, ty, &mut scope)?;
+            out.push((self.hash_in(&scope), position.clone()));
+        }
+        out.push((self.hash_in(&[]), position));
+        Ok(())
     }
-    let needs_all = matches!(search, Search::Contains | Search::AllKeys | Search::Pattern);
-    (!tokens.is_empty() || !needs_all).then(|| Sought {
-        tokens: tokens.into_iter().map(|token| token..=token).collect(),
-        needs_all,
-    })
-}
 
-/// The lexemes that each match has, or else some of which each has one.
-fn of_query(column: usize, query: &Query) -> Option<Sought> {
-    let one_of = |mut sought: Sought| {
-        sought.tokens.truncate(if sought.needs_all { 1 } else { usize::MAX });
-        sought.tokens
-    };
-    let sought = query.fold(|_, node: Node<'_, Option<Sought>>| match node {
-        Node::Operand(operand) => {
-            Some(Sought { tokens: vec![of_operand(column, operand)], needs_all: true })
-        }
-        Node::Not(_) => None,
-        Node::Binary(Connective::Or, left, right) => {
-            let mut tokens = one_of(left?);
-            tokens.extend(one_of(right?));
-            Some(Sought { tokens, needs_all: false })
-        }
-        Node::Binary(_, Some(mut left), Some(right)) if left.needs_all && right.needs_all => {
-            left.tokens.extend(right.tokens);
-            Some(left)
-        }
-        Node::Binary(_, left, right) => left
-            .into_iter()
-            .chain(right)
-            .min_by_key(|sought| (!sought.needs_all, sought.tokens.len())),
-    });
-    sought.unwrap_or_else(|| Some(Sought::default()))
-}
-
-fn of_operand(column: usize, operand: &Operand) -> RangeInclusive<i64> {
-    let token = of_lexeme(column, &operand.text);
-    let open_bits = if operand.is_prefix {
-        (1_i64 << (8 * (7 - operand.text.len().min(LEXEME_PREFIX)))) - 1
-    } else {
-        0
-    };
-    token & !open_bits..=token | open_bits
-}
-
-fn of_lexeme(column: usize, lexeme: &str) -> i64 {
-    let mut bytes = hash_of(lexeme.as_bytes()).to_be_bytes();
-    let start = std::iter::once(column as u8).chain(lexeme.bytes()).chain(std::iter::repeat(0));
-    bytes.iter_mut().zip(start).take(1 + LEXEME_PREFIX).for_each(|(byte, own)| *byte = own);
-    i64::from_be_bytes(bytes)
-}
-
-fn add_trigrams(root: u64, trigrams: impl IntoIterator<Item = Trigram>, out: &mut Vec<i64>) {
-    out.extend(
-        trigrams
-            .into_iter()
-            .map(|trigram| token(root, b't', String::from_iter(trigram).as_bytes())),
-    );
-}
-
-fn add_pairs(root: u64, pairs: &Hstore<'_>, out: &mut Vec<i64>) {
-    out.extend(pairs.pairs().iter().map(|(key, value)| {
-        token(hash(root, b'k', key.as_bytes()), b's', value.as_deref().unwrap_or("").as_bytes())
-    }));
-}
-
-fn hash(path: u64, kind: u8, part: &[u8]) -> u64 {
-    hash_of(&[path.to_be_bytes().as_slice(), &[kind], part].concat())
-}
-
-fn token(path: u64, kind: u8, part: &[u8]) -> i64 {
-    hash(path, kind, part).cast_signed()
-}
-
-fn add_strings_or_elements(root: u64, value: &Datum, out: &mut Vec<i64>) {
-    let integer = |value: i64| token(root, b'i', &value.to_be_bytes());
-    match value {
-        Datum::Array(elements) => {
-            elements.iter().for_each(|element| add_strings_or_elements(root, element, out))
-        }
-        Datum::Text(text) => out.push(token(root, b's', text.as_bytes())),
-        Datum::Int2(value) => out.push(integer(i64::from(*value))),
-        Datum::Int4(value) => out.push(integer(i64::from(*value))),
-        Datum::Int8(value) => out.push(integer(*value)),
-        Datum::Uuid(value) => out.push(token(root, b'u', value)),
-        _ => {}
-    }
-}
-
-fn add_keys(root: u64, document: &Json, out: &mut Vec<i64>) {
-    if let Json::Object(members) = document {
-        out.extend(members.iter().map(|(key, _)| token(root, b's', key.as_bytes())));
-    }
-}
-
-fn add_scalars(root: u64, document: &Json, out: &mut Vec<i64>) {
-    let mut open = vec![(root, document)];
-    while let Some((path, value)) = open.pop() {
-        match value {
-            Json::Object(members) => open.extend(
-                members.iter().map(|(key, member)| (hash(path, b'k', key.as_bytes()), member)),
-            ),
-            Json::Array(elements) => open.extend(elements.iter().map(|element| (path, element))),
-            Json::String(text) => out.push(token(path, b's', text.as_bytes())),
-            // Equal numbers are the same double, however they are written. The sum makes -0 a 0.
-            Json::Number(text) => out.push(token(
-                path,
-                b'n',
-                &(text.parse::<f64>().unwrap_or(0.0) + 0.0).to_be_bytes(),
-            )),
-            Json::Bool(value) => out.push(token(path, b'b', &[u8::from(*value)])),
-            Json::Null | Json::Moment(_) => out.push(token(path, b'0', &[])),
-        }
+    fn hash_in(&self, scope: &[u8]) -> i64 {
+        parts::token(self.at as u64, b'p', scope)
     }
 }

@@ -11,11 +11,13 @@ mod lexer;
 mod moments;
 mod object_ids;
 mod parser;
+mod requirements;
 
 use std::fmt;
 use std::sync::Arc;
 
 pub use execute::{Options, exists, query, test};
+pub use requirements::Requirement;
 
 use crate::error::ValueError;
 use crate::json::parse::{Json, write_string};

@@ -9,6 +9,7 @@ mod automaton;
 mod brackets;
 pub mod functions;
 mod groups;
+pub mod literals;
 mod long_search;
 mod nfa_search;
 mod parser;

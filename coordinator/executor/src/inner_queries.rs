@@ -41,13 +41,15 @@ pub(crate) async fn rows_with(
     parameters: Vec<(SqlType, Datum)>,
     types: &[SqlType],
 ) -> Result<Vec<Vec<Datum>>, Report> {
-    let parsed = syntax::parse::parse_generated(text)?
-        .into_iter()
-        .next()
-        .ok_or_else(|| Report::internal("no statement"))?;
+    // A text with parameters recurs. The cache refuses one with markers, as it would a client's.
+    let statements = match (!parameters.is_empty()).then(|| session.hosts.statements.parse(text)) {
+        Some(Ok(cached)) => cached,
+        _ => syntax::parse::parse_generated(text)?.into(),
+    };
+    let parsed = statements.first().ok_or_else(|| Report::internal("no statement"))?;
     let (declared, values) = parameters.into_iter().map(|(ty, value)| (Some(ty), value)).unzip();
     // What is looked up here is not shown to anybody.
-    let prepared = definer::prepare_as_server(session, &parsed, declared)?;
+    let prepared = definer::prepare_as_server(session, parsed, declared)?;
     let before = std::mem::replace(&mut session.wants_batches, true);
     let result = execute::execute_inside_with(session, &prepared, values).await;
     session.wants_batches = before;

@@ -3,6 +3,7 @@
 //! - `terms`: what conditions say of single columns, and of the expressions that indexes compute.
 //! - `structures`: a table's key and its indexes in one form, and when a partial index has all
 //!   wanted rows.
+//! - `searches`: the terms that an inverted index serves.
 //! - `paths`: the access paths, with their order and a guess at their cost.
 //! - `values`, `ranges`: for each execution, from the values that are compared to ranges of keys.
 //! - `probes`: the same question for system relations, whose rows are in memory.
@@ -10,6 +11,7 @@
 pub(crate) mod paths;
 pub(crate) mod probes;
 pub(crate) mod ranges;
+pub(crate) mod searches;
 pub(crate) mod structures;
 pub(crate) mod terms;
 pub(crate) mod values;

@@ -8,7 +8,7 @@ use common::ids::{Oid, PartitionId, RelationId, TransactionId};
 use common::row::{Field as StoredField, RowError, RowReader, encode_row, width_of};
 use common::types::{Scalar, SqlType};
 use partition::key::KeySchema;
-use query::inverted::{add_tokens, is_inverted, searched_type};
+use query::inverted::{SearchedColumn, is_inverted, searched_columns, tokens};
 use query::stored_expression::IndexedValues;
 
 use crate::error::{Result, WorkerError};
@@ -46,7 +46,7 @@ pub(crate) struct EntryMaker {
     local: bool,
     indexed: IndexedValues,
     /// Of an inverted index: those of its columns that have tokens.
-    searched: Option<Vec<(usize, SqlType)>>,
+    searched: Option<Vec<SearchedColumn>>,
     /// Positions in the stored row.
     include: Vec<usize>,
     value_types: Vec<SqlType>,
@@ -98,7 +98,10 @@ impl EntryMaker {
     pub(crate) fn new(table: &Table, index: &Index) -> Result<Self> {
         let position = |attnum: i16| usize::try_from(attnum - 1).unwrap_or(0);
         let indexed = IndexedValues::new(table, index)?;
-        let include: Vec<usize> = index.include.iter().map(|attnum| position(*attnum)).collect();
+        // Tokens never answer without the row. Those of earlier formats have the columns anyway.
+        let included =
+            index.include.iter().filter(|_| !is_inverted(index) || index.key.columns.len() == 1);
+        let include: Vec<usize> = included.map(|attnum| position(*attnum)).collect();
         // The feed of an asynchronous index begins again until the transaction that adds such a
         // column has committed.
         if indexed
@@ -125,9 +128,7 @@ impl EntryMaker {
             IndexScope::Global { partitioning, .. } => (partitioning.key.clone(), false),
         };
         let missing = table.missing_values();
-        let with_tokens = |(at, column)| Some((at, searched_type(table, column)?));
-        let searched = is_inverted(index)
-            .then(|| index.columns.iter().enumerate().filter_map(with_tokens).collect());
+        let searched = is_inverted(index).then(|| searched_columns(table, index));
         let (oid, storage, is_of_mirror) = (index.oid, index.storage, table.is_mirror());
         Ok(Self {
             oid,
@@ -173,18 +174,13 @@ impl EntryMaker {
         let Some(searched) = &self.searched else {
             return Ok(self.entry(partition, table_key, row)?.into_iter().collect());
         };
-        let (values, mut tokens) = (self.read(row)?, Vec::new());
-        if self.indexed.covers(&values)? {
-            let indexed = self.indexed.of(&values)?;
-            searched
-                .iter()
-                .try_for_each(|(at, ty)| add_tokens(*at, *ty, &indexed[*at], &mut tokens))?;
+        let values = self.read(row)?;
+        if !self.indexed.covers(&values)? {
+            return Ok(Vec::new());
         }
-        tokens.sort_unstable();
-        tokens.dedup();
-        tokens
-            .into_iter()
-            .map(|token| self.entry_of(partition, table_key, &values, &[Datum::Int8(token)]))
+        tokens(searched, &self.indexed.of(&values)?)?
+            .iter()
+            .map(|token| self.entry_of(partition, table_key, &values, token))
             .collect()
     }
 

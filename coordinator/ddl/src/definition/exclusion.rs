@@ -9,11 +9,13 @@ use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use partition::key::KeyColumn;
+use query::inverted::is_inverted;
 use schema::names::folded;
 use sqlparser::ast::{ExcludeConstraint, ExcludeConstraintOperator};
 
 use crate::definition::draft::{Exclusion, UniqueDraft};
 use crate::definition::index_builder::{IndexDraft, copied_index};
+use crate::definition::inverted::with_tokens;
 use crate::definition::table_builder::{NewTable, TableBuilder};
 use crate::expression::index_expression::{self, index_column_name};
 
@@ -43,8 +45,13 @@ impl TableBuilder<'_> {
             "excl",
         );
         let (index, map) = self.index(table, index)?;
+        let index = with_tokens(self.state, table, &index).unwrap_or(index);
         let index = catalog::objects::Index {
-            state: if index.has_entries() { state } else { IndexState::Ready },
+            state: if index.has_entries() || is_inverted(&index) {
+                state
+            } else {
+                IndexState::Ready
+            },
             ..index
         };
         if index.calls_routines() {

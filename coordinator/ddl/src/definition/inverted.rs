@@ -1,14 +1,32 @@
-//! Which GIN indexes get entries ([`query::inverted`]).
+//! Which GIN, GiST and SP-GiST indexes get entries ([`query::inverted`]).
 
 use catalog::objects::{Index, IndexState, Table};
 use catalog::rebalance::planning::require_protocol;
 use catalog::state::CatalogState;
+use common::error::Report;
+use common::sqlstate::SqlState;
+use query::inverted::{POSITIONS_PROTOCOL, is_inverted, key_for};
 
 /// The index as it is built now, if it can be inverted. A worker of an earlier release would not
 /// maintain the entries.
 pub(crate) fn with_tokens(state: &CatalogState, table: &Table, index: &Index) -> Option<Index> {
-    let key = query::inverted::key_for(table, index).filter(|_| {
-        require_protocol(state).is_ok() && !index.has_entries() && !index.calls_routines()
-    })?;
-    Some(Index { key, state: IndexState::Building, ..index.clone() })
+    let key = key_for(table, index, state.all_speak(POSITIONS_PROTOCOL))
+        .filter(|_| require_protocol(state).is_ok() && !index.calls_routines())?;
+    Some(Index { key, is_ordered: false, state: IndexState::Building, ..index.clone() })
+}
+
+/// The warning for a new index that has no entries.
+pub(crate) fn unused_warning(table: &Table, index: &Index) -> Option<Report> {
+    if index.has_entries() || is_inverted(index) {
+        return None;
+    }
+    let detail = if index.calls_routines() {
+        "Entries of this kind of index cannot be computed with its user-defined functions."
+    } else if key_for(table, index, true).is_some() {
+        "It gets its entries when all nodes run this release."
+    } else {
+        "Its access method is not implemented for the types of its columns."
+    };
+    let message = format!("index \"{}\" has no entries, and queries will not use it", index.name);
+    Some(Report::new(SqlState::WARNING, message).with_detail(detail))
 }

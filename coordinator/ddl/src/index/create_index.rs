@@ -25,7 +25,7 @@ use crate::change::proposal::{
 use crate::change::table_locks::locked_as;
 use crate::change::transaction::end_alone;
 use crate::definition::index_builder::{IndexDraft, copied_index};
-use crate::definition::inverted::with_tokens;
+use crate::definition::inverted::{unused_warning, with_tokens};
 use crate::definition::partition_key::refuse_unique_index;
 use crate::definition::storage_parameters::{self, option_value};
 use crate::definition::table_builder::TableBuilder;
@@ -168,6 +168,7 @@ async fn create_one(
             refuse_unique_index(&table, &index.columns)?;
         }
         let (oid, is_built) = (index.oid, index.state == IndexState::Ready);
+        let warning = unused_warning(&table, &index).filter(|_| created.is_empty());
         let mut changes = vec![Change::CreateIndex(index)];
         changes.extend(map.map(Change::PutPartitionMap));
         changes.push(Change::PutPartitionMap(with_next_epochs(&context.state, &table)?));
@@ -175,6 +176,7 @@ async fn create_one(
             let command =
                 if create.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
             created.push(oid);
+            session.notices.extend(warning);
             return if is_built { Ok(()) } else { build(session, version, oid, command).await };
         }
     }

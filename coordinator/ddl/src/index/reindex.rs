@@ -9,7 +9,6 @@
 //! stays as `name_ccnew` and can be dropped. A primary key by which the rows are stored has no
 //! entries to rebuild.
 
-use query::inverted::{is_inverted, key_for};
 use std::sync::Arc;
 
 use catalog::objects::{Index, IndexState, PartitionMap, Table};
@@ -74,7 +73,7 @@ pub(crate) async fn execute(
     rebuild_all(session, work, concurrently).await
 }
 
-/// The GIN indexes that an earlier release has left without entries, and that can have some.
+/// The indexes that lack entries which this release would give them.
 pub fn unfilled_indexes(state: &CatalogState) -> Vec<Arc<Index>> {
     let is_shared = |table: &&Arc<Table>| {
         !table.is_declaratively_partitioned()
@@ -82,8 +81,12 @@ pub fn unfilled_indexes(state: &CatalogState) -> Vec<Arc<Index>> {
             && state.schema(table.schema).is_some_and(|schema| schema.owner.is_none())
     };
     let of_table = |table: &Arc<Table>| {
-        let is_unfilled =
-            |index: &&Arc<Index>| !is_inverted(index) && key_for(table, index).is_some();
+        let is_unfilled = |index: &&Arc<Index>| {
+            index.state == IndexState::Ready
+                && with_tokens(state, table, index).is_some_and(|new| {
+                    index.is_ordered || new.key.columns.len() > index.key.columns.len()
+                })
+        };
         state.indexes_of(table).filter(is_unfilled).cloned().collect::<Vec<_>>()
     };
     state.tables().filter(is_shared).flat_map(of_table).collect()
@@ -234,11 +237,8 @@ async fn rebuild_table(
         !table.is_declaratively_partitioned() && only.is_none_or(|only| index.oid == only)
     };
     let as_built = |index: &Arc<Index>| {
-        if index.has_entries() {
-            Some(Index::clone(index))
-        } else {
-            with_tokens(&state, &table, index)
-        }
+        with_tokens(&state, &table, index)
+            .or_else(|| index.has_entries().then(|| Index::clone(index)))
     };
     let wanted: Vec<Index> =
         state.indexes_of(&table).filter(|index| is_wanted(index)).filter_map(as_built).collect();
@@ -301,14 +301,21 @@ pub(super) async fn rebuild(
         vec![Change::DropIndex(oid), Change::PutPartitionMap(with_next_epochs(&state, table)?)];
     // A failover may have released the table's lock.
     if let Some(now) = state.index(old.oid) {
-        let key = if now.has_entries() { now.key.clone() } else { old.key.clone() };
+        let key = if old.has_entries() { now.key.clone() } else { old.key.clone() };
         let exchange = Change::ExchangeStorage {
             tables: (table.oid, table.oid),
             indexes: vec![(old.oid, oid)],
         };
         let (scope, options) = (old.scope.clone(), old.options.clone());
-        let built =
-            Index { storage, key, scope, options, state: IndexState::Ready, ..Index::clone(&now) };
+        let built = Index {
+            storage,
+            key,
+            scope,
+            options,
+            is_ordered: old.is_ordered,
+            state: IndexState::Ready,
+            ..Index::clone(&now)
+        };
         changes.splice(0..0, [exchange, Change::AlterIndex(built)]);
     }
     propose_now(session, &changes).await

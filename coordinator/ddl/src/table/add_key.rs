@@ -19,6 +19,7 @@ use sqlparser::ast::AlterColumnOperation;
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
 use crate::definition::draft::UniqueDraft;
+use crate::definition::inverted::unused_warning;
 use crate::definition::partition_key::refuse_new_key;
 use crate::definition::storage_parameters::{index_partitions_max, index_placement};
 use crate::definition::table_builder::{
@@ -128,12 +129,14 @@ async fn add_indexed(
             return Err(Report::unsupported("this unique constraint on a table with rows"));
         };
         let (oid, is_built) = (index.oid, index.state == IndexState::Ready);
+        let warning = unused_warning(&found, &index);
         new.table.indexes.retain(|i| *i != oid);
         let epochs = with_next_epochs(&context.state, &found)?;
         let mut changes = vec![Change::AlterTable(new.table), Change::CreateIndex(index)];
         changes.extend(new.maps.into_iter().map(Change::PutPartitionMap));
         changes.push(Change::PutPartitionMap(epochs));
         if let Some(version) = propose(session, context.state.version(), &changes).await? {
+            session.notices.extend(warning);
             if !is_built {
                 build(session, version, oid, "CREATE INDEX").await?;
             }

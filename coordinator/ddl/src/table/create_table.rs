@@ -1,5 +1,6 @@
 //! CREATE TABLE and CREATE TABLE AS.
 
+use crate::definition::inverted::unused_warning;
 use crate::definition::partition_triggers;
 use std::sync::Arc;
 
@@ -135,6 +136,7 @@ async fn define(
         let query = materialized.as_ref().map(|(query, _)| stored_query(session, &context, query));
         table.materialized =
             query.transpose()?.map(|query| Materialized { query, is_populated: false });
+        let unused: Vec<_> = indexes.iter().filter_map(|i| unused_warning(&table, i)).collect();
         let oid = table.oid;
         let mut changes = vec![Change::CreateTable(table)];
         changes.extend(indexes.into_iter().map(Change::CreateIndex));
@@ -142,7 +144,7 @@ async fn define(
         changes.extend(sequences.into_iter().map(Change::PutSequence));
         changes.extend(of_parent);
         if propose(session, context.state.version(), &changes).await?.is_some() {
-            session.notices.extend(ancestry.notices);
+            session.notices.extend(ancestry.notices.into_iter().chain(unused));
             if on_commit.is_some() {
                 temporary_tables::note_work(session, None);
             }

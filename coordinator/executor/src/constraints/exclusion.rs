@@ -4,6 +4,8 @@
 //! then looks for conflicts in the newest state. Of two transactions whose rows may conflict, the
 //! later one waits for that lock and sees what the other has committed. Without an equality all
 //! writers of the table take one lock.
+//!
+//! Conflicts are found by queries, which read a row's neighbours through the constraint's index.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use partition::hash::hash_of;
 use partition::key::{KeyColumn, KeySchema};
+use query::inverted::{is_inverted, searched_columns};
 use query::stored_expression::IndexedValues;
 use rpc::worker_api::LockMode;
 use schema::names::index_expression_text;
@@ -28,10 +31,12 @@ use crate::inner_queries::rows_with;
 use crate::locks::lock_rows::lock_keys;
 use crate::session::SessionState;
 
-/// So many rows are checked one by one where that reads the table, and where it reads an index;
-/// more by one query.
+/// So many rows are always checked one by one where that reads the table, and where it reads an
+/// index.
 const SCANNED_MAX: usize = 20;
 const LOOKED_UP_MAX: usize = 1_000;
+/// The check of a whole table takes as long for so many rows as one lookup does.
+const ROWS_PER_LOOKUP: usize = 30;
 
 /// A constraint, ready to be checked.
 struct Constraint<'a> {
@@ -55,6 +60,11 @@ impl Element<'_> {
     /// Whether it conflicts with a value.
     fn compared(&self, value: &str) -> String {
         format!("{} {} {value}", self.sql, self.operator)
+    }
+
+    /// Whether a value that conflicts with any value conflicts with itself.
+    fn is_reflexive(&self) -> bool {
+        matches!(self.operator, "=" | "&&") && !matches!(self.ty.scalar, Scalar::Geometry(_))
     }
 
     /// Whether it is this very value. The type may have no equality, or one that is too coarse, and
@@ -93,12 +103,7 @@ pub(crate) async fn keeps_out(
         let constraint = Constraint::new(session, target, definition)?;
         let Some(values) = constraint.values(row)? else { continue };
         constraint.lock(session, std::slice::from_ref(&values)).await?;
-        let query = format!(
-            "SELECT '', '' {} AND {} LIMIT 1",
-            constraint.source,
-            constraint.each(Element::compared)
-        );
-        if newest(session, &query, constraint.parameters(values)).await?.is_some() {
+        if constraint.has_more_conflicts(session, values, 0).await? {
             return Ok(true);
         }
     }
@@ -122,7 +127,7 @@ pub(super) async fn check(
     }
     constraint.lock(session, &written).await?;
     let mut found = None;
-    if written.len() > if constraint.index.is_searchable() { LOOKED_UP_MAX } else { SCANNED_MAX } {
+    if constraint.prefers_whole_table(session, written.len()).await? {
         found = constraint.any_conflict(session).await?;
     } else {
         // The later row is the one that conflicts with an existing one.
@@ -283,6 +288,59 @@ impl<'a> Constraint<'a> {
             .collect()
     }
 
+    /// Whether checking all rows at once costs less than checking the written ones one by one.
+    async fn prefers_whole_table(
+        &self,
+        session: &mut SessionState,
+        written: usize,
+    ) -> Result<bool, Report> {
+        if written <= SCANNED_MAX || !self.has_lookups(session) {
+            return Ok(written > SCANNED_MAX);
+        }
+        // The check of all rows compares each pair, unless it can sort them.
+        if written <= LOOKED_UP_MAX || (is_inverted(&self.index) && self.only_range().is_none()) {
+            return Ok(false);
+        }
+        let beyond =
+            format!("SELECT '', '' {} LIMIT 1 OFFSET {}", self.source, written * ROWS_PER_LOOKUP);
+        Ok(newest(session, &beyond, Vec::new()).await?.is_none())
+    }
+
+    /// Whether the index finds a row's conflicts. One that the open transaction has added to an
+    /// older table is not read.
+    fn has_lookups(&self, session: &SessionState) -> bool {
+        let (index, committed) = (&self.index, session.coordinator.state());
+        let has_tokens = is_inverted(index)
+            && searched_columns(&self.target.table, index)
+                .iter()
+                .any(|column| self.elements[column.at].operator != "<>");
+        (index.is_searchable() || has_tokens)
+            && (committed.table(index.table).is_none()
+                || committed.table_of_storage(index.storage).is_some())
+    }
+
+    /// The index of the only element that is no equality, if it is an overlap of ranges.
+    fn only_range(&self) -> Option<usize> {
+        let mut others = self.elements.iter().enumerate().filter(|(_, e)| e.operator != "=");
+        let (at, only) = others.next()?;
+        let is_range = !only.ty.is_array && matches!(only.ty.scalar, Scalar::Range(_));
+        (is_range && only.operator == "&&" && others.next().is_none()).then_some(at)
+    }
+
+    /// Whether more than `count` rows conflict with these values.
+    async fn has_more_conflicts(
+        &self,
+        session: &mut SessionState,
+        values: Vec<Datum>,
+        count: usize,
+    ) -> Result<bool, Report> {
+        // A LIMIT would invite a scan that hopes for an early match, and mostly there is none.
+        let conflicts = self.each(Element::compared);
+        let query =
+            format!("SELECT '', '' {} AND {conflicts} HAVING count(*) > {count}", self.source);
+        Ok(newest(session, &query, self.parameters(values)).await?.is_some())
+    }
+
     /// A conflict of a row with these values, if such a row is still there. That the row conflicts
     /// with itself does not count.
     async fn conflict_of(
@@ -290,9 +348,16 @@ impl<'a> Constraint<'a> {
         session: &mut SessionState,
         values: Vec<Datum>,
     ) -> Result<Option<Conflict>, Report> {
-        let equal = self.each(|element, value| {
-            if element.operator == "=" { element.compared(value) } else { "true".into() }
-        });
+        let itself = usize::from(self.elements.iter().all(Element::is_reflexive));
+        if !self.has_more_conflicts(session, values.clone(), itself).await? {
+            return Ok(None);
+        }
+        let near =
+            self.each(
+                |element, value| {
+                    if element.is_reflexive() { element.compared(value) } else { "true".into() }
+                },
+            );
         let conflicts = self.each(Element::compared);
         let same = self.each(Element::is_identical);
         let key =
@@ -300,7 +365,7 @@ impl<'a> Constraint<'a> {
         let query = format!(
             "SELECT min(k) FILTER (WHERE s), coalesce(min(k) FILTER (WHERE c AND NOT s), min(k)) \
              FROM (SELECT concat_ws(', ', {key}) AS k, {same} AS s, {conflicts} AS c {} AND \
-             {equal}) r WHERE c OR s HAVING bool_or(s) AND count(*) FILTER (WHERE c) > \
+             {near}) r WHERE c OR s HAVING bool_or(s) AND count(*) FILTER (WHERE c) > \
              coalesce(bool_or(s AND c), false)::int",
             self.source
         );
@@ -327,19 +392,9 @@ impl<'a> Constraint<'a> {
              {whole}",
             self.source
         );
-        let others: Vec<_> = self
-            .elements
-            .iter()
-            .enumerate()
-            .filter(|(_, element)| element.operator != "=")
-            .collect();
-        let query = match others.as_slice() {
+        let query = match self.only_range() {
             // Among ranges in order, some overlap only if two neighbours do.
-            [(at, only)]
-                if only.operator == "&&"
-                    && !only.ty.is_array
-                    && matches!(only.ty.scalar, Scalar::Range(_)) =>
-            {
+            Some(at) => {
                 let equal = listed(
                     &|at, element| (element.operator == "=").then(|| format!("c{at}")),
                     ", ",
@@ -355,7 +410,7 @@ impl<'a> Constraint<'a> {
                      p WHERE c LIMIT 1"
                 )
             }
-            _ => {
+            None => {
                 let conflicts = listed(
                     &|at, element| Some(format!("a.c{at} {} b.c{at}", element.operator)),
                     " AND ",

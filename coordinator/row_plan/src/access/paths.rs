@@ -12,6 +12,7 @@ use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::{Expr, Operator, SortExpr};
 
+use crate::access::searches::search_terms;
 use crate::access::structures::{Structure, implication, structures};
 use crate::access::terms::{Subjects, Term, Test};
 use crate::relation::{Symbols, TableItem};
@@ -263,7 +264,7 @@ impl<'a> TablePaths<'a> {
         exact.extend(
             alternatives[0]
                 .all()
-                .filter(|term| term.is_exact)
+                .filter(|term| term.is_exact && structure.searched.is_none())
                 .filter(is_everywhere)
                 .map(|term| term.condition),
         );
@@ -406,17 +407,10 @@ fn in_buckets_ok(structure: &Structure, alternatives: &[Bounds<&Term>]) -> bool 
 
 /// What terms say of the columns of a key.
 fn bounds<'t>(structure: &Structure, terms: &[&'t Term]) -> Bounds<&'t Term> {
-    let mut found = Bounds { equal: Vec::new(), range: Vec::new() };
-    let is_search = |term: &&Term| matches!(term.test, Test::Has(..));
-    if let Some((_, subject, ty)) = &structure.searched {
-        let suits = |term: &&Term| term.test.search().is_some_and(|search| search.suits(*ty));
-        found.range.extend(
-            terms.iter().copied().filter(suits).filter(|term| term.subject.expr == *subject),
-        );
-    }
+    let mut found = Bounds { equal: Vec::new(), range: search_terms(structure, terms) };
     for subject in structure.subjects.iter().map_while(Option::as_ref) {
         let of_subject = || {
-            terms.iter().copied().filter(|term| term.subject.expr == *subject && !is_search(term))
+            terms.iter().copied().filter(|term| term.subject.expr == *subject && term.bounds_keys())
         };
         match of_subject()
             .filter(|term| term.test.is_equality())
@@ -476,6 +470,9 @@ fn rows(structure: &Structure, bounds: &Bounds<&Term>) -> f64 {
             None => 1e-4,
         };
     }
+    // The equalities of an inverted index.
+    rows *=
+        bounds.range.iter().filter(|term| term.test.is_equality()).map(|_| 5e-3).product::<f64>();
     points * (1.0 + rows * share_of_range(&bounds.range))
 }
 

@@ -12,18 +12,16 @@ use datafusion::logical_expr::Operator;
 use partition::hash::{HASH_PREFIX_LEN, bucket_prefix, hash_prefix};
 use partition::key::{KeyColumn, KeySchema};
 use partition::range::{KeyRange, successor};
-use query::inverted::{Sought, searched_tokens};
+use query::inverted::{Search, SearchedColumn, Sought, key_of};
 use types::format_settings::TimeZone;
+use types::regexp::literals;
 
 use crate::access::paths::Bounds;
 use crate::access::terms::Test;
-use crate::access::values::{Fit, fit, fixed_start, local_times};
-
-/// The byte that values begin with in a key; NULLs have a lower or a higher one.
-const VALUE: u8 = 2;
+use crate::access::values::{Fit, VALUE, fit, fixed_start, local_times, of_sort_key};
 
 /// Of the tokens that a row must all have, so many are looked at.
-const TOKENS_MAX: usize = 8;
+const TOKENS_MAX: usize = 16;
 
 /// Why there are no ranges.
 pub(crate) enum NoRanges {
@@ -135,10 +133,7 @@ impl Ranges<'_> {
             );
             return Ok(());
         };
-        let mut within = not_null();
-        for test in &bounds.range {
-            within = within.intersect(&self.range(*column, test)?);
-        }
+        let within = self.within(*column, &bounds.range)?;
         if let Some(hi) = within.hi.as_ref().filter(|_| !within.is_empty()) {
             let under = |prefix: &[u8], rest: &Bytes| Bytes::from([prefix, rest].concat());
             out.extend(prefixes.iter().map(|prefix| KeyRange {
@@ -149,31 +144,75 @@ impl Ranges<'_> {
         Ok(())
     }
 
-    /// Adds the ranges of the tokens that some searches of one column go by. Answers whether each
-    /// of them has all rows that match.
+    /// Adds the ranges of the tokens that the [terms](super::searches::search_terms) of one column
+    /// go by. Answers whether each of them has all rows that match.
     pub(crate) fn add_tokens(
         &self,
-        column: usize,
+        column: SearchedColumn,
         searches: &[Test<usize>],
         out: &mut Vec<KeyRange>,
     ) -> Result<bool, NoRanges> {
-        let lists = searches.iter().filter_map(|test| {
-            searched_tokens(column, test.search()?, &self.values[*test.values().first()?])
-        });
-        let (of_all, of_any): (Vec<Sought>, Vec<Sought>) =
-            lists.partition(|sought| sought.needs_all);
-        let needs_all = !of_all.is_empty();
-        let tokens = match needs_all {
-            true => of_all.into_iter().flat_map(|sought| sought.tokens).take(TOKENS_MAX).collect(),
-            false => of_any.into_iter().next().ok_or(NoRanges::Unsuited)?.tokens,
+        let unscoped = [Vec::new()];
+        let sought = match searches {
+            [test] if column.is_scalar() && test.is_equality() => {
+                let keys = Ranges { key: &key_of([column.ty]), ..*self }.prefixes(searches)?;
+                let positions: Vec<_> = keys.iter().map(|key| KeyRange::point(key)).collect();
+                column.at_positions(&positions, &unscoped)
+            }
+            _ if column.is_scalar() => {
+                let positions = self.within(KeyColumn::ascending(column.ty), searches)?;
+                column.at_positions(&[positions], &unscoped)
+            }
+            [test, equal @ ..] if column.is_scoped() => {
+                let key = &key_of(column.scope().map(|(_, ty)| ty));
+                self.sought(&column, test, &Ranges { key, ..*self }.prefixes(equal)?)?
+            }
+            _ => {
+                let each = searches.iter().map(|test| self.sought(&column, test, &unscoped));
+                Sought::of_all(each.collect::<Result<Vec<_>, _>>()?.into_iter().flatten())
+            }
         };
-        for range in tokens {
-            let end = |op, token: &i64| compared(self.key.columns[0], op, &Datum::Int8(*token));
-            out.push(
-                end(Operator::GtEq, range.start())?.intersect(&end(Operator::LtEq, range.end())?),
-            );
-        }
+        let Sought { tokens, needs_all } = sought.ok_or(NoRanges::Unsuited)?;
+        // Texts often begin alike, so the tokens are taken from all over the value.
+        let step = if needs_all { tokens.len().div_ceil(TOKENS_MAX).max(1) } else { 1 };
+        out.extend(tokens.into_iter().step_by(step));
         Ok(needs_all)
+    }
+
+    /// The tokens of one test; `None` if rows without any may match.
+    fn sought(
+        &self,
+        column: &SearchedColumn,
+        test: &Test<usize>,
+        scopes: &[Vec<u8>],
+    ) -> Result<Option<Sought>, NoRanges> {
+        let values = test.values().iter().flat_map(|at| match (test, &*self.values[*at]) {
+            (Test::AnyOf(_), Datum::Array(elements)) => &elements[..],
+            (_, value) => std::slice::from_ref(value),
+        });
+        let of_value = |value: &Datum| match (test.search()?, value) {
+            (Search::SortKey, Datum::Bytea(key)) => {
+                column.sought(Search::Equals, &of_sort_key(key, column.ty)?, scopes)
+            }
+            (search, value) => column.sought(search, value, scopes),
+        };
+        let (mut each, mut count) = (Vec::new(), 0);
+        for value in values {
+            if count > self.count_max {
+                return Err(NoRanges::TooMany);
+            }
+            let Some(sought) = of_value(value) else { return Ok(None) };
+            count += sought.tokens.len();
+            each.push(sought);
+        }
+        Ok(Some(Sought::of_any(each)))
+    }
+
+    /// The encoded values of one column that all tests leave.
+    fn within(&self, column: KeyColumn, tests: &[Test<usize>]) -> Result<KeyRange, NoRanges> {
+        tests
+            .iter()
+            .try_fold(not_null(), |left, test| Ok(left.intersect(&self.range(column, test)?)))
     }
 
     /// The encoded values of one column that a test leaves.
@@ -196,6 +235,9 @@ impl Ranges<'_> {
                 })
             }
             (Test::Like(_), Datum::Text(pattern)) => starting(column, fixed_start(pattern)),
+            (Test::Has(Search::Regexp { ignores_case: false }, _), Datum::Text(pattern)) => {
+                starting(column, literals::fixed_start(pattern))
+            }
             (Test::StartsWith(_), Datum::Text(start)) => starting(column, start.clone()),
             _ => Err(NoRanges::Unsuited),
         }

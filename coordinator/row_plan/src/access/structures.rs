@@ -14,7 +14,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
 use functions::collation_classes::class_expr;
 use partition::key::KeySchema;
 use query::errors::raise;
-use query::inverted::{is_inverted, searched_type};
+use query::inverted::{SearchedColumn, is_inverted, searched_columns};
 use query::stored_expression;
 
 use crate::access::terms::{Term, Test};
@@ -40,9 +40,11 @@ pub(crate) struct Structure {
     pub(crate) routing: Option<usize>,
     /// What holds for the rows of a partial index.
     pub(crate) predicate: Vec<Expr>,
-    /// Of an inverted index, which is a structure for each of its columns: the column's position,
-    /// its value and its type.
-    pub(crate) searched: Option<(usize, Expr, SqlType)>,
+    /// Of an inverted index, which is a structure for each of its columns: the column, its value
+    /// and its type.
+    pub(crate) searched: Option<(SearchedColumn, Expr, SqlType)>,
+    /// The values of [`SearchedColumn::scope`].
+    pub(crate) scope: Vec<Expr>,
 }
 
 /// The table, and then those of its indexes that can be read.
@@ -61,6 +63,7 @@ pub(crate) fn structures(
         routing: Some(partitioning.columns.len()),
         predicate: Vec::new(),
         searched: None,
+        scope: Vec::new(),
     };
     let mut all = vec![Arc::new(own)];
     for index in catalog.indexes_of(table).filter(|index| {
@@ -82,7 +85,7 @@ pub(crate) fn structures(
             index.unique.then_some(index.columns.len()),
             predicate.map(split_conjunction_owned).unwrap_or_default(),
         );
-        let structure = |key, subjects, searched| {
+        let structure = |key, subjects, searched, scope| {
             let (index, predicate) = (Some(Arc::clone(index)), predicate.clone());
             Arc::new(Structure {
                 index,
@@ -93,26 +96,22 @@ pub(crate) fn structures(
                 routing,
                 predicate,
                 searched,
+                scope,
             })
         };
         if is_inverted(index) {
-            let searched = |(at, subject): (usize, Option<Expr>)| {
-                Some((at, subject?, searched_type(table, &index.columns[at])?))
-            };
-            all.extend(
-                subjects
-                    .into_iter()
-                    .enumerate()
-                    .filter_map(searched)
-                    .map(|searched| structure(key.clone(), Vec::new(), Some(searched))),
-            );
+            all.extend(searched_columns(table, index).into_iter().filter_map(|column| {
+                let scope = column.scope().map_while(|(at, _)| subjects[at].clone()).collect();
+                let searched = (column, subjects[column.at].clone()?, column.ty);
+                Some(structure(key.clone(), Vec::new(), Some(searched), scope))
+            }));
             continue;
         }
         if !index.unique && partitioning.key.hash_columns == 0 {
             key.columns.extend(&partitioning.key.columns);
             subjects.extend(all[0].subjects.iter().cloned());
         }
-        all.push(structure(key, subjects, None));
+        all.push(structure(key, subjects, None, Vec::new()));
     }
     Ok(all)
 }

@@ -13,7 +13,9 @@ use datafusion::logical_expr::utils::split_binary;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
 use functions::described_call;
 use query::inverted::Search;
+use types::regexp::literals::fixed_start;
 
+use crate::access::searches::of_operator;
 use crate::relation::{Symbols, TableItem};
 use crate::slots::{SlotSet, slot_of};
 
@@ -34,7 +36,7 @@ pub(crate) enum Test<V> {
     InZone(Operator, V),
     Like(V),
     StartsWith(V),
-    /// It has the value's parts.
+    /// A search, which an inverted index may serve.
     Has(Search, V),
 }
 
@@ -74,6 +76,7 @@ impl<V> Test<V> {
         match self {
             Self::Has(search, _) => Some(*search),
             Self::Like(_) => Some(Search::Pattern),
+            Self::OneOf(_) | Self::AnyOf(_) => Some(Search::Equals),
             _ => None,
         }
     }
@@ -101,6 +104,19 @@ pub(crate) struct Term {
     pub(crate) condition: usize,
     /// It says all that the condition does.
     pub(crate) is_exact: bool,
+}
+
+impl Term {
+    /// Whether it limits keys that are in the order of the subject.
+    pub(crate) fn bounds_keys(&self) -> bool {
+        match &self.test {
+            Test::Has(Search::Regexp { ignores_case: false }, pattern) => {
+                let known = pattern.as_literal().and_then(|value| value.try_as_str().flatten());
+                self.subject.is_text() && known.is_none_or(|known| !fixed_start(known).is_empty())
+            }
+            test => !matches!(test, Test::Has(..)),
+        }
+    }
 }
 
 /// A subject as it was found.
@@ -183,6 +199,10 @@ impl Wrapper {
 impl Subject {
     pub(crate) fn is_bare(&self) -> bool {
         self.wrappers.is_empty()
+    }
+
+    fn is_text(&self) -> bool {
+        matches!(self.ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Name)
     }
 
     /// Whether equal values of the wrapped expression are equal keys.
@@ -307,7 +327,10 @@ impl Subjects<'_> {
             call.arg_types.get(call.args.iter().position(|arg| test.values().contains(arg))?)
         });
         Some(Term {
-            value_type: array_type.copied().unwrap_or_else(|| subject.value_type()),
+            value_type: match test {
+                Test::Has(Search::SortKey, _) => Scalar::Bytea.into(),
+                _ => array_type.copied().unwrap_or_else(|| subject.value_type()),
+            },
             needs: test.values().iter().flat_map(|value| self.symbols.needs(value)).collect(),
             condition: position,
             is_exact: !matches!(
@@ -348,7 +371,8 @@ impl Subjects<'_> {
                 let call = described_call(condition).filter(|call| {
                     call.collation.is_none_or(|by| by.definition().is_deterministic)
                 })?;
-                let ([operand, value, more @ ..], [ty, ..]) = (call.args, call.arg_types) else {
+                let ([operand, value, more @ ..], [ty, other, ..]) = (call.args, call.arg_types)
+                else {
                     return None;
                 };
                 let has_same_padding = |subject: &Subject| {
@@ -370,18 +394,6 @@ impl Subjects<'_> {
                             .or_else(|| has(Search::Similar, value, operand))
                     }
                     _ if !more.is_empty() => None,
-                    "@@" | "@@@" if ty.scalar == Scalar::Tsvector => {
-                        has(Search::Matches, operand, value)
-                    }
-                    "@@" | "@@@" if ty.scalar == Scalar::Tsquery => {
-                        has(Search::Matches, value, operand)
-                    }
-                    "@>" => has(Search::Contains, operand, value),
-                    "<@" => has(Search::Contains, value, operand),
-                    "&&" => has(Search::Overlaps, operand, value)
-                        .or_else(|| has(Search::Overlaps, value, operand)),
-                    "?" | "?|" => has(Search::AnyKey, operand, value),
-                    "?&" => has(Search::AllKeys, operand, value),
                     "any =" => Some((
                         unzoned(operand).filter(has_same_padding)?,
                         Test::AnyOf(value.clone()),
@@ -390,16 +402,16 @@ impl Subjects<'_> {
                     "starts_with" | "^@" => {
                         Some((self.text(operand)?, Test::StartsWith(value.clone())))
                     }
-                    _ => None,
+                    symbol => of_operator(symbol, true, *ty, *other)
+                        .and_then(|search| has(search, operand, value))
+                        .or_else(|| has(of_operator(symbol, false, *other, *ty)?, value, operand)),
                 }
             }
         }
     }
 
     fn text(&self, expr: &Expr) -> Option<Subject> {
-        self.subject(expr).filter(|subject| {
-            matches!(subject.ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Name)
-        })
+        self.subject(expr).filter(Subject::is_text)
     }
 
     /// ILIKE is LIKE in lower case, as trigrams are.
@@ -418,7 +430,13 @@ impl Subjects<'_> {
     }
 
     fn comparison(&self, side: &Expr, op: Operator, value: &Expr) -> Option<(Subject, Test<Expr>)> {
-        let subject = self.subject(side)?;
+        let Some(subject) = self.subject(side) else {
+            let key = described_call(side).filter(|call| {
+                op == Operator::Eq && call.name == "value_key" && call.collation.is_none()
+            })?;
+            let subject = self.subject(key.args.first()?).filter(Subject::is_bare)?;
+            return Some((subject, Test::Has(Search::SortKey, value.clone())));
+        };
         let test = match op {
             Operator::Eq | Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq
                 if subject.wrappers.contains(&Wrapper::InZone) =>

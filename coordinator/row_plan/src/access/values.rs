@@ -5,7 +5,9 @@ use std::borrow::Cow;
 
 use common::datum::Datum;
 use common::numeric::Numeric;
+use common::ranges::recode;
 use common::types::{Scalar, SqlType};
+use query::inverted::key_of;
 use types::datetime::calendar::DAY;
 use types::datetime::{
     date_to_timestamp, is_finite_timestamp, timestamp_to_date, timestamptz_to_timestamp,
@@ -15,6 +17,12 @@ use types::numeric::decimal;
 
 /// From here on, several bigints are one double.
 const DOUBLE_EXACT_MAX: f64 = 9_007_199_254_740_992.0;
+
+/// The byte that values begin with in a key; NULLs have a lower or a higher one.
+pub(super) const VALUE: u8 = 2;
+
+/// So many elements of an array are read from its sort key.
+const ELEMENTS_MAX: usize = 16;
 
 /// Where a value stands among those of a type.
 #[derive(Debug, PartialEq)]
@@ -129,6 +137,47 @@ pub(crate) fn local_times(instant: i64, zone: TimeZone) -> Option<(i64, i64)> {
     };
     let all = [local(-2)?, local(0)?, local(2)?];
     Some((all.into_iter().min()?, all.into_iter().max()?))
+}
+
+/// The range, or the first elements of the array, that a sort key (`value_key`) was made of.
+pub(crate) fn of_sort_key(mut key: &[u8], ty: SqlType) -> Option<Datum> {
+    if !ty.is_array {
+        let (kind, mut range) = (ty.scalar.range_kind()?, Vec::new());
+        recode(key, ty.scalar, &mut range, |rest, out| {
+            let (bound, used) = in_sort_key(rest, kind.element())?;
+            kind.put_value(&bound, out).map(|()| used)
+        })?;
+        return Some(Datum::Bytea(range.into()));
+    }
+    let mut elements = Vec::new();
+    while elements.len() < ELEMENTS_MAX {
+        let (element, used) = match key.split_first()? {
+            (0, _) => break,
+            (1, rest) => in_sort_key(rest, ty.element())?,
+            _ => (Datum::Null, 0),
+        };
+        elements.push(element);
+        key = key.get(1 + used..)?;
+    }
+    Some(Datum::Array(elements.into_iter().collect()))
+}
+
+/// The scalar that some bytes of a sort key begin with, and its length. It is written as in a
+/// stored key, except that a text is a bytea and a real is a double.
+fn in_sort_key(bytes: &[u8], ty: SqlType) -> Option<(Datum, usize)> {
+    let is_text = ty.scalar.category() == 'S' || matches!(ty.scalar, Scalar::Bit | Scalar::Varbit);
+    let written = match ty.scalar {
+        Scalar::Float4 => Scalar::Float8,
+        _ if is_text => Scalar::Bytea,
+        same => same,
+    };
+    let (mut values, used) = key_of([SqlType::from(written)]).decode(&[&[VALUE], bytes].concat());
+    let value = match values.pop()? {
+        Datum::Bytea(text) if is_text => Datum::Text(String::from_utf8(text.to_vec()).ok()?),
+        Datum::Float8(number) if ty.scalar == Scalar::Float4 => Datum::Float4(number as f32),
+        other => other,
+    };
+    Some((value, used - 1))
 }
 
 /// The text that all which match a pattern of LIKE begin with.
