@@ -11,7 +11,8 @@ use tests::process::{Process, Signal};
 
 use crate::replication::{await_rows, run};
 
-const FORMATS: [&str; 6] = ["format-1", "format-2", "format-3", "format-4", "format-5", "format-6"];
+const FORMATS: [&str; 7] =
+    ["format-1", "format-2", "format-3", "format-4", "format-5", "format-6", "format-7"];
 
 fn fixtures() -> PathBuf {
     tests::crate_directory().join("fixtures")
@@ -133,6 +134,30 @@ fn a_gin_index_without_entries_gets_them() {
         run(&mut client, "SELECT indexname FROM pg_indexes WHERE tablename = 'docs' ORDER BY 1"),
         "docs_body docs_pkey"
     );
+}
+
+/// The fixture has 2,000 rows with the ranges `[id, id + 1)` in two rooms. Its GiST index has no
+/// entries, its EXCLUDE constraint is ordered by room, and its GIN index lacks row 7's empty array.
+#[test]
+fn indexes_of_format_6_get_their_tokens() {
+    let directory = unpack("format-6", "gist");
+    let partita = Partita::start(directory.path(), 1).unwrap();
+    let mut client = Client::connect(partita.address()).unwrap();
+    run(&mut client, "SET partita.executor = auto");
+    run(&mut client, "INSERT INTO stays VALUES (5000, 5, '[7,8)', '[7,8)', '{}')");
+    for (column, test) in [("during", "@> 7"), ("span", "@> 7"), ("tags", "<@ '{0}'")] {
+        let query = format!("SELECT id FROM stays WHERE {column} {test} ORDER BY id + 0");
+        assert_eq!(run(&mut client, &query), "7 5000");
+        let is_used = format!(
+            "{query}; SELECT idx_scan > 0 FROM pg_stat_user_indexes WHERE indexrelname = \
+             'stays_{column}'"
+        );
+        run(&mut client, "SELECT pg_stat_reset()");
+        await_rows(&mut client, &is_used, "t");
+        assert_eq!(run(&mut client, &query), "7 5000");
+    }
+    let conflicting = "INSERT INTO stays VALUES (5001, 1, '[9,10)') ON CONFLICT DO NOTHING";
+    assert_eq!(run(&mut client, &format!("{conflicting}; SELECT max(id) FROM stays")), "5000");
 }
 
 /// Each start is killed a little later than the one before, until one has got ready.
