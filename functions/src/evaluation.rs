@@ -1,9 +1,11 @@
-//! Limits on when and where a plan may evaluate an expression.
+//! When, where and how an expression is evaluated.
 //!
 //! - [`barrier`]: security barriers, and the leakproof expressions that may pass them.
 //! - [`call_order`]: whether volatile calls must take turns row by row.
 //! - [`live_settings`]: calls that see what their statement has set.
+//! - [`scalar`]: evaluation over single values.
 
 pub mod barrier;
 pub mod call_order;
 pub mod live_settings;
+pub mod scalar;

@@ -19,7 +19,7 @@ mod conditional;
 mod named_arguments;
 mod overloads;
 mod polymorphic_types;
-mod quantified;
+pub(crate) mod quantified;
 pub mod registry;
 pub mod routines;
 mod row_counts;

@@ -179,7 +179,7 @@ impl VectorisedFunction {
     }
 
     /// What a body has answered; one that has nothing to answer says NULL.
-    fn or_void(&self, answer: Datum) -> Datum {
+    pub(crate) fn or_void(&self, answer: Datum) -> Datum {
         if answer.is_null() && self.result.scalar == common::types::Scalar::Void {
             Datum::VOID
         } else {
@@ -188,7 +188,7 @@ impl VectorisedFunction {
     }
 
     /// One row's result.
-    fn row(
+    pub(crate) fn row(
         &self,
         body: crate::definition::RowFn,
         values: &[Datum],
@@ -269,7 +269,20 @@ impl VectorisedFunction {
         }
     }
 
-    fn call<'a>(&'a self, config: &'a Arc<ConfigOptions>) -> Call<'a> {
+    /// Whether it is built in, and needs nothing but a [`Self::call`] to run.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.routine().is_none() && !self.is_live() && !self.names_objects()
+    }
+
+    pub(crate) fn is_strict(&self) -> bool {
+        self.definition.strict
+    }
+
+    pub(crate) fn row_body(&self) -> Option<crate::definition::RowFn> {
+        if let Body::Row(body) = self.definition.body { Some(body) } else { None }
+    }
+
+    pub(crate) fn call<'a>(&'a self, config: &'a Arc<ConfigOptions>) -> Call<'a> {
         Call {
             name: &self.definition.name,
             arg_types: &self.arg_types,

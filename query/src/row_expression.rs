@@ -2,13 +2,13 @@
 //! point statements, CHECK, DEFAULT, ON CONFLICT, RETURNING.
 //!
 //! An expression is compiled once for each prepared statement. A column, a parameter and a constant
-//! cost a copy of the value; anything else is [`Direct`], or else a DataFusion physical expression
-//! over a batch of one row that has just the columns it reads. Parameters are columns of that batch
-//! as well, so that nothing is compiled again when they change.
+//! cost a copy of the value, and nearly anything else is a [`ScalarExpression`]. The rest is a
+//! DataFusion physical expression over a batch of one row that has just the columns it reads.
+//! Parameters are inputs as well, so that nothing is compiled again when they change.
 
 use std::sync::Arc;
 
-use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -21,10 +21,8 @@ use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext
 use datafusion::logical_expr::{ColumnarValue, Expr};
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use functions::context::{CatalogExtension, CatalogLookup, SessionSettings};
-use functions::large_values::scalars::fixed_scalar;
+use functions::evaluation::scalar::ScalarExpression;
 use functions::large_values::{column_of, copied, into_datum};
-
-use crate::direct::{Direct, Inputs};
 
 /// The qualifier of parameters among the columns of the one-row batch.
 const PARAMETERS: &str = "$";
@@ -40,13 +38,44 @@ enum Source {
 enum Compiled {
     Value(Source),
     Constant(Datum),
-    Direct { inputs: Vec<(Source, SqlType)>, expr: Direct },
-    Computed { schema: Arc<Schema>, inputs: Vec<(Source, SqlType)>, expr: Arc<dyn PhysicalExpr> },
+    Scalar { expr: ScalarExpression, config: Arc<ConfigOptions>, for_many: Option<Columnar> },
+    Columnar(Columnar),
+}
+
+/// DataFusion's form of an expression.
+struct Columnar {
+    schema: Arc<Schema>,
+    expr: Arc<dyn PhysicalExpr>,
+}
+
+impl Columnar {
+    fn new(
+        expr: &Expr,
+        columns: &[(Column, SqlType)],
+        props: &ExecutionProps,
+    ) -> Result<Self, Report> {
+        let fields = columns.iter().map(|(column, ty)| {
+            (column.relation.clone(), Arc::new(Field::new(&column.name, ty.arrow(), true)))
+        });
+        let schema = DFSchema::new_with_metadata(fields.collect(), Default::default())
+            .map_err(|e| crate::errors::report(&e))?;
+        let expr = create_physical_expr(expr, &schema, props, &PhysicalPlanningContext::default())
+            .map_err(|e| crate::errors::report(&e))?;
+        Ok(Self { schema: Arc::clone(schema.inner()), expr })
+    }
+
+    fn evaluate(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<ColumnarValue, Report> {
+        let options = RecordBatchOptions::new().with_row_count(Some(rows));
+        let batch = RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)
+            .map_err(|e| Report::internal(format!("a row does not fit its expression: {e}")))?;
+        self.expr.evaluate(&batch).map_err(|e| crate::errors::report(&e))
+    }
 }
 
 /// An expression over rows and parameters, ready to run.
 pub struct RowExpression {
     compiled: Compiled,
+    inputs: Vec<(Source, SqlType)>,
     ty: SqlType,
 }
 
@@ -100,7 +129,7 @@ impl RowExpression {
         if let Expr::Column(column) = &expr
             && let Some(source) = resolve(column)
         {
-            return Ok(Self { compiled: Compiled::Value(source), ty });
+            return Ok(Self { compiled: Compiled::Value(source), inputs: Vec::new(), ty });
         }
         let mut names: Vec<Column> = Vec::new();
         expr.apply(|e| {
@@ -113,32 +142,28 @@ impl RowExpression {
         })
         .map_err(|e| crate::errors::report(&e))?;
         let mut inputs = Vec::with_capacity(names.len());
-        let mut fields = Vec::with_capacity(names.len());
-        for column in &names {
-            let source = resolve(column).ok_or_else(|| {
+        let mut columns = Vec::with_capacity(names.len());
+        for column in names {
+            let source = resolve(&column).ok_or_else(|| {
                 Report::internal(format!("unresolved column {column} in a row expression"))
             })?;
-            let field = Field::new(&column.name, type_of(source).arrow(), true);
             inputs.push((source, type_of(source)));
-            fields.push((column.relation.clone(), Arc::new(field)));
+            columns.push((column, type_of(source)));
         }
-        let schema = DFSchema::new_with_metadata(fields, std::collections::HashMap::new())
-            .map_err(|e| crate::errors::report(&e))?;
         let props = props();
-        let physical =
-            create_physical_expr(&expr, &schema, &props, &PhysicalPlanningContext::default())
-                .map_err(|e| crate::errors::report(&e))?;
-        let compiled = match Direct::of(physical.as_ref(), schema.inner(), &props) {
-            Some(expr) => Compiled::Direct { inputs, expr },
-            None => {
-                Compiled::Computed { schema: Arc::clone(schema.inner()), inputs, expr: physical }
-            }
+        let columnar = || Columnar::new(&expr, &columns, &props);
+        let compiled = match ScalarExpression::compile(&expr, ty, &columns) {
+            Some(scalar) => Compiled::Scalar {
+                expr: scalar,
+                config: props.config_options.clone().unwrap_or_default(),
+                // A sequence gives the values for many rows in one request.
+                for_many: (columns.is_empty() && expr.is_volatile()).then(columnar).transpose()?,
+            },
+            None => Compiled::Columnar(columnar()?),
         };
-        let expression = Self { compiled, ty };
-        let is_constant = names.is_empty() && !is_volatile(&expr)?;
-        if is_constant {
-            let value = expression.evaluate(&[], &[])?;
-            return Ok(Self { compiled: Compiled::Constant(value), ty });
+        let mut expression = Self { compiled, inputs, ty };
+        if columns.is_empty() && !is_volatile(&expr)? {
+            expression.compiled = Compiled::Constant(expression.evaluate(&[], &[])?);
         }
         Ok(expression)
     }
@@ -154,14 +179,13 @@ impl RowExpression {
             Compiled::Value(Source::Row(0, at)) => Some(*at),
             Compiled::Value(_)
             | Compiled::Constant(_)
-            | Compiled::Direct { .. }
-            | Compiled::Computed { .. } => None,
+            | Compiled::Scalar { .. } | Compiled::Columnar(_) => None,
         }
     }
 
     /// Whether [`Self::evaluate_in`] can give it the settings of another statement.
     pub fn takes_session(&self) -> bool {
-        matches!(self.compiled, Compiled::Direct { .. })
+        !matches!(self.compiled, Compiled::Columnar(_))
     }
 
     /// The value for these rows and parameters.
@@ -181,56 +205,48 @@ impl RowExpression {
             Source::Row(row, at) => &rows[row][at],
             Source::Parameter(at) => &parameters[at],
         };
-        let (schema, inputs, expr) = match &self.compiled {
-            Compiled::Value(source) => return Ok(copied(value(*source))),
-            Compiled::Constant(constant) => return Ok(copied(constant)),
-            Compiled::Direct { inputs, expr } => {
-                let mut input = |at: usize| {
-                    let (value, ty) = (value(inputs[at].0), inputs[at].1);
-                    let column = || {
-                        column_of(value, ty)
-                            .map(ColumnarValue::Array)
-                            .map_err(|e| crate::errors::raise(e.report()))
-                    };
-                    fixed_scalar(value, ty)
-                        .map_or_else(column, |scalar| Ok(ColumnarValue::Scalar(scalar)))
-                };
-                let result = expr.evaluate(&mut Inputs { rows: 1, session, value: &mut input });
-                return result
-                    .and_then(|result| into_datum(result, self.ty))
-                    .map_err(|e| crate::errors::report(&e));
+        self.evaluate_from(session, value).map_err(|error| *error)
+    }
+
+    /// The same for an expression without rows, which borrows each parameter by its index.
+    #[inline]
+    pub fn evaluate_borrowing<'a>(
+        &'a self,
+        session: Option<&Arc<ConfigOptions>>,
+        parameter: impl Fn(usize) -> &'a Datum,
+    ) -> Result<Datum, Box<Report>> {
+        self.evaluate_from(session, |(Source::Row(_, at) | Source::Parameter(at))| parameter(at))
+    }
+
+    #[inline]
+    fn evaluate_from<'a>(
+        &'a self,
+        session: Option<&Arc<ConfigOptions>>,
+        value: impl Fn(Source) -> &'a Datum,
+    ) -> Result<Datum, Box<Report>> {
+        match &self.compiled {
+            Compiled::Value(source) => Ok(copied(value(*source))),
+            Compiled::Constant(constant) => Ok(copied(constant)),
+            Compiled::Scalar { expr, config, .. } => expr
+                .evaluate(&|at| value(self.inputs[at].0), session.unwrap_or(config))
+                .map_err(|e| Box::new(crate::errors::report(&e))),
+            Compiled::Columnar(expr) => {
+                let columns = self.inputs.iter().map(|(source, ty)| column_of(value(*source), *ty));
+                let columns = columns.collect::<Result<Vec<_>, _>>().map_err(|e| e.report())?;
+                into_datum(expr.evaluate(columns, 1)?, self.ty)
+                    .map_err(|e| Box::new(crate::errors::report(&e)))
             }
-            Compiled::Computed { schema, inputs, expr } => (schema, inputs, expr),
-        };
-        let mut arrays = Vec::with_capacity(inputs.len());
-        for (source, ty) in inputs {
-            arrays.push(column_of(value(*source), *ty).map_err(|e| e.report())?);
         }
-        let options = RecordBatchOptions::new().with_row_count(Some(1));
-        let batch = RecordBatch::try_new_with_options(Arc::clone(schema), arrays, &options)
-            .map_err(|e| Report::internal(format!("a row does not fit its expression: {e}")))?;
-        let result = expr.evaluate(&batch).map_err(|e| crate::errors::report(&e))?;
-        into_datum(result, self.ty).map_err(|e| crate::errors::report(&e))
     }
 
     /// The values of an expression without columns and parameters, for `count` rows.
     pub fn evaluate_many(&self, count: usize) -> Result<Vec<Datum>, Report> {
-        let result = match &self.compiled {
-            Compiled::Value(_) | Compiled::Constant(_) => {
-                return Ok(vec![self.evaluate(&[], &[])?; count]);
-            }
-            Compiled::Direct { expr, .. } => {
-                let mut input = |_| Err(crate::errors::raise(Report::internal("no row is given")));
-                expr.evaluate(&mut Inputs { rows: count, session: None, value: &mut input })
-            }
-            Compiled::Computed { schema, expr, .. } => {
-                let options = RecordBatchOptions::new().with_row_count(Some(count));
-                RecordBatch::try_new_with_options(Arc::clone(schema), Vec::new(), &options)
-                    .map_err(Into::into)
-                    .and_then(|batch| expr.evaluate(&batch))
-            }
+        let (Compiled::Columnar(expr) | Compiled::Scalar { for_many: Some(expr), .. }) =
+            &self.compiled
+        else {
+            return Ok(vec![self.evaluate(&[], &[])?; count]);
         };
-        let column = result.and_then(|result| result.into_array(count));
+        let column = expr.evaluate(Vec::new(), count)?.into_array(count);
         let column = column.map_err(|e| crate::errors::report(&e))?;
         let value = |row| common::columns::cell(&column, row, self.ty).map_err(|e| e.report());
         (0..count).map(value).collect()

@@ -50,6 +50,7 @@ pub(crate) fn datum_of(value: &ScalarValue, ty: SqlType) -> Result<Datum> {
         ScalarValue::Int16(Some(value)) => Datum::Int2(*value),
         ScalarValue::Int32(Some(value)) => Datum::Int4(*value),
         ScalarValue::Int64(Some(value)) => Datum::Int8(*value),
+        ScalarValue::Float64(Some(value)) => Datum::Float8(*value),
         ScalarValue::UInt32(Some(value)) => Datum::Oid(*value),
         ScalarValue::Date32(Some(value)) => Datum::Date(*value),
         ScalarValue::TimestampMicrosecond(Some(value), _) => Datum::Timestamp(*value),
@@ -83,6 +84,7 @@ pub(crate) fn of_native(value: &dyn Any, ty: &DataType) -> Option<ScalarValue> {
         DataType::Int16 => ScalarValue::Int16(Some(*value.downcast_ref()?)),
         DataType::Int32 => ScalarValue::Int32(Some(*value.downcast_ref()?)),
         DataType::Int64 => ScalarValue::Int64(Some(*value.downcast_ref()?)),
+        DataType::Date32 => ScalarValue::Date32(Some(*value.downcast_ref()?)),
         DataType::Float64 => ScalarValue::Float64(Some(*value.downcast_ref()?)),
         DataType::Decimal128(precision, scale) => {
             ScalarValue::Decimal128(Some(*value.downcast_ref()?), *precision, *scale)

@@ -49,7 +49,7 @@ fn content_bytes(value: &Datum) -> usize {
 }
 
 /// Refuses a value that PostgreSQL cannot hold.
-pub(crate) fn check_value(value: &Datum) -> Result<(), ValueError> {
+pub fn check_value(value: &Datum) -> Result<(), ValueError> {
     if content_bytes(value) < VALUE_BYTES_MAX {
         return Ok(());
     }

@@ -1,21 +1,18 @@
 //! Mathematics over integers, numerics and doubles; the operators of arithmetic are in
 //! [`crate::operators::arithmetic`].
 
-use std::sync::Arc;
-
 use common::datum::Datum;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
-use datafusion::arrow::array::{AsArray, PrimitiveArray};
-use datafusion::arrow::datatypes::Float64Type;
+use datafusion::arrow::datatypes::{DataType, Float64Type};
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::error::ValueError;
 use types::numeric::{decimal, float_functions as float};
 
 use crate::definition::{Args, ColumnFn, Definition, columns, fail, row};
-use crate::error::{Result, internal, raise};
-use crate::kernels::on_array;
+use crate::error::{Result, internal};
+use crate::kernels::unary;
 use crate::operators::decimals::two;
 use crate::set_returning::{series, zero_step};
 
@@ -122,14 +119,8 @@ fn each(
     function: impl Fn(f64) -> Result<f64, ValueError>,
 ) -> DataFusionResult<ColumnarValue> {
     let operand = args.args.first().ok_or_else(|| internal("no argument"))?;
-    on_array(operand, |array| {
-        let doubles = array
-            .as_primitive_opt::<Float64Type>()
-            .ok_or_else(|| internal("a double has another form"))?;
-        let result: PrimitiveArray<Float64Type> = doubles
-            .try_unary(|x| function(x).map(|y| if y.is_nan() { f64::NAN } else { y }))
-            .map_err(raise)?;
-        Ok(Arc::new(result))
+    unary::<Float64Type, Float64Type>(operand, DataType::Float64, |x| {
+        function(x).map(|y| if y.is_nan() { f64::NAN } else { y })
     })
 }
 

@@ -205,7 +205,7 @@ pub(crate) fn checked<F: Float>(result: F, x: F, y: F) -> Result<F, ValueError> 
     Ok(if result.is_nan() { F::nan() } else { result })
 }
 
-fn product<F: Float>(x: F, y: F) -> Result<F, ValueError> {
+pub(crate) fn product<F: Float>(x: F, y: F) -> Result<F, ValueError> {
     let result = x * y;
     if result.is_zero() && !x.is_zero() && !y.is_zero() {
         return float_error("value out of range: underflow");
@@ -213,7 +213,7 @@ fn product<F: Float>(x: F, y: F) -> Result<F, ValueError> {
     checked(result, x, y)
 }
 
-fn quotient<F: Float>(x: F, y: F) -> Result<F, ValueError> {
+pub(crate) fn quotient<F: Float>(x: F, y: F) -> Result<F, ValueError> {
     if y.is_zero() && !x.is_nan() {
         return Err(ValueError::division_by_zero());
     }

@@ -19,7 +19,7 @@ use crate::casts::paths::{self, Path};
 use crate::casts::values::{CastEnvironment, cast_value};
 use crate::casts::{canonical, constant_of, integer_digits, kernel};
 use crate::collation::Derivation;
-use crate::context::{CastContext, ExprContext};
+use crate::context::{CastContext, ExprContext, SessionSettings};
 use crate::error::{FunctionError, Result};
 use crate::library::container::records::{row_entries, row_value};
 use crate::library::text_search::objects::search_object_named;
@@ -255,6 +255,28 @@ pub fn assignment_cast(
             Err(FunctionError::Unassignable { target: format!("column \"{column}\""), from, to })
         }
         other => other,
+    }
+}
+
+/// A single value after a built-in assignment cast. `None` if that takes an expression: the cast
+/// is user-defined, reads the catalog, or does not exist.
+pub fn assigned_value(
+    value: &Datum,
+    (from, to): (SqlType, SqlType),
+    settings: &SessionSettings,
+) -> Option<Result<Datum, ValueError>> {
+    let is_plain = |ty: SqlType| {
+        !ty.scalar.is_row()
+            && !matches!(ty.scalar, Scalar::Unknown | Scalar::Array(_))
+            && !object_names::are_in(ty)
+    };
+    if !is_plain(from) || !is_plain(to) || settings.routines.casts().find(from, to).is_some() {
+        return None;
+    }
+    let env = CastEnvironment { format: &settings.format, explicit: false };
+    match paths::find(from, to)? {
+        (CastContext::Explicit, _) | (_, Path::Catalog) => None,
+        _ => Some(cast_value(value, from, to, &env)),
     }
 }
 

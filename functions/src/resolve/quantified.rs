@@ -243,7 +243,7 @@ fn quantified(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Co
 
 /// Applies the operator to each element: true or false as soon as one decides, NULL if a NULL could
 /// have.
-fn one_by_one(
+pub(crate) fn one_by_one(
     call: &Call<'_>,
     value: &Datum,
     elements: &[Datum],
