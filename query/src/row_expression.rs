@@ -179,7 +179,8 @@ impl RowExpression {
             Compiled::Value(Source::Row(0, at)) => Some(*at),
             Compiled::Value(_)
             | Compiled::Constant(_)
-            | Compiled::Scalar { .. } | Compiled::Columnar(_) => None,
+            | Compiled::Scalar { .. }
+            | Compiled::Columnar(_) => None,
         }
     }
 
@@ -208,14 +209,18 @@ impl RowExpression {
         self.evaluate_from(session, value).map_err(|error| *error)
     }
 
-    /// The same for an expression without rows, which borrows each parameter by its index.
+    /// The same for an expression over one row, which borrows each parameter by its index.
     #[inline]
     pub fn evaluate_borrowing<'a>(
         &'a self,
         session: Option<&Arc<ConfigOptions>>,
+        row: &'a [Datum],
         parameter: impl Fn(usize) -> &'a Datum,
     ) -> Result<Datum, Box<Report>> {
-        self.evaluate_from(session, |(Source::Row(_, at) | Source::Parameter(at))| parameter(at))
+        self.evaluate_from(session, |source| match source {
+            Source::Row(_, at) => &row[at],
+            Source::Parameter(at) => parameter(at),
+        })
     }
 
     #[inline]

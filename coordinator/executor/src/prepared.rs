@@ -23,6 +23,7 @@ use crate::constraints::foreign_keys;
 use crate::footprint::Footprint;
 use crate::point::PointPlan;
 use crate::read::by_rows::{ByRows, RowPlanCache, Wanted};
+use crate::routine_calls::expression::CompiledExpressions;
 use crate::session::SessionState;
 use crate::session::set_statement::shown_name;
 use crate::usage::Usage;
@@ -58,6 +59,7 @@ pub struct Binding {
     pub optimised: OnceLock<LogicalPlan>,
     footprint: OnceLock<Footprint>,
     pub(crate) usage: Usage,
+    pub(crate) expressions: CompiledExpressions,
     columns: Arc<[OutputColumn]>,
     settings_key: Arc<str>,
     /// The session's schema of temporary objects.
@@ -104,6 +106,7 @@ impl Binding {
             optimised: OnceLock::new(),
             footprint: OnceLock::new(),
             usage: Usage::default(),
+            expressions: CompiledExpressions::default(),
             columns,
             settings_key: Arc::clone(session.settings.binding_key()),
             temporary_schema: settings.temporary_schema,
@@ -171,6 +174,7 @@ impl Prepared {
             optimised: OnceLock::new(),
             footprint: OnceLock::from(Footprint::Other),
             usage: Usage::default(),
+            expressions: CompiledExpressions::default(),
             columns: Arc::clone(&self.columns),
             settings_key: Arc::clone(&self.settings_key),
             temporary_schema: self.temporary_schema.clone(),

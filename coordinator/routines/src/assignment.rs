@@ -1,6 +1,8 @@
 //! Assignment to variables, and to their fields, elements and slices.
 
 use binder::bound::OutputColumn;
+use common::array::DIMENSIONS_MAX;
+use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
 use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
@@ -8,7 +10,7 @@ use common::types::{Scalar, SqlType};
 use functions::resolve::{self, Subscript};
 use functions::typed_expr::TypedExpr;
 use futures::future::BoxFuture;
-use plpgsql::tree::{Fragment, Part, Target, VariableId};
+use plpgsql::tree::{Fragment, Part, Target, Variable, VariableId};
 use types::value::record_text;
 
 use crate::conversion::{convert, with_element};
@@ -48,12 +50,14 @@ impl Interpreter<'_> {
         columns: &[OutputColumn],
         row: Option<Vec<Datum>>,
     ) -> Result<(), Report> {
-        use common::composites::{RowDefinition, RowType};
         let declared = &self.instance.declared[variable.0];
         if declared.is_record {
-            let shape = RowType::intern(RowDefinition::anonymous(
-                columns.iter().map(|column| (column.name.clone(), column.ty)),
-            ));
+            let shape = match self.slots[variable.0] {
+                Slot::Row(Some(shape), _) if has_columns(shape, columns) => shape,
+                _ => RowType::intern(RowDefinition::anonymous(
+                    columns.iter().map(|column| (column.name.clone(), column.ty)),
+                )),
+            };
             self.slots[variable.0] = Slot::Row(
                 Some(shape),
                 Some(row.unwrap_or_else(|| vec![Datum::Null; columns.len()])),
@@ -84,20 +88,26 @@ impl Interpreter<'_> {
         value: &Fragment,
         text: &str,
     ) -> Result<(), Report> {
-        let origin = ("PL/pgSQL assignment", text);
-        let (value, ty) = match (&self.slots[target.variable.0], target.path.as_slice()) {
-            (Slot::Value(ty, _), []) => {
-                let ty = *ty;
-                self.evaluate_as(value, Some(ty), origin).await?
-            }
-            _ => self.evaluate_as(value, None, origin).await?,
+        let to = match (&self.slots[target.variable.0], target.path.as_slice()) {
+            (Slot::Value(ty, _), []) => Some(*ty),
+            _ => self.element_type(target),
         };
-        let assigned = self.assign(target, value, ty).await;
-        assigned.map_err(|error| {
-            if error.is(&ErrorKind::RecordField) {
-                in_sql(error, origin.0, origin.1)
-            } else {
-                error
+        let assignment = Some((target, text));
+        let new = match self.simple(value, to, assignment).map_err(|error| *error)? {
+            Some(new) => new,
+            None => self.complex(value, assignment).await?,
+        };
+        let bound = self.expressions.of(value);
+        let ty = match (bound.appends, to) {
+            (Some(kind), _) => return self.append(target.variable, kind, new),
+            (_, Some(_)) if target.path.is_empty() => return self.store(target.variable, new),
+            (_, Some(_)) => return self.assign_to_element(target, new).await,
+            (_, None) => bound.ty(),
+        };
+        self.assign(target, new, ty).await.map_err(|error| {
+            match error.is(&ErrorKind::RecordField) {
+                true => in_sql(error, "PL/pgSQL assignment", text),
+                false => error,
             }
         })
     }
@@ -109,76 +119,106 @@ impl Interpreter<'_> {
         value: Datum,
         ty: SqlType,
     ) -> Result<(), Report> {
-        let settings = self.session.expression_settings();
-        let (id, name) =
-            (target.variable.0, &self.instance.program.variables[target.variable.0].name);
-        if self.instance.program.variables[id].is_not_null
-            && value.is_null()
-            && target.path.is_empty()
-        {
+        let id = target.variable.0;
+        if let Some(to) = self.element_type(target) {
+            let element = self.convert(value, ty, to)?;
+            return self.assign_to_element(target, element).await;
+        }
+        match (self.slots[id].shape(), target.path.as_slice()) {
+            (Shape::Value(to), []) => self.store(target.variable, self.convert(value, ty, to)?),
+            (Shape::Row(shape), []) => {
+                self.refuse_null(target.variable, &value)?;
+                let row = self.whole_row(id, shape, value, ty)?;
+                if self.instance.declared[id].domain.is_some() {
+                    self.instance.declared[id].check(&row.whole()?)?;
+                }
+                self.slots[id] = row;
+                Ok(())
+            }
+            (Shape::Value(of), path) => {
+                let old = self.slots[id].whole()?;
+                let new = self.with_part((old, of), path, (value, ty)).await?;
+                self.store(target.variable, new)
+            }
+            (Shape::Row(None), _) => Err(not_assigned(&self.instance.program.variables[id].name)),
+            (Shape::Row(Some(shape)), [part, rest @ ..]) => {
+                let name = &self.instance.program.variables[id].name;
+                let (at, position, to) = column_of(shape, part, name)?;
+                let new = if rest.is_empty() {
+                    self.convert(value, ty, to)?
+                } else {
+                    let old = self.slots[id].part(Some(at)).clone();
+                    self.with_part((old, to), rest, (value, ty)).await?
+                };
+                self.instance.declared[id].check_column(position, &new)?;
+                if let Slot::Row(_, values) = &mut self.slots[id] {
+                    let nulls = || vec![Datum::Null; shape.definition().visible().count()];
+                    values.get_or_insert_with(nulls)[at] = new;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// A value as one of another type.
+    pub(super) fn convert(
+        &self,
+        value: Datum,
+        from: SqlType,
+        to: SqlType,
+    ) -> Result<Datum, Report> {
+        if from == to {
+            return Ok(value);
+        }
+        convert(value, from, to, &self.session.expression_settings())
+    }
+
+    /// Puts a value of its type into a variable that is no row.
+    fn store(&mut self, variable: VariableId, new: Datum) -> Result<(), Report> {
+        self.refuse_null(variable, &new)?;
+        self.instance.declared[variable.0].check(&new)?;
+        if let Slot::Value(_, value) = &mut self.slots[variable.0] {
+            *value = new;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn refuse_null(&self, variable: VariableId, value: &Datum) -> Result<(), Report> {
+        let Variable { name, is_not_null, .. } = &self.instance.program.variables[variable.0];
+        if *is_not_null && value.is_null() {
             let message =
                 format!("null value cannot be assigned to variable \"{name}\" declared NOT NULL");
             return Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
-        let new = match (&self.slots[id], target.path.as_slice()) {
-            (Slot::Value(to, _), []) => {
-                let value = convert(value, ty, *to, &settings)?;
-                self.instance.declared[id].check(&value)?;
-                Slot::Value(*to, value)
-            }
-            (Slot::Row(shape, _), []) => {
-                let row = self.whole_row(id, *shape, value, ty)?;
-                if self.instance.declared[id].domain.is_some() {
-                    self.instance.declared[id].check(&row.whole()?)?;
-                }
-                row
-            }
-            (Slot::Value(of, old), path) => {
-                let (of, old) = (*of, old.clone());
-                let value = self.with_part((old, of), path, (value, ty)).await?;
-                self.instance.declared[id].check(&value)?;
-                Slot::Value(of, value)
-            }
-            (Slot::Row(None, _), _) => return Err(not_assigned(name)),
-            (Slot::Row(Some(shape), values), [part, rest @ ..]) => {
-                let (shape, mut values) = (*shape, values.clone());
-                let Part::Field(field) = part else {
-                    return Err(Report::new(
-                        SqlState::DATATYPE_MISMATCH,
-                        format!(
-                            "cannot subscript type {name} because it does not support subscripting"
-                        ),
-                    ));
-                };
-                let found = shape
-                    .definition()
-                    .visible()
-                    .enumerate()
-                    .find(|(_, (_, attribute))| attribute.name == *field);
-                let missing = || {
-                    Report::new(
-                        SqlState::UNDEFINED_COLUMN,
-                        format!("record \"{name}\" has no field \"{field}\""),
-                    )
-                    .with_kind(ErrorKind::RecordField)
-                };
-                let (at, (position, attribute)) = found.ok_or_else(missing)?;
-                let all = values
-                    .get_or_insert_with(|| vec![Datum::Null; shape.definition().visible().count()]);
-                let old = all[at].clone();
-                all[at] = self.with_part((old, attribute.ty), rest, (value, ty)).await?;
-                self.instance.declared[id].check_column(position, &all[at])?;
-                Slot::Row(Some(shape), values)
-            }
-        };
-        self.slots[id] = new;
         Ok(())
+    }
+
+    /// The type of the target, if it is an element of an array that can be changed in place.
+    fn element_type(&self, target: &Target) -> Option<SqlType> {
+        let Slot::Value(ty, _) = &self.slots[target.variable.0] else { return None };
+        let is_element = ty.is_array
+            && !matches!(ty.scalar, Scalar::Array(_))
+            && self.instance.declared[target.variable.0].domain.is_none()
+            && (1..=DIMENSIONS_MAX).contains(&target.path.len())
+            && target.path.iter().all(|part| matches!(part, Part::Element(_)));
+        is_element.then(|| ty.element())
+    }
+
+    async fn assign_to_element(&mut self, target: &Target, element: Datum) -> Result<(), Report> {
+        let mut subscripts = [0; DIMENSIONS_MAX];
+        for (at, part) in target.path.iter().enumerate() {
+            if let Part::Element(subscript) = part {
+                subscripts[at] = subscript_of(&self.value(subscript, Scalar::Int4.into()).await?)?;
+            }
+        }
+        self.set_element(target.variable, &subscripts[..target.path.len()], element)
     }
 
     fn whole_row(
         &self,
         id: usize,
-        shape: Option<common::composites::RowType>,
+        shape: Option<RowType>,
         value: Datum,
         ty: SqlType,
     ) -> Result<Slot, Report> {
@@ -249,14 +289,8 @@ impl Interpreter<'_> {
                 let mut subscripts = Vec::new();
                 let mut rest = path;
                 while let [Part::Element(subscript), more @ ..] = rest {
-                    let Datum::Int4(subscript) = self.value(subscript, Scalar::Int4.into()).await?
-                    else {
-                        return Err(Report::new(
-                            SqlState::NULL_VALUE_NOT_ALLOWED,
-                            "array subscript in assignment must not be null",
-                        ));
-                    };
-                    subscripts.push(subscript);
+                    subscripts
+                        .push(subscript_of(&self.value(subscript, Scalar::Int4.into()).await?)?);
                     rest = more;
                 }
                 let element = match &old {
@@ -308,12 +342,46 @@ impl Interpreter<'_> {
     /// A bound of a slice.
     async fn slice_bound(&mut self, bound: Option<&Fragment>) -> Result<Option<TypedExpr>, Report> {
         let Some(bound) = bound else { return Ok(None) };
-        match self.value(bound, Scalar::Int4.into()).await? {
-            Datum::Null => Err(Report::new(
-                SqlState::NULL_VALUE_NOT_ALLOWED,
-                "array subscript in assignment must not be null",
-            )),
-            value => Ok(Some(resolve::literal(&value, Scalar::Int4.into()))),
-        }
+        let bound = subscript_of(&self.value(bound, Scalar::Int4.into()).await?)?;
+        Ok(Some(resolve::literal(&Datum::Int4(bound), Scalar::Int4.into())))
     }
+}
+
+fn subscript_of(value: &Datum) -> Result<i32, Report> {
+    match value {
+        Datum::Int4(subscript) => Ok(*subscript),
+        _ => Err(Report::new(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "array subscript in assignment must not be null",
+        )),
+    }
+}
+
+/// The column of the row variable `name` that `part` selects: its index among the visible ones and
+/// among all, and its type.
+fn column_of(shape: RowType, part: &Part, name: &str) -> Result<(usize, usize, SqlType), Report> {
+    let Part::Field(field) = part else {
+        let message =
+            format!("cannot subscript type {name} because it does not support subscripting");
+        return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
+    };
+    let mut columns = shape.definition().visible().enumerate();
+    let found = columns.find(|(_, (_, attribute))| attribute.name == *field);
+    found.map(|(at, (position, attribute))| (at, position, attribute.ty)).ok_or_else(|| {
+        let message = format!("record \"{name}\" has no field \"{field}\"");
+        Report::new(SqlState::UNDEFINED_COLUMN, message).with_kind(ErrorKind::RecordField)
+    })
+}
+
+/// Whether a record can keep its shape for a row of a query. Equal user-defined or row types may
+/// differ in their definitions.
+fn has_columns(shape: RowType, columns: &[OutputColumn]) -> bool {
+    let row = shape.definition();
+    row.is_anonymous()
+        && row.attributes.len() == columns.len()
+        && row.attributes.iter().zip(columns).all(|(old, new)| {
+            (&old.name, old.ty, old.ty.alias) == (&new.name, new.ty, new.ty.alias)
+                && old.collation.is_none()
+                && !(new.ty.scalar.is_row() || new.ty.scalar.is_made())
+        })
 }

@@ -28,7 +28,7 @@ impl Interpreter<'_> {
         }
         let flow = match block.handlers.is_empty() {
             true => self.statements(&block.statements).await?,
-            false => self.guarded(block).await?,
+            false => Box::pin(self.guarded(block)).await?,
         };
         // A block is left by its label alone.
         Ok(match &flow {
@@ -47,16 +47,13 @@ impl Interpreter<'_> {
             Shape::Value(ty) => (self.value(default, ty).await?, ty),
             Shape::Row(_) => self.evaluate(default, None).await?,
         };
-        self.assign(
-            &Target { variable: id, name: variable.name.clone(), path: Vec::new() },
-            value,
-            ty,
-        )
-        .await
+        self.assign(&Target { variable: id, name: String::new(), path: Vec::new() }, value, ty)
+            .await
     }
 
     async fn guarded(&mut self, block: &Block) -> Result<Flow, Report> {
-        self.session.send_lent_writes().await?;
+        self.expressions.outdate();
+        Box::pin(self.session.send_lent_writes()).await?;
         let savepoint = self.session.set_savepoint(SAVEPOINT.to_owned());
         self.subtransactions += 1;
         let result = self.statements(&block.statements).await;
@@ -79,7 +76,8 @@ impl Interpreter<'_> {
             self.session.transaction.statement_failed();
             return Err(error);
         };
-        self.session.roll_back_to_savepoint(savepoint).await?;
+        self.expressions.outdate();
+        Box::pin(self.session.roll_back_to_savepoint(savepoint)).await?;
         self.session.release_savepoint(savepoint);
         self.is_located = false;
         if let Some((state, message)) = block.error {

@@ -1,5 +1,6 @@
 //! Functions and procedures, run for given arguments.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::future::Future;
 use std::sync::Arc;
@@ -184,7 +185,7 @@ async fn run_entered(
     interpreter.result = invocation.result;
     interpreter.outputs = outputs(&ready.routine);
     let answer = match &ready.statements {
-        Some(statements) => interpreter.sql_function(&ready.routine, statements).await?,
+        Some(statements) => Box::pin(interpreter.sql_function(&ready.routine, statements)).await?,
         None => {
             interpreter.run().await?;
             interpreter.finished(&ready.routine)?
@@ -441,7 +442,10 @@ impl Interpreter<'_> {
         let mut last: Option<Outcome> = None;
         for (number, statement) in statements.iter().enumerate() {
             drain(last.take()).await?;
-            let outcome = self.sql(statement, &statement.text).await.map_err(|mut error| {
+            let is_value = !routine.returns_set && self.result.scalar != Scalar::Void;
+            let rows = (is_value && number + 1 == statements.len()).then_some(1);
+            let outcome = self.first_rows(statement, &statement.text, rows).await;
+            let outcome = outcome.map_err(|mut error| {
                 error.context = None;
                 add_context(
                     &mut error,
@@ -565,13 +569,14 @@ async fn called_procedure(
     is_alone: bool,
 ) -> Result<Datum, Report> {
     let types = &prepared.bound.parameters;
+    let parameters: Vec<_> = parameters.iter().map(Cow::Borrowed).collect();
     let mut arguments = Vec::with_capacity(call.args.len());
     for (expr, ty) in call.args.iter().zip(&call.invocation.types) {
         let settings = session.expression_settings();
         let argument = Expression::new(expr, *ty, types, &settings)?;
         let argument =
             argument.ok_or_else(|| Report::unsupported("an argument of this kind in CALL"))?;
-        arguments.push(argument.compute(session, &prepared.view, types, parameters).await?);
+        arguments.push(argument.compute(session, &prepared.view, types, &parameters).await?);
     }
     let _depth = session.calls.deeper()?;
     run_ready(programs, session, &call.invocation, arguments, is_alone).await

@@ -55,6 +55,9 @@ pub(crate) fn convert(
     if from == to && !from.scalar.is_row() || value.is_null() {
         return Ok(value);
     }
+    if let Some(cast) = resolve::assigned_value(&value, (from, to), settings) {
+        return cast.map_err(|error| error.report());
+    }
     let column = Expr::Column(Column::new(Some(TableReference::bare("t")), "0"));
     let cast = converted(TypedExpr::new(column, from), to, settings)?;
     RowExpression::compile(&cast.expr, &[("t", &[from])], &[], to, settings)?

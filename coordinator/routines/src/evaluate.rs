@@ -1,31 +1,26 @@
-//! Expressions and statements of SQL inside of a program.
+//! SQL statements inside a program.
 
 use std::sync::Arc;
 
-use arrow::datatypes::DataType;
 use binder::bound::{BoundCall, BoundStatement, OutputColumn};
 use catalog::objects::routines::ArgumentMode;
 use common::datum::Datum;
 use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
-use common::types::{Scalar, SqlType};
+use common::types::Scalar;
 use executor::prepared::Prepared;
 use executor::result::{RowReader, RowsTag, StatementResult};
-use executor::routine_calls::expression::{Expression, only_row};
-use functions::typed_expr::{DecimalForm, TypedExpr};
+use executor::routine_calls::expression::only_row;
 use plpgsql::tree::{Fragment, Part, Query, Target};
-use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Statement};
+use sqlparser::ast::{
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, LimitClause, SetExpr, Statement, Value,
+};
 use syntax::parse::{ParsedStatement, Syntax, parse_statements};
 use syntax::statement::routine::RoutineStatement;
 
-use crate::conversion::{convert, converted};
 use crate::instance::Bound;
 use crate::interpreter::Interpreter;
 use crate::names::{TableNames, Use, VariableNames};
-
-/// What makes a query of an expression, and its length.
-const QUERY: &str = "SELECT ";
-const QUERY_WORD: u32 = 7;
 
 /// What a statement gave.
 pub(super) struct Outcome {
@@ -38,148 +33,17 @@ pub(super) struct Outcome {
 }
 
 impl Interpreter<'_> {
-    /// The value of an expression, converted to a type.
-    pub(super) async fn value(
-        &mut self,
-        fragment: &Fragment,
-        to: SqlType,
-    ) -> Result<Datum, Report> {
-        self.evaluate(fragment, Some(to)).await.map(|(value, _)| value)
+    pub(super) fn still_fits(&self, bound: &Bound) -> bool {
+        bound.prepared.is_current(self.session) && self.has_shapes(bound)
     }
 
-    /// Whether a condition holds: NULL does not.
-    pub(super) async fn holds(&mut self, condition: &Fragment) -> Result<bool, Report> {
-        Ok(self.value(condition, Scalar::Bool.into()).await? == Datum::Bool(true))
-    }
-
-    /// The value of an expression with its type.
-    pub(super) async fn evaluate(
-        &mut self,
-        fragment: &Fragment,
-        to: Option<SqlType>,
-    ) -> Result<(Datum, SqlType), Report> {
-        self.evaluate_as(fragment, to, ("SQL expression", &fragment.text)).await
-    }
-
-    /// The same for an expression that the context of an error describes in other words. Evaluating
-    /// one that needs no query adds no context.
-    pub(super) async fn evaluate_as(
-        &mut self,
-        fragment: &Fragment,
-        to: Option<SqlType>,
-        (what, text): (&str, &str),
-    ) -> Result<(Datum, SqlType), Report> {
-        self.session.take_over_settings();
-        // An error's position refers to the reported text, which ends with the expression.
-        let before = text.strip_suffix(fragment.text.as_str()).unwrap_or_default().chars().count();
-        let moved = |position: u32| {
-            (position + u32::try_from(before).unwrap_or(0)).saturating_sub(QUERY_WORD)
-        };
-        let in_context = |error: Report| {
-            in_sql(Report { position: error.position.map(moved), ..error }, what, text)
-        };
-        let bound = self.bound(fragment, to, &in_context)?;
-        let is_simple = bound.expression.is_some();
-        self.computed(&bound, fragment, to)
-            .await
-            .map_err(|error| if is_simple { error } else { in_context(error) })
-    }
-
-    async fn computed(
-        &mut self,
-        bound: &Bound,
-        fragment: &Fragment,
-        to: Option<SqlType>,
-    ) -> Result<(Datum, SqlType), Report> {
-        let parameters = self.parameters(&bound.uses)?;
-        if let Some((expression, ty)) = &bound.expression {
-            let types = &bound.prepared.bound.parameters;
-            return Ok((
-                expression.compute(self.session, &bound.prepared.view, types, &parameters).await?,
-                *ty,
-            ));
-        }
-        let text = || format!("SELECT {}", fragment.text);
-        let result = self.session.execute_in_routine(&bound.prepared, parameters).await;
-        let outcome = outcome_of(result?)?;
-        let [column] = &*outcome.columns else {
-            let message =
-                format!("query \"{}\" returned {} columns", text(), outcome.columns.len());
-            return Err(Report::new(SqlState::SYNTAX_ERROR, message));
-        };
-        let mut rows =
-            outcome.rows.ok_or_else(|| Report::internal("an expression gave no rows"))?;
-        let value = rows.next().await?.and_then(|mut row| row.pop()).unwrap_or(Datum::Null);
-        if rows.next().await?.is_some() {
-            return Err(Report::new(
-                SqlState::CARDINALITY_VIOLATION,
-                format!("query \"{}\" returned more than one row", text()),
-            ));
-        }
-        match to {
-            Some(to) => {
-                Ok((convert(value, column.ty, to, &self.session.expression_settings())?, to))
-            }
-            None => Ok((value, column.ty)),
-        }
-    }
-
-    /// The bound expression: the cached one, or bound again if something that it depends on has
-    /// changed.
-    fn bound(
-        &self,
-        fragment: &Fragment,
-        to: Option<SqlType>,
-        in_context: &(dyn Fn(Report) -> Report + Sync),
-    ) -> Result<Arc<Bound>, Report> {
-        if let Some(known) = self
-            .instance
-            .bound(fragment.id)
-            .filter(|known| known.to == to && self.still_fits(known))
-        {
-            return Ok(known);
-        }
-        let mut bound =
-            self.bind(&format!("{QUERY}{}", fragment.text), fragment).map_err(in_context)?;
-        if let BoundStatement::Query { query, .. } = &bound.prepared.bound.statement
-            && let ([column], Some([expr])) = (query.columns.as_slice(), only_row(&query.plan))
-            && bound.prepared.bound.locking.is_empty()
-            && (bound.prepared.denied.is_none() || !self.session.calls.steps.is_empty())
-        {
-            let settings = self.session.expression_settings();
-            // A numeric may travel as a decimal.
-            let decimal = match query.plan.schema().field(0).data_type() {
-                DataType::Decimal128(precision, scale) | DataType::Decimal256(precision, scale) => {
-                    Some(DecimalForm { precision: *precision, scale: *scale })
-                }
-                _ => None,
-            };
-            let value = TypedExpr { decimal, ..TypedExpr::new(expr.clone().unalias(), column.ty) };
-            let value = match to {
-                Some(to) => converted(value, to, &settings)?,
-                None => value,
-            };
-            let expression = Expression::new(
-                &value.expr,
-                value.ty,
-                &bound.prepared.bound.parameters,
-                &settings,
-            )?;
-            bound.expression = expression.map(|expression| (expression, value.ty));
-        }
-        bound.to = to;
-        let bound = Arc::new(bound);
-        self.instance.keep(fragment.id, &bound);
-        Ok(bound)
-    }
-
-    fn still_fits(&self, bound: &Bound) -> bool {
-        let same = |used: &Use| self.slots[used.variable.0].shape().is(used.shape);
-        bound.prepared.is_current(self.session) && bound.uses.iter().all(same)
+    /// Whether the variables have the types that they were bound with.
+    pub(super) fn has_shapes(&self, bound: &Bound) -> bool {
+        bound.uses.iter().all(|used| self.slots[used.variable.0].shape().is(used.shape))
     }
 
     /// Binds a text that sees the names of a fragment.
-    fn bind(&self, text: &str, fragment: &Fragment) -> Result<Bound, Report> {
+    pub(super) fn bind(&self, text: &str, fragment: &Fragment) -> Result<Bound, Report> {
         let parsed = if self.instance.is_generated {
             syntax::parse::parse_generated(text)
         } else {
@@ -206,12 +70,37 @@ impl Interpreter<'_> {
         let prepared = self
             .session
             .prepare(&statement.with_names(Arc::<VariableNames>::clone(&names)), Vec::new())?;
-        Ok(Bound { prepared, uses: names.uses(), to: None, expression: None })
+        Ok(Bound {
+            prepared,
+            uses: names.uses(),
+            to: None,
+            expression: None,
+            borrows: false,
+            appends: None,
+        })
     }
 
-    fn parameters(&self, uses: &[Use]) -> Result<Vec<Datum>, Report> {
+    /// The binding of a query with a limit, unless it finds one row at most as it is.
+    fn limited(
+        &self,
+        bound: Bound,
+        fragment: &Fragment,
+        rows: Option<u8>,
+    ) -> Result<Bound, Report> {
+        let prepared = &bound.prepared;
+        let may_find_more = prepared.point.is_none()
+            && matches!(&prepared.bound.statement, BoundStatement::Query { query, .. }
+                if only_row(&query.plan).is_none());
+        match rows.filter(|_| may_find_more).and_then(|rows| with_limit(&prepared.statement, rows))
+        {
+            Some(statement) => self.bind_statement(&statement, fragment),
+            None => Ok(bound),
+        }
+    }
+
+    pub(super) fn parameters(&self, uses: &[Use]) -> Result<Vec<Datum>, Report> {
         let value = |used: &Use| match used.field {
-            Some(at) => Ok(self.slots[used.variable.0].field(at)),
+            Some(at) => Ok(self.slots[used.variable.0].part(Some(at)).clone()),
             None => self.slots[used.variable.0].whole(),
         };
         uses.iter().map(value).collect()
@@ -219,13 +108,25 @@ impl Interpreter<'_> {
 
     /// Runs a statement of SQL that is part of the program.
     pub(super) async fn sql(&mut self, fragment: &Fragment, text: &str) -> Result<Outcome, Report> {
+        self.first_rows(fragment, text, None).await
+    }
+
+    /// The same for a caller that reads at most so many rows.
+    pub(super) async fn first_rows(
+        &mut self,
+        fragment: &Fragment,
+        text: &str,
+        rows: Option<u8>,
+    ) -> Result<Outcome, Report> {
         self.session.take_over_settings();
+        self.expressions.outdate();
         let in_sql = |error| in_sql(error, "SQL statement", text);
         let known = self.instance.bound(fragment.id).filter(|known| self.still_fits(known));
         let bound = match known {
             Some(known) => known,
             None => {
-                let bound = Arc::new(self.bind(text, fragment).map_err(in_sql)?);
+                let bound = self.bind(text, fragment).map_err(in_sql)?;
+                let bound = Arc::new(self.limited(bound, fragment, rows).map_err(in_sql)?);
                 self.instance.keep(fragment.id, &bound);
                 bound
             }
@@ -329,6 +230,7 @@ impl Interpreter<'_> {
             types.push(Some(ty));
         }
         let in_sql = |error| in_sql(error, "SQL statement", text);
+        self.expressions.outdate();
         let statements = self.session.hosts.statements.parse(text).map_err(in_sql)?;
         let mut outcome =
             Outcome { columns: Arc::from([]), rows: None, count: 0, is_change: false };
@@ -366,6 +268,25 @@ impl Interpreter<'_> {
     }
 }
 
+/// The query with a LIMIT; `None` if it may have one already.
+fn with_limit(statement: &ParsedStatement, rows: u8) -> Option<ParsedStatement> {
+    let Syntax::Statement(tree) = &statement.syntax else { return None };
+    let Statement::Query(mut query) = Statement::clone(tree) else { return None };
+    if query.fetch.is_some() || matches!(*query.body, SetExpr::Query(_)) {
+        return None;
+    }
+    let offset = match query.limit_clause.take() {
+        None => None,
+        Some(LimitClause::LimitOffset { limit: None, offset, .. }) => offset,
+        Some(_) => return None,
+    };
+    let limit = Some(Expr::Value(Value::Number(rows.to_string(), false).with_empty_span()));
+    query.limit_clause = Some(LimitClause::LimitOffset { limit, offset, limit_by: Vec::new() });
+    let mut limited = statement.clone();
+    limited.syntax = Syntax::Statement(Arc::new(Statement::Query(query)));
+    Some(limited)
+}
+
 /// The block belongs to who has called the program.
 fn refuse_transaction_commands(statement: &ParsedStatement) -> Result<(), Report> {
     let Syntax::Statement(tree) = &statement.syntax else { return Ok(()) };
@@ -382,7 +303,7 @@ fn refuse_transaction_commands(statement: &ParsedStatement) -> Result<(), Report
     }
 }
 
-fn outcome_of(result: StatementResult) -> Result<Outcome, Report> {
+pub(super) fn outcome_of(result: StatementResult) -> Result<Outcome, Report> {
     let count_of =
         |tag: &str| tag.rsplit(' ').next().and_then(|word| word.parse().ok()).unwrap_or(0);
     Ok(match result {

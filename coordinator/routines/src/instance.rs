@@ -18,6 +18,7 @@ use plpgsql::tree::{DeclaredType, Program, Variable};
 use schema::target_table::{check_domain, guard};
 use sqlparser::ast::{Ident, ObjectName};
 
+use crate::in_place::Appended;
 use crate::names::Use;
 use crate::slots::Shape;
 
@@ -36,8 +37,20 @@ pub(super) struct Bound {
     pub(super) uses: Vec<Use>,
     /// The type that its value is converted to.
     pub(super) to: Option<SqlType>,
-    /// For an expression that reads nothing but variables, with its type.
-    pub(super) expression: Option<(Expression, SqlType)>,
+    /// For an expression that reads nothing but variables.
+    pub(super) expression: Option<Expression>,
+    /// Whether all values that it uses can be borrowed.
+    pub(super) borrows: bool,
+    /// If set, `expression` is only what its assignment appends to the target.
+    pub(super) appends: Option<Appended>,
+}
+
+impl Bound {
+    /// The type of an expression's value.
+    pub(super) fn ty(&self) -> SqlType {
+        let own = || self.prepared.columns().first().map(|column| column.ty);
+        self.to.or_else(own).unwrap_or(Scalar::Void.into())
+    }
 }
 
 /// A program that can be run, again and again.

@@ -1,4 +1,4 @@
-//! The PL/pgSQL interpreter: runs the statements of a program in order.
+//! The PL/pgSQL interpreter: the state of one run, and the statements that wait.
 
 use std::sync::Arc;
 
@@ -10,10 +10,11 @@ use common::types::{Scalar, SqlType};
 use executor::session::SessionState;
 use executor::transaction_control;
 use futures::future::BoxFuture;
-use plpgsql::tree::{Fragment, IntoClause, Query, Statement, StatementKind, VariableId};
+use plpgsql::tree::{IntoClause, Query, StatementKind, VariableId};
 use txn::commit_phase;
 
 use crate::evaluate::{Outcome, add_context};
+use crate::expressions::CurrentExpressions;
 use crate::instance::Instance;
 use crate::slots::Slot;
 
@@ -32,6 +33,11 @@ pub(crate) struct Interpreter<'s> {
     pub(super) session: &'s mut SessionState,
     pub(super) instance: Arc<Instance>,
     pub(super) slots: Vec<Slot>,
+    pub(super) expressions: CurrentExpressions,
+    /// Statements and iterations so far.
+    pub(super) steps: u64,
+    /// What was added to arrays in place since the size of one was checked.
+    pub(super) unmeasured_bytes: usize,
     /// The errors that are being handled, the innermost last.
     pub(super) handled: Vec<Report>,
     /// Of the statement that runs.
@@ -69,6 +75,9 @@ impl<'s> Interpreter<'s> {
         }
         Self {
             session,
+            expressions: CurrentExpressions::new(instance.program.fragments),
+            steps: 0,
+            unmeasured_bytes: 0,
             instance,
             slots,
             handled: Vec::new(),
@@ -87,35 +96,7 @@ impl<'s> Interpreter<'s> {
     /// Runs the program to its end.
     pub(crate) async fn run(&mut self) -> Result<(), Report> {
         let instance = Arc::clone(&self.instance);
-        Box::pin(self.block(&instance.program.body)).await.map(|_| ())
-    }
-
-    pub(super) fn statements<'a>(
-        &'a mut self,
-        statements: &'a [Statement],
-    ) -> BoxFuture<'a, Result<Flow, Report>> {
-        Box::pin(async move {
-            // A program that only computes lets others run, and can be cancelled: also one whose
-            // loop is empty.
-            tokio::task::consume_budget().await;
-            for statement in statements {
-                interrupt::check();
-                self.line = statement.line;
-                let flow = match self.statement(&statement.kind).await {
-                    Ok(flow) => flow,
-                    Err(mut error) => {
-                        let position =
-                            format!("line {} at {}", statement.line, statement.kind.name());
-                        self.locate(&mut error, &position);
-                        return Err(error);
-                    }
-                };
-                if flow != Flow::Next {
-                    return Ok(flow);
-                }
-            }
-            Ok(Flow::Next)
-        })
+        self.block(&instance.program.body).await.map(|_| ())
     }
 
     /// Adds the current location to the context of an error, once.
@@ -130,64 +111,31 @@ impl<'s> Interpreter<'s> {
         format!("PL/pgSQL function {} {position}", self.instance.name)
     }
 
-    async fn statement(&mut self, statement: &StatementKind) -> Result<Flow, Report> {
+    /// Runs a statement whose future is large, or contains other statements.
+    pub(super) fn boxed_statement<'a>(
+        &'a mut self,
+        statement: &'a StatementKind,
+    ) -> BoxFuture<'a, Result<Flow, Report>> {
+        interrupt::check();
         match statement {
-            StatementKind::Block(block) => return Box::pin(self.block(block)).await,
-            StatementKind::Loop(of) => return Box::pin(self.run_loop(of)).await,
-            StatementKind::If { branches, otherwise } => {
-                for (condition, statements) in branches {
-                    if self.holds(condition).await? {
-                        return self.statements(statements).await;
-                    }
-                }
-                return self.statements(otherwise).await;
-            }
-            StatementKind::Case { operand, branches, otherwise } => {
-                return Box::pin(self.case(operand.as_ref(), branches, otherwise.as_deref())).await;
-            }
-            StatementKind::Exit { label, when, is_continue } => {
-                let leaves = match when {
-                    Some(condition) => self.holds(condition).await?,
-                    None => true,
-                };
-                return Ok(match (leaves, is_continue) {
-                    (false, _) => Flow::Next,
-                    (true, false) => Flow::Exit(label.clone()),
-                    (true, true) => Flow::Continue(label.clone()),
-                });
-            }
-            StatementKind::Return(value) => {
-                if let Some(value) = value {
-                    self.returned = Some(self.result_of(value).await?);
-                }
-                return Ok(Flow::Return);
-            }
-            other => self.action(other).await?,
+            StatementKind::Block(block) => Box::pin(self.block(block)),
+            StatementKind::Loop(of) => Box::pin(self.run_loop(of)),
+            other => Box::pin(async move { self.action(other).await.map(|()| Flow::Next) }),
         }
-        Ok(Flow::Next)
     }
 
     /// A statement after which the next one follows.
     async fn action(&mut self, statement: &StatementKind) -> Result<(), Report> {
         match statement {
-            StatementKind::ReturnNext(value) => {
-                let row = match value {
-                    Some(value) => self.result_of(value).await?,
-                    None => self.output_value()?,
-                };
-                self.add_row(row)?;
-            }
             StatementKind::ReturnQuery(query) => self.return_query(query).await?,
-            StatementKind::Assign { target, value, text } => {
-                self.assign_expression(target, value, text).await?;
-            }
             StatementKind::Perform(expression) => {
                 let outcome = self.sql(expression, &format!("SELECT {}", expression.text)).await?;
                 self.row_count = count(outcome).await?;
                 self.set_found(self.row_count > 0);
             }
             StatementKind::Sql { statement, into } => {
-                let outcome = self.sql(statement, &statement.text).await?;
+                let rows = into.as_ref().map(|into| if into.is_strict { 2 } else { 1 });
+                let outcome = self.first_rows(statement, &statement.text, rows).await?;
                 self.finish(outcome, into.as_ref(), true).await?;
             }
             StatementKind::Execute { query: Query::Dynamic { text, using }, into } => {
@@ -210,7 +158,6 @@ impl<'s> Interpreter<'s> {
             StatementKind::Close(cursor) => self.close(*cursor)?,
             StatementKind::Commit { is_chain } => self.end_transaction(true, *is_chain).await?,
             StatementKind::Rollback { is_chain } => self.end_transaction(false, *is_chain).await?,
-            StatementKind::Null => {}
             _ => {
                 return Err(Report::internal(format!(
                     "{} is no simple statement",
@@ -219,28 +166,6 @@ impl<'s> Interpreter<'s> {
             }
         }
         Ok(())
-    }
-
-    async fn case(
-        &mut self,
-        operand: Option<&(VariableId, Fragment)>,
-        branches: &[(Fragment, Vec<Statement>)],
-        otherwise: Option<&[Statement]>,
-    ) -> Result<Flow, Report> {
-        if let Some((variable, value)) = operand {
-            let (value, ty) = self.evaluate(value, None).await?;
-            self.slots[variable.0] = Slot::Value(ty, value);
-        }
-        for (condition, statements) in branches {
-            if self.holds(condition).await? {
-                return self.statements(statements).await;
-            }
-        }
-        match otherwise {
-            Some(statements) => self.statements(statements).await,
-            None => Err(Report::new(SqlState::CASE_NOT_FOUND, "case not found")
-                .with_hint("CASE statement is missing ELSE part.")),
-        }
     }
 
     /// What becomes of the outcome of a statement that is no query of a loop.
@@ -285,6 +210,11 @@ impl<'s> Interpreter<'s> {
         self.row_count = u64::from(first.is_some());
         if sets_found {
             self.set_found(first.is_some());
+        } else if first.is_some() && !into.is_strict && !is_change {
+            // EXECUTE runs its query to the end, and ROW_COUNT shows that.
+            while rows.next().await?.is_some() {
+                self.row_count += 1;
+            }
         }
         self.assign_row(&into.targets, &outcome.columns, first).await
     }
@@ -305,6 +235,7 @@ impl<'s> Interpreter<'s> {
                 "invalid transaction termination",
             ));
         }
+        self.expressions.outdate();
         Box::pin(transaction_control::next_implicit(self.session, commit, chain)).await?;
         commit_phase::end();
         Ok(())

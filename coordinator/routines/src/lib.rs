@@ -11,9 +11,10 @@
 //! | `call`, `trigger`, `search_trigger`, [`inline`] | functions and procedures; trigger functions; the built-in triggers of text search; DO |
 //! | `aggregates` | user-defined aggregates, as generated PL/pgSQL |
 //! | `instance`, `names`, `slots` | the types of variables, their names in SQL, and their values |
-//! | `interpreter`, `assignment` | statements; assignment to variables and their parts |
+//! | `interpreter`, `control` | statements; their order |
+//! | `assignment`, `in_place` | assignment to variables and their parts; without a copy |
 //! | `blocks`, `loops`, `cursors`, `messages`, `returned` | blocks with exception handlers; loops; cursors; RAISE and ASSERT; RETURN |
-//! | `evaluate` | SQL expressions and statements inside a body |
+//! | `expressions`, `evaluate` | SQL expressions and statements inside a body |
 //! | `conversion`, `domains` | assignment casts; domain checks of arguments and results |
 //!
 //! Invariants:
@@ -27,10 +28,13 @@ mod aggregates;
 mod assignment;
 mod blocks;
 mod call;
+mod control;
 mod conversion;
 mod cursors;
 mod domains;
 mod evaluate;
+mod expressions;
+mod in_place;
 pub mod inline;
 mod instance;
 mod interpreter;

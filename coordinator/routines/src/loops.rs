@@ -10,13 +10,13 @@ use crate::interpreter::{Flow, Interpreter};
 use crate::slots::Slot;
 
 /// What a loop does after its body has ended.
-enum After {
+pub(super) enum After {
     Next,
     Leave(Flow),
 }
 
 /// What a flow that comes out of a loop's body means to the loop.
-fn after(flow: Flow, label: Option<&String>) -> After {
+pub(super) fn after(flow: Flow, label: Option<&String>) -> After {
     match &flow {
         Flow::Next | Flow::Continue(None) => After::Next,
         Flow::Continue(of) if of.as_ref() == label => After::Next,
@@ -26,41 +26,32 @@ fn after(flow: Flow, label: Option<&String>) -> After {
     }
 }
 
+/// The state of a loop over integers. What its body assigns to the variable does not last.
+pub(super) struct Counter {
+    pub(super) variable: VariableId,
+    next: i64,
+    last: i64,
+    step: i64,
+    pub(super) has_counted: bool,
+}
+
+impl Counter {
+    pub(super) fn advance(&mut self) -> Option<i32> {
+        let is_within = if self.step > 0 { self.next <= self.last } else { self.next >= self.last };
+        let value = i32::try_from(self.next).ok().filter(|_| is_within)?;
+        self.next += self.step;
+        self.has_counted = true;
+        Some(value)
+    }
+}
+
 impl Interpreter<'_> {
+    /// Runs a loop over rows or elements.
     pub(super) async fn run_loop(&mut self, of: &Loop) -> Result<Flow, Report> {
         let (label, body) = (of.label.as_ref(), of.statements.as_slice());
         match &of.over {
-            Over::Forever => loop {
-                if let After::Leave(flow) = after(self.statements(body).await?, label) {
-                    return Ok(flow);
-                }
-            },
-            Over::While(condition) => {
-                while self.holds(condition).await? {
-                    if let After::Leave(flow) = after(self.statements(body).await?, label) {
-                        return Ok(flow);
-                    }
-                }
-                Ok(Flow::Next)
-            }
-            Over::Integers { variable, from, to, by, is_reverse } => {
-                let from = self.bound_of_loop(from, "lower bound").await?;
-                let to = self.bound_of_loop(to, "upper bound").await?;
-                let by = match by {
-                    Some(by) => self.bound_of_loop(by, "BY value").await?,
-                    None => 1,
-                };
-                if by <= 0 {
-                    let message = "BY value of FOR loop must be greater than zero";
-                    return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
-                }
-                self.integers(
-                    *variable,
-                    (from, to, if *is_reverse { -by } else { by }),
-                    label,
-                    body,
-                )
-                .await
+            Over::Forever | Over::While(_) | Over::Integers { .. } => {
+                Err(Report::internal("a loop has neither rows nor elements"))
             }
             Over::Rows { into, query } => self.rows(into, query, label, body).await,
             Over::Cursor { record, cursor, arguments } => {
@@ -82,28 +73,21 @@ impl Interpreter<'_> {
         }
     }
 
-    async fn integers(
-        &mut self,
-        variable: VariableId,
-        (from, to, by): (i64, i64, i64),
-        label: Option<&String>,
-        body: &[Statement],
-    ) -> Result<Flow, Report> {
-        let (mut at, mut found) = (from, false);
-        let mut flow = Flow::Next;
-        while if by > 0 { at <= to } else { at >= to } {
-            found = true;
-            // What the body assigns to the variable does not last.
-            let value = i32::try_from(at).map_or(Datum::Null, Datum::Int4);
-            self.slots[variable.0] = Slot::Value(Scalar::Int4.into(), value);
-            if let After::Leave(out) = after(self.statements(body).await?, label) {
-                flow = out;
-                break;
-            }
-            at += by;
+    /// Computes the bounds of a loop, if it goes over integers.
+    pub(super) async fn counter(&mut self, over: &Over) -> Result<Option<Counter>, Report> {
+        let Over::Integers { variable, from, to, by, is_reverse } = over else { return Ok(None) };
+        let next = self.bound_of_loop(from, "lower bound").await?;
+        let last = self.bound_of_loop(to, "upper bound").await?;
+        let by = match by {
+            Some(by) => self.bound_of_loop(by, "BY value").await?,
+            None => 1,
+        };
+        if by <= 0 {
+            let message = "BY value of FOR loop must be greater than zero";
+            return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
-        self.set_found(found);
-        Ok(flow)
+        let step = if *is_reverse { -by } else { by };
+        Ok(Some(Counter { variable: *variable, next, last, step, has_counted: false }))
     }
 
     async fn rows(

@@ -25,6 +25,13 @@ pub(super) struct Use {
     pub(super) shape: Shape,
 }
 
+impl Use {
+    /// Whether its value must be put together from the columns of a row.
+    pub(super) fn is_whole_row(&self) -> bool {
+        self.field.is_none() && matches!(self.shape, Shape::Row(_))
+    }
+}
+
 /// The names that one piece of SQL sees.
 #[derive(Debug)]
 pub(super) struct VariableNames {

@@ -109,6 +109,16 @@ impl Interpreter<'_> {
 
     /// What the output arguments hold.
     pub(super) fn output_value(&self) -> Result<Datum, Report> {
+        let slots = self.outputs.iter().map(|variable| &self.slots[variable.0]);
+        if let Some(row) = self.result.row_definition().filter(|_| self.outputs.len() > 1)
+            && slots
+                .clone()
+                .map(|slot| slot.shape().ty())
+                .eq(row.visible().map(|(_, it)| Some(it.ty)))
+        {
+            let values = slots.map(|slot| slot.whole()).collect::<Result<Vec<_>, _>>()?;
+            return record_text::of_values(row, values).map_err(|error| error.report());
+        }
         let settings = self.session.expression_settings();
         let (mut columns, mut values) = (Vec::new(), Vec::new());
         for variable in &self.outputs {

@@ -82,11 +82,12 @@ impl Slot {
         }
     }
 
-    /// The value of a column.
-    pub(super) fn field(&self, at: usize) -> Datum {
-        match self {
-            Self::Row(_, Some(values)) => values.get(at).cloned().unwrap_or(Datum::Null),
-            Self::Value(..) | Self::Row(_, None) => Datum::Null,
+    /// The value of a row's column, or without one that of a variable which is no row.
+    pub(super) fn part(&self, column: Option<usize>) -> &Datum {
+        match (self, column) {
+            (Self::Value(_, value), None) => value,
+            (Self::Row(_, Some(values)), Some(at)) => values.get(at).unwrap_or(&Datum::Null),
+            _ => &Datum::Null,
         }
     }
 

@@ -1,19 +1,24 @@
 //! Expressions with calls of user-defined functions in them, computed a piece at a time: a kernel
 //! could only wait for a function, and keep its thread.
 
-use std::sync::Arc;
+use std::borrow::Cow;
+use std::sync::{Arc, OnceLock};
 
+use binder::bound::{BoundQuery, BoundStatement};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, TableReference};
+use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 use functions::context::{CatalogLookup, SessionSettings};
 use functions::domains::checks_by_routines;
+use functions::evaluation::live_settings;
 use functions::routines::{Invocation, as_call, has_call};
 use futures::future::BoxFuture;
-use query::row_expression::{RowExpression, is_volatile};
+use parking_lot::Mutex;
+use query::row_expression::{RowExpression, execution_props, is_volatile};
 use schema::schema_view::SchemaView;
 
 use crate::prepared::Prepared;
@@ -21,6 +26,55 @@ use crate::session::SessionState;
 
 /// The qualifier of what is computed before.
 const INPUTS: &str = "c";
+
+/// How many conditions one statement keeps compiled.
+const CONDITIONS_MAX: usize = 64;
+
+/// The expressions that a prepared statement has compiled at their first use.
+#[derive(Default)]
+pub(crate) struct CompiledExpressions {
+    /// For [`row`].
+    row: OnceLock<Option<Vec<Expression>>>,
+    conditions: Mutex<Vec<(Expr, Vec<SqlType>, Arc<RowExpression>)>>,
+}
+
+impl CompiledExpressions {
+    /// A condition on the row `t`, which must be evaluated with the [`session_config`].
+    pub(crate) fn condition(
+        &self,
+        session: &SessionState,
+        view: &SchemaView,
+        expr: &Expr,
+        types: &[SqlType],
+    ) -> Result<Arc<RowExpression>, Report> {
+        if let Some((.., compiled)) =
+            self.conditions.lock().iter().find(|(known, row, _)| known == expr && row == types)
+        {
+            return Ok(Arc::clone(compiled));
+        }
+        let (rows, ty, settings) =
+            ([("t", types)], Scalar::Bool.into(), session.expression_settings());
+        let compiled = RowExpression::compile(expr, &rows, &[], ty, &settings);
+        let Some(compiled) = compiled.ok().filter(RowExpression::takes_session).map(Arc::new)
+        else {
+            let lookup = session.catalog_lookup(view);
+            return RowExpression::compile_here(expr, &rows, &[], ty, &settings, lookup)
+                .map(Arc::new);
+        };
+        let mut conditions = self.conditions.lock();
+        if conditions.len() < CONDITIONS_MAX {
+            conditions.push((expr.clone(), types.to_vec(), Arc::clone(&compiled)));
+        }
+        Ok(compiled)
+    }
+}
+
+/// The session's clock, settings and catalog as they are now, for an expression that was compiled
+/// earlier.
+pub fn session_config(session: &SessionState, view: &SchemaView) -> Option<Arc<ConfigOptions>> {
+    execution_props(&session.expression_settings(), Some(session.catalog_lookup(view)))
+        .config_options
+}
 
 /// An expression over parameters.
 pub enum Expression {
@@ -51,8 +105,10 @@ pub struct Plain {
     expr: Expr,
     ty: SqlType,
     inputs: Vec<SqlType>,
-    /// `None`: it must be compiled again each time, because it reads the clock or the catalog.
+    /// `None`: it must be compiled again each time, because it cannot be given the session.
     ready: Option<RowExpression>,
+    reads_session: bool,
+    changes_settings: bool,
 }
 
 impl Plain {
@@ -63,13 +119,15 @@ impl Plain {
         parameters: &[SqlType],
         settings: &SessionSettings,
     ) -> Result<Self, Report> {
-        let ready = match is_volatile(&expr)? {
-            true => None,
-            false => {
-                Some(RowExpression::compile(&expr, &[(INPUTS, &inputs)], parameters, ty, settings)?)
-            }
+        let reads_session = is_volatile(&expr)?;
+        let compiled =
+            RowExpression::compile(&expr, &[(INPUTS, &inputs)], parameters, ty, settings);
+        let ready = match reads_session {
+            true => compiled.ok().filter(RowExpression::takes_session),
+            false => Some(compiled?),
         };
-        Ok(Self { expr, ty, inputs, ready })
+        let changes_settings = live_settings::affected_by(&expr).is_some();
+        Ok(Self { expr, ty, inputs, ready, reads_session, changes_settings })
     }
 
     fn compute(
@@ -77,17 +135,21 @@ impl Plain {
         session: &SessionState,
         view: &SchemaView,
         types: &[SqlType],
-        parameters: &[Datum],
+        parameters: &[Cow<'_, Datum>],
         inputs: &[Datum],
     ) -> Result<Datum, Report> {
         if let Some(ready) = &self.ready {
-            return ready.evaluate(&[inputs], parameters);
+            let config = self.reads_session.then(|| session_config(session, view)).flatten();
+            return ready
+                .evaluate_borrowing(config.as_ref(), inputs, |at| &*parameters[at])
+                .map_err(|error| *error);
         }
         let lookup: Arc<dyn CatalogLookup> = session.catalog_lookup(view);
         let settings = session.expression_settings();
         let rows: [(&str, &[SqlType]); 1] = [(INPUTS, &self.inputs)];
         RowExpression::compile_here(&self.expr, &rows, types, self.ty, &settings, lookup)?
-            .evaluate(&[inputs], parameters)
+            .evaluate_borrowing(None, inputs, |at| &*parameters[at])
+            .map_err(|error| *error)
     }
 }
 
@@ -203,13 +265,34 @@ impl Expression {
         }))
     }
 
+    /// Its compiled form if it neither waits nor changes the session, and whether that needs the
+    /// [`session_config`].
+    #[inline]
+    pub fn simple(&self) -> Option<(&RowExpression, bool)> {
+        let Self::Plain(plain @ Plain { changes_settings: false, .. }) = self else { return None };
+        Some((plain.ready.as_ref()?, plain.reads_session))
+    }
+
     /// The value for these parameters.
-    pub fn compute<'a>(
+    pub async fn compute(
+        &self,
+        session: &mut SessionState,
+        view: &SchemaView,
+        types: &[SqlType],
+        parameters: &[Cow<'_, Datum>],
+    ) -> Result<Datum, Report> {
+        match self {
+            Self::Plain(plain) => plain.compute(session, view, types, parameters, &[]),
+            _ => self.boxed(session, view, types, parameters).await,
+        }
+    }
+
+    fn boxed<'a>(
         &'a self,
         session: &'a mut SessionState,
         view: &'a SchemaView,
         types: &'a [SqlType],
-        parameters: &'a [Datum],
+        parameters: &'a [Cow<'a, Datum>],
     ) -> BoxFuture<'a, Result<Datum, Report>> {
         Box::pin(async move {
             match self {
@@ -274,19 +357,29 @@ pub fn only_row(plan: &LogicalPlan) -> Option<&[Expr]> {
 pub async fn row(
     session: &mut SessionState,
     prepared: &Prepared,
-    query: &binder::bound::BoundQuery,
+    query: &BoundQuery,
     parameters: &[Datum],
 ) -> Result<Option<Vec<Datum>>, Report> {
     let Some(expressions) = only_row(&query.plan) else { return Ok(None) };
-    let (types, settings) = (&prepared.bound.parameters, session.expression_settings());
-    let parts = expressions
-        .iter()
-        .zip(&query.columns)
-        .map(|(expr, column)| Expression::new(expr, column.ty, types, &settings));
-    let Some(parts) = parts.collect::<Result<Option<Vec<_>>, Report>>()? else { return Ok(None) };
+    let types = &prepared.bound.parameters;
+    let is_own = matches!(&prepared.bound.statement, BoundStatement::Query { query: own, .. }
+        if std::ptr::eq(&own.plan, &query.plan));
+    let once = OnceLock::new();
+    let kept = if is_own { &prepared.expressions.row } else { &once };
+    if kept.get().is_none() {
+        let settings = session.expression_settings();
+        let parts = expressions
+            .iter()
+            .zip(&query.columns)
+            .map(|(expr, column)| Expression::new(expr, column.ty, types, &settings));
+        let parts = parts.collect::<Result<Option<Vec<_>>, Report>>()?;
+        kept.get_or_init(|| parts);
+    }
+    let Some(Some(parts)) = kept.get() else { return Ok(None) };
+    let parameters: Vec<_> = parameters.iter().map(Cow::Borrowed).collect();
     let mut row = Vec::with_capacity(parts.len());
-    for part in &parts {
-        row.push(part.compute(session, &prepared.view, types, parameters).await?);
+    for part in parts {
+        row.push(part.compute(session, &prepared.view, types, &parameters).await?);
     }
     Ok(Some(row))
 }

@@ -1,6 +1,7 @@
 //! Checks of a row as its BEFORE triggers have left it: policies, and the CHECK OPTION of views.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use binder::bound::{RowCheck, RowCheckKind};
 use catalog::objects::routines::Volatility;
@@ -9,6 +10,7 @@ use common::error::{Report, SqlError};
 use common::row::encode_row;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::Expr;
 use functions::effects::{has_subquery, plan_has_part, waits};
 use functions::routines::as_call;
@@ -17,6 +19,7 @@ use query::row_expression::RowExpression;
 use schema::target_tree::Member;
 
 use crate::read::local_rows::PlanInputs;
+use crate::routine_calls::expression::session_config;
 use crate::routine_calls::{answering, with_calls};
 use crate::session::SessionState;
 
@@ -33,7 +36,7 @@ struct Check<'a> {
     given: &'a PlanInputs<'a>,
     types: Vec<SqlType>,
     /// `None`: it takes its plan.
-    expression: Option<RowExpression>,
+    expression: Option<(Arc<RowExpression>, Option<Arc<ConfigOptions>>)>,
     /// The values of its columns for which the plan need not run again; `None` if it is volatile.
     passed: Option<Mutex<HashSet<Vec<u8>>>>,
 }
@@ -114,14 +117,9 @@ impl<'a> Check<'a> {
     ) -> Result<Self, Report> {
         let (view, condition) = (&given.prepared.view, &bound.condition);
         if !has_subquery(condition) && !waits(condition) {
-            let expression = RowExpression::compile_here(
-                condition,
-                &[("t", &types)],
-                &[],
-                Scalar::Bool.into(),
-                &session.expression_settings(),
-                session.catalog_lookup(view),
-            )?;
+            let compiled =
+                given.prepared.expressions.condition(session, view, condition, &types)?;
+            let expression = (compiled, session_config(session, view));
             return Ok(Self { bound, given, types, expression: Some(expression), passed: None });
         }
         let is_volatile = |part: &Expr| match as_call(part) {
@@ -137,8 +135,10 @@ impl<'a> Check<'a> {
 
     /// Whether it holds for a row of the named table.
     async fn holds(&self, session: &mut SessionState, row: Vec<Datum>) -> Result<bool, Report> {
-        if let Some(expression) = &self.expression {
-            return with_calls(session, |_| expression.holds(&[&row], &[])).await;
+        if let Some((expression, config)) = &self.expression {
+            let value =
+                with_calls(session, |_| expression.evaluate_in(config.as_ref(), &[&row], &[]));
+            return Ok(value.await? == Datum::Bool(true));
         }
         let (types, values): (Vec<SqlType>, Vec<Datum>) =
             self.bound.columns.iter().map(|&at| (self.types[at], row[at].clone())).unzip();

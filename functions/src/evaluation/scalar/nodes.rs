@@ -41,7 +41,10 @@ pub(super) enum Condition {
     Comparison(fn(Ordering) -> bool, [Node; 2]),
     Distinct([Node; 2]),
     /// OR if `deciding` is true, else AND.
-    Logic { deciding: bool, sides: [Node; 2] },
+    Logic {
+        deciding: bool,
+        sides: [Node; 2],
+    },
     Not(Node),
     IsNull(Node),
     Is(bool, Node),
@@ -148,12 +151,14 @@ impl Condition {
                 }
                 found
             }
-            Self::Like([text, pattern]) => match (&*text.value(inputs)?, &*pattern.value(inputs)?) {
-                (Datum::Text(text), Datum::Text(pattern)) => {
-                    Some(like(text, pattern).map_err(raise)?)
+            Self::Like([text, pattern]) => {
+                match (&*text.value(inputs)?, &*pattern.value(inputs)?) {
+                    (Datum::Text(text), Datum::Text(pattern)) => {
+                        Some(like(text, pattern).map_err(raise)?)
+                    }
+                    _ => None,
                 }
-                _ => None,
-            },
+            }
         })
     }
 }
