@@ -72,6 +72,8 @@ pub struct Routine {
     pub is_strict: bool,
     /// It is declared IMMUTABLE.
     pub is_immutable: bool,
+    /// It is neither that nor STABLE.
+    pub is_volatile: bool,
     /// The body of a function in SQL, if it means the same when inlined.
     pub sql: Option<String>,
     /// It came with the type of ranges or multiranges that it returns, and has no body.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::objects::operators::{CastMethod, Operator};
 use catalog::objects::routines::{
-    ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType,
+    ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility,
 };
 use catalog::state::CatalogState;
 use common::composites::{RowDefinition, RowType};
@@ -111,6 +111,7 @@ fn operator_signature(operator: &Operator, schema: String) -> Callable {
         column: None,
         is_strict: false,
         is_immutable: false,
+        is_volatile: true,
         sql: None,
         is_constructor: false,
     }
@@ -166,7 +167,8 @@ fn signature(routine: &Routine, schema: String) -> Callable {
         returns_set: routine.returns_set,
         column,
         is_strict: routine.is_strict,
-        is_immutable: routine.volatility == catalog::objects::routines::Volatility::Immutable,
+        is_immutable: routine.volatility == Volatility::Immutable,
+        is_volatile: routine.volatility == Volatility::Volatile,
         sql: (routine.language == "sql" && !is_apart(routine)).then(|| routine.body.clone()),
         is_constructor: constructed(routine).is_some(),
     }

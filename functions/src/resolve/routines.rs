@@ -284,6 +284,7 @@ pub fn call_locking(number: common::ids::Oid, args: Vec<TypedExpr>, row: SqlType
         column: None,
         is_strict: false,
         is_immutable: false,
+        is_volatile: true,
         sql: None,
         is_constructor: false,
     };
