@@ -34,6 +34,7 @@ use datafusion::logical_expr::Expr;
 use functions::context::{ExprContext, ParameterTypes, SessionSettings};
 use functions::effects::has_subquery;
 use functions::evaluation::live_settings::Readers;
+use functions::routines::Routine;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::Ident;
 use syntax::position::Location;
@@ -59,6 +60,11 @@ pub(crate) struct Binder<'a> {
     pub(crate) is_own: bool,
     /// The functions whose bodies are being bound in place of their calls.
     pub(crate) inlining: Vec<common::ids::Oid>,
+    /// Whether set-returning functions are among them. A stored definition depends on the function,
+    /// and not on what its body reads.
+    pub(crate) inlines_sets: bool,
+    /// The set-returning function whose body is being bound, and its arguments.
+    pub(crate) arguments: Option<(Arc<Routine>, Vec<TypedExpr>)>,
     /// A user-defined function is called.
     pub(crate) calls_routines: Cell<bool>,
     /// The functions whose results the statement changes by calling `set_config`.
@@ -123,6 +129,8 @@ impl<'a> Binder<'a> {
             names: None,
             is_own: false,
             inlining: Vec::new(),
+            inlines_sets: false,
+            arguments: None,
             calls_routines: Cell::new(false),
             live_readers: Cell::default(),
             stamps_rows: Cell::new(false),

@@ -43,6 +43,8 @@ fn bind_with(
     let binder = Binder {
         names,
         is_own,
+        // A built-in statement may be bound with more privileges than its functions have.
+        inlines_sets: !is_own,
         missing_rows,
         live_readers: Cell::new(live_readers),
         ..Binder::new(view, settings, &parameters, statement.source())

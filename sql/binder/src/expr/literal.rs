@@ -34,7 +34,7 @@ impl Binder<'_> {
     fn parameter(&self, name: &str) -> Result<TypedExpr> {
         /// The protocol counts parameters in 16 bits.
         const PARAMETERS_MAX: usize = 65_535;
-        if self.names.is_some() {
+        if self.names.is_some() || self.arguments.is_some() {
             let missing = || {
                 BindError::new(
                     SqlState::UNDEFINED_PARAMETER,

@@ -1,4 +1,5 @@
-//! Variables of the program that a statement stands in ([`syntax::variables`]).
+//! Variables of the program that a statement stands in ([`syntax::variables`]), and arguments of an
+//! inlined function.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -17,7 +18,9 @@ impl Binder<'_> {
         column: Option<TypedExpr>,
         parts: &[String],
     ) -> Result<Option<TypedExpr>> {
-        let Some(names) = self.names else { return Ok(column) };
+        let Some(names) = self.names else {
+            return Ok(column.or_else(|| self.argument_named(parts)));
+        };
         if column.is_some() && names.preference() == Preference::Column {
             return Ok(column);
         }
@@ -36,5 +39,24 @@ impl Binder<'_> {
         self.parameters.note(variable.parameter, Some(variable.ty));
         let collation = variable.collation.map_or(Derivation::Default, Derivation::Implicit);
         Ok(Some(resolve::parameter(&self.cx(), variable.parameter).collated(collation)))
+    }
+
+    /// `$1`, `name` or `function.name`, or a field of it. Views and policies see no arguments.
+    fn argument_named(&self, parts: &[String]) -> Option<TypedExpr> {
+        let (routine, values) =
+            self.arguments.as_ref().filter(|_| self.views.borrow().is_empty())?;
+        let find = |parts: &[String]| {
+            let (name, fields) = parts.split_first()?;
+            let numbered = || name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1);
+            let named = routine.parameters.iter().position(|it| it.name.as_ref() == Some(name));
+            let value = values.get(named.or_else(numbered)?)?;
+            match fields {
+                [] => Some(value.clone()),
+                [field] => resolve::row_field(value, field),
+                _ => None,
+            }
+        };
+        let qualified = parts.split_first().filter(|(first, _)| **first == routine.name);
+        qualified.and_then(|(_, rest)| find(rest)).or_else(|| find(parts))
     }
 }

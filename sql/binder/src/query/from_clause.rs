@@ -104,10 +104,7 @@ impl Binder<'_> {
                 }
             }
             _ => match FunctionItem::of(factor) {
-                Some(call) => {
-                    let base = Source { plan: one_row(), scope: Scope::default() };
-                    self.function_item(base, &call, false, (outer, ctes))
-                }
+                Some(call) => Ok(self.function_source(&call, outer, ctes)?.0),
                 None => Err(BindError::unsupported(format!("the FROM item {factor}"))),
             },
         }
@@ -147,7 +144,7 @@ impl Binder<'_> {
 
     /// The volatile columns of a subquery are computed whether or not they are read: a
     /// condition that always holds does.
-    fn with_effects(relation: Relation) -> Result<Relation> {
+    pub(super) fn with_effects(relation: Relation) -> Result<Relation> {
         fn is_volatile(plan: &LogicalPlan, column: &Column) -> bool {
             match plan {
                 LogicalPlan::Projection(projection) => {

@@ -257,8 +257,12 @@ impl Binder<'_> {
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Source> {
-        let right =
-            self.factor(factor, Some(&Environment::new(&left.scope, outer, ctes, OWN_FROM)), ctes)?;
+        let env = Environment::new(&left.scope, outer, ctes, OWN_FROM);
+        let call = FunctionItem::of(factor);
+        let (right, is_inlined) = match &call {
+            Some(call) => self.function_source(call, Some(&env), ctes)?,
+            None => (self.factor(factor, Some(&env), ctes)?, false),
+        };
         let Some(named) = item_named_by(&right.plan, &left.scope) else {
             return self.join(left, right, kind, constraint, outer, ctes);
         };
@@ -281,7 +285,7 @@ impl Binder<'_> {
             matches!(c, JoinConstraint::On(e)
                 if e.to_string().eq_ignore_ascii_case("true"))
         };
-        if let Some(call) = FunctionItem::of(factor)
+        if let Some(call) = call.filter(|_| !is_inlined)
             && (matches!(constraint, JoinConstraint::None) || is_true(constraint))
             && (kind == JoinType::Inner
                 || self.missing_rows.get() != crate::context::scope::MissingRows::Marked)
