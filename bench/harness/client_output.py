@@ -5,6 +5,8 @@ import re
 from harness.processes import Failure
 from harness.summary import Work
 
+_TIMING = re.compile(r"^Time: ([\d.]+) ms.*\n?", re.MULTILINE)
+
 
 def pgbench(output: str) -> Work:
     count = int(_field(r"^number of transactions actually processed: (\d+)", output))
@@ -42,12 +44,20 @@ def psql_timed(output: str) -> tuple[float, str]:
 
     Rows that an ORDER BY leaves equal may come in either order.
     """
-    timing = re.compile(r"^Time: ([\d.]+) ms.*\n?", re.MULTILINE)
-    milliseconds = timing.findall(output)
+    lines = sorted(_TIMING.sub("", output).splitlines())
+    return sum(psql_times_ms(output)) / 1000, "\n".join(lines)
+
+
+def psql_times_ms(output: str) -> list[float]:
+    milliseconds = _TIMING.findall(output)
     if not milliseconds:
         raise Failure(f"psql printed no time:\n{output}")
-    lines = sorted(timing.sub("", output).splitlines())
-    return sum(map(float, milliseconds)) / 1000, "\n".join(lines)
+    return list(map(float, milliseconds))
+
+
+def rows_read(plan: str) -> int:
+    """Reads the output of Partita's EXPLAIN ANALYZE."""
+    return int(_field(r"^Rows Read: (\d+)", plan))
 
 
 def _field(pattern: str, output: str) -> str:

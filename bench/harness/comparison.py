@@ -44,7 +44,7 @@ class Comparison:
         for number in range(self._rounds if measure.is_repeatable else 1):
             report.progress(f"{measure.name}: round {number + 1}")
             rounds.append(self._round(measure, number, self._seconds))
-        _require_equal([measure.check(server) for server in self.servers])
+        require_equal([measure.check(server) for server in self.servers])
         self._add_row(measure.name, *zip(*rounds, strict=True))
 
     def add_geometric_mean(self, names: Sequence[str]) -> None:
@@ -72,7 +72,7 @@ class Comparison:
         ]
         for server in self.servers:
             measure.tear_down(server)
-        _require_equal([sample.work.answer for sample in samples])
+        require_equal([sample.work.answer for sample in samples])
         return samples
 
     def _add_row(self, name: str, *sides: Sequence[Sample]) -> None:
@@ -88,7 +88,7 @@ class Comparison:
         self.table.add(name, *speeds, ratio.median, spread, *cpus)
 
 
-def _require_equal(answers: Sequence[str | None]) -> None:
+def require_equal(answers: Sequence[str | None]) -> None:
     first, second = answers
     if first is not None and second is not None and first != second:
         lines = difflib.unified_diff(first.splitlines(), second.splitlines(), n=0, lineterm="")

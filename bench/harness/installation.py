@@ -1,6 +1,7 @@
 """Where programs are, and the installation of those that only some parts need."""
 
 import os
+import re
 import sys
 from pathlib import Path
 
@@ -12,6 +13,12 @@ WORKLOADS = ROOT / "bench" / "workloads"
 POSTGRES_BIN = Path(os.environ.get("POSTGRES_BIN", "/usr/lib/postgresql/15/bin")).absolute()
 CACHE = Path(os.environ.get("PARTITA_CACHE") or Path.home() / ".cache/partita").absolute() / "bench"
 INFERNO = "inferno@0.12.8"
+
+
+def named_scripts(workload: str) -> dict[str, str]:
+    """The scripts of a file in which each stands below a comment with its name."""
+    text = (WORKLOADS / workload).read_text()
+    return dict(re.findall(r"^-- (.*)\n((?:[^-\n].*\n)+)", text, re.MULTILINE))
 
 
 def postgres_program(name: str) -> Path:

@@ -1,11 +1,10 @@
 """Statements as ORMs send them, on a shop's tables."""
 
-import re
 from collections.abc import Callable
 from functools import partial
 
 from harness import partita
-from harness.installation import WORKLOADS
+from harness.installation import WORKLOADS, named_scripts
 from harness.measure import Measure
 from harness.part import Bench, Kind, Part
 from harness.pgbench import Load
@@ -14,11 +13,7 @@ from harness.summary import Work
 
 ORDERS = 1_000_000
 ORDERS_LEAST = 1000
-STATEMENTS: dict[str, str] = dict(
-    re.findall(
-        r"^-- (.*)\n((?:[^-\n].*\n)+)", (WORKLOADS / "application.sql").read_text(), re.MULTILINE
-    )
-)
+STATEMENTS = named_scripts("application.sql")
 
 
 def row_counts(orders: int) -> dict[str, int]:
