@@ -90,6 +90,8 @@ pub(crate) struct BaseView {
     pub(crate) versions: ReadOnlyTable<VersionKey, &'static [u8]>,
     /// No version is newer.
     pub(crate) newest: Timestamp,
+    /// Versions that only snapshots below this see may have been removed.
+    pub(crate) oldest: Timestamp,
     tagged: ReadOnlyTable<u64, u64>,
     /// The last commit of a tagged version, once all have committed.
     last_tagged_commit: OnceLock<Timestamp>,
@@ -200,7 +202,7 @@ impl Base {
 
     /// The base as it is now.
     pub(crate) fn view(&self) -> Result<BaseView, StorageError> {
-        let (path, newest) = (&*self.path, self.state()?.newest);
+        let (path, state) = (&*self.path, self.state()?);
         guarded(|| {
             let transaction =
                 self.instance.database.begin_read().map_err(StorageError::base(path))?;
@@ -211,7 +213,8 @@ impl Base {
             Ok(BaseView {
                 path: Arc::clone(&self.path),
                 versions,
-                newest,
+                newest: state.newest,
+                oldest: state.oldest,
                 tagged,
                 last_tagged_commit,
                 blocks,

@@ -49,6 +49,7 @@
 //! | --- | --- |
 //! | [`engine`] | the entry point: appends, recovery, checkpoints, compaction |
 //! | [`view`] | reads and scans at a snapshot |
+//! | `dead_ranges` | runs of deleted rows that scans remember and skip |
 //! | [`record`], `codec`, `log` | log records, their encoding, and the segment files |
 //! | `memtable`, `key_filter`, `transactions`, `version` | versions and transaction states in memory; the format of a version |
 //! | `base`, `flush` | the redb files, and the flush of a memtable into them |
@@ -74,6 +75,7 @@ mod base;
 mod check;
 mod codec;
 mod column_cache;
+mod dead_ranges;
 mod directory;
 mod flush;
 mod key_filter;

@@ -18,6 +18,7 @@ use crossbeam_skiplist::SkipMap;
 use crossbeam_skiplist::map::Entry;
 use parking_lot::Mutex;
 
+use crate::dead_ranges::DeadRanges;
 use crate::key_filter::KeyFilter;
 use crate::record::Change;
 use crate::version::{Content, compare_keys};
@@ -144,6 +145,8 @@ impl Dropped {
 pub(crate) struct Memtable {
     rows: SkipMap<Row, ()>,
     keys: KeyFilter,
+    /// Of all layers together, while this is the active one.
+    pub(crate) dead_ranges: DeadRanges,
     /// The newest timestamp of any row.
     newest: AtomicU64,
     drops: ArcSwap<Vec<Dropped>>,
@@ -159,6 +162,7 @@ impl Memtable {
         Self {
             rows: SkipMap::new(),
             keys: KeyFilter::new(memtable_bytes_max),
+            dead_ranges: DeadRanges::default(),
             newest: AtomicU64::new(0),
             drops: ArcSwap::default(),
             dropped_bytes: AtomicUsize::new(0),
@@ -197,6 +201,7 @@ impl Memtable {
             self.rows.insert(row, ());
             common::simulation::preemption_point();
         }
+        self.dead_ranges.written(changes);
         self.newest.fetch_max(at.0, Atomic::AcqRel);
         self.touched.store(true, Atomic::Release);
         grown

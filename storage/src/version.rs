@@ -130,6 +130,11 @@ pub(crate) fn compare_keys(left: &[u8], right: &[u8]) -> Ordering {
     }
 }
 
+/// The smallest key after a key.
+pub(crate) fn successor(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
 const ROW: u8 = 0;
 const DELETION: u8 = 1;
 const TAGGED_ROW: u8 = 2;

@@ -22,6 +22,7 @@ use crate::version::{Content, KeyBuffer, VersionKey};
 mod changes;
 mod columns;
 mod scan;
+mod skip;
 mod versions;
 
 pub use columns::{ColumnVisitor, Piece, Progress};
@@ -64,6 +65,21 @@ pub struct ScanRange<'a> {
     pub hi: Option<&'a [u8]>,
     /// From the end to the beginning.
     pub reverse: bool,
+}
+
+impl<'a> ScanRange<'a> {
+    fn is_empty(&self) -> bool {
+        self.hi.is_some_and(|hi| hi <= self.lo)
+    }
+
+    /// What is left from `position` on, or in reverse below it.
+    fn resumed_at(self, position: &'a [u8]) -> Self {
+        if self.reverse {
+            Self { hi: Some(position), ..self }
+        } else {
+            Self { lo: position, ..self }
+        }
+    }
 }
 
 /// Called with key, version and value of each row of a scan.

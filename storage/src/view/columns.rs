@@ -20,14 +20,14 @@ use common::ids::{OwnWrites, RelationId, Timestamp};
 use common::row::RowError;
 use redb::AccessGuard;
 
-use super::scan::{self, Version, forward, memory_streams};
+use super::scan::{self, Patience, Version, forward, memory_streams};
 use super::{Layers, Reader, ScanEnd, ScanRange, View, Visibility, content_of};
 use crate::base::{self, BaseView};
 use crate::column_cache::{Contents, Found};
 use crate::columns::{RowColumns, RowLayout};
 use crate::error::StorageError;
 use crate::transactions::TransactionTable;
-use crate::version::VersionKey;
+use crate::version::{VersionKey, successor};
 
 /// Stored bytes of a block, roughly.
 const BLOCK_BYTES: usize = 4 << 20;
@@ -231,7 +231,7 @@ impl ColumnScan<'_> {
                 rows += 1;
                 let flow = visit(Piece::Row { key, version, value });
                 if flow.is_continue() && rows >= rows_max {
-                    after = Some(successor(key));
+                    after = Some(successor(key).into());
                     return ControlFlow::Break(());
                 }
                 flow
@@ -351,21 +351,16 @@ impl ColumnScan<'_> {
             )));
         }
         let mut overlay = Overlay::new(contents, self.layout, from);
-        let ended =
-            forward(streams, &range, self.reader(), &mut |version, at| overlay.take(version, at))?;
+        // The overlay needs every deletion.
+        let (mut reader, mut patience) = (self.reader(), Patience::new(usize::MAX));
+        let ended = forward(streams, &range, &mut reader, &mut patience, &mut |version, at, _| {
+            overlay.take(version, at)
+        })?;
         if ended != ScanEnd::Done {
             return overlay.failure.map_or(Ok(None), |error| Err(malformed(layers, &error)));
         }
         overlay.finish(&columns, to).map(Some).map_err(|error| malformed(layers, &error))
     }
-}
-
-/// The smallest key after a key.
-fn successor(key: &[u8]) -> Box<[u8]> {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    next.into_boxed_slice()
 }
 
 /// Puts rows of memtables at their positions among a block's.

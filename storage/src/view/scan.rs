@@ -5,6 +5,8 @@
 //! from new to old and the first one that the reader sees ends the key; backward, they come from
 //! old to new, and the last one that the reader sees is kept until the key ends. Rows of the base
 //! are lent to the visitor from redb's page; nothing is copied.
+//!
+//! A merge that passes many keys without a row pauses, and begins again after [`skip`].
 
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
@@ -12,11 +14,12 @@ use std::sync::Arc;
 use common::ids::{Timestamp, TransactionId};
 use redb::{AccessGuard, Range};
 
+use super::skip::{RUN_KEYS_MIN, skip};
 use super::{Layers, Reader, ScanEnd, ScanRange, Visibility, Visitor, content_of};
 use crate::base::{self, BaseView};
 use crate::error::StorageError;
 use crate::memtable::{Dropped, Held, Memtable};
-use crate::version::{Content, VersionKey};
+use crate::version::{Content, VersionKey, successor};
 
 /// A version that a stream stands at.
 pub(super) enum Version<'a> {
@@ -212,21 +215,53 @@ pub(super) fn first(streams: &[Stream<'_>], reverse: bool) -> Option<usize> {
     best.map(|(index, _)| index)
 }
 
+/// How many keys without a row a merge passes before it pauses.
+pub(super) struct Patience {
+    passed: usize,
+    passed_max: usize,
+    /// Where a merge that has paused goes on. It returns [`ScanEnd::Stopped`].
+    paused_at: Option<Vec<u8>>,
+}
+
+impl Patience {
+    pub(super) fn new(passed_max: usize) -> Self {
+        Self { passed: 0, passed_max, paused_at: None }
+    }
+
+    /// Counts a version of a key that is not decided yet.
+    #[inline]
+    fn runs_out(&mut self) -> bool {
+        self.passed += 1;
+        self.passed > self.passed_max
+    }
+}
+
 /// See [`super::View::scan`].
 pub(super) fn scan(
     layers: &Layers,
     range: ScanRange<'_>,
-    reader: Reader<'_>,
+    mut reader: Reader<'_>,
     visit: &mut Visitor<'_>,
 ) -> Result<ScanEnd, StorageError> {
-    if range.hi.is_some_and(|hi| hi <= range.lo) {
-        return Ok(ScanEnd::Done);
-    }
-    let streams = streams(layers, &range)?;
-    if range.reverse {
-        backward(streams, &range, reader, visit)
-    } else {
-        forward(streams, &range, reader, &mut |version, at| lend(version, at, visit))
+    let (mut position, mut passed_max) = (None::<Vec<u8>>, RUN_KEYS_MIN);
+    loop {
+        let rest = position.as_deref().map_or(range, |position| range.resumed_at(position));
+        if rest.is_empty() {
+            return Ok(ScanEnd::Done);
+        }
+        let (streams, mut patience) = (streams(layers, &rest)?, Patience::new(passed_max));
+        let end = if range.reverse {
+            backward(streams, &rest, &mut reader, &mut patience, visit)?
+        } else {
+            forward(streams, &rest, &mut reader, &mut patience, &mut |version, at, patience| {
+                lend(version, at, patience, visit)
+            })?
+        };
+        let Some(start) = patience.paused_at else { return Ok(end) };
+        let skipped = skip(layers, &range, &start, &reader)?;
+        // Versions that are merely too new, or not committed, cannot be skipped.
+        passed_max = if skipped.is_long() { RUN_KEYS_MIN } else { passed_max.saturating_mul(4) };
+        position = Some(skipped.position);
     }
 }
 
@@ -252,12 +287,19 @@ pub(super) fn tag_of(
 
 /// Lends a row to the visitor; deletions are not rows.
 #[inline]
-fn lend(version: &Version<'_>, at: Timestamp, visit: &mut Visitor<'_>) -> ControlFlow<()> {
+fn lend(
+    version: &Version<'_>,
+    at: Timestamp,
+    patience: &mut Patience,
+    visit: &mut Visitor<'_>,
+) -> ControlFlow<()> {
     let content = match version {
         Version::Memory(held) => held.key().content(),
         Version::Base { content, .. } => Content::decode(content.value()).expect("judged before"),
     };
-    content.value.map_or(ControlFlow::Continue(()), |value| visit(version.key(), at, value))
+    let Some(value) = content.value else { return ControlFlow::Continue(()) };
+    patience.passed = 0;
+    visit(version.key(), at, value)
 }
 
 /// Calls `decided` with the version that each key has for the reader, deletions included.
@@ -265,8 +307,9 @@ fn lend(version: &Version<'_>, at: Timestamp, visit: &mut Visitor<'_>) -> Contro
 pub(super) fn forward(
     mut streams: Vec<Stream<'_>>,
     range: &ScanRange<'_>,
-    mut reader: Reader<'_>,
-    visit: &mut impl FnMut(&Version<'_>, Timestamp) -> ControlFlow<()>,
+    reader: &mut Reader<'_>,
+    patience: &mut Patience,
+    visit: &mut impl FnMut(&Version<'_>, Timestamp, &mut Patience) -> ControlFlow<()>,
 ) -> Result<ScanEnd, StorageError> {
     // The version that decided its key: the rest of the key's versions are passed over.
     let mut decided: Option<Version<'_>> = None;
@@ -276,11 +319,15 @@ pub(super) fn forward(
         if decided.as_ref().is_some_and(|decided| decided.key() == version.key()) {
             continue;
         }
-        match judge(&version, base, &mut reader)? {
+        if patience.runs_out() {
+            patience.paused_at = Some(version.key().to_vec());
+            return Ok(ScanEnd::Stopped);
+        }
+        match judge(&version, base, reader)? {
             Visibility::Skip => {}
             Visibility::Undecided(transaction) => return Ok(ScanEnd::Undecided(transaction)),
             Visibility::Visible(at) => {
-                if visit(&version, at).is_break() {
+                if visit(&version, at, patience).is_break() {
                     return Ok(ScanEnd::Stopped);
                 }
                 decided = Some(version);
@@ -296,7 +343,8 @@ pub(super) fn forward(
 fn backward(
     mut streams: Vec<Stream<'_>>,
     range: &ScanRange<'_>,
-    mut reader: Reader<'_>,
+    reader: &mut Reader<'_>,
+    patience: &mut Patience,
     visit: &mut Visitor<'_>,
 ) -> Result<ScanEnd, StorageError> {
     // The newest version so far, of the key that the merge stands at, that the reader sees or must
@@ -319,14 +367,18 @@ fn backward(
         if ended && let Some((version, visibility)) = candidate.take() {
             match visibility {
                 Visibility::Undecided(transaction) => return Ok(ScanEnd::Undecided(transaction)),
-                Visibility::Visible(at) if lend(&version, at, visit).is_break() => {
+                Visibility::Visible(at) if lend(&version, at, patience, visit).is_break() => {
                     return Ok(ScanEnd::Stopped);
                 }
                 Visibility::Visible(_) | Visibility::Skip => {}
             }
         }
         let Some((version, base)) = next else { return Ok(ScanEnd::Done) };
-        let visibility = judge(&version, base, &mut reader)?;
+        if candidate.is_none() && patience.runs_out() {
+            patience.paused_at = Some(successor(version.key()));
+            return Ok(ScanEnd::Stopped);
+        }
+        let visibility = judge(&version, base, reader)?;
         if visibility != Visibility::Skip {
             candidate = Some((version, visibility));
         }

@@ -12,8 +12,8 @@ use storage::{
     Change, Engine, EngineOptions, Frame, ReadOutcome, Record, ScanEnd, ScanRange, TransactionState,
 };
 
-const SHARD: ShardId = ShardId(1);
-const TABLE: RelationId = RelationId(7);
+pub(crate) const SHARD: ShardId = ShardId(1);
+pub(crate) const TABLE: RelationId = RelationId(7);
 
 pub(crate) fn options(dir: &Path) -> EngineOptions {
     EngineOptions { shards: 4, segment_bytes: 64 << 10, ..EngineOptions::new(dir) }

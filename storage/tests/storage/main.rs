@@ -2,6 +2,7 @@
 //! and disk faults.
 
 mod basics;
+mod deleted_runs;
 mod disk_faults;
 mod lifecycle;
 mod log;
