@@ -10,6 +10,7 @@
 //!   becomes a dependent join (`apply`), which runs only for the outer rows that need it
 //!   (`apply_placement`).
 //! - `barriers` keeps all but leakproof conditions from the rows that a policy or a view hides.
+//! - `aggregate_restriction` keeps an aggregate from computing groups that a join discards.
 //! - `build_sides` chooses which input of a join is held in memory.
 //! - Evaluating a batch at a time would compute operands for rows that AND, OR and CASE exclude.
 //!   [`short_circuit`] guards those that may fail or have side effects. Calls that wait (advisory
@@ -18,6 +19,7 @@
 //!
 //! The differential tests check these rules with randomly nested queries.
 
+mod aggregate_restriction;
 pub(crate) mod apply;
 pub(crate) mod apply_placement;
 pub(crate) mod barriers;

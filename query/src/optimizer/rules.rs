@@ -24,6 +24,7 @@ use crate::distributed::pushdown::{Colocate, PushIntoScatter};
 use crate::exec::call_order::KeepCallOrder;
 use crate::exec::gather::GatherUnions;
 use crate::exec::recursion::OwnRecursion;
+use crate::optimizer::aggregate_restriction::RestrictAggregates;
 use crate::optimizer::apply_placement::PlaceApplies;
 use crate::optimizer::build_sides::BuildSmallerSides;
 use crate::optimizer::decorrelation::{ApplyTheRest, Tolerant};
@@ -88,6 +89,7 @@ pub(crate) fn physical() -> Result<Vec<PhysicalRule>, Report> {
     let mut rules: Vec<PhysicalRule> = vec![
         Arc::new(OwnRecursion),
         Arc::new(KeepCallOrder),
+        Arc::new(RestrictAggregates),
         Arc::new(OrderJoins),
         Arc::new(BuildSmallerSides),
         Arc::new(Colocate),
