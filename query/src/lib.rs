@@ -14,6 +14,7 @@
 //! | [`row_expression`], [`stored_expression`] | expressions over one row, without a plan; those that the catalog stores for indexes |
 //! | [`context`], [`freshness`], [`read_log`] | a statement's context, how fresh its index reads must be, and what a serializable transaction has read |
 //! | [`system`] | system relations, as both executors read them |
+//! | [`sampled_table`] | a table under TABLESAMPLE SYSTEM |
 //! | [`inverted`] | the tokens of GIN indexes |
 //! | [`table_sizes`], [`statistics`] | about how many rows tables have; samples of them, and estimates for operators |
 //! | [`errors`] | DataFusion's errors as reports |
@@ -32,6 +33,7 @@ pub mod optimizer;
 pub mod planner;
 pub mod read_log;
 pub mod row_expression;
+pub mod sampled_table;
 pub mod scan;
 pub mod statistics;
 pub mod stored_expression;

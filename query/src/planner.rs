@@ -323,6 +323,7 @@ mod tests {
         let expected = [
             "own_recursion",
             "keep_call_order",
+            "restrict_aggregates",
             "order_joins",
             "build_smaller_sides",
             "colocate",

@@ -36,6 +36,9 @@ pub enum AccessPath {
     /// The worker's copy of a reference table, which that group owns. Each stream reads all of it.
     /// `is_known` is as in a read at the owner.
     Copy { owner: GroupId, is_known: bool },
+    /// Blocks of the table's rows, so that each row has the probability `share`. The same seed and
+    /// keys give the same blocks. Never in reverse.
+    Sample { share: f64, seed: u64 },
 }
 
 /// A stored column's position among the wanted ones.

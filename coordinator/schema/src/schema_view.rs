@@ -18,11 +18,13 @@ use common::ids::{FIRST_USER_OID, Oid};
 use common::user_types::{Lookup, LookupLog};
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::TableSource;
 use functions::context::SessionSettings;
 use functions::routines::Routines;
 use parking_lot::Mutex;
 use query::access::table::PartitaTable;
 use query::access::table_tree::TableTree;
+use query::sampled_table::SampledTable;
 
 use crate::built_in::lookup;
 use crate::partition_routing::PartitionRouter;
@@ -405,6 +407,10 @@ pub fn view_info(view: &View, schema: &str) -> RelationInfo {
 }
 
 impl CatalogView for SchemaView {
+    fn sampled(&self, table: &Arc<dyn TableSource>) -> Option<Arc<dyn TableSource>> {
+        SampledTable::source(table, &self.state)
+    }
+
     fn row_security(
         &self,
         table: Oid,
@@ -474,6 +480,10 @@ pub struct LoggedView<'a> {
 }
 
 impl CatalogView for LoggedView<'_> {
+    fn sampled(&self, table: &Arc<dyn TableSource>) -> Option<Arc<dyn TableSource>> {
+        self.view.sampled(table)
+    }
+
     fn row_security(
         &self,
         table: Oid,

@@ -172,6 +172,11 @@ pub trait CatalogView: Send + Sync {
     ) -> Result<Option<Arc<RowSecurity>>, Report> {
         Ok(None)
     }
+    /// What reads a sample of a table's blocks, if that is possible. The `filters` of its scan are
+    /// the percentage, as a `real`, and optionally the seed, as a `double precision`.
+    fn sampled(&self, _table: &Arc<dyn TableSource>) -> Option<Arc<dyn TableSource>> {
+        None
+    }
     /// False for expressions that are bound by themselves, as those of a table's definition are.
     fn has_relations(&self) -> bool {
         true

@@ -9,6 +9,7 @@
 //! A batch ends at [`BATCH_ROWS`] rows or with the row that reaches [`BATCH_BYTES`], and so does
 //! reading ahead. A scan whose versions may have been removed while it ran fails with 72000.
 
+mod blocks;
 mod columns;
 mod visit;
 
@@ -33,6 +34,7 @@ use query::scan::{AccessPath, ScanPiece, ScanSource, ScanSpec};
 use rpc::worker_api::{BatchStream, FragmentRequest, ReadContext, RowsRead};
 use storage::{Progress, ScanEnd, ScanRange, View};
 
+use self::blocks::{Blocks, Keys, Stalled};
 use self::columns::Columns;
 use self::visit::Visit;
 use crate::core::Core;
@@ -84,7 +86,7 @@ impl StorageScan {
     ) -> Result<Scan> {
         let state = self.core.cache.current();
         let index = match spec.access {
-            AccessPath::Table | AccessPath::Copy { .. } => None,
+            AccessPath::Table | AccessPath::Copy { .. } | AccessPath::Sample { .. } => None,
             AccessPath::LocalIndex { storage, .. } => Some(storage),
         };
         let bounds = state.bounds(spec.storage);
@@ -111,10 +113,10 @@ impl StorageScan {
                 1,
                 touched,
             );
-            let (lo, hi) = stored_bounds(piece, index.is_some());
-            let progress = Progress::new(whole(&lo, &hi));
-            is_whole &= whole(&lo, &hi);
-            let cursor = PieceCursor { shard: piece.partition.shard, lo, hi, progress };
+            is_whole &= whole(&piece.lo, &piece.hi);
+            let partitions = bounds.as_ref().map_or(1, |bounds| bounds.len());
+            let cursor =
+                PieceCursor::new(piece, &spec.access, whole(&piece.lo, &piece.hi), partitions);
             if spec.reverse { cursors.push_front(cursor) } else { cursors.push_back(cursor) }
         }
         let columns = Columns::new(spec, schema)?;
@@ -274,6 +276,22 @@ struct PieceCursor {
     lo: Bytes,
     hi: Option<Bytes>,
     progress: Progress,
+    /// Of a sample: the blocks after `lo..hi`.
+    blocks: Option<Blocks>,
+}
+
+impl PieceCursor {
+    /// `is_whole` says that the piece is all of one of the table's `partitions`.
+    fn new(piece: &ScanPiece, access: &AccessPath, is_whole: bool, partitions: usize) -> Self {
+        let (lo, mut hi) = stored_bounds(piece, matches!(access, AccessPath::LocalIndex { .. }));
+        let mut blocks = None;
+        if let AccessPath::Sample { share, seed } = *access {
+            blocks = Some(Blocks::new((lo.clone(), hi), partitions, share, seed));
+            hi = Some(lo.clone());
+        }
+        let progress = Progress::new(is_whole && blocks.is_none());
+        Self { shard: piece.partition.shard, lo, hi, progress, blocks }
+    }
 }
 
 /// Why a batch ended.
@@ -393,6 +411,12 @@ impl Scan {
                 ScanEnd::Undecided(transaction) => return Ok(Filled::Undecided(transaction)),
                 ScanEnd::Stopped => return Ok(Filled::Full),
                 ScanEnd::Done => {
+                    match self.next_block() {
+                        Ok(true) => continue,
+                        Ok(false) => {}
+                        Err(Stalled::Undecided(id)) => return Ok(Filled::Undecided(id)),
+                        Err(Stalled::Failed(error)) => return Err(error.into()),
+                    }
                     let single_rows =
                         self.cursors.pop_front().map_or(0, |cursor| cursor.progress.single_rows());
                     if self.single_rows < SINGLE_ROWS_MANY
@@ -406,6 +430,22 @@ impl Scan {
             }
         }
         Ok(Filled::Ended)
+    }
+
+    /// Moves the first cursor to the next block of its sample, if there is one.
+    fn next_block(&mut self) -> std::result::Result<bool, Stalled> {
+        let at = self.at();
+        let (Some(cursor), Some(view)) = (self.cursors.front_mut(), &self.view) else {
+            return Ok(false);
+        };
+        let Some(blocks) = &mut cursor.blocks else { return Ok(false) };
+        // After a stall, nothing of the last block is read again.
+        cursor.hi = Some(cursor.lo.clone());
+        let keys = Keys { view, relation: self.table, at, own: self.context.own };
+        let Some(block) = blocks.next(&keys)? else { return Ok(false) };
+        (cursor.lo, cursor.hi) = block;
+        cursor.progress = Progress::new(false);
+        Ok(true)
     }
 
     /// Collects rows of the first cursor.

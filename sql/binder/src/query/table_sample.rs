@@ -1,12 +1,15 @@
-//! TABLESAMPLE: each row is taken, or not, by itself; SYSTEM too, because a table has no pages
-//! here.
+//! TABLESAMPLE: BERNOULLI is a filter that takes each row, or not, by itself. SYSTEM is a scan of
+//! some blocks if its arguments are known before any row is read, and otherwise the same filter.
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
-use datafusion::common::Column;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{Column, TableReference};
+use datafusion::logical_expr::{Expr, LogicalPlan, TableScan};
+use functions::effects::{has_subquery, waits};
 use functions::resolve;
+use functions::routines::has_call;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{Expr as Tree, TableSampleKind};
 use syntax::rewrite::table_sample::{self, Sample};
@@ -61,6 +64,15 @@ impl Binder<'_> {
             Scalar::Float4,
             "TABLESAMPLE",
         )?))?;
+        let seed = seed
+            .map(|seed| self.once(resolve::sample_seed(argument(seed, Scalar::Float8, "REPEATABLE")?)))
+            .transpose()?;
+        let values = std::iter::once(&percent).chain(&seed).map(|value| value.expr.clone());
+        if method == "system"
+            && let Some(plan) = self.by_blocks(&source.plan, &scanned, values.collect())?
+        {
+            return Ok(Source { plan, scope: source.scope });
+        }
         let random = match seed {
             None => resolve::call(&cx, "random", Vec::new(), false)?,
             Some(seed) => {
@@ -68,8 +80,6 @@ impl Binder<'_> {
                     Expr::Column(Column::new(Some(scanned), ROW_KEY)),
                     Scalar::Bytea,
                 );
-                let seed =
-                    self.once(resolve::sample_seed(argument(seed, Scalar::Float8, "REPEATABLE")?))?;
                 self.seeded_random(key, self.cast_to(seed, Scalar::Text.into())?)?
             }
         };
@@ -77,6 +87,32 @@ impl Binder<'_> {
         let scaled = resolve::binary_operator(&cx, "*", random, hundred)?;
         let taken = resolve::binary_operator(&cx, "<", scaled, percent)?;
         Ok(Source { plan: filter(source.plan, taken.expr)?, scope: source.scope })
+    }
+
+    /// The plan with a sample of blocks in place of the scan of that name.
+    fn by_blocks(
+        &self,
+        plan: &LogicalPlan,
+        scanned: &TableReference,
+        arguments: Vec<Expr>,
+    ) -> Result<Option<LogicalPlan>> {
+        let needs_plan = |value: &Expr| {
+            value.contains_outer() || has_subquery(value) || has_call(value) || waits(value)
+        };
+        if arguments.iter().any(needs_plan) {
+            return Ok(None);
+        }
+        let sampled = plan.clone().transform_up(|node| {
+            if let LogicalPlan::TableScan(scan) = &node
+                && scan.table_name == *scanned
+                && let Some(source) = self.view.sampled(&scan.source)
+            {
+                let scan = TableScan { source, filters: arguments.clone(), ..scan.clone() };
+                return Ok(Transformed::yes(LogicalPlan::TableScan(scan)));
+            }
+            Ok(Transformed::no(node))
+        })?;
+        Ok(sampled.transformed.then_some(sampled.data))
     }
 
     /// A number from 0 to 1 that a row always has for a seed.
