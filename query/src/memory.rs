@@ -36,6 +36,9 @@ const DEFAULT_BYTES: usize = 1 << 30;
 const BATCHES_PER_BUDGET: usize = 256;
 const BATCH_BYTES_MIN: usize = 128 << 10;
 const BATCH_BYTES_MAX: usize = 4 << 20;
+/// A join looks integer keys up in an array, however sparse they are, if that is no larger than a
+/// batch or than this. Such an array stays in the processor's cache.
+const JOIN_ARRAY_BYTES_MAX: usize = 1 << 20;
 /// Sorted runs that are merged at once. Each takes four batches of memory.
 const MERGED_RUNS_MAX: usize = 8;
 /// The size of all spill files together.
@@ -118,7 +121,10 @@ pub(crate) fn runtime_without_spilling() -> Arc<RuntimeEnv> {
 pub(crate) fn session_config() -> SessionConfig {
     // The pool keeps room for merging; a fixed amount for each sort would refuse many small sorts
     // at a time.
-    SessionConfig::new().with_sort_spill_reservation_bytes(0)
+    let mut config = SessionConfig::new().with_sort_spill_reservation_bytes(0);
+    config.options_mut().execution.perfect_hash_join_small_build_threshold =
+        batch_bytes().min(JOIN_ARRAY_BYTES_MAX) / size_of::<u32>();
+    config
 }
 
 /// A task with these settings. `TaskContext::default` would build a runtime and settings of its own

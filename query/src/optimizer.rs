@@ -10,7 +10,7 @@
 //!   becomes a dependent join (`apply`), which runs only for the outer rows that need it
 //!   (`apply_placement`).
 //! - `barriers` keeps all but leakproof conditions from the rows that a policy or a view hides.
-//! - `aggregate_restriction` keeps an aggregate from computing groups that a join discards.
+//! - `semi_join_reduction` removes rows that a join will discard before costly operators.
 //! - `build_sides` chooses which input of a join is held in memory.
 //! - Evaluating a batch at a time would compute operands for rows that AND, OR and CASE exclude.
 //!   [`short_circuit`] guards those that may fail or have side effects. Calls that wait (advisory
@@ -19,7 +19,6 @@
 //!
 //! The differential tests check these rules with randomly nested queries.
 
-mod aggregate_restriction;
 pub(crate) mod apply;
 pub(crate) mod apply_placement;
 pub(crate) mod barriers;
@@ -33,6 +32,7 @@ pub(crate) mod join_keys;
 mod join_order;
 pub(crate) mod projection_placement;
 pub(crate) mod rules;
+mod semi_join_reduction;
 pub mod short_circuit;
 pub mod simplify;
 pub(crate) mod sort_order;

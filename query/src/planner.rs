@@ -323,7 +323,7 @@ mod tests {
         let expected = [
             "own_recursion",
             "keep_call_order",
-            "restrict_aggregates",
+            "reduce_by_semi_joins",
             "order_joins",
             "build_smaller_sides",
             "colocate",

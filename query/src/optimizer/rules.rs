@@ -24,7 +24,6 @@ use crate::distributed::pushdown::{Colocate, PushIntoScatter};
 use crate::exec::call_order::KeepCallOrder;
 use crate::exec::gather::GatherUnions;
 use crate::exec::recursion::OwnRecursion;
-use crate::optimizer::aggregate_restriction::RestrictAggregates;
 use crate::optimizer::apply_placement::PlaceApplies;
 use crate::optimizer::build_sides::BuildSmallerSides;
 use crate::optimizer::decorrelation::{ApplyTheRest, Tolerant};
@@ -34,6 +33,7 @@ use crate::optimizer::functional_dependencies::ForgetDependencies;
 use crate::optimizer::join_keys::KeysOfEqualities;
 use crate::optimizer::join_order::OrderJoins;
 use crate::optimizer::projection_placement::{PlaceProjections, PushProjections};
+use crate::optimizer::semi_join_reduction::ReduceBySemiJoins;
 use crate::optimizer::simplify::Simplify;
 use crate::optimizer::sort_order::{KeepWrittenSorts, SortWhereOrderIsLost};
 
@@ -89,7 +89,7 @@ pub(crate) fn physical() -> Result<Vec<PhysicalRule>, Report> {
     let mut rules: Vec<PhysicalRule> = vec![
         Arc::new(OwnRecursion),
         Arc::new(KeepCallOrder),
-        Arc::new(RestrictAggregates),
+        Arc::new(ReduceBySemiJoins),
         Arc::new(OrderJoins),
         Arc::new(BuildSmallerSides),
         Arc::new(Colocate),

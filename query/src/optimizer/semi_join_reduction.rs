@@ -1,17 +1,20 @@
-//! Keeps an aggregate from computing groups that a join above it would discard.
+//! Removes rows that a join will discard before an aggregate or a costly filter works on them.
 //!
 //! A decorrelated subquery such as `(SELECT avg(x) FROM line WHERE line.part = part.id)` groups all
 //! lines, even if a filter leaves few parts. If the join's keys come from one filtered table, this
 //! rule reads that table a second time, and semi-joins the aggregate's input with it.
+//! Likewise, looking up an integer key costs several times less than a condition on text.
 
 use std::sync::Arc;
 
+use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{JoinType, NullEquality};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
@@ -23,6 +26,8 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 
 use crate::distributed::scatter::ScatterExec;
 use crate::exec::coordinator_only::is_repeatable;
+use crate::exec::scan::ScanExec;
+use crate::scan::AccessPath;
 use crate::statistics::PlanStatistics;
 use crate::statistics::estimates::Estimator;
 
@@ -31,16 +36,22 @@ type Expr = Arc<dyn PhysicalExpr>;
 /// A filtered table, and the position of a column of it.
 type Source = (Plan, usize);
 
-/// A semi join that keeps more than this share of the rows costs more than it saves.
-const KEPT_SHARE_MAX: f64 = 0.25;
+/// When a semi join saves more than it costs. Both are shares of its input's rows.
+struct Limits {
+    kept_max: f64,
+    read_again_max: f64,
+}
+
+const BEFORE_AGGREGATE: Limits = Limits { kept_max: 0.25, read_again_max: 1.0 };
+const BEFORE_FILTER: Limits = Limits { kept_max: 0.02, read_again_max: 0.1 };
 /// Fewer groups than this share of a large table's rows are as cheap as the semi join.
 const GROUPS_SHARE_MIN: f64 = 0.25;
 
 /// See the module.
 #[derive(Debug)]
-pub(crate) struct RestrictAggregates;
+pub(crate) struct ReduceBySemiJoins;
 
-impl PhysicalOptimizerRule for RestrictAggregates {
+impl PhysicalOptimizerRule for ReduceBySemiJoins {
     fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
         let statistics = PlanStatistics::of(config)?;
         if !statistics.is_large || !statistics.joins.reorders || statistics.has_barriers {
@@ -55,7 +66,7 @@ impl PhysicalOptimizerRule for RestrictAggregates {
     }
 
     fn name(&self) -> &'static str {
-        "restrict_aggregates"
+        "reduce_by_semi_joins"
     }
 
     fn schema_check(&self) -> bool {
@@ -117,31 +128,50 @@ fn beneath(plan: &Plan, at: usize) -> Option<(&Plan, usize)> {
     Some((filter.input(), filter.projection().as_ref().map_or(at, |positions| positions[at])))
 }
 
-/// The plan with fewer groups, if its column `at` is a grouping key that must equal the partner's.
+/// The plan with a semi join in it, given that its column `at` must equal the partner's.
 fn restricted(
     plan: &Plan,
     at: usize,
     partner: (&Plan, usize),
     estimator: &mut Estimator<'_>,
 ) -> Result<Option<Plan>> {
+    let large_rows = estimator.plan_statistics.joins.large_rows as f64;
     let input = if let Some((input, at)) = beneath(plan, at) {
-        restricted(input, at, partner, estimator)?
+        if scans_text(plan)
+            && input.schema().field(at).data_type().is_integer()
+            && estimator.rows(input).is_some_and(|rows| rows >= large_rows)
+        {
+            semi_joined(input, at, partner, &BEFORE_FILTER, estimator)?
+        } else {
+            restricted(input, at, partner, estimator)?
+        }
     } else if let Some(aggregate) = plan.downcast_ref::<AggregateExec>()
         && aggregate.group_expr().is_single()
         && let Some(at) = aggregate.group_expr().expr().get(at).and_then(|(key, _)| position(key))
     {
-        let groups_min = estimator.plan_statistics.joins.large_rows as f64 * GROUPS_SHARE_MIN;
+        let groups_min = large_rows * GROUPS_SHARE_MIN;
         match aggregate.mode() {
             AggregateMode::Final | AggregateMode::FinalPartitioned => {
                 restricted(aggregate.input(), at, partner, estimator)?
             }
             _ if estimator.rows(plan).is_none_or(|groups| groups < groups_min) => None,
-            _ => semi_joined(aggregate.input(), at, sources(partner.0, partner.1), estimator)?,
+            _ => semi_joined(aggregate.input(), at, partner, &BEFORE_AGGREGATE, estimator)?,
         }
     } else {
         None
     };
     input.map(|input| replace_children_if_necessary(Arc::clone(plan), vec![input])).transpose()
+}
+
+/// Whether the plan is a filter on text, of a table that is not read through an index.
+fn scans_text(plan: &Plan) -> bool {
+    let Some(filter) = plan.downcast_ref::<FilterExec>() else { return false };
+    let Some(scatter) = filter.input().downcast_ref::<ScatterExec>() else { return false };
+    let (scan, schema) = (scatter.fragment().downcast_ref::<ScanExec>(), scatter.schema());
+    let is_text = |column: &Column| *schema.field(column.index()).data_type() == DataType::Utf8;
+    scan.is_some_and(|scan| scan.spec().access == AccessPath::Table)
+        && is_repeatable(filter.predicate())
+        && collect_columns(filter.predicate()).iter().any(is_text)
 }
 
 /// The filtered tables that each have all values of a column, apart from NULL.
@@ -166,20 +196,23 @@ fn sources(plan: &Plan, at: usize) -> Vec<Source> {
     found
 }
 
-/// The rows of `input` whose column `at` is in the most selective source, if that pays.
+/// The rows of `input` whose column `at` is in the partner's most selective source, if that pays.
 fn semi_joined(
     input: &Plan,
     at: usize,
-    sources: Vec<Source>,
+    partner: (&Plan, usize),
+    limits: &Limits,
     estimator: &mut Estimator<'_>,
 ) -> Result<Option<Plan>> {
     // An aggregate may rely on the order of a sorted subquery.
     let is_sorted = input.exists(|node| Ok(node.is::<SortExec>()))?;
     let Some(rows) = estimator.of(input).filter(|_| !is_sorted) else { return Ok(None) };
-    let candidates = sources.into_iter().filter_map(|(source, key)| {
-        let keys = estimator.of(&source).filter(|keys| keys.unfiltered <= rows.unfiltered)?;
+    let candidates = sources(partner.0, partner.1).into_iter().filter_map(|(source, key)| {
+        let keys = estimator
+            .of(&source)
+            .filter(|keys| keys.unfiltered <= rows.unfiltered * limits.read_again_max)?;
         let share = rows.share_kept(&keys, &[(column(input, at), column(&source, key))], false);
-        (share <= KEPT_SHARE_MAX && keys.rows < rows.rows).then_some((share, source, key))
+        (share <= limits.kept_max && keys.rows < rows.rows).then_some((share, source, key))
     });
     let Some((_, source, key)) = candidates.min_by(|one, other| one.0.total_cmp(&other.0)) else {
         return Ok(None);
