@@ -63,7 +63,9 @@ impl ReadLog {
     /// Notes that a scan reads a piece.
     pub fn add_piece(&self, group: GroupId, spec: &ScanSpec, piece: &ScanPiece) {
         let (relation, rows_of) = match spec.access {
-            AccessPath::Table | AccessPath::Copy { .. } | AccessPath::Sample { .. } => (spec.storage, None),
+            AccessPath::Table | AccessPath::Copy { .. } | AccessPath::Sample { .. } => {
+                (spec.storage, None)
+            }
             AccessPath::LocalIndex { storage, .. } => (storage, Some(spec.storage)),
         };
         self.add(group, piece.partition, relation, rows_of, piece.lo.clone(), piece.hi.clone());

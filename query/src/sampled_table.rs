@@ -93,5 +93,10 @@ fn sampled(whole: &ScatterExec, percent: f32, seed: u64) -> Result<Arc<dyn Execu
     let routes = whole.routes().iter().map(|route| {
         Arc::new(Route { why: format!("a sample of {percent} %"), ..Route::clone(route) })
     });
-    Ok(Arc::new(ScatterExec::new(leaf, whole.positions(), whole.layout().cloned(), routes.collect())))
+    Ok(Arc::new(ScatterExec::new(
+        leaf,
+        whole.positions(),
+        whole.layout().cloned(),
+        routes.collect(),
+    )))
 }

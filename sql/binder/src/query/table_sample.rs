@@ -65,7 +65,9 @@ impl Binder<'_> {
             "TABLESAMPLE",
         )?))?;
         let seed = seed
-            .map(|seed| self.once(resolve::sample_seed(argument(seed, Scalar::Float8, "REPEATABLE")?)))
+            .map(|seed| {
+                self.once(resolve::sample_seed(argument(seed, Scalar::Float8, "REPEATABLE")?))
+            })
             .transpose()?;
         let values = std::iter::once(&percent).chain(&seed).map(|value| value.expr.clone());
         if method == "system"
