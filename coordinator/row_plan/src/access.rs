@@ -4,14 +4,18 @@
 //! - `structures`: a table's key and its indexes in one form, and when a partial index has all
 //!   wanted rows.
 //! - `searches`: the terms that an inverted index serves.
+//! - `sort_keys`: further terms for the indexes that are in a locale's order.
+//! - `ctids`: the terms and keys of rows that are named by their `ctid`.
 //! - `paths`: the access paths, with their order and a guess at their cost.
 //! - `values`, `ranges`: for each execution, from the values that are compared to ranges of keys.
 //! - `probes`: the same question for system relations, whose rows are in memory.
 
+pub(crate) mod ctids;
 pub(crate) mod paths;
 pub(crate) mod probes;
 pub(crate) mod ranges;
 pub(crate) mod searches;
+pub(crate) mod sort_keys;
 pub(crate) mod structures;
 pub(crate) mod terms;
 pub(crate) mod values;

@@ -6,7 +6,6 @@ use catalog::objects::{
     PartitionPolicy, Partitioning, RowComputation, Table,
 };
 use catalog::placement;
-use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use partition::hash::{buckets_for, buckets_to_grow};

@@ -25,6 +25,7 @@ use crate::change::proposal::{
 use crate::change::table_locks::locked_as;
 use crate::change::transaction::end_alone;
 use crate::definition::index_builder::{IndexDraft, copied_index};
+use crate::definition::index_keys::FUNCTIONS_PROTOCOL;
 use crate::definition::inverted::{unused_warning, with_tokens};
 use crate::definition::partition_key::refuse_unique_index;
 use crate::definition::storage_parameters::{self, option_value};
@@ -271,12 +272,16 @@ fn define(
         .filter_map(|column| column.expression.as_ref())
         .chain(&predicate)
         .any(|part| part.calls_routines);
-    let has_entries =
-        Index::has_entries_by(method.as_deref()) && (create.unique || !calls_routines);
+    let has_entries = Index::has_entries_by(method.as_deref())
+        && (create.unique || !calls_routines || context.state.all_speak(FUNCTIONS_PROTOCOL));
     let include: Result<Vec<i16>, Report> =
         folded_names(&create.include).iter().map(|name| column_of(table, name)).collect();
     let shape = IndexShape { columns: &columns, unique: create.unique, has_entries };
-    let placement = storage_parameters::index_placement(table, shape, clause, &options(create))?;
+    let placement = if calls_routines && has_entries {
+        storage_parameters::function_index_placement(table, shape, clause, &options(create))?
+    } else {
+        storage_parameters::index_placement(table, shape, clause, &options(create))?
+    };
     let mut builder = TableBuilder::of(context, table, ids);
     let name = builder.constraint_name(
         given,
@@ -288,7 +293,7 @@ fn define(
         columns,
         include: include?,
         unique: create.unique,
-        local: placement.local && !(calls_routines && create.unique),
+        local: placement.local,
         maintenance: placement.maintenance,
         partitions: placement.partitions,
         clause: placement.clause.as_ref(),

@@ -30,7 +30,11 @@ use crate::change::ids::Ids;
 use crate::change::proposal::{propose_now, with_next_epochs};
 use crate::change::table_locks::locked_in;
 use crate::change::transaction::{end_alone, refuse_in_block};
+use crate::definition::index_builder::{IndexDraft, copied_index};
+use crate::definition::index_keys::{FUNCTIONS_PROTOCOL, with_current_keys};
 use crate::definition::inverted::with_tokens;
+use crate::definition::storage_parameters::index_partitions_max;
+use crate::definition::table_builder::TableBuilder;
 use crate::index::build::build_copy;
 use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
@@ -83,9 +87,10 @@ pub fn unfilled_indexes(state: &CatalogState) -> Vec<Arc<Index>> {
     let of_table = |table: &Arc<Table>| {
         let is_unfilled = |index: &&Arc<Index>| {
             index.state == IndexState::Ready
-                && with_tokens(state, table, index).is_some_and(|new| {
-                    index.is_ordered || new.key.columns.len() > index.key.columns.len()
-                })
+                && (can_become_global(state, index)
+                    || with_tokens(state, table, index).is_some_and(|new| {
+                        index.is_ordered || new.key.columns.len() > index.key.columns.len()
+                    }))
         };
         state.indexes_of(table).filter(is_unfilled).cloned().collect::<Vec<_>>()
     };
@@ -237,13 +242,18 @@ async fn rebuild_table(
         !table.is_declaratively_partitioned() && only.is_none_or(|only| index.oid == only)
     };
     let as_built = |index: &Arc<Index>| {
-        with_tokens(&state, &table, index)
-            .or_else(|| index.has_entries().then(|| Index::clone(index)))
+        with_tokens(&state, &table, index).or_else(|| {
+            (index.has_entries() || can_become_global(&state, index)).then(|| Index::clone(index))
+        })
     };
     let wanted: Vec<Index> =
         state.indexes_of(&table).filter(|index| is_wanted(index)).filter_map(as_built).collect();
     for index in wanted {
-        let map = state.partition_map(index.storage);
+        let (map, index) = if can_become_global(&state, &index) {
+            Box::pin(as_global(session, &table, index)).await?
+        } else {
+            (state.partition_map(index.storage), index)
+        };
         rebuild(
             session,
             &table,
@@ -255,6 +265,28 @@ async fn rebuild_table(
     Ok(())
 }
 
+/// Whether an index lacks entries only because it is local and calls user-defined functions.
+fn can_become_global(state: &CatalogState, index: &Index) -> bool {
+    !index.has_entries()
+        && Index::has_entries_by(index.method.as_deref())
+        && state.all_speak(FUNCTIONS_PROTOCOL)
+}
+
+/// Such an index with the scope and the partitions of a new one.
+async fn as_global(
+    session: &SessionState,
+    table: &Table,
+    old: Index,
+) -> Result<(Option<Arc<PartitionMap>>, Index), Report> {
+    let context = DdlContext::of(session);
+    let partitions = index_partitions_max(&context.state, table, None, &old.options)?;
+    let mut ids = Ids::take(session, 2 + partitions).await?;
+    let mut builder = TableBuilder::of(&context, table, &mut ids);
+    let draft = IndexDraft { local: false, ..copied_index(&old, table, table, &mut builder)? };
+    let (Index { scope, .. }, map) = builder.index(table, draft)?;
+    Ok((map.map(Arc::new), Index { scope, ..old }))
+}
+
 /// Makes the entries of an index again, as `old` defines it; a global one with the bounds of `map`.
 pub(super) async fn rebuild(
     session: &mut SessionState,
@@ -263,6 +295,7 @@ pub(super) async fn rebuild(
     command: &str,
 ) -> Result<(), Report> {
     let state = session.state();
+    let old = with_current_keys(&state, &session.expression_settings(), table, old.clone())?;
     let mut ids = Ids::take(session, 2 + map.map_or(0, |map| map.partitions.len())).await?;
     let (oid, storage) = (ids.oid()?, ids.relation()?);
     let mut name = generated_name(&old.name, "", "ccnew");
@@ -301,13 +334,14 @@ pub(super) async fn rebuild(
         vec![Change::DropIndex(oid), Change::PutPartitionMap(with_next_epochs(&state, table)?)];
     // A failover may have released the table's lock.
     if let Some(now) = state.index(old.oid) {
-        let key = if old.has_entries() { now.key.clone() } else { old.key.clone() };
+        // The copy's key has followed the changes of its types.
+        let key = state.index(oid).map_or_else(|| old.key.clone(), |copy| copy.key.clone());
         let exchange = Change::ExchangeStorage {
             tables: (table.oid, table.oid),
             indexes: vec![(old.oid, oid)],
         };
         let (scope, options) = (old.scope.clone(), old.options.clone());
-        let built = Index {
+        let mut built = Index {
             storage,
             key,
             scope,
@@ -316,6 +350,9 @@ pub(super) async fn rebuild(
             state: IndexState::Ready,
             ..Index::clone(&now)
         };
+        for (column, copy) in built.columns.iter_mut().zip(&old.columns) {
+            (column.classes, column.collator_version) = (copy.classes, copy.collator_version);
+        }
         changes.splice(0..0, [exchange, Change::AlterIndex(built)]);
     }
     propose_now(session, &changes).await

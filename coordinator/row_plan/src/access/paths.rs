@@ -15,6 +15,7 @@ use datafusion::logical_expr::{Expr, Operator, SortExpr};
 use crate::access::searches::search_terms;
 use crate::access::structures::{Structure, implication, structures};
 use crate::access::terms::{Subjects, Term, Test};
+use crate::access::{ctids, sort_keys};
 use crate::relation::{Symbols, TableItem};
 use crate::slots::SlotSet;
 
@@ -170,6 +171,8 @@ impl<'a> TablePaths<'a> {
             .iter()
             .filter_map(|structure| structure.searched.clone())
             .map(|(_, expr, ty)| (expr, ty));
+        let collated: Vec<_> = structures.iter().flat_map(|of| &of.collated).collect();
+        let computed = computed.chain(collated.iter().map(|of| (of.value.clone(), of.ty)));
         let subjects = Subjects { item, computed: computed.chain(searched).collect(), symbols };
         let (mut terms, mut choices, mut local) = (Vec::new(), Vec::new(), Vec::new());
         for (position, condition) in conditions
@@ -181,12 +184,15 @@ impl<'a> TablePaths<'a> {
                 needs[position].iter().all(|slot| item.slots().contains(slot)).then_some(position),
             );
             let mut alternatives = subjects.alternatives(condition, position);
+            alternatives.iter_mut().for_each(|all| sort_keys::add_terms(all, &collated, &subjects));
             if alternatives.len() == 1 {
                 terms.extend(alternatives.pop().into_iter().flatten());
             } else if alternatives.iter().all(|terms| !terms.is_empty()) {
                 choices.push(alternatives);
             }
         }
+        let all = terms.iter().chain(choices.iter().flatten().flatten());
+        structures.extend(ctids::structure(item, &structures, all));
         Ok(Self { subjects, structures, conditions, terms, choices, local, catalog, props })
     }
 

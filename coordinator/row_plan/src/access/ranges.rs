@@ -16,6 +16,7 @@ use query::inverted::{Search, SearchedColumn, Sought, key_of};
 use types::format_settings::TimeZone;
 use types::regexp::literals;
 
+use crate::access::ctids;
 use crate::access::paths::Bounds;
 use crate::access::terms::Test;
 use crate::access::values::{Fit, VALUE, fit, fixed_start, local_times, of_sort_key};
@@ -42,6 +43,9 @@ pub(crate) struct Ranges<'a> {
 impl Ranges<'_> {
     /// The beginnings of keys that the equalities leave.
     pub(crate) fn prefixes(&self, equal: &[Test<usize>]) -> Result<Vec<Vec<u8>>, NoRanges> {
+        if let [Test::Ctid(table, position), ..] = equal {
+            return ctids::keys(*table, self.key, &self.values[*position]);
+        }
         let mut first = Vec::with_capacity(32);
         first.resize(if self.key.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 }, 0);
         let mut prefixes = vec![first];

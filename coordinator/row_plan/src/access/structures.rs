@@ -11,19 +11,19 @@ use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
-use functions::collation_classes::class_expr;
 use partition::key::KeySchema;
 use query::errors::raise;
 use query::inverted::{SearchedColumn, is_inverted, searched_columns};
 use query::stored_expression;
 
+use crate::access::sort_keys::Collated;
 use crate::access::terms::{Term, Test};
 use crate::expression::folded;
 use crate::relation::TableItem;
 use crate::slots::{column, not_covered, slot_of, slots_in, substituted};
 
 /// Keys in an order.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Structure {
     /// `None`: the table itself.
     pub(crate) index: Option<Arc<Index>>,
@@ -34,6 +34,8 @@ pub(crate) struct Structure {
     pub(crate) key: KeySchema,
     /// For each column of the key; `None` for one that statements cannot name.
     pub(crate) subjects: Vec<Option<Expr>>,
+    /// The values whose sort keys are among the subjects.
+    pub(crate) collated: Vec<Collated>,
     /// So many first columns have other values in each row, if any do.
     pub(crate) unique: Option<usize>,
     /// So many first columns choose the partition; `None` for a local index.
@@ -54,82 +56,76 @@ pub(crate) fn structures(
     props: &ExecutionProps,
 ) -> Result<Vec<Arc<Structure>>> {
     let (table, partitioning) = (&item.table, &item.table.partitioning);
-    let own = Structure {
+    let own = Arc::new(Structure {
         index: None,
         partitioned_by: table.storage,
         key: partitioning.key.clone(),
         subjects: partitioning.key_columns.iter().map(|attnum| item.column(*attnum)).collect(),
+        collated: Vec::new(),
         unique: Some(partitioning.key_columns.len()),
         routing: Some(partitioning.columns.len()),
         predicate: Vec::new(),
         searched: None,
         scope: Vec::new(),
-    };
-    let mut all = vec![Arc::new(own)];
+    });
+    let mut all = vec![Arc::clone(&own)];
     for index in catalog.indexes_of(table).filter(|index| {
         index.state == IndexState::Ready && (index.is_searchable() || is_inverted(index))
     }) {
-        let (partitioned_by, mut key, routing) = match &index.scope {
-            IndexScope::Local => (table.storage, index.key.clone(), None),
-            IndexScope::Global { partitioning, .. } => {
-                (index.storage, partitioning.key.clone(), Some(partitioning.columns.len()))
-            }
-        };
-        let mut subjects = subjects(index, item, props)?;
-        let predicate = index
-            .predicate
-            .as_ref()
-            .map(|predicate| over_slots(predicate, item, props))
-            .transpose()?;
-        let (unique, predicate) = (
-            index.unique.then_some(index.columns.len()),
-            predicate.map(split_conjunction_owned).unwrap_or_default(),
-        );
-        let structure = |key, subjects, searched, scope| {
-            let (index, predicate) = (Some(Arc::clone(index)), predicate.clone());
-            Arc::new(Structure {
-                index,
-                partitioned_by,
-                key,
-                subjects,
-                unique,
-                routing,
-                predicate,
-                searched,
-                scope,
-            })
-        };
+        let mut structure = of_index(index, item, props)?;
         if is_inverted(index) {
+            let subjects = std::mem::take(&mut structure.subjects);
             all.extend(searched_columns(table, index).into_iter().filter_map(|column| {
                 let scope = column.scope().map_while(|(at, _)| subjects[at].clone()).collect();
-                let searched = (column, subjects[column.at].clone()?, column.ty);
-                Some(structure(key.clone(), Vec::new(), Some(searched), scope))
+                let searched = Some((column, subjects[column.at].clone()?, column.ty));
+                Some(Arc::new(Structure { searched, scope, ..structure.clone() }))
             }));
             continue;
         }
         if !index.unique && partitioning.key.hash_columns == 0 {
-            key.columns.extend(&partitioning.key.columns);
-            subjects.extend(all[0].subjects.iter().cloned());
+            structure.key.columns.extend(&partitioning.key.columns);
+            structure.subjects.extend(own.subjects.iter().cloned());
         }
-        all.push(structure(key, subjects, None, Vec::new()));
+        all.push(Arc::new(structure));
     }
     Ok(all)
 }
 
-/// What each column of an index holds.
-fn subjects(index: &Index, item: &TableItem, props: &ExecutionProps) -> Result<Vec<Option<Expr>>> {
-    let mut subjects = Vec::with_capacity(index.columns.len());
+/// An index with its own columns.
+fn of_index(index: &Arc<Index>, item: &TableItem, props: &ExecutionProps) -> Result<Structure> {
+    let (partitioned_by, key, routing) = match &index.scope {
+        IndexScope::Local => (item.table.storage, index.key.clone(), None),
+        IndexScope::Global { partitioning, .. } => {
+            (index.storage, partitioning.key.clone(), Some(partitioning.columns.len()))
+        }
+    };
+    let (mut subjects, mut collated) = (Vec::with_capacity(index.columns.len()), Vec::new());
     for indexed in &index.columns {
         let value = match &indexed.expression {
             Some(expression) => Some(over_slots(expression, item, props)?),
             None => item.column(indexed.attnum),
         };
-        subjects.push(match indexed.classes {
-            Some(by) => value.map(|value| class_expr(value, indexed.ty(&item.table), by)),
-            None => value,
+        subjects.push(match (value, indexed.classes) {
+            (Some(value), Some(collation)) => {
+                collated.push(Collated { value, ty: indexed.ty(&item.table), collation });
+                collated.last().map(Collated::key)
+            }
+            (value, _) => value,
         });
     }
-    Ok(subjects)
+    let predicate = index.predicate.as_ref().map(|predicate| over_slots(predicate, item, props));
+    Ok(Structure {
+        index: Some(Arc::clone(index)),
+        partitioned_by,
+        key,
+        subjects,
+        collated,
+        unique: index.unique.then_some(index.columns.len()),
+        routing,
+        predicate: predicate.transpose()?.map(split_conjunction_owned).unwrap_or_default(),
+        searched: None,
+        scope: Vec::new(),
+    })
 }
 
 /// What an index computes, in the form that conditions have.

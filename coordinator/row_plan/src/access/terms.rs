@@ -6,6 +6,7 @@
 //! ([`super::values`]).
 
 use arrow::datatypes::DataType;
+use common::ids::Oid;
 use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
 use datafusion::common::ScalarValue;
@@ -15,6 +16,7 @@ use functions::described_call;
 use query::inverted::Search;
 use types::regexp::literals::fixed_start;
 
+use crate::access::ctids;
 use crate::access::searches::of_operator;
 use crate::relation::{Symbols, TableItem};
 use crate::slots::{SlotSet, slot_of};
@@ -28,6 +30,8 @@ pub(crate) enum Test<V> {
     OneOf(Vec<V>),
     /// It is an element of an array.
     AnyOf(V),
+    /// It is the key in a `ctid` of this table, or in one of an array.
+    Ctid(Oid, V),
     IsNull,
     IsNotNull,
     /// `<`, `<=`, `>` or `>=`.
@@ -45,6 +49,7 @@ impl<V> Test<V> {
         match self {
             Self::OneOf(values) => values,
             Self::AnyOf(value)
+            | Self::Ctid(_, value)
             | Self::Compare(_, value)
             | Self::InZone(_, value)
             | Self::Like(value)
@@ -61,6 +66,7 @@ impl<V> Test<V> {
         Ok(match self {
             Self::OneOf(values) => Test::OneOf(values.iter().map(map).collect::<Result<_, _>>()?),
             Self::AnyOf(value) => Test::AnyOf(map(value)?),
+            Self::Ctid(table, value) => Test::Ctid(*table, map(value)?),
             Self::IsNull => Test::IsNull,
             Self::IsNotNull => Test::IsNotNull,
             Self::Compare(op, value) => Test::Compare(*op, map(value)?),
@@ -83,7 +89,7 @@ impl<V> Test<V> {
 
     /// Whether it names the values that the subject may have.
     pub(crate) fn is_equality(&self) -> bool {
-        matches!(self, Self::OneOf(_) | Self::AnyOf(_) | Self::IsNull)
+        matches!(self, Self::OneOf(_) | Self::AnyOf(_) | Self::Ctid(..) | Self::IsNull)
     }
 
     /// Whether it leaves the subject one value.
@@ -197,6 +203,10 @@ impl Wrapper {
 }
 
 impl Subject {
+    pub(crate) fn bare(expr: Expr, ty: SqlType) -> Self {
+        Self { side: expr.clone(), expr, ty, wrappers: Vec::new() }
+    }
+
     pub(crate) fn is_bare(&self) -> bool {
         self.wrappers.is_empty()
     }
@@ -315,6 +325,9 @@ impl Subjects<'_> {
     }
 
     fn term(&self, condition: &Expr, position: usize) -> Option<Term> {
+        if let Some(term) = ctids::term(self, condition, position) {
+            return Some(term);
+        }
         let (subject, test) = self.test(condition).or_else(|| self.truth(condition, true))?;
         if !subject.compares_as_key()
             && !matches!(test, Test::IsNull | Test::IsNotNull | Test::Has(..))
@@ -375,8 +388,10 @@ impl Subjects<'_> {
                 else {
                     return None;
                 };
-                let has_same_padding = |subject: &Subject| {
-                    (subject.ty.scalar == Scalar::Bpchar) == (ty.scalar == Scalar::Bpchar)
+                let compares_alike = |subject: &Subject| {
+                    [Scalar::Bpchar, Scalar::Citext]
+                        .into_iter()
+                        .all(|loose| (subject.ty.scalar == loose) == (ty.scalar == loose))
                 };
                 let has = |search, whole, part: &Expr| {
                     Some((
@@ -394,10 +409,9 @@ impl Subjects<'_> {
                             .or_else(|| has(Search::Similar, value, operand))
                     }
                     _ if !more.is_empty() => None,
-                    "any =" => Some((
-                        unzoned(operand).filter(has_same_padding)?,
-                        Test::AnyOf(value.clone()),
-                    )),
+                    "any =" => {
+                        Some((unzoned(operand).filter(compares_alike)?, Test::AnyOf(value.clone())))
+                    }
                     "~~" | "like_rows" => self.like(operand, value),
                     "starts_with" | "^@" => {
                         Some((self.text(operand)?, Test::StartsWith(value.clone())))

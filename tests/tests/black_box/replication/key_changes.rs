@@ -226,3 +226,22 @@ fn a_missing_and_a_surplus_entry_are_found_and_repaired() {
     assert_eq!(run(&mut client, "SELECT id FROM cars WHERE color = 'blue'"), "7");
     check_indexes(&mut client);
 }
+
+#[test]
+fn an_index_of_another_collator_is_not_trusted() {
+    let (directory, fault) = (directory(), [("PARTITA_FAIL_POINT", "index.other_collator")]);
+    let server = Partita::start_with(directory.path(), &[], &fault).unwrap();
+    let mut client = Client::connect(server.address()).unwrap();
+    run(&mut client, "CREATE TABLE cars (id int PRIMARY KEY, plate text COLLATE \"en-x-icu\")");
+    run(&mut client, "CREATE UNIQUE INDEX cars_plate ON cars (plate)");
+    let damaged = "SELECT count(*) FROM partita.health WHERE kind = 'damaged_index'";
+    let insert = "INSERT INTO cars SELECT g, 'P' || g FROM generate_series(1, 3000) g";
+    let lookup = "EXPLAIN SELECT id FROM cars WHERE plate = 'P7'";
+    assert_eq!(run(&mut client, damaged), "1");
+    assert!(!run(&mut client, lookup).contains("cars_plate"));
+    assert_eq!(refusal(&mut client, insert).hint.as_deref(), Some("Rebuild it with REINDEX."));
+    run(&mut client, "REINDEX INDEX cars_plate");
+    run(&mut client, insert);
+    assert_eq!(run(&mut client, damaged), "0");
+    assert!(run(&mut client, lookup).contains("cars_plate"));
+}
