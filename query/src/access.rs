@@ -10,7 +10,7 @@
 
 pub mod constraints;
 pub mod index_conditions;
-pub(crate) mod partition_pruning;
+pub mod partition_pruning;
 pub mod paths;
 pub mod shape;
 pub mod table;

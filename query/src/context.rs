@@ -37,7 +37,7 @@ pub struct StatementContext {
     pub kept: Option<Arc<dyn std::any::Any + Send + Sync>>,
     /// For functions that read the catalog, and for the system views.
     pub lookup: Option<Arc<dyn CatalogLookup>>,
-    /// Indexes that a row plan has tried: they match too much of their table, or are not fresh.
+    /// Indexes that are estimated to match too much of their table.
     pub avoided_indexes: Vec<Oid>,
     pub joins: JoinSettings,
 }
@@ -93,6 +93,18 @@ impl Reader<'_> {
             || self.committed.is_some_and(is_own)
     }
 
+    /// Whether an index can answer the statement, if it is fresh.
+    pub fn may_use(&self, index: &Index, table: &Table) -> bool {
+        !self.is_older_than(index, table) && (!index.is_asynchronous() || self.may_read_asynchronous())
+    }
+
+    fn may_read_asynchronous(&self) -> bool {
+        // Entries are made at the commit: a transaction's own writes are not in the index yet. Nor
+        // are those of others that a serializable transaction's commit must see. Closed timestamps
+        // do not cover them, so a follower cannot determine how many it lacks.
+        self.read.own.is_none() && self.reads.is_none() && !self.read.may_follow
+    }
+
     /// Whether the snapshot's rows are in a key space that the table has had before.
     pub fn is_before_repartition(&self, table: &Table) -> bool {
         let ReadAt::Snapshot(at) = self.read.at else { return false };
@@ -109,13 +121,8 @@ impl Reader<'_> {
         if !index.is_asynchronous() {
             return Ok(true);
         }
-        // Entries are made at the commit: a transaction's own writes are not in the index yet. Nor
-        // are those of others that a serializable transaction's commit must see. Closed timestamps
-        // do not cover them, so a follower cannot determine how many it lacks.
-        if self.read.own.is_some() || self.reads.is_some() || self.read.may_follow {
-            return Ok(false);
-        }
-        let ReadAt::Snapshot(snapshot) = self.read.at else { return Ok(false) };
+        if !self.may_read_asynchronous() { return Ok(false); }
+let ReadAt::Snapshot(snapshot) = self.read.at else { return Ok(false) };
         let at = match self.freshness {
             IndexFreshness::Any => Timestamp::MIN,
             IndexFreshness::Strong => snapshot,

@@ -221,7 +221,8 @@ pub fn has_keyed_join(plan: &LogicalPlan) -> bool {
     found
 }
 
-fn tables(plan: &LogicalPlan) -> BTreeSet<Oid> {
+/// The tables without children that a plan scans.
+pub fn tables(plan: &LogicalPlan) -> BTreeSet<Oid> {
     let mut tables = BTreeSet::new();
     let _never_fails = plan.apply_with_subqueries(|node| {
         if let LogicalPlan::TableScan(scan) = node

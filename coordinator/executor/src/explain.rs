@@ -11,7 +11,7 @@ use datafusion::logical_expr::LogicalPlan;
 use futures::TryStreamExt;
 use query::access::paths::{Route, RouteKind};
 use query::explain::{lines, route_text};
-use rpc::worker_api::WaitLimit;
+
 use sqlparser::ast::Statement;
 
 use crate::execute;
@@ -24,7 +24,6 @@ use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::prepared_statements::prepared_with_values;
 use crate::session::{RunPlan, SessionState};
-use crate::stale_map::is_stale;
 
 mod formats;
 mod traffic;
@@ -104,7 +103,7 @@ fn explained(text: Vec<String>, format: ExplainFormat) -> StatementResult {
 
 /// The plans of a statement of several parts, in the order in which they are carried out.
 async fn parts_lines(
-    session: &SessionState,
+    session: &mut SessionState,
     prepared: &Arc<Prepared>,
     parts: &BoundParts,
     parameters: &[Datum],
@@ -229,7 +228,7 @@ pub(crate) fn point_lines(point: &PointPlan, statement: &BoundStatement) -> Vec<
 }
 
 async fn plan_lines(
-    session: &SessionState,
+    session: &mut SessionState,
     prepared: &Arc<Prepared>,
     plan: &LogicalPlan,
     analyze: bool,
@@ -238,24 +237,16 @@ async fn plan_lines(
 ) -> Result<Vec<String>, Report> {
     let mut context = statement_context(session, &prepared.view).await?;
     let traffic = analyze.then(|| traffic::Traffic::measure(Arc::make_mut(&mut context)));
-    if !analyze {
-        // Nobody sees what the trial reads, so it neither waits for a table nor counts at the
-        // commit.
-        let trial = Arc::make_mut(&mut context);
-        (trial.reads, trial.read.wait) = (None, trial.read.wait.with_limit(WaitLimit::No));
-    }
-    let clock = &session.coordinator.clock;
+    let clock = Arc::clone(&session.coordinator.clock);
     let (mut start, wanted) =
-        (clock.monotonic(), if analyze { Wanted::Analysis } else { Wanted::Trial });
+        (clock.monotonic(), if analyze { Wanted::Analysis } else { Wanted::Estimates });
     let answer =
         match ByRows::of(session, prepared, plan, (&prepared.bound.parameters, parameters), wanted)
         {
             Some(by_rows) => by_rows.run(session, &context).await,
             None => Ok(Answer::Declined(Vec::new())),
         };
-    let (mut text, rows) = match answer.or_else(|error| {
-        if analyze || is_stale(&error) { Err(error) } else { Ok(Answer::Declined(Vec::new())) }
-    })? {
+    let (mut text, rows) = match answer? {
         Answer::Rows(rows, text) => {
             (text.unwrap_or_default(), count(by_rows::batches(rows)?).await?)
         }

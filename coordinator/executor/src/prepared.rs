@@ -191,7 +191,7 @@ impl Prepared {
             _ => return false,
         };
         ByRows::of(session, self, plan, (&[], &[]), Wanted::Rows)
-            .is_some_and(|by_rows| by_rows.looks_rows_up())
+            .is_some_and(|by_rows| by_rows.looks_rows_up(session))
     }
 
     /// What a [`telemetry::tally`] knows it by, also with rows filled in.

@@ -1,10 +1,11 @@
 //! Queries through a plan.
 //!
 //! - `select`: takes the snapshot, then optimises and runs the plan. DML uses it to find its rows.
-//! - `by_rows`: tries the row plan, which comes before that.
+//! - `by_rows`: chooses and runs the row plan. `in_context`: its subtrees, and its later rows.
 //! - `local_rows`: rows that the coordinator holds and a plan reads, such as the results of
 //!   data-modifying CTEs.
 
 pub(crate) mod by_rows;
+mod in_context;
 pub mod local_rows;
 pub(crate) mod select;

@@ -1,5 +1,6 @@
-//! Calls out of plans. A kernel asks the session's task, which runs the function in the open
-//! transaction, and waits for the answer; its thread's other work goes on elsewhere meanwhile.
+//! Calls out of plans. The row executor awaits them. A kernel of the batch executor asks the
+//! session's task, which runs the function in the open transaction, and waits for the answer; its
+//! thread's other work goes on elsewhere meanwhile.
 
 pub mod expression;
 
@@ -93,6 +94,36 @@ impl Caller {
             let (results, settings) = answered.await.map_err(|_| gone())??;
             *self.settings.lock() = Some(settings);
             Ok(results)
+        })
+    }
+}
+
+/// Runs the functions of a row plan.
+pub(crate) struct SessionRoutines<'a> {
+    session: &'a mut SessionState,
+    /// Where the statement's expressions find the settings that a function has left.
+    settings: Arc<Mutex<Option<Settings>>>,
+}
+
+impl<'a> SessionRoutines<'a> {
+    pub(crate) fn new(session: &'a mut SessionState, context: &StatementContext) -> Self {
+        let caller = Caller { requests: mpsc::channel(1).0, settings: Arc::default() };
+        let settings = Arc::clone(&caller.settings);
+        session.hosts.catalog.route_calls(context, caller);
+        Self { session, settings }
+    }
+}
+
+impl row_plan::Routines for SessionRoutines<'_> {
+    fn call<'a>(
+        &'a mut self,
+        invocation: &'a Invocation,
+        rows: Vec<Vec<Datum>>,
+    ) -> Running<'a, Vec<Datum>> {
+        Box::pin(async move {
+            let answers = run_for_rows(self.session, invocation, rows).await?;
+            *self.settings.lock() = Some(self.session.shown_settings());
+            Ok(answers)
         })
     }
 }

@@ -6,7 +6,7 @@
 //! - `searches`: the terms that an inverted index serves.
 //! - `sort_keys`: further terms for the indexes that are in a locale's order.
 //! - `ctids`: the terms and keys of rows that are named by their `ctid`.
-//! - `paths`: the access paths, with their order and a guess at their cost.
+//! - `paths`: the access paths, with their order and their cost. `shares`: the rows that they find.
 //! - `values`, `ranges`: for each execution, from the values that are compared to ranges of keys.
 //! - `probes`: the same question for system relations, whose rows are in memory.
 
@@ -15,6 +15,7 @@ pub(crate) mod paths;
 pub(crate) mod probes;
 pub(crate) mod ranges;
 pub(crate) mod searches;
+mod shares;
 pub(crate) mod sort_keys;
 pub(crate) mod structures;
 pub(crate) mod terms;

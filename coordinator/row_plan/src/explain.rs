@@ -1,21 +1,24 @@
 //! A plan as text, in PostgreSQL's words where these apply.
 //!
-//! A pipeline is shown as a tree whose root is its last step. The numbers are those of an attempt
-//! that has run: EXPLAIN tries the plan, which costs little and has no effect, since nothing else
-//! shows whether this plan would be the one that answers.
+//! A pipeline is shown as a tree whose root is its last step. Its rows are those of an execution,
+//! in all, or else estimates for one run of the pipeline.
 
 mod expressions;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use common::error::Report;
+use common::ids::RelationId;
 use query::access::paths::{Route, RouteKind};
 use query::explain::route_text;
 
 use self::expressions::Writer;
 use crate::expression::Expression;
-use crate::run::{Execution, StageTrace};
-use crate::slots::{Slot, SlotName};
-use crate::steps::{Apply, ApplyKind, Path, Read, RowPlan, SortKey, Stage, Step, SystemRead};
+use crate::run::{Execution, StageTrace, known_partitions};
+use crate::slots::{Slot, SlotName, column};
+use crate::steps::{
+    BatchRead, HashJoin, Path, Read, RowPlan, SortKey, Stage, Step, SystemRead, for_each_stage,
+};
 
 /// An operator with its properties, and those below it.
 struct Node {
@@ -23,6 +26,8 @@ struct Node {
     rows: Option<usize>,
     properties: Vec<(&'static str, String)>,
     children: Vec<Self>,
+    /// The operators of the batch executor below it.
+    batch_lines: Vec<String>,
 }
 
 impl Node {
@@ -31,6 +36,7 @@ impl Node {
             title: title.into(),
             rows: None,
             properties: Vec::new(),
+            batch_lines: Vec::new(),
             children: children.into_iter().collect(),
         }
     }
@@ -41,10 +47,11 @@ impl Node {
         self
     }
 
-    fn write(&self, indent: usize, is_trial: bool, lines: &mut Vec<String>) {
+    fn write(&self, indent: usize, is_estimated: bool, lines: &mut Vec<String>) {
         let rows = match self.rows {
-            Some(rows) if is_trial => format!(" (rows={rows})"),
+            Some(rows) if is_estimated => format!(" (rows={rows})"),
             Some(rows) => format!(" (actual rows={rows})"),
+            None if is_estimated => String::new(),
             None => " (never executed)".to_owned(),
         };
         let arrow = if indent == 0 { "" } else { "->  " };
@@ -55,7 +62,14 @@ impl Node {
                 .iter()
                 .map(|(name, value)| format!("{}{name}: {value}", " ".repeat(inner))),
         );
-        self.children.iter().for_each(|child| child.write(inner, is_trial, lines));
+        for (at, line) in self.batch_lines.iter().enumerate() {
+            lines.push(format!(
+                "{}{}{line}",
+                " ".repeat(inner),
+                if at == 0 { "->  " } else { "    " }
+            ));
+        }
+        self.children.iter().for_each(|child| child.write(inner, is_estimated, lines));
     }
 }
 
@@ -64,20 +78,51 @@ struct Explainer<'a> {
     execution: &'a Execution<'a>,
     writer: Writer<'a>,
     routes: Vec<Route>,
+    plan: &'a RowPlan,
+    /// For estimates: the route and the operators of each subtree, by the number of its stage.
+    subtrees: Option<BTreeMap<usize, Vec<String>>>,
 }
 
-/// The route, and then the operators.
-pub(crate) fn lines(
+/// The route, and then the operators with the rows of an execution.
+pub(crate) fn analysis(
     plan: &RowPlan,
     trace: &[StageTrace],
     execution: &Execution<'_>,
 ) -> Vec<String> {
-    let writer = Writer {
-        slots: &plan.slots,
-        names_tables: plan.tables.len() + plan.system_reads > 1,
-        zone: execution.zone,
-    };
-    let mut explainer = Explainer { trace, execution, writer, routes: Vec::new() };
+    lines(plan, trace, execution, None)
+}
+
+/// The same with estimated rows. Nothing is read.
+pub(crate) async fn estimates(
+    plan: &RowPlan,
+    execution: &Execution<'_>,
+) -> Result<Vec<String>, Report> {
+    let (mut plans, mut subtrees) = (Vec::new(), BTreeMap::new());
+    for_each_stage(&plan.root.body, &mut |stage| match (&stage.step, execution.batches) {
+        (Step::Batch(read), Some(batches)) if read.table.is_none() && !plan.has_barriers => {
+            plans.push((stage.number, batches.explain(&read.plan)))
+        }
+        _ => {}
+    });
+    for (number, lines) in plans {
+        subtrees.insert(number, lines.await?);
+    }
+    Ok(lines(plan, &known_partitions(plan, execution), execution, Some(subtrees)))
+}
+
+fn lines(
+    plan: &RowPlan,
+    trace: &[StageTrace],
+    execution: &Execution<'_>,
+    subtrees: Option<BTreeMap<usize, Vec<String>>>,
+) -> Vec<String> {
+    let mut reads = 0;
+    for_each_stage(&plan.root.body, &mut |stage| {
+        reads += usize::from(matches!(stage.step, Step::Read(_) | Step::System(_) | Step::Batch(_)))
+    });
+    let writer =
+        Writer { slots: &plan.slots, names_tables: reads > 1, zone: execution.arguments.zone };
+    let mut explainer = Explainer { trace, execution, writer, routes: Vec::new(), plan, subtrees };
     let root = explainer.tree(&plan.root.body);
     let widest = explainer
         .routes
@@ -86,21 +131,32 @@ pub(crate) fn lines(
         .max_by_key(|route| (route.kind, route.read));
     let mut lines =
         vec![widest.map_or_else(|| "Route: none (no table is read)".to_owned(), route_text)];
-    root.write(0, execution.is_trial, &mut lines);
+    root.write(0, explainer.subtrees.is_some(), &mut lines);
     lines
 }
 
 impl Explainer<'_> {
+    fn rows(&self, stage: &Stage) -> Option<usize> {
+        match self.subtrees {
+            Some(_) => (!self.plan.has_barriers).then(|| stage.rows.round().max(1.0) as usize),
+            None => self.trace[stage.number].rows,
+        }
+    }
+
     fn tree(&mut self, stages: &[Stage]) -> Node {
-        let mut below = None;
+        let mut below: Option<Node> = None;
         for stage in stages {
-            let mut node = self.node(stage, below);
-            node.rows = self.trace[stage.number]
-                .rows
-                .or(node.rows.map(|_| 0).filter(|_| matches!(stage.step, Step::Filter(_))));
-            below = Some(node);
+            let has_run = below.as_ref().is_some_and(|below| below.rows.is_some());
+            below = Some(Node {
+                rows: self.rows(stage).or(has_run.then_some(0)),
+                ..self.node(stage, below)
+            });
         }
         below.unwrap_or_else(|| Node { rows: Some(1), ..Node::new("Result", None) })
+    }
+
+    fn slots(&self, slots: &[Slot]) -> String {
+        slots.iter().map(|slot| self.writer.text(&column(*slot))).collect::<Vec<_>>().join(", ")
     }
 
     fn list<'e>(&self, values: impl IntoIterator<Item = &'e Expression>) -> String {
@@ -119,13 +175,9 @@ impl Explainer<'_> {
                 (true, true) => " DESC",
                 (true, false) => " DESC NULLS LAST",
             };
-            format!("{}{direction}", self.writer.text(&key.value.source))
+            format!("{}{direction}", self.slots(&[key.slot]))
         };
-        keys.iter()
-            .filter(|key| key.value.source.as_literal().is_none())
-            .map(key)
-            .collect::<Vec<_>>()
-            .join(", ")
+        keys.iter().map(key).collect::<Vec<_>>().join(", ")
     }
 
     fn node(&mut self, stage: &Stage, below: Option<Node>) -> Node {
@@ -139,24 +191,41 @@ impl Explainer<'_> {
                 }
                 return node;
             }
-            Step::Compute(_) => return below.unwrap_or_else(|| Node::new("Result", None)),
-            Step::Apply(apply) => return self.apply(apply, below),
+            Step::Compute(_) | Step::Call(_) | Step::OneByOne => {
+                return below.unwrap_or_else(|| Node::new("Result", None));
+            }
+            Step::Apply(apply) => {
+                let title = if apply.is_left { "Nested Loop Left Join" } else { "Nested Loop" };
+                return Node::new(title, below.into_iter().chain([self.tree(&apply.body)]));
+            }
+            Step::Subquery(subquery) => {
+                let both = below.into_iter().chain([self.tree(&subquery.body)]);
+                return Node::new("Subquery", both)
+                    .with("Subplan Name", self.writer.subplan(subquery.name));
+            }
+            Step::Hash(hash) if !hash.keys.is_empty() => return self.hash_join(hash, below),
+            Step::Hash(hash) => Node::new("Materialize", [self.tree(&hash.body)]),
             Step::Aggregate { keys, .. } => {
-                return Node::new("Aggregate", below)
-                    .with("Group Key", self.list(keys.iter().map(|(_, key)| key)));
+                return Node::new("Aggregate", below).with("Group Key", self.slots(keys));
             }
-            Step::Sort(keys) => return Node::new("Sort", below).with("Sort Key", self.order(keys)),
-            Step::Number { keys, .. } => {
-                return Node::new("WindowAgg", below).with("Sort Key", self.order(keys));
+            Step::Sort { keys, presorted } => {
+                return Node::new(if *presorted > 0 { "Incremental Sort" } else { "Sort" }, below)
+                    .with("Sort Key", self.order(keys))
+                    .with("Presorted Key", self.order(&keys[..*presorted]));
             }
+            Step::Window(_) => return Node::new("WindowAgg", below),
             Step::Unnest { lists, .. } => {
                 return Node::new("ProjectSet", below)
                     .with("Function Call", self.list(lists.iter().map(|(_, list)| list)));
             }
-            Step::Limit(limit) => Node::new("Limit", [self.tree(&limit.body)]),
-            Step::Union { branches, .. } => {
-                Node::new("Append", branches.iter().map(|branch| self.tree(&branch.body)))
+            Step::Limit(limit) => Node::new("Limit", [self.tree(&limit.body)])
+                .with("Run Condition", self.list(&limit.condition)),
+            Step::Append(append) => {
+                let title = if append.keys.is_empty() { "Append" } else { "Merge Append" };
+                Node::new(title, append.branches.iter().map(|branch| self.tree(&branch.body)))
+                    .with("Sort Key", self.order(&append.keys))
             }
+            Step::Batch(read) => self.batch(stage, read),
             Step::Recursion(recursion) => Node::new(
                 "Recursive Union",
                 [self.tree(&recursion.start.body), self.tree(&recursion.step.body)],
@@ -166,29 +235,82 @@ impl Explainer<'_> {
             Step::Read(read) => self.read(stage, read),
             Step::System(read) => self.system(read),
         };
-        let rows = self.trace[stage.number].rows;
+        let rows = self.rows(stage);
         match below {
             Some(below) => Node::new("Nested Loop", [below, Node { rows, ..leaf }]),
             None => leaf,
         }
     }
 
-    fn apply(&mut self, apply: &Apply, below: Option<Node>) -> Node {
-        let both = below.into_iter().chain([self.tree(&apply.body)]);
-        match &apply.kind {
-            ApplyKind::Inner => Node::new("Nested Loop", both),
-            ApplyKind::Left => Node::new("Nested Loop Left Join", both),
-            ApplyKind::Hash(keys) => {
-                let equalities = keys.iter().map(|(outer, own)| {
-                    self.writer.text(&outer.source.clone().eq(own.source.clone()))
-                });
-                Node::new("Hash Join", both)
-                    .with("Hash Cond", equalities.collect::<Vec<_>>().join(" AND "))
-            }
-            ApplyKind::Exists(slot) | ApplyKind::Value(slot, _) => {
-                Node::new("Subquery", both).with("Subplan Name", self.writer.subplan(*slot))
-            }
+    fn hash_join(&mut self, hash: &HashJoin, below: Option<Node>) -> Node {
+        let both = below.into_iter().chain([self.tree(&hash.body)]);
+        let equalities = hash
+            .keys
+            .iter()
+            .map(|key| self.writer.text(&key.outer.source.clone().eq(column(key.inner))));
+        Node::new("Hash Join", both).with("Hash Cond", equalities.collect::<Vec<_>>().join(" AND "))
+    }
+
+    fn batch(&mut self, stage: &Stage, read: &BatchRead) -> Node {
+        for table in query::planner::tables(&read.plan)
+            .into_iter()
+            .filter_map(|oid| self.execution.reader.catalog.table(oid))
+        {
+            self.routes.push(self.scatter(table.storage));
         }
+        let Some(item) = &read.table else {
+            let lines = self.subtrees.as_mut().and_then(|all| all.remove(&stage.number));
+            return Node {
+                batch_lines: lines.into_iter().flatten().skip(1).collect(),
+                ..Node::new("Batch Plan", None)
+            };
+        };
+        let (name, filter) = (
+            &item.table.name,
+            read.condition.iter().map(|condition| self.writer.conjunct(condition)),
+        );
+        Node::new(format!("Batch Scan on {name}{}", self.alias(item.first, name)), None)
+            .with("Filter", filter.collect())
+    }
+
+    /// The route to all partitions of a relation.
+    fn scatter(&self, relation: RelationId) -> Route {
+        let map = self.execution.reader.catalog.partition_map(relation);
+        let partitions = || map.iter().flat_map(|map| &map.partitions);
+        let (total, groups) = (
+            partitions().count(),
+            partitions().map(|one| one.group).collect::<BTreeSet<_>>().len(),
+        );
+        Route {
+            kind: RouteKind::Scatter,
+            read: total,
+            total,
+            groups,
+            what: String::new(),
+            why: String::new(),
+        }
+    }
+
+    /// The partitions that a path has read. Where only an execution knows them: those of a lookup.
+    fn route(&self, stage: &Stage, at: usize, path: &Path) -> Route {
+        let all = self.scatter(path.structure.partitioned_by);
+        let is_known = self.subtrees.is_none() || !path.is_correlated;
+        let (read, groups) = match self.trace[stage.number].partitions.get(at).filter(|_| is_known)
+        {
+            Some(touched) => (
+                touched.len(),
+                touched.iter().map(|(group, _)| group).collect::<BTreeSet<_>>().len(),
+            ),
+            None if self.subtrees.is_none() => (0, 0),
+            None if is_routed(path) => (1, 1),
+            None => (all.read, all.groups),
+        };
+        let kind = match read {
+            1 if is_routed(path) => RouteKind::Point,
+            read if read < all.total => RouteKind::Range,
+            _ => RouteKind::Scatter,
+        };
+        Route { kind, read, groups, ..all }
     }
 
     fn system(&self, read: &SystemRead) -> Node {
@@ -209,46 +331,21 @@ impl Explainer<'_> {
     }
 
     fn read(&mut self, stage: &Stage, read: &Read) -> Node {
-        let traced = &self.trace[stage.number];
-        let (conditions, none) = (
-            read.conditions
-                .iter()
-                .map(|condition| self.writer.conjunct(condition))
-                .collect::<Vec<_>>(),
-            BTreeSet::new(),
-        );
+        let conditions: Vec<String> =
+            read.conditions.iter().map(|condition| self.writer.conjunct(condition)).collect();
         let alias = self.alias(read.item.first, &read.table().name);
         let mut nodes = Vec::with_capacity(read.paths.len());
         for (at, path) in read.paths.iter().enumerate() {
-            let (touched, structure) =
-                (traced.partitions.get(at).unwrap_or(&none), &path.structure);
-            let total = self
-                .execution
-                .reader
-                .catalog
-                .partition_map(structure.partitioned_by)
-                .map_or(0, |map| map.partitions.len());
-            let groups = touched.iter().map(|(group, _)| group).collect::<BTreeSet<_>>().len();
-            let kind = match touched.len() {
-                1 if is_routed(path) => RouteKind::Point,
-                read if read < total => RouteKind::Range,
-                _ => RouteKind::Scatter,
-            };
-            self.routes.push(Route {
-                kind,
-                read: touched.len(),
-                total,
-                groups,
-                what: String::new(),
-                why: String::new(),
-            });
+            let (route, structure) = (self.route(stage, at, path), &path.structure);
             let scope = structure
                 .index
                 .as_ref()
                 .map(|_| if structure.is_global() { ", global index" } else { ", local index" });
-            let partitions = format!("{} of {total}{}", touched.len(), scope.unwrap_or_default());
+            let partitions =
+                format!("{} of {}{}", route.read, route.total, scope.unwrap_or_default());
+            self.routes.push(route);
             nodes.push(
-                Node { rows: traced.rows, ..Node::new(title(read, path) + &alias, None) }
+                Node { rows: self.rows(stage), ..Node::new(title(read, path) + &alias, None) }
                     .with("Partitions", partitions),
             );
         }

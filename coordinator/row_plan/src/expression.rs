@@ -93,6 +93,10 @@ impl Expression {
         self.volatile_calls() > 0
     }
 
+    pub(crate) fn may_widen(&self) -> bool {
+        matches!(&self.kind, Kind::Computed(computed) if computed.may_widen)
+    }
+
     pub(crate) fn as_constant(&self) -> Option<&ScalarValue> {
         if let Kind::Constant(value) = &self.kind { Some(value) } else { None }
     }
@@ -227,15 +231,25 @@ pub(crate) fn may_widen(expr: &Expr) -> bool {
     })
 }
 
-/// An immutable operation on constants as its value; any other expression as it is.
-pub(crate) fn folded(part: Expr, props: &ExecutionProps) -> Result<Expr> {
-    let computes = match &part {
+/// The `x` of `WHEN hold(x) THEN held()`, by which COALESCE computes an operand only once.
+pub(crate) fn held_value(when: &Expr) -> Option<&Expr> {
+    let call = functions::described_call(when).filter(|call| call.name == "hold")?;
+    call.args.first().filter(|_| functions::routines::as_call(when).is_none())
+}
+
+/// Whether a part is an immutable operation on constants.
+pub(crate) fn is_foldable(part: &Expr) -> bool {
+    let computes = match part {
         Expr::ScalarFunction(call) => call.func.signature().volatility == Volatility::Immutable,
         Expr::BinaryExpr(_)
         | Expr::Like(_)
         | Expr::Not(_)
         | Expr::Cast(_)
         | Expr::InList(_)
+        | Expr::IsTrue(_)
+        | Expr::IsNotTrue(_)
+        | Expr::IsFalse(_)
+        | Expr::IsNotFalse(_)
         | Expr::IsNull(_)
         | Expr::IsNotNull(_) => true,
         _ => false,
@@ -247,13 +261,16 @@ pub(crate) fn folded(part: Expr, props: &ExecutionProps) -> Result<Expr> {
             TreeNodeRecursion::Stop
         })
     };
-    if !computes || part.apply_children(step)? == TreeNodeRecursion::Stop {
-        return Ok(part);
-    }
-    match computed(&part, props)? {
-        Expr::Literal(value, _) if value.size() > CONSTANT_BYTES_MAX => {
+    computes && matches!(part.apply_children(step), Ok(TreeNodeRecursion::Continue))
+}
+
+/// Such a part as its value, unless it fails; any other expression as it is.
+pub(crate) fn folded(part: Expr, props: &ExecutionProps) -> Result<Expr> {
+    match is_foldable(&part).then(|| computed(&part, props)) {
+        Some(Ok(Expr::Literal(value, _))) if value.size() > CONSTANT_BYTES_MAX => {
             not_covered("so large a constant")
         }
-        constant => Ok(constant),
+        Some(Ok(constant)) => Ok(constant),
+        _ => Ok(part),
     }
 }

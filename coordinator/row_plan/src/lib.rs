@@ -1,38 +1,39 @@
-//! Row plans: a statement that touches few rows costs what it touches.
+//! The planner and the row executor: a statement costs what it touches.
 //!
-//! A row plan is made once for each prepared statement, of its bound plan, and takes parameters as
-//! they come. It is a tree of nested loops that run a set at a time: each step gets all rows of the
-//! step before, so a lookup is one call to each group however many rows ask. Values are Arrow
-//! columns, and expressions and aggregates are those of DataFusion's plans, so both executors
-//! compute the same.
+//! A plan is made of a statement's bound plan, by estimated cost, and kept for the executions that
+//! it suits. It is a tree of pipelines that run a frame of rows at a time, so a lookup is one call
+//! to each group however many rows ask. Values are Arrow columns, and expressions, aggregates and
+//! window functions are those of DataFusion's plans, so both executors compute the same.
 //!
-//! A row plan has no effect before it has read all its rows. It can therefore be given up at any
-//! point: when it has used its budget of rows, or when an expression fails, maybe for a row that
-//! nobody would have asked about. The next best plan is then tried, and in the end DataFusion takes
-//! the statement. This stands in for statistics: a wrong guess costs a bounded multiple of the
-//! right one ([`choice`]).
+//! The batch executor gets what it runs at a lower cost: a scan, an aggregate, or all of the plan.
 //!
 //! | module | subject |
 //! | --- | --- |
 //! | `slots`, `relation` | the logical form: values have numbers, and joins are flat lists of items and conditions |
 //! | `lower` | from a bound plan to that form |
-//! | `access` | what conditions say of keys and indexes, and which of these to read |
+//! | `access` | what conditions say of keys and indexes, and the ways to read a table |
+//! | `estimate`, `cost` | how many rows there are, and what they cost |
 //! | `planner` | the order of joins, and the steps |
-//! | `steps`, `expression` | the plan that runs |
-//! | `run` | one attempt |
-//! | [`choice`] | the attempts of one execution |
+//! | `steps`, `expression`, `operand` | the plan that runs |
+//! | `run` | one execution |
+//! | `variants` | the plans of one statement |
 //! | `explain` | a plan as text |
 
 mod access;
-pub mod choice;
+mod cost;
+mod estimate;
 mod explain;
 mod expression;
 mod lower;
+mod operand;
 mod planner;
 mod relation;
 mod run;
 mod slots;
 mod steps;
+mod variants;
 
+pub use operand::Arguments;
 pub use planner::Options;
-pub use run::{Execution, Output};
+pub use run::{BatchExecutor, Execution, Output, Routines, Running, Stop};
+pub use variants::{Plan, Plans, Surroundings};

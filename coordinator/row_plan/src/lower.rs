@@ -1,11 +1,14 @@
-//! From a bound plan to its logical form ([`crate::relation`]). Whatever has no such form is an
-//! error, and DataFusion takes the statement.
+//! From a bound plan to its logical form ([`crate::relation`]).
 //!
-//! `expressions` translates expressions and their subqueries, `conditions` places conditions, and
-//! `operators` has the operators that are no joins.
+//! `expressions` translates expressions and their subqueries, and `constants` simplifies them.
+//! `conditions`, `joins`, `aggregates` and `operators` have the operators. One that has no logical
+//! form becomes a subtree for the batch executor, together with as much above it as it depends on.
 
+mod aggregates;
 mod conditions;
+mod constants;
 mod expressions;
+mod joins;
 mod operators;
 
 use std::ops::Range;
@@ -16,25 +19,33 @@ use catalog::state::CatalogState;
 use common::ids::Oid;
 use common::row::TABLE_OID;
 use datafusion::catalog::cte_worktable::CteWorkTable;
-use datafusion::common::{DFSchemaRef, JoinType, ScalarValue};
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DFSchemaRef, ScalarValue};
 use datafusion::datasource::{MemTable, source_as_provider};
-use datafusion::error::Result;
+use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::context::ExecutionProps;
-use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection, TableScan, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection, TableScan, lit};
+use functions::domains::checks_by_routines;
+use functions::effects::plan_has_part;
 use functions::evaluation::barrier::Barrier;
+use functions::evaluation::call_order::RowCalls;
+use functions::evaluation::live_settings;
+use functions::routines::{as_call, has_call};
 use query::access::table::PartitaTable;
+use query::access::table_tree::TableTree;
+use query::planner::is_cacheable;
 use query::system::SystemTable;
 
-use crate::expression::may_widen;
+use crate::estimate::Estimator;
 use crate::relation::{Item, Query, Relation, Symbols, SystemItem, TableItem, Usage};
-use crate::slots::{Slot, SlotName, column, not_covered, slot_of};
+use crate::slots::{Slot, SlotName, column, columns, not_covered};
 
 /// Operators within each other. Planning and running recurse so deep.
-const DEPTH_MAX: usize = 64;
+const DEPTH_MAX: usize = 96;
 /// Operators in all.
-const OPERATORS_MAX: usize = 512;
+const OPERATORS_MAX: usize = 1_024;
 /// Items of one block.
-const ITEMS_MAX: usize = 24;
+const ITEMS_MAX: usize = 64;
 
 /// The columns of an operator's input, as expressions over slots.
 struct Scope {
@@ -55,19 +66,21 @@ struct Lowering<'a> {
     operators: usize,
     /// Parts of expressions that were copied to where their columns are used.
     copied: usize,
-    /// Something volatile is computed below: nothing may be read any more.
-    has_effects: bool,
+    estimator: &'a Estimator<'a>,
+    volatile_calls: RowCalls,
+    /// The statement calls `set_config`, so a STABLE function may change its answer.
+    changes_settings: bool,
 }
 
 /// The logical form of a plan.
-pub(crate) fn lower(
+pub(crate) fn lower<'a>(
     plan: &LogicalPlan,
-    catalog: &CatalogState,
-    props: &ExecutionProps,
+    estimator: &'a Estimator<'a>,
 ) -> Result<(Query, Symbols)> {
+    let sets = |part: &Expr| part.is_volatile_node() && live_settings::affected_by(part).is_some();
     let mut lowering = Lowering {
-        catalog,
-        props,
+        catalog: estimator.catalog,
+        props: estimator.props,
         symbols: Symbols::default(),
         scopes: Vec::new(),
         work_tables: Vec::new(),
@@ -75,68 +88,34 @@ pub(crate) fn lower(
         depth: 0,
         operators: 0,
         copied: 0,
-        has_effects: false,
+        estimator,
+        volatile_calls: RowCalls::default(),
+        changes_settings: plan_has_part(plan, sets),
     };
-    let query = lowering.root(plan)?;
-    Ok((query, lowering.symbols))
+    let query = lowering.operator(plan)?;
+    let Lowering { mut symbols, volatile_calls, .. } = lowering;
+    symbols.interleaves = volatile_calls.interleave();
+    // A parameter or a stable function may yet rule out the branch with the constant.
+    symbols.checks_constants = symbols.checks_constants
+        && is_cacheable(plan)
+        && !plan_has_part(plan, |part| matches!(part, Expr::Placeholder(_)));
+    Ok((query, symbols))
 }
 
 impl Lowering<'_> {
-    /// The projections that a plan ends with. These alone may be volatile: by then all rows are
-    /// read, and the plan will not be given up.
-    fn root(&mut self, plan: &LogicalPlan) -> Result<Query> {
-        let (mut projections, mut below) = (Vec::new(), plan);
-        while let LogicalPlan::Projection(projection) = below {
-            projections.push(projection);
-            below = &projection.input;
-        }
-        let mut query = match below {
-            LogicalPlan::Values(values) => self.values(values, true)?,
-            other => self.query(other)?,
-        };
-        let is_written_out =
-            matches!(below, LogicalPlan::Values(_) | LogicalPlan::EmptyRelation(_));
-        for projection in projections.into_iter().rev() {
-            query = self.projection(projection, query, true)?;
-            if projection.expr.iter().any(Expr::is_volatile) {
-                query = self.with_effects(projection, query)?;
-            }
-            // Values that turn out to be large are left to a plan that computes them a few at a
-            // time.
-            if self.has_effects && !is_written_out && projection.expr.iter().any(may_widen) {
-                return not_covered("volatile values of any size");
-            }
-        }
-        Ok(query)
-    }
-
-    /// Computes the other outputs first, and then the volatile ones.
-    fn with_effects(
-        &mut self,
-        projection: &Projection,
-        Query { mut relation, mut outputs }: Query,
-    ) -> Result<Query> {
-        for is_volatile in [false, true] {
-            let wanted =
-                |expr: &Expr| expr.is_volatile() == is_volatile && expr.as_literal().is_none();
-            relation = self.computed(relation, &mut outputs, &projection.schema, wanted);
-        }
-        self.has_effects = true;
-        Ok(Query { relation, outputs })
-    }
-
     /// Gives some outputs slots of their own.
     fn computed(
         &mut self,
         input: Relation,
         outputs: &mut [Expr],
         schema: &DFSchemaRef,
-        wanted: impl Fn(&Expr) -> bool,
+        wanted: impl Fn(&Symbols, &Expr) -> bool,
     ) -> Relation {
         let mut values = Vec::new();
-        for (output, field) in
-            outputs.iter_mut().zip(schema.fields()).filter(|(output, _)| wanted(output))
-        {
+        for (output, field) in outputs.iter_mut().zip(schema.fields()) {
+            if !wanted(&self.symbols, output) {
+                continue;
+            }
             let slot = self
                 .symbols
                 .slots
@@ -148,18 +127,75 @@ impl Lowering<'_> {
 
     fn query(&mut self, plan: &LogicalPlan) -> Result<Query> {
         (self.depth, self.operators) = (self.depth + 1, self.operators + 1);
-        if self.depth > DEPTH_MAX || self.operators > OPERATORS_MAX {
+        if self.depth > DEPTH_MAX || self.is_too_large() {
+            self.operators += OPERATORS_MAX;
             return not_covered("so large a plan");
         }
-        let query = self.operator(plan)?;
-        self.depth -= 1;
-        let is_wide =
-            matches!(&query.relation, Relation::Join(block) if block.items.len() > ITEMS_MAX);
-        if is_wide || query.outputs.len() != plan.schema().fields().len() {
-            not_covered("this join")
+        let (depth, work_tables) = (self.depth, self.work_tables.len());
+        let lowered = self.operator(plan);
+        self.depth = depth - 1;
+        self.work_tables.truncate(work_tables);
+        match lowered {
+            Ok(query) if query.outputs.len() != plan.schema().fields().len() => {
+                not_covered("these columns")
+            }
+            Err(DataFusionError::NotImplemented(_))
+                if !self.is_too_large() && self.stands_alone(plan) =>
+            {
+                let slots = self.slots_of(plan.schema());
+                let (outputs, plan) = (columns(&slots), Arc::new(plan.clone()));
+                Ok(Query { outputs, relation: Relation::Batch { plan, slots } })
+            }
+            other => other,
+        }
+    }
+
+    fn is_too_large(&self) -> bool {
+        self.operators > OPERATORS_MAX || self.copied > expressions::COPIED_MAX
+    }
+
+    /// Whether the batch executor can run a subtree without the rest of the statement.
+    fn stands_alone(&self, plan: &LogicalPlan) -> bool {
+        let depends = |part: &Expr| match part {
+            Expr::OuterReferenceColumn(_, name) => {
+                self.scopes.iter().any(|scope| scope.schema.has_column(name))
+            }
+            Expr::ScalarFunction(_) => as_call(part).is_some() || checks_by_routines(part),
+            _ => false,
+        };
+        let stop_at_given_rows = |node: &LogicalPlan| {
+            let LogicalPlan::TableScan(scan) = node else { return Ok(TreeNodeRecursion::Continue) };
+            let provider = source_as_provider(&scan.source)?;
+            let is_given = provider.is::<MemTable>()
+                || provider.is::<CteWorkTable>() && !self.work_tables.is_empty();
+            Ok(if is_given { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+        };
+        !matches!(plan, LogicalPlan::Subquery(_))
+            && !plan_has_part(plan, depends)
+            && matches!(
+                plan.apply_with_subqueries(stop_at_given_rows),
+                Ok(TreeNodeRecursion::Continue)
+            )
+    }
+
+    /// A query that has the same rows each time that it is read.
+    fn repeatable(&mut self, plan: &LogicalPlan) -> Result<Query> {
+        let query = self.query(plan)?;
+        if self.symbols.has_volatile_calls && Usage::of_query(&self.symbols, &query).is_volatile {
+            self.materialized(query)
         } else {
             Ok(query)
         }
+    }
+
+    fn materialized(&mut self, mut query: Query) -> Result<Query> {
+        let width = query.outputs.len();
+        // It is known by its first slot, so it needs one.
+        query.outputs.extend((width == 0).then(|| lit(true)));
+        let slots: Vec<Slot> =
+            query.outputs.iter().map(|value| self.slot_of_value(value)).collect::<Result<_>>()?;
+        let outputs = columns(&slots[..width]);
+        Ok(Query { outputs, relation: Relation::Materialized { query: Box::new(query), slots } })
     }
 
     fn operator(&mut self, plan: &LogicalPlan) -> Result<Query> {
@@ -167,7 +203,7 @@ impl Lowering<'_> {
             LogicalPlan::TableScan(scan) => self.scan(scan),
             LogicalPlan::Projection(projection) => {
                 let input = self.query(&projection.input)?;
-                self.projection(projection, input, false)
+                self.projection(projection, input)
             }
             LogicalPlan::Filter(filter) => {
                 let Query { relation, outputs } = self.query(&filter.input)?;
@@ -182,9 +218,16 @@ impl Lowering<'_> {
             LogicalPlan::EmptyRelation(empty) if empty.produce_one_row => {
                 Ok(Query { relation: Relation::unit(), outputs: Vec::new() })
             }
-            LogicalPlan::Values(values) => self.values(values, false),
-            LogicalPlan::Aggregate(aggregate) => self.aggregate(aggregate),
-            LogicalPlan::Distinct(distinct) => self.distinct(distinct),
+            LogicalPlan::EmptyRelation(empty) => {
+                let slots = self.slots_of(&empty.schema);
+                Ok(Query {
+                    outputs: columns(&slots),
+                    relation: Relation::Union { branches: Vec::new(), slots },
+                })
+            }
+            LogicalPlan::Values(values) => self.values(values),
+            LogicalPlan::Aggregate(aggregate) => self.aggregate(aggregate, plan),
+            LogicalPlan::Distinct(distinct) => self.distinct(distinct, plan),
             LogicalPlan::Sort(sort) => self.sort(sort),
             LogicalPlan::Limit(limit) => self.limit(limit),
             LogicalPlan::Window(window) => self.window(window),
@@ -192,6 +235,7 @@ impl Lowering<'_> {
             LogicalPlan::Unnest(unnest) => self.unnest(unnest),
             LogicalPlan::RecursiveQuery(recursion) => self.recursion(recursion),
             _ if let Some(beneath) = Barrier::beneath(plan) => {
+                self.symbols.has_barriers = true;
                 let Query { relation, outputs } = self.query(beneath)?;
                 Ok(Query { relation: relation.behind_barrier(), outputs })
             }
@@ -212,17 +256,19 @@ impl Lowering<'_> {
         Ok((done?, values))
     }
 
-    fn projection(
-        &mut self,
-        projection: &Projection,
-        input: Query,
-        may_be_volatile: bool,
-    ) -> Result<Query> {
-        let all = |this: &mut Self| {
-            projection.expr.iter().map(|expr| this.translated(expr, may_be_volatile)).collect()
-        };
-        let (outputs, _) = self.within(projection.input.schema(), input.outputs, all)?;
-        Ok(Query { relation: input.relation, outputs })
+    /// Volatile outputs are computed here, in their order with the functions and subqueries that
+    /// could see their effects. All others are computed where they are used.
+    fn projection(&mut self, projection: &Projection, input: Query) -> Result<Query> {
+        let all = |this: &mut Self| this.exprs(&projection.expr);
+        let (mut outputs, _) = self.within(projection.input.schema(), input.outputs, all)?;
+        let mut relation = input.relation;
+        if self.changes_settings || outputs.iter().any(|output| self.symbols.is_volatile(output)) {
+            let is_ordered = |symbols: &Symbols, output: &Expr| {
+                symbols.is_volatile(output) || has_call(output) || symbols.has_subquery(output)
+            };
+            relation = self.computed(relation, &mut outputs, &projection.schema, is_ordered);
+        }
+        Ok(Query { relation, outputs })
     }
 
     /// A slot for each column of a schema.
@@ -246,9 +292,15 @@ impl Lowering<'_> {
         if let Some(table) = provider.downcast_ref::<PartitaTable>() {
             return self.table(scan, table.oid());
         }
-        if let Some(table) =
-            provider.downcast_ref::<SystemTable>().filter(|table| table.source.is_local())
-        {
+        if let Some(tree) = provider.downcast_ref::<TableTree>() {
+            let item = self.table_item(scan, tree.oid())?;
+            let outputs = (item.first..=item.oid_slot()).map(column).collect();
+            return Ok(Query {
+                relation: Relation::Tree { item, conditions: Vec::new() },
+                outputs,
+            });
+        }
+        if let Some(table) = provider.downcast_ref::<SystemTable>() {
             return Ok(self.system(scan, table));
         }
         if let Some(work) = provider.downcast_ref::<CteWorkTable>()
@@ -293,10 +345,15 @@ impl Lowering<'_> {
         let slots = self.columns(table.name, scan.projected_schema.fields());
         let mut block = Relation::unit().into_block();
         block.items.push(Item::System(SystemItem { table: table.clone(), slots: slots.clone() }));
-        Query { relation: Relation::Join(block), outputs: slots.map(column).collect() }
+        let mut relation = Relation::Join(block);
+        if !table.source.is_local() {
+            // Other nodes are asked once, and not for each row: no condition passes a limit.
+            relation = Relation::Limit { input: Box::new(relation), skip: None, fetch: None };
+        }
+        Query { relation, outputs: slots.map(column).collect() }
     }
 
-    fn table(&mut self, scan: &TableScan, oid: Oid) -> Result<Query> {
+    fn table_item(&mut self, scan: &TableScan, oid: Oid) -> Result<TableItem> {
         let Some(table) = self.catalog.table(oid) else {
             return not_covered("a table that is gone");
         };
@@ -304,54 +361,20 @@ impl Lowering<'_> {
             .visible_columns()
             .filter_map(|column| usize::try_from(column.attnum - 1).ok())
             .collect();
+        let first = self.columns(&table.name, scan.projected_schema.fields()).start;
+        Ok(TableItem { table, first, positions, barriers: Vec::new() })
+    }
+
+    fn table(&mut self, scan: &TableScan, oid: Oid) -> Result<Query> {
+        let item = self.table_item(scan, oid)?;
+        let mut outputs: Vec<Expr> = item.slots().map(column).collect();
         let fields = scan.projected_schema.fields();
-        let slots = self.columns(&table.name, &fields[..fields.len().min(positions.len() + 3)]);
-        let Some(first) = slots.clone().next() else { return not_covered("a table without keys") };
-        let mut outputs: Vec<Expr> = slots.map(column).collect();
         if fields.get(outputs.len()).is_some_and(|field| field.name() == TABLE_OID) {
             outputs.push(lit(ScalarValue::UInt32(Some(oid.0))));
         }
+        self.symbols.tables.push(item.clone());
         let mut block = Relation::unit().into_block();
-        block.items.push(Item::Table(TableItem { table, first, positions, barriers: Vec::new() }));
+        block.items.push(Item::Table(item));
         Ok(Query { relation: Relation::Join(block), outputs })
-    }
-
-    fn join(&mut self, join: &Join) -> Result<Query> {
-        let (kept, other) = match join.join_type {
-            JoinType::Inner | JoinType::Left if join.on.is_empty() => (&join.left, &join.right),
-            JoinType::Right if join.on.is_empty() => (&join.right, &join.left),
-            _ => return not_covered("this kind of join"),
-        };
-        let first = self.query(kept)?;
-        let (second, kept_outputs) =
-            self.within(kept.schema(), first.outputs, |this| this.query(other))?;
-        let (mut block, mut other_outputs) = (first.relation.into_block(), second.outputs);
-        let side_by_side = |other: &[Expr]| match join.join_type {
-            JoinType::Right => [other, &kept_outputs].concat(),
-            _ => [&kept_outputs, other].concat(),
-        };
-        let condition = join.filter.clone().unwrap_or_else(|| lit(true));
-        if join.join_type == JoinType::Inner {
-            let more = second.relation.into_block();
-            block.items.extend(more.items);
-            block.conditions.extend(more.conditions);
-            let filtered = |this: &mut Self| this.filtered(Relation::Join(block), &condition);
-            let (relation, outputs) =
-                self.within(&join.schema, side_by_side(&other_outputs), filtered)?;
-            return Ok(Query { relation, outputs });
-        }
-        let (matching, _) = self.within(&join.schema, side_by_side(&other_outputs), |this| {
-            this.filtered(second.relation, &condition)
-        })?;
-        // All that the optional side gives must be NULL where it has no row.
-        let made = Usage::of_relation(&self.symbols, &matching).made;
-        let is_computed = |output: &Expr| slot_of(output).is_none_or(|slot| !made.contains(&slot));
-        block.items.push(Item::Left(self.computed(
-            matching,
-            &mut other_outputs,
-            other.schema(),
-            is_computed,
-        )));
-        Ok(Query { relation: Relation::Join(block), outputs: side_by_side(&other_outputs) })
     }
 }

@@ -1,31 +1,53 @@
-//! From the logical form to steps. `joins` orders the items of a block, `reads` makes the step of
-//! an access, and `liveness` takes away what nobody uses.
+//! From the logical form to steps, and the estimate of their cost.
+//!
+//! A relation is asked for an order and for a number of rows ([`Requirements`]), and answers how
+//! many of the order's keys its rows have. Whoever needs more adds a sort.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | `entries`, `search`, `joins` | a block: the ways to read each item, their order, and its steps |
+//! | `reads` | the steps that read a table or a system relation, or run the batch executor |
+//! | `groups` | sorts, aggregates and windows |
+//! | `unions` | UNION ALL, tables with children, and recursion |
+//! | `limits` | limits, and how they stop their input |
+//! | `expressions` | the steps for the subqueries and the awaited calls of an expression |
+//! | `liveness` | takes away what nobody uses |
 
+mod entries;
+mod expressions;
+mod groups;
 mod joins;
+mod limits;
 mod liveness;
 mod reads;
+mod search;
+mod unions;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use arrow::datatypes::{Field, Schema};
-use catalog::state::CatalogState;
-use common::ids::RelationId;
+use arrow::datatypes::Schema;
 use common::types::SqlType;
 use datafusion::error::Result;
-use datafusion::execution::context::ExecutionProps;
-use datafusion::logical_expr::expr::AggregateFunction;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, SortExpr};
-use datafusion::physical_expr::aggregate::AggregateExprBuilder;
-use datafusion::physical_expr::{PhysicalExpr, expressions};
+use datafusion::logical_expr::LogicalPlan;
 
-use crate::access::paths::{Requirements, Sorted};
+use crate::access::paths::Requirements;
+use crate::cost::{self, Estimate};
+use crate::estimate::Estimator;
 use crate::expression::{Expression, Kind};
 use crate::lower::lower;
 use crate::relation::{Query, Relation, Symbols};
-use crate::slots::{Slot, SlotSet, slots_in};
-use crate::steps::{
-    Apply, ApplyKind, Branch, Call, Limit, Pipeline, Read, Recursion, RowPlan, SortKey, Stage, Step,
-};
+use crate::slots::{Slot, SlotSet, Slots, not_covered};
+use crate::steps::{Apply, Branch, Limit, Pipeline, Read, RowPlan, Stage, Step};
+
+/// The rows of something of which nothing is known but that they are few.
+const FEW_ROWS: f64 = 10.0;
+/// The share of rows for which a condition holds of which nothing is known.
+const UNKNOWN_SHARE: f64 = 0.5;
+/// The rows of a subtree that only the batch executor can run.
+const SUBTREE_ROWS: f64 = 20_000.0;
+/// Planning ends after so many stages, those of rejected alternatives included.
+const STAGES_MAX: usize = 50_000;
 
 /// How a statement is planned, besides its bound plan.
 #[derive(Clone, Debug)]
@@ -36,83 +58,99 @@ pub struct Options {
     /// Whether rows may be made of index entries alone.
     pub uses_entries: bool,
     pub uses_hash_joins: bool,
-}
-
-/// Another plan than the best: one block begins with its second, or a later, choice.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Variation {
-    /// The first slot of the block.
-    block: Slot,
-    choice: usize,
+    /// Whether the batch executor gets what it runs at a lower cost.
+    pub uses_batches: bool,
 }
 
 struct Planner<'a> {
-    catalog: &'a CatalogState,
-    props: &'a ExecutionProps,
+    estimator: &'a Estimator<'a>,
     symbols: &'a Symbols,
+    /// Those of the symbols, and those for intermediate values.
+    slots: Cow<'a, Slots>,
     options: &'a Options,
-    variation: Option<Variation>,
-    /// Those that there are, with how many times as much they are thought to cost.
-    variations: Vec<(Variation, f64)>,
-    tables: Vec<(RelationId, bool)>,
-    system_reads: usize,
-    calls: usize,
     stages: usize,
 }
 
 /// A pipeline that is being made.
-#[derive(Default)]
 struct PipelineBuilder {
     stages: Pipeline,
     available: SlotSet,
+    estimate: Estimate,
+    /// In the whole execution, no more than one row comes this far.
+    is_single: bool,
+    /// Its source can stop before its last row.
+    stops_early: bool,
+    /// The batch executor cannot make a join of it, and would plan it again for each seed.
+    resists_batches: bool,
 }
 
 impl PipelineBuilder {
+    fn new(available: SlotSet, is_single: bool) -> Self {
+        Self {
+            stages: Vec::new(),
+            available,
+            estimate: Estimate::UNIT,
+            is_single,
+            stops_early: false,
+            resists_batches: false,
+        }
+    }
+
+    /// One that needs nothing, and runs once.
+    fn alone() -> Self {
+        Self::new(SlotSet::new(), true)
+    }
+
     /// One whose seeds are the rows of this.
     fn within(&self) -> Self {
-        Self { stages: Vec::new(), available: self.available.clone() }
+        Self::new(self.available.clone(), self.is_single)
+    }
+
+    /// Adds the cost of a body that runs for each row.
+    fn charge_body(&mut self, body: &Self) {
+        self.estimate.add_for_each_row(body.estimate);
+        self.resists_batches |= body.resists_batches;
+        if body.resists_batches && !body.available.is_disjoint(&self.available) {
+            self.estimate.batch += self.estimate.rows * (cost::BATCH_SETUP + body.estimate.total());
+        }
+    }
+
+    /// Adds a cost for each row that both executors have.
+    fn charge_rows(&mut self, cost: f64) {
+        self.estimate.cost += self.estimate.rows * cost;
+        self.estimate.batch += self.estimate.rows * cost;
     }
 }
 
-/// A plan, and the others that there are, the best first.
-pub(crate) fn plan(
+/// The cheapest row plan of a statement.
+pub(crate) fn plan<'a>(
     bound: &LogicalPlan,
-    (catalog, props): (&CatalogState, &ExecutionProps),
+    estimator: &'a Estimator<'a>,
     options: &Options,
-    variation: Option<Variation>,
-) -> Result<(RowPlan, Vec<Variation>)> {
-    let (query, symbols) = lower(bound, catalog, props)?;
+) -> Result<(RowPlan, Estimate)> {
+    let (query, symbols) = lower(bound, estimator)?;
     let mut planner = Planner {
-        catalog,
-        props,
+        estimator,
         symbols: &symbols,
+        slots: Cow::Borrowed(&symbols.slots),
         options,
-        variation,
-        variations: Vec::new(),
-        tables: Vec::new(),
-        system_reads: 0,
-        calls: 0,
         stages: 0,
     };
-    let mut root = planner.branch(&query, PipelineBuilder::default())?;
+    let mut line = PipelineBuilder::alone();
+    let mut root = planner.branch(&query, &mut line, Requirements::default())?;
     liveness::prune_branch(&mut root, options);
-    let Planner { mut variations, tables, system_reads, calls, stages, .. } = planner;
-    variations.sort_by(|(_, left), (_, right)| left.total_cmp(right));
     let fields =
         bound.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
-    let (schema, stored) =
-        (Arc::new(Schema::new(fields.collect::<Vec<_>>())), stored_positions(&root, options));
+    let Planner { slots, stages, .. } = planner;
     let plan = RowPlan {
+        stored: stored_positions(&root, options),
         root,
-        slots: symbols.slots,
-        schema,
-        stored,
-        tables,
-        system_reads,
-        may_call_once: calls <= 1,
+        schema: Arc::new(Schema::new(fields.collect::<Vec<_>>())),
+        has_barriers: symbols.has_barriers,
+        slots: if let Cow::Owned(slots) = slots { slots } else { symbols.slots },
         stages,
     };
-    Ok((plan, variations.into_iter().map(|(variation, _)| variation).collect()))
+    Ok((plan, line.estimate))
 }
 
 /// The only read of a plan that has nothing else but a limit.
@@ -145,233 +183,152 @@ fn stored_positions(root: &Branch, options: &Options) -> Option<Arc<[usize]>> {
 }
 
 impl Planner<'_> {
+    /// Adds a step, whose rows the pipeline's estimate has already.
     fn push(&mut self, line: &mut PipelineBuilder, step: Step) {
-        line.stages.push(Stage { step, live: Vec::new(), number: self.stages });
+        let rows = line.estimate.rows;
+        line.estimate.cost += rows * cost::STEP_ROW;
+        line.stages.push(Stage { step, live: Vec::new(), number: self.stages, rows });
         self.stages += 1;
     }
 
+    /// Adds a step that gives each row so many others, with these slots.
+    fn push_source(
+        &mut self,
+        line: &mut PipelineBuilder,
+        step: Step,
+        rows: f64,
+        slots: impl IntoIterator<Item = Slot>,
+    ) {
+        line.estimate.rows *= rows;
+        line.is_single = false;
+        line.available.extend(slots);
+        self.push(line, step);
+    }
+
+    /// Joins each row with those of a body whose seed it is.
     fn apply(
         &mut self,
         line: &mut PipelineBuilder,
-        kind: ApplyKind,
         body: PipelineBuilder,
         gives: &SlotSet,
+        is_left: bool,
     ) {
-        line.available.extend(gives);
-        self.push(
-            line,
-            Step::Apply(Box::new(Apply {
-                kind,
-                body: body.stages,
-                uses: Vec::new(),
-                gives: gives.iter().copied().collect(),
-            })),
-        );
-    }
-
-    /// Computes the subqueries of an expression that have no values yet.
-    fn prepare(&mut self, line: &mut PipelineBuilder, expr: &Expr) -> Result<()> {
-        let symbols = self.symbols;
-        for slot in slots_in(expr) {
-            let Some(subquery) =
-                symbols.subqueries.get(&slot).filter(|_| !line.available.contains(&slot))
-            else {
-                continue;
-            };
-            let mut body = line.within();
-            self.relation(&subquery.query.relation, &mut body, Requirements::default())?;
-            let kind = match subquery.query.outputs.first() {
-                Some(value) => ApplyKind::Value(slot, self.value(&mut body, value)?),
-                None => ApplyKind::Exists(slot),
-            };
-            self.apply(line, kind, body, &SlotSet::from([slot]));
+        line.stops_early |= body.stops_early;
+        if line.stages.is_empty() && !is_left {
+            (line.stages, line.estimate) = (body.stages, body.estimate);
+            line.resists_batches |= body.resists_batches;
+            line.is_single &= body.is_single;
+            return line.available.extend(gives);
         }
-        Ok(())
+        line.charge_body(&body);
+        let (rows, is_single) =
+            (body.estimate.rows.max(f64::from(is_left)), line.is_single && body.is_single);
+        let apply = Apply {
+            is_left,
+            body: body.stages,
+            uses: Vec::new(),
+            gives: gives.iter().copied().collect(),
+        };
+        self.push_source(line, Step::Apply(Box::new(apply)), rows, gives.iter().copied());
+        line.is_single = is_single;
     }
 
-    fn value(&mut self, line: &mut PipelineBuilder, expr: &Expr) -> Result<Expression> {
-        self.prepare(line, expr)?;
-        Expression::value(expr, &self.symbols.slots, self.props)
-    }
-
-    fn condition(&mut self, line: &mut PipelineBuilder, expr: &Expr) -> Result<Expression> {
-        self.prepare(line, expr)?;
-        Expression::condition(expr, &self.symbols.slots, self.props)
-    }
-
-    fn values(&mut self, line: &mut PipelineBuilder, exprs: &[Expr]) -> Result<Vec<Expression>> {
-        exprs.iter().map(|expr| self.value(line, expr)).collect()
-    }
-
-    fn named(
+    /// Takes the stages of the pipeline.
+    fn branch(
         &mut self,
+        query: &Query,
         line: &mut PipelineBuilder,
-        values: &[(Slot, Expr)],
-    ) -> Result<Vec<(Slot, Expression)>> {
-        let compiled = values
-            .iter()
-            .map(|(slot, expr)| Ok((*slot, self.value(line, expr)?)))
-            .collect::<Result<_>>()?;
-        line.available.extend(values.iter().map(|(slot, _)| slot));
-        Ok(compiled)
+        wanted: Requirements<'_>,
+    ) -> Result<Branch> {
+        self.in_order(&query.relation, line, wanted)?;
+        Ok(Branch {
+            outputs: self.values(line, &query.outputs)?,
+            body: std::mem::take(&mut line.stages),
+        })
     }
 
-    fn sort_keys(&mut self, line: &mut PipelineBuilder, keys: &[SortExpr]) -> Result<Vec<SortKey>> {
-        keys.iter()
-            .map(|key| {
-                Ok(SortKey {
-                    value: self.value(line, &key.expr)?,
-                    descending: !key.asc,
-                    nulls_first: key.nulls_first,
-                })
-            })
-            .collect()
-    }
-
-    fn branch(&mut self, query: &Query, mut line: PipelineBuilder) -> Result<Branch> {
-        self.relation(&query.relation, &mut line, Requirements::default())?;
-        Ok(Branch { outputs: self.values(&mut line, &query.outputs)?, body: line.stages })
-    }
-
-    /// Fills a pipeline that is empty, and returns how much of the wanted order its rows have.
+    /// Fills a pipeline that is empty, and returns how many keys of the wanted order its rows have.
     fn relation(
         &mut self,
         relation: &Relation,
         line: &mut PipelineBuilder,
         wanted: Requirements<'_>,
-    ) -> Result<Sorted> {
-        let step = match relation {
-            Relation::Join(block) => return self.block(block, line, wanted),
-            Relation::Barrier { input } => return self.relation(input, line, wanted),
+    ) -> Result<usize> {
+        common::interrupt::check();
+        if self.stages > STAGES_MAX {
+            return not_covered("so large a plan");
+        }
+        match relation {
+            Relation::Join(block) => self.block(block, line, wanted),
+            Relation::Barrier { input } => self.relation(input, line, wanted),
             Relation::Compute { input, values } => {
                 let sorted = self.relation(input, line, wanted)?;
-                let step = Step::Compute(self.named(line, values)?);
-                self.push(line, step);
-                return Ok(sorted);
+                self.pace(line, values.iter().map(|(_, value)| value), wanted);
+                self.compute(line, values).map(|()| sorted)
+            }
+            Relation::Filter { input, condition } => {
+                let sorted = self.relation(input, line, wanted.times(1.0 / UNKNOWN_SHARE))?;
+                self.pace(line, [condition], wanted);
+                self.filter(line, condition, UNKNOWN_SHARE).map(|()| sorted)
             }
             Relation::Sort { input, keys } => {
-                let is_limited = wanted.is_limited && wanted.order.is_empty();
-                if self.relation(input, line, Requirements { order: keys, is_limited })?
-                    == Sorted::Wholly
-                {
-                    return Ok(Sorted::No);
-                }
-                Step::Sort(self.sort_keys(line, keys)?)
+                let sorted = wanted.met_by(keys);
+                self.in_order(input, line, wanted.through(keys, sorted)).map(|()| sorted)
             }
             Relation::Limit { input, skip, fetch } => {
-                self.relation(
-                    input,
-                    line,
-                    Requirements { order: &[], is_limited: fetch.is_some() },
-                )?;
-                let mut count = |count: &Option<Expr>| {
-                    count.as_ref().map(|count| self.value(line, count)).transpose()
-                };
-                let (skip, fetch) = (count(skip)?, count(fetch)?);
-                Step::Limit(Box::new(Limit { body: std::mem::take(&mut line.stages), skip, fetch }))
+                self.limit(input, [skip, fetch], line, wanted).map(|()| 0)
             }
-            Relation::Aggregate { input, keys, calls } => {
-                let outer = line.available.clone();
-                self.relation(input, line, Requirements::default())?;
-                let calls: Vec<Call> = calls
-                    .iter()
-                    .map(|(slot, call)| self.call(line, *slot, call))
-                    .collect::<Result<_>>()?;
-                let keys = self.named(line, keys)?;
-                line.available = outer;
-                line.available.extend(
-                    keys.iter().map(|(slot, _)| *slot).chain(calls.iter().map(|call| call.slot)),
-                );
-                Step::Aggregate { keys, calls }
+            Relation::While { input, condition, count } => {
+                self.take_while(input, (condition, count), line, wanted)
             }
-            Relation::Number { input, partition, order, slot } => {
-                self.relation(input, line, Requirements::default())?;
-                let keys: Vec<SortExpr> = partition
-                    .iter()
-                    .map(|key| key.clone().sort(true, false))
-                    .chain(order.iter().cloned())
-                    .collect();
-                line.available.insert(*slot);
-                Step::Number {
-                    keys: self.sort_keys(line, &keys)?,
-                    partition: partition.len(),
-                    slot: *slot,
-                }
+            Relation::Aggregate { input, keys, calls, subtree } => {
+                let mut alone = line.within();
+                let sorted = self.aggregate(input, (keys, calls), line, wanted)?;
+                let is_cheaper = self.options.uses_batches
+                    && alone.is_single
+                    && line.estimate.is_cheaper_in_batches();
+                let Some(plan) = subtree.as_ref().filter(|_| is_cheaper) else { return Ok(sorted) };
+                let slots: Vec<Slot> =
+                    keys.iter().map(|key| key.0).chain(calls.iter().map(|call| call.0)).collect();
+                self.subtree(&mut alone, plan, &slots, line.estimate);
+                *line = alone;
+                Ok(0)
             }
-            leaf => self.leaf(leaf, line)?,
-        };
-        self.push(line, step);
-        Ok(Sorted::No)
+            Relation::Window { input, partition, order, calls } => {
+                self.window(input, (partition, order, calls), line, wanted)
+            }
+            Relation::Union { branches, slots } => self.union(branches, slots, line, wanted),
+            Relation::Tree { item, conditions } => self.tree(item, conditions, line, wanted),
+            leaf => self.leaf(leaf, line).map(|()| 0),
+        }
     }
 
-    /// The step of a relation that gives slots of its own and nothing else.
-    fn leaf(&mut self, relation: &Relation, line: &mut PipelineBuilder) -> Result<Step> {
-        let (step, slots) = match relation {
-            Relation::Union { branches, slots } => {
-                let branches = branches
-                    .iter()
-                    .map(|branch| self.branch(branch, line.within()))
-                    .collect::<Result<_>>()?;
-                (Step::Union { branches, slots: slots.clone() }, slots)
-            }
-            Relation::Values { rows, slots } => (
-                Step::Values {
-                    rows: rows.iter().map(|row| self.values(line, row)).collect::<Result<_>>()?,
-                    slots: slots.clone(),
-                },
-                slots,
-            ),
-            Relation::Given { name, slots } => {
-                (Step::Given { name: name.clone(), slots: slots.clone() }, slots)
-            }
+    /// A relation that knows no order, and passes no requirement on.
+    fn leaf(&mut self, relation: &Relation, line: &mut PipelineBuilder) -> Result<()> {
+        match relation {
+            Relation::Materialized { query, slots } => self.materialized(query, slots, line)?,
             Relation::Recursion { start, step, slots, is_distinct } => {
-                let (start, mut again) = (self.branch(start, line.within())?, line.within());
-                again.available.extend(slots);
-                let calls = self.calls;
-                let step = self.branch(step, again)?;
-                self.calls += self.calls - calls;
-                (
-                    Step::Recursion(Box::new(Recursion {
-                        start,
-                        step,
-                        uses: Vec::new(),
-                        slots: slots.clone(),
-                        is_distinct: *is_distinct,
-                    })),
-                    slots,
-                )
+                self.recursion([start, step], slots, *is_distinct, line)?
             }
-            _ => return crate::slots::not_covered("this relation"),
-        };
-        line.available.extend(slots);
-        Ok(step)
-    }
-
-    fn call(
-        &mut self,
-        line: &mut PipelineBuilder,
-        slot: Slot,
-        call: &AggregateFunction,
-    ) -> Result<Call> {
-        let field = |(at, arg): (usize, &Expr)| {
-            Ok(Field::new(at.to_string(), arg.get_type(&self.symbols.slots)?, true))
-        };
-        let fields: Vec<Field> =
-            call.params.args.iter().enumerate().map(field).collect::<Result<_>>()?;
-        let column = |(at, field): (usize, &Field)| {
-            Arc::new(expressions::Column::new(field.name(), at)) as Arc<dyn PhysicalExpr>
-        };
-        let builder = AggregateExprBuilder::new(
-            Arc::clone(&call.func),
-            fields.iter().enumerate().map(column).collect(),
-        );
-        let function = builder
-            .schema(Arc::new(Schema::new(fields)))
-            .alias("value")
-            .with_distinct(call.params.distinct)
-            .build()?;
-        let filter =
-            call.params.filter.as_ref().map(|filter| self.condition(line, filter)).transpose()?;
-        Ok(Call { slot, function, args: self.values(line, &call.params.args)?, filter })
+            Relation::Values { rows, slots } => {
+                let step = Step::Values { rows: self.cells(line, rows)?, slots: slots.clone() };
+                line.estimate.batch += rows.len() as f64 * cost::SUBQUERY;
+                self.push_source(line, step, rows.len() as f64, slots.iter().copied());
+            }
+            Relation::Given { name, slots } => {
+                let step = Step::Given { name: name.clone(), slots: slots.clone() };
+                self.push_source(line, step, FEW_ROWS, slots.iter().copied());
+            }
+            Relation::Batch { plan, slots } => {
+                let estimate = Estimate {
+                    rows: SUBTREE_ROWS,
+                    batch: SUBTREE_ROWS * cost::BATCH_ROW,
+                    ..Estimate::UNIT
+                };
+                self.subtree(line, plan, slots, estimate);
+            }
+            _ => return not_covered("this relation"),
+        }
+        Ok(())
     }
 }

@@ -5,16 +5,23 @@
 //! their values. A subquery in an expression is a slot too, and is computed where that is first
 //! needed.
 
-use std::collections::BTreeMap;
+mod pushdown;
+mod usage;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use catalog::objects::Table;
+use common::ids::Oid;
 use datafusion::common::TableReference;
-use datafusion::logical_expr::expr::AggregateFunction;
-use datafusion::logical_expr::{Expr, SortExpr};
+use datafusion::logical_expr::expr::{AggregateFunction, WindowFunction};
+use datafusion::logical_expr::{Expr, LogicalPlan, SortExpr};
+use functions::effects::has_part;
+use functions::routines::as_call;
 use query::system::SystemTable;
 
-use crate::slots::{Slot, SlotSet, Slots, column, slots_in};
+pub(crate) use self::usage::Usage;
+use crate::slots::{Slot, SlotSet, Slots, column, slot_of, slots_in};
 
 /// Rows.
 #[derive(Clone, Debug)]
@@ -25,10 +32,17 @@ pub(crate) enum Relation {
         input: Box<Self>,
         values: Vec<(Slot, Expr)>,
     },
+    /// A volatile condition, which is evaluated once for each row of its input.
+    Filter {
+        input: Box<Self>,
+        condition: Expr,
+    },
     Aggregate {
         input: Box<Self>,
         keys: Vec<(Slot, Expr)>,
         calls: Vec<(Slot, AggregateFunction)>,
+        /// The same rows as a plan for the batch executor, if they can be computed by themselves.
+        subtree: Option<Arc<LogicalPlan>>,
     },
     Sort {
         input: Box<Self>,
@@ -39,16 +53,37 @@ pub(crate) enum Relation {
         skip: Option<Expr>,
         fetch: Option<Expr>,
     },
+    /// The rows before the first for which a condition does not hold. There are about `count`.
+    While {
+        input: Box<Self>,
+        condition: Box<Expr>,
+        count: Expr,
+    },
     /// A security barrier over anything but one table: only leakproof conditions move into it.
     Barrier {
         input: Box<Self>,
     },
-    /// `row_number()`.
-    Number {
+    /// Window functions with the same partitions and order.
+    Window {
         input: Box<Self>,
         partition: Vec<Expr>,
         order: Vec<SortExpr>,
-        slot: Slot,
+        calls: Vec<(Slot, WindowFunction)>,
+    },
+    /// Rows that are computed once, however often the relation occurs. No condition moves into it.
+    Materialized {
+        query: Box<Query>,
+        slots: Vec<Slot>,
+    },
+    /// A table and those that inherit from it. All use its slots, and the next one for their oid.
+    Tree {
+        item: TableItem,
+        conditions: Vec<Expr>,
+    },
+    /// A subtree that only the batch executor can run.
+    Batch {
+        plan: Arc<LogicalPlan>,
+        slots: Vec<Slot>,
     },
     Union {
         branches: Vec<Query>,
@@ -146,6 +181,16 @@ impl TableItem {
         self.key_slot() + 2
     }
 
+    /// Of a [`Relation::Tree`].
+    pub(crate) fn oid_slot(&self) -> Slot {
+        self.key_slot() + 3
+    }
+
+    /// The position in the stored row of the column that an expression is.
+    pub(crate) fn position_of(&self, expr: &Expr) -> Option<usize> {
+        self.positions.get(slot_of(expr)?.checked_sub(self.first)?).copied()
+    }
+
     pub(crate) fn slots(&self) -> std::ops::RangeInclusive<Slot> {
         self.first..=self.xmin_slot()
     }
@@ -174,6 +219,8 @@ pub(crate) struct Subquery {
     pub(crate) query: Query,
     /// Its outer references.
     pub(crate) needs: SlotSet,
+    /// It must run again for each row, though the outer references are equal.
+    pub(crate) is_volatile: bool,
 }
 
 /// What all relations of a statement share.
@@ -181,141 +228,47 @@ pub(crate) struct Subquery {
 pub(crate) struct Symbols {
     pub(crate) slots: Slots,
     pub(crate) subqueries: BTreeMap<Slot, Subquery>,
+    /// The tables without children.
+    pub(crate) tables: Vec<TableItem>,
+    /// The called functions that are STABLE or IMMUTABLE. To DataFusion all are volatile.
+    pub(crate) stable_routines: BTreeSet<Oid>,
+    pub(crate) has_volatile_calls: bool,
+    /// Two volatile calls may use the same state, so rows must reach them one by one.
+    pub(crate) interleaves: bool,
+    pub(crate) has_barriers: bool,
+    /// Some constant fails, which is an error even if no row reaches it.
+    pub(crate) checks_constants: bool,
 }
 
 impl Symbols {
     /// The slots without which an expression cannot be computed.
     pub(crate) fn needs(&self, expr: &Expr) -> SlotSet {
-        let mut usage = Usage::new(self);
-        usage.expr(expr);
-        usage.used
+        Usage::of_expr(self, expr).needs()
+    }
+
+    /// Whether an expression has effects, or may have another value each time.
+    pub(crate) fn is_volatile(&self, expr: &Expr) -> bool {
+        self.has_volatile_calls && has_part(expr, |part| self.is_volatile_part(part))
+    }
+
+    /// The same without regard to its operands.
+    pub(crate) fn is_volatile_part(&self, part: &Expr) -> bool {
+        match (slot_of(part), as_call(part)) {
+            (Some(slot), _) => self.subqueries.get(&slot).is_some_and(|query| query.is_volatile),
+            (_, Some(call)) => !self.stable_routines.contains(&call.invocation.oid),
+            _ => part.is_volatile_node(),
+        }
+    }
+
+    pub(crate) fn has_correlated_subquery(&self, expr: &Expr) -> bool {
+        slots_in(expr)
+            .iter()
+            .filter_map(|slot| self.subqueries.get(slot))
+            .any(|query| !query.needs.is_empty())
     }
 
     pub(crate) fn has_subquery(&self, expr: &Expr) -> bool {
         slots_in(expr).iter().any(|slot| self.subqueries.contains_key(slot))
-    }
-}
-
-/// Collects the slots that something names, and those that it makes.
-pub(crate) struct Usage<'a> {
-    symbols: &'a Symbols,
-    used: SlotSet,
-    pub(crate) made: SlotSet,
-}
-
-impl<'a> Usage<'a> {
-    fn new(symbols: &'a Symbols) -> Self {
-        Self { symbols, used: SlotSet::new(), made: SlotSet::new() }
-    }
-
-    pub(crate) fn of_relation(symbols: &'a Symbols, relation: &Relation) -> Self {
-        let mut usage = Self::new(symbols);
-        usage.relation(relation);
-        usage
-    }
-
-    pub(crate) fn of_query(symbols: &'a Symbols, query: &Query) -> Self {
-        let mut usage = Self::new(symbols);
-        usage.query(query);
-        usage
-    }
-
-    pub(crate) fn of_item(symbols: &'a Symbols, item: &Item) -> Self {
-        let mut usage = Self::new(symbols);
-        usage.item(item);
-        usage
-    }
-
-    /// The outer references.
-    pub(crate) fn needs(&self) -> SlotSet {
-        &self.used - &self.made
-    }
-
-    fn expr(&mut self, expr: &Expr) {
-        for slot in slots_in(expr) {
-            match self.symbols.subqueries.get(&slot) {
-                Some(subquery) => self.used.extend(&subquery.needs),
-                None => _ = self.used.insert(slot),
-            }
-        }
-    }
-
-    fn exprs<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>) {
-        exprs.into_iter().for_each(|expr| self.expr(expr));
-    }
-
-    fn values(&mut self, values: &[(Slot, Expr)]) {
-        self.made.extend(values.iter().map(|(slot, _)| slot));
-        self.exprs(values.iter().map(|(_, expr)| expr));
-    }
-
-    fn query(&mut self, query: &Query) {
-        self.relation(&query.relation);
-        self.exprs(&query.outputs);
-    }
-
-    fn item(&mut self, item: &Item) {
-        match item {
-            Item::Table(table) => self.made.extend(table.slots()),
-            Item::System(system) => self.made.extend(system.slots.clone()),
-            Item::Derived(relation) | Item::Left(relation) | Item::Semi { keys: relation, .. } => {
-                self.relation(relation)
-            }
-            Item::Unnest { lists, after, .. } => {
-                self.values(lists);
-                self.used.extend(after);
-            }
-        }
-    }
-
-    fn relation(&mut self, relation: &Relation) {
-        match relation {
-            Relation::Join(block) => {
-                for item in &block.items {
-                    self.item(item);
-                    if let Item::Semi { exists, .. } = item {
-                        self.expr(exists);
-                    }
-                }
-                self.exprs(&block.conditions);
-            }
-            Relation::Compute { input, values } => {
-                self.relation(input);
-                self.values(values);
-            }
-            Relation::Aggregate { input, keys, calls } => {
-                self.relation(input);
-                self.values(keys);
-                for (slot, call) in calls {
-                    self.made.insert(*slot);
-                    self.exprs(call.params.args.iter().chain(call.params.filter.as_deref()));
-                }
-            }
-            Relation::Sort { input, keys } => {
-                self.relation(input);
-                self.exprs(keys.iter().map(|key| &key.expr));
-            }
-            Relation::Limit { input, .. } | Relation::Barrier { input } => self.relation(input),
-            Relation::Number { input, partition, order, slot } => {
-                self.relation(input);
-                self.exprs(partition.iter().chain(order.iter().map(|key| &key.expr)));
-                self.made.insert(*slot);
-            }
-            Relation::Union { branches, slots } => {
-                branches.iter().for_each(|branch| self.query(branch));
-                self.made.extend(slots);
-            }
-            Relation::Values { rows, slots } => {
-                self.exprs(rows.iter().flatten());
-                self.made.extend(slots);
-            }
-            Relation::Given { slots, .. } => self.made.extend(slots),
-            Relation::Recursion { start, step, slots, .. } => {
-                self.query(start);
-                self.query(step);
-                self.made.extend(slots);
-            }
-        }
     }
 }
 
@@ -346,6 +299,11 @@ impl Relation {
             }
             _ => Self::Barrier { input: Box::new(Self::Join(block)) },
         }
+    }
+
+    /// One row for each value of the keys.
+    pub(crate) fn distinct(self, keys: Vec<(Slot, Expr)>) -> Self {
+        Self::Aggregate { input: Box::new(self), keys, calls: Vec::new(), subtree: None }
     }
 
     /// The first rows.

@@ -1,21 +1,43 @@
-//! One attempt at a plan, within a budget.
+//! The row executor. Rows are pulled through a plan in frames of bounded size.
 //!
-//! `frame` has the rows between steps and computes expressions over them. `read` makes the lookups
-//! of a read and the columns of its rows, and `fetch` calls the groups. `system` reads system
-//! relations. `joins` has the steps that multiply rows, and `groups` those that look at the rows of
-//! a seed together.
+//! All state of an execution is in a [`Running`], which borrows nothing. So it can be put aside
+//! between two batches, for as long as a client takes to read them.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | `cursor` | runs one pipeline |
+//! | `frame`, `evaluate`, `product` | the rows between steps; expressions over them; rows paired with others |
+//! | `read`, `lookups`, `fetch`, `decode` | a table: its pages, their keys, the calls to the groups, the columns |
+//! | `system`, `sources`, `batches` | system relations; VALUES, given rows and lists; the batch executor |
+//! | `apply`, `hash`, `append` | subqueries and nested loops; hash joins; unions and recursion |
+//! | `sort`, `aggregate`, `window`, `limit` | the steps that look at the rows of a seed together |
+//! | `calls` | functions that must be awaited |
 
+mod aggregate;
+mod append;
+mod apply;
+mod batches;
+mod calls;
+mod cursor;
+mod decode;
+mod evaluate;
 mod fetch;
 mod frame;
-mod groups;
-mod joins;
+mod hash;
+mod limit;
+mod lookups;
+mod product;
 mod read;
+mod sort;
+mod sources;
 mod system;
+mod window;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
+use arrow::compute::concat_batches;
 use arrow::error::ArrowError;
 use bytes::Bytes;
 use common::datum::Datum;
@@ -23,22 +45,44 @@ use common::error::Report;
 use common::ids::{GroupId, Oid, PartitionId};
 use common::types::SqlType;
 use datafusion::common::ScalarValue;
-use datafusion::common::config::ConfigOptions;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::LogicalPlan;
+use functions::routines::Invocation;
 use futures::future::BoxFuture;
 use query::context::{Reader, StatementContext};
-use query::memory::{Reservation, batch_bytes};
-use types::format_settings::TimeZone;
+use query::memory::batch_bytes;
+use query::memory::batch_sizes::total_bytes;
+use rpc::worker_api::BatchStream;
 
-use self::frame::{Frame, Rows};
+use self::cursor::Cursor;
+use self::frame::{FRAME_ROWS, Frame, Rows};
+pub(crate) use self::read::OVERRUN_FACTOR;
+use crate::estimate::ReadId;
+use crate::operand::Arguments;
 use crate::planner::only_read;
-use crate::steps::{Pipeline, RowPlan, Stage, Step};
+use crate::slots::Slot;
+use crate::steps::{RowPlan, Stage, Step, for_each_stage};
 
-/// An attempt may make so many batches of bytes.
-const BATCHES_MAX: usize = 8;
-/// So many of them are not reserved.
-const UNRESERVED_BYTES: usize = 256 << 10;
+/// The batch executor, for the subtrees of one statement.
+pub trait BatchExecutor: Sync {
+    fn context(&self) -> &StatementContext;
+
+    /// Starts a plan, which may have the statement's parameters.
+    fn start(&self, plan: LogicalPlan) -> BoxFuture<'_, Result<BatchStream, Report>>;
+
+    /// Its route and operators as text.
+    fn explain<'a>(&'a self, plan: &'a LogicalPlan) -> BoxFuture<'a, Result<Vec<String>, Report>>;
+}
+
+/// Runs user-defined functions in the statement's session.
+pub trait Routines: Send + Sync {
+    /// The result for each row of arguments; for a set, an array.
+    fn call<'a>(
+        &'a mut self,
+        invocation: &'a Invocation,
+        rows: Vec<Vec<Datum>>,
+    ) -> BoxFuture<'a, Result<Vec<Datum>, Report>>;
+}
 
 /// What one execution of a statement brings.
 pub struct Execution<'a> {
@@ -46,21 +90,9 @@ pub struct Execution<'a> {
     pub reader: Reader<'a>,
     /// The plan that the row plan was made of, with this execution's rows in its tables in memory.
     pub bound: &'a LogicalPlan,
-    pub types: &'a [SqlType],
-    pub parameters: &'a [Datum],
-    /// For functions that read the clock, the settings or the catalog.
-    pub session: Option<Arc<ConfigOptions>>,
-    /// For system relations.
-    pub statement: Option<&'a StatementContext>,
-    pub zone: TimeZone,
-    /// Whether [`Output::Stored`] will do.
-    pub may_store: bool,
-    /// The plan is not given up for being slower than DataFusion's.
-    pub is_forced: bool,
-    /// Whether the plan is returned as text.
-    pub explains: bool,
-    /// Nothing volatile is computed, and the result is without meaning.
-    pub is_trial: bool,
+    pub arguments: Arguments<'a>,
+    /// `None` for a statement that runs without a [`StatementContext`].
+    pub batches: Option<&'a dyn BatchExecutor>,
 }
 
 /// The rows of a plan.
@@ -75,23 +107,29 @@ pub enum Output {
     },
 }
 
-/// Why an attempt has ended without rows.
+/// Why a step has no rows.
 #[derive(Debug)]
-pub(crate) enum Stop {
-    /// It has used its budget.
-    TooLarge,
-    /// The plan cannot serve this execution.
-    Unsuited,
+pub enum Stop {
+    /// It takes more than one call, and must be run again at a snapshot.
     NeedsSnapshot,
-    /// An expression has failed.
-    Computing(Box<Report>),
-    /// A group has not answered, or has refused.
+    /// It must be run again with [`Execution::batches`].
+    NeedsContext,
+    /// A call to a group has asked for too much at once.
+    TooLarge,
+    /// A key or an index cannot serve these values, or a worker does not know the call.
+    Unsuited,
     Failed(Box<Report>),
+}
+
+impl From<Report> for Stop {
+    fn from(report: Report) -> Self {
+        Self::Failed(Box::new(report))
+    }
 }
 
 impl From<DataFusionError> for Stop {
     fn from(error: DataFusionError) -> Self {
-        Self::Computing(Box::new(query::errors::report(&error)))
+        query::errors::report(&error).into()
     }
 }
 
@@ -103,7 +141,21 @@ impl From<ArrowError> for Stop {
 
 impl From<common::row::RowError> for Stop {
     fn from(error: common::row::RowError) -> Self {
-        Self::Computing(Box::new(common::error::SqlError::report(&error)))
+        common::error::SqlError::report(&error).into()
+    }
+}
+
+impl Stop {
+    /// The error of a statement that cannot begin again.
+    pub fn report(self) -> Report {
+        match self {
+            Self::Failed(report) => *report,
+            Self::Unsuited => Report::unsupported(
+                "a lookup of this value after a statement's first rows or effects",
+            )
+            .with_hint("SET partita.executor = batch runs it without lookups."),
+            other => Report::internal(format!("a row plan has stopped: {other:?}")),
+        }
     }
 }
 
@@ -116,152 +168,146 @@ pub(crate) struct StageTrace {
     pub(crate) partitions: Vec<BTreeSet<(GroupId, PartitionId)>>,
 }
 
-/// How many rows the read that stops early gives for each seed, and the seeds for which it may have
-/// more.
-struct EarlyStop {
-    rows: usize,
-    truncated: Vec<u32>,
+/// A read that has found far more rows for each lookup than was estimated.
+#[derive(Clone, Copy)]
+pub(crate) struct Overrun {
+    pub(crate) read: ReadId,
+    pub(crate) estimated: f64,
+    pub(crate) rows: f64,
 }
 
-pub(crate) struct Run<'a> {
-    plan: &'a RowPlan,
-    execution: &'a Execution<'a>,
-    /// Rows that may still be read or joined; a seek counts too.
-    pub(crate) rows_left: usize,
-    bytes: usize,
-    memory: Option<Reservation>,
+/// What all pipelines of an execution share.
+#[derive(Default)]
+pub(crate) struct Shared {
     has_called: bool,
-    /// Something volatile was computed: the plan cannot be given up any more.
-    pub(crate) has_effects: bool,
+    has_effects: bool,
+    /// Rows that have passed a step since the task last let others run.
+    work: usize,
     scalars: Vec<Option<ScalarValue>>,
-    /// An index that is not fresh, or that has too many entries for one lookup.
-    pub(crate) refused_index: Option<Oid>,
+    /// The values of the subqueries without outer references.
+    subqueries: BTreeMap<Slot, ArrayRef>,
+    hashed: BTreeMap<hash::TableId, Option<Arc<hash::HashTable>>>,
+    /// The asynchronous indexes that were not fresh in time.
+    lagging: BTreeSet<Oid>,
+    pub(crate) overruns: Vec<Overrun>,
     pub(crate) trace: Option<Vec<StageTrace>>,
 }
 
-impl<'a> Run<'a> {
-    pub(crate) fn new(plan: &'a RowPlan, execution: &'a Execution<'a>, budget: usize) -> Self {
+/// An execution of a plan.
+pub struct Running {
+    root: Cursor,
+    is_done: bool,
+    pub(crate) shared: Shared,
+}
+
+/// The same while it is at work.
+struct Run<'a> {
+    plan: &'a RowPlan,
+    execution: &'a Execution<'a>,
+    routines: Option<&'a mut (dyn Routines + 'a)>,
+    shared: &'a mut Shared,
+}
+
+impl Running {
+    pub(crate) fn new(plan: &RowPlan, is_traced: bool) -> Self {
+        let trace = is_traced.then(|| vec![StageTrace::default(); plan.stages]);
         Self {
-            plan,
-            execution,
-            rows_left: budget,
-            bytes: 0,
-            memory: None,
-            has_called: false,
-            has_effects: false,
-            scalars: Vec::new(),
-            refused_index: None,
-            trace: execution.explains.then(|| vec![StageTrace::default(); plan.stages]),
+            root: Cursor::new(Frame::unit(1), None),
+            is_done: false,
+            shared: Shared { trace, ..Shared::default() },
         }
     }
 
-    pub(crate) async fn output(&mut self) -> Result<Output, Stop> {
-        let (plan, seed) = (self.plan, Frame::default());
-        if let Some(outputs) = plan.stored.as_ref().filter(|_| self.execution.may_store)
-            && let Some((stage, read, limit)) = only_read(&plan.root.body)
-        {
-            let (skip, end) =
-                limit.map(|limit| self.window(limit)).transpose()?.unwrap_or((0, None));
-            let rows = self.stored_rows(stage, read, skip, end, &seed).await?;
-            self.traced(&plan.root.body[0], rows.len());
-            return Ok(Output::Stored {
-                types: Arc::clone(&read.row_types),
-                missing: Arc::clone(&read.missing),
-                outputs: Arc::clone(outputs),
-                rows,
-            });
-        }
-        let seed = Frame::unit(1);
-        let frame = self.pipeline(&plan.root.body, &seed, None).await?;
-        let rows = Rows { frame: &frame, seeds: &seed };
-        let columns = plan
-            .root
-            .outputs
-            .iter()
-            .map(|output| self.evaluate(output, rows))
-            .collect::<Result<_, _>>()?;
-        let options = RecordBatchOptions::new().with_row_count(Some(frame.len()));
-        Ok(Output::Batch(RecordBatch::try_new_with_options(
-            Arc::clone(&plan.schema),
-            columns,
-            &options,
-        )?))
+    /// Whether all rows have been returned.
+    pub fn is_done(&self) -> bool {
+        self.is_done
     }
 
-    fn pipeline<'s>(
-        &'s mut self,
-        stages: &'s Pipeline,
-        seeds: &'s Frame,
-        mut early: Option<&'s mut EarlyStop>,
-    ) -> BoxFuture<'s, Result<Frame, Stop>> {
-        Box::pin(async move {
-            let mut frame = Frame::unit(seeds.len());
-            for stage in stages {
-                common::interrupt::check();
-                let rows = Rows { frame: &frame, seeds };
-                frame = match &stage.step {
-                    Step::Aggregate { keys, calls } => self.aggregate(keys, calls, rows)?,
-                    _ if frame.len() == 0 => continue,
-                    Step::Read(read) => {
-                        self.read(
-                            stage,
-                            read,
-                            rows,
-                            early.as_deref_mut().filter(|_| read.stops_early),
-                        )
-                        .await?
-                    }
-                    Step::System(read) => Box::pin(self.system(stage, read, rows)).await?,
-                    Step::Apply(apply) => self.apply(stage, apply, rows).await?,
-                    Step::Limit(limit) => self.limit(limit, seeds).await?,
-                    Step::Union { branches, slots } => self.union(branches, slots, seeds).await?,
-                    Step::Recursion(recursion) => self.recursion(recursion, seeds).await?,
-                    Step::Filter(condition) => self.filter(stage, condition, rows)?,
-                    Step::Compute(values) => self.compute(values, rows)?,
-                    Step::Sort(keys) => self.sort(stage, keys, rows)?,
-                    Step::Number { keys, partition, slot } => {
-                        self.number(stage, keys, (*partition, *slot), rows)?
-                    }
-                    Step::Values { rows: values, slots } => {
-                        self.values(stage, values, slots, rows)?
-                    }
-                    Step::Given { name, slots } => self.given(stage, name, slots, rows)?,
-                    Step::Unnest { lists, keeps_empty } => {
-                        self.unnest(stage, lists, *keeps_empty, rows)?
-                    }
-                };
-                frame.columns.retain(|(slot, _)| stage.live.binary_search(slot).is_ok());
-                self.traced(stage, frame.len());
+    /// Whether something volatile was computed.
+    pub fn has_effects(&self) -> bool {
+        self.shared.has_effects
+    }
+
+    /// All rows as they are stored, if the plan is one read of a few.
+    pub(crate) async fn stored(
+        &mut self,
+        plan: &RowPlan,
+        execution: &Execution<'_>,
+    ) -> Result<Option<Output>, Stop> {
+        let Some((outputs, (stage, read, limit))) =
+            plan.stored.as_ref().zip(only_read(&plan.root.body))
+        else {
+            return Ok(None);
+        };
+        let mut run = Run { plan, execution, routines: None, shared: &mut self.shared };
+        let (skip, end) = limit.map(|limit| run.counts(limit)).transpose()?.unwrap_or((0, None));
+        let Some(rows) = run.stored_rows(stage, read, skip, end).await? else { return Ok(None) };
+        limit.inspect(|_| run.traced(&plan.root.body[0], rows.len()));
+        self.is_done = true;
+        let (types, missing) = (Arc::clone(&read.row_types), Arc::clone(&read.missing));
+        Ok(Some(Output::Stored { types, missing, outputs: Arc::clone(outputs), rows }))
+    }
+
+    /// The next batch, which may be empty if it is the last.
+    pub(crate) async fn next<'a>(
+        &'a mut self,
+        plan: &'a RowPlan,
+        execution: &'a Execution<'a>,
+        routines: Option<&'a mut (dyn Routines + 'a)>,
+    ) -> Result<RecordBatch, Stop> {
+        let mut run = Run { plan, execution, routines, shared: &mut self.shared };
+        let (mut batches, mut count, mut bytes) = (Vec::new(), 0, 0);
+        while count < FRAME_ROWS && (count == 0 || bytes < batch_bytes()) && !self.is_done {
+            let frame = run.pull(&plan.root.body, &mut self.root).await?;
+            self.is_done = self.root.is_done(&plan.root.body);
+            let Some(frame) = frame else { break };
+            let rows = Rows { frame: &frame, seeds: &self.root.seeds };
+            let columns = plan
+                .root
+                .outputs
+                .iter()
+                .map(|output| run.evaluate(output, rows))
+                .collect::<Result<_, _>>()?;
+            let options = RecordBatchOptions::new().with_row_count(Some(frame.len()));
+            let batch =
+                RecordBatch::try_new_with_options(Arc::clone(&plan.schema), columns, &options)?;
+            if self.is_done && batches.is_empty() {
+                return Ok(batch);
             }
-            Ok(frame)
+            (count, bytes) = (count + frame.len(), bytes + total_bytes(&batch));
+            batches.push(batch);
+        }
+        Ok(if batches.len() == 1 {
+            batches.remove(0)
+        } else {
+            concat_batches(&plan.schema, &batches)?
         })
     }
+}
 
+/// The partitions of the reads whose keys are known without running a plan.
+pub(crate) fn known_partitions(plan: &RowPlan, execution: &Execution<'_>) -> Vec<StageTrace> {
+    let (mut shared, unit) = (Running::new(plan, true).shared, Frame::unit(1));
+    let mut run = Run { plan, execution, routines: None, shared: &mut shared };
+    for_each_stage(&plan.root.body, &mut |stage| {
+        let Step::Read(read) = &stage.step else { return };
+        for (at, path) in read.paths.iter().enumerate().filter(|(_, path)| !path.is_correlated) {
+            if let Ok(found) = run.lookups(read, path, Rows { frame: &unit, seeds: &unit }) {
+                run.trace_partitions(stage, at, &found.distinct);
+            }
+        }
+    });
+    shared.trace.unwrap_or_default()
+}
+
+impl<'a> Run<'a> {
     fn traced(&mut self, stage: &Stage, rows: usize) {
-        if let Some(trace) = &mut self.trace {
-            trace[stage.number].rows = Some(rows);
+        if let Some(trace) = &mut self.shared.trace {
+            *trace[stage.number].rows.get_or_insert(0) += rows;
         }
     }
 
-    fn spend(&mut self, rows: usize) -> Result<(), Stop> {
-        self.rows_left = self.rows_left.checked_sub(rows).ok_or(Stop::TooLarge)?;
-        Ok(())
-    }
-
-    fn bytes_left(&self) -> usize {
-        (BATCHES_MAX * batch_bytes()).saturating_sub(self.bytes)
-    }
-
-    /// Counts memory that is about to be taken. None is given back before the attempt ends.
-    fn hold(&mut self, bytes: usize) -> Result<(), Stop> {
-        self.bytes = self.bytes.saturating_add(bytes);
-        if self.bytes <= UNRESERVED_BYTES {
-            return Ok(());
-        }
-        if self.bytes_left() == 0 && !self.has_effects {
-            return Err(Stop::Unsuited);
-        }
-        let memory = self.memory.get_or_insert_with(|| Reservation::new("a row plan"));
-        memory.resize(self.bytes).map_err(|report| Stop::Computing(Box::new(report)))
+    fn batches(&self) -> Result<&'a dyn BatchExecutor, Stop> {
+        self.execution.batches.ok_or(Stop::NeedsContext)
     }
 }

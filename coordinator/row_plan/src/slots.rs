@@ -23,7 +23,7 @@ pub(crate) enum SlotName {
 }
 
 /// The slots of a statement.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Slots(Vec<(FieldRef, SlotName)>);
 
 impl Slots {
@@ -63,6 +63,11 @@ pub(crate) fn column(slot: Slot) -> Expr {
     Expr::Column(Column::new_unqualified(slot.to_string()))
 }
 
+/// The same for several.
+pub(crate) fn columns(slots: &[Slot]) -> Vec<Expr> {
+    slots.iter().copied().map(column).collect()
+}
+
 /// The slot that an expression is.
 pub(crate) fn slot_of(expr: &Expr) -> Option<Slot> {
     expr.try_as_col()?.name.parse().ok()
@@ -88,7 +93,7 @@ pub(crate) fn parameter_of(expr: &Expr) -> Option<usize> {
     placeholder.id.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)
 }
 
-/// Why a statement has no row plan.
+/// Why only the batch executor can run an operator.
 pub(crate) fn not_covered<T>(what: &str) -> Result<T> {
     Err(DataFusionError::NotImplemented(what.to_owned()))
 }

@@ -3,24 +3,28 @@
 //! A pipeline begins with one row for each of its *seeds*, the rows of the pipeline around it; at
 //! the top there is one seed. Each step makes other rows of those before it, and each row remembers
 //! its seed. Aggregates, sorts and limits take the rows of each seed by themselves. So a subquery
-//! runs once for all rows that ask.
+//! runs once for all rows that ask. Rows pass every step in the order of their seeds.
 
 use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
 use catalog::objects::Table;
 use common::datum::Datum;
-use common::ids::RelationId;
+use common::ids::Oid;
 use common::types::SqlType;
 use datafusion::common::TableReference;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
+use datafusion::physical_expr::window::WindowExpr;
 
 use crate::access::paths::{Bounds, Order};
 use crate::access::probes::Equality;
 use crate::access::structures::Structure;
 use crate::access::terms::Test;
+use crate::estimate::ReadId;
+use crate::estimate::restriction::Restriction;
 use crate::expression::Expression;
+use crate::operand::Operand;
 use crate::relation::{SystemItem, TableItem};
 use crate::slots::{Slot, Slots};
 
@@ -32,13 +36,30 @@ pub(crate) struct RowPlan {
     pub(crate) schema: SchemaRef,
     /// For a result that is nothing but columns of one read: their positions in the stored row.
     pub(crate) stored: Option<Arc<[usize]>>,
-    /// The table of each read, and whether all of it is read.
-    pub(crate) tables: Vec<(RelationId, bool)>,
-    /// How many of its steps read system relations.
-    pub(crate) system_reads: usize,
-    /// It may make do with one call.
-    pub(crate) may_call_once: bool,
+    /// EXPLAIN shows no estimates, which could reveal rows that a policy or a view hides.
+    pub(crate) has_barriers: bool,
     pub(crate) stages: usize,
+}
+
+/// Calls `visit` for each stage of a pipeline, and of those within it.
+pub(crate) fn for_each_stage<'p>(pipeline: &'p [Stage], visit: &mut impl FnMut(&'p Stage)) {
+    for stage in pipeline {
+        visit(stage);
+        match &stage.step {
+            Step::Apply(apply) => for_each_stage(&apply.body, visit),
+            Step::Subquery(subquery) => for_each_stage(&subquery.body, visit),
+            Step::Hash(hash) => for_each_stage(&hash.body, visit),
+            Step::Limit(limit) => for_each_stage(&limit.body, visit),
+            Step::Append(append) => {
+                append.branches.iter().for_each(|branch| for_each_stage(&branch.body, visit))
+            }
+            Step::Recursion(recursion) => {
+                for_each_stage(&recursion.start.body, visit);
+                for_each_stage(&recursion.step.body, visit);
+            }
+            _ => {}
+        }
+    }
 }
 
 pub(crate) type Pipeline = Vec<Stage>;
@@ -57,6 +78,14 @@ pub(crate) struct Stage {
     pub(crate) live: Vec<Slot>,
     /// Unique in the plan.
     pub(crate) number: usize,
+    /// The estimated rows for each seed.
+    pub(crate) rows: f64,
+}
+
+impl Stage {
+    pub(crate) fn is_live(&self, slot: Slot) -> bool {
+        self.live.binary_search(&slot).is_ok()
+    }
 }
 
 #[derive(Debug)]
@@ -65,20 +94,25 @@ pub(crate) enum Step {
     Read(Box<Read>),
     System(Box<SystemRead>),
     Filter(Expression),
-    /// Volatile values are computed row by row.
+    Batch(Box<BatchRead>),
     Compute(Vec<(Slot, Expression)>),
+    Call(Box<FunctionCall>),
+    /// Passes rows on singly, so that each has gone through the next steps before another starts.
+    OneByOne,
     Apply(Box<Apply>),
+    Subquery(Box<Subquery>),
+    Hash(Box<HashJoin>),
+    /// Rows with equal keys arrive together.
     Aggregate {
-        keys: Vec<(Slot, Expression)>,
+        keys: Vec<Slot>,
         calls: Vec<Call>,
     },
-    Sort(Vec<SortKey>),
-    /// Numbers the rows that are equal in the first `partition` keys, in the order of the others.
-    Number {
+    /// Rows arrive in the order of the first `presorted` keys.
+    Sort {
         keys: Vec<SortKey>,
-        partition: usize,
-        slot: Slot,
+        presorted: usize,
     },
+    Window(Box<Window>),
     /// Each row with each of these.
     Values {
         rows: Vec<Vec<Expression>>,
@@ -94,10 +128,7 @@ pub(crate) enum Step {
     },
     // These begin a pipeline.
     Limit(Box<Limit>),
-    Union {
-        branches: Vec<Branch>,
-        slots: Vec<Slot>,
-    },
+    Append(Box<Append>),
     Recursion(Box<Recursion>),
 }
 
@@ -108,6 +139,11 @@ pub(crate) struct Read {
     pub(crate) missing: Arc<[Datum]>,
     /// The rows of all of them, each once.
     pub(crate) paths: Vec<Path>,
+    /// The whole table, if it can stand in for a path that cannot serve some values.
+    pub(crate) scan: Option<Path>,
+    pub(crate) id: ReadId,
+    /// The estimated rows for each row that asks.
+    pub(crate) rows: f64,
     pub(crate) order: Order,
     /// The limit around its pipeline determines how many rows it reads. No more than one row of
     /// each seed comes to it.
@@ -152,40 +188,126 @@ pub(crate) struct Path {
     /// For a local index: the table's keys that are wanted.
     pub(crate) partitions: Option<Bounds<Test<usize>>>,
     pub(crate) operands: Vec<Operand>,
-    /// Unless these hold, a partial index lacks rows.
-    pub(crate) guards: Vec<Expression>,
     /// All its bounds are whole keys of the table.
     pub(crate) is_by_key: bool,
     /// Its values depend on the row that asks.
     pub(crate) is_correlated: bool,
 }
 
-#[derive(Debug)]
-pub(crate) enum Operand {
-    Constant(Datum),
-    Parameter(usize),
-    Computed(Expression, SqlType),
+impl Path {
+    /// Whether it has all rows of its table.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.structure.predicate.is_empty() && self.alternatives.iter().any(Bounds::is_empty)
+    }
 }
 
-/// A pipeline for each row.
+/// Each row with each row of a subtree that the batch executor runs.
+#[derive(Debug)]
+pub(crate) struct BatchRead {
+    pub(crate) plan: Arc<LogicalPlan>,
+    /// Its slots, each with its column of the plan.
+    pub(crate) columns: Vec<(Slot, Expr)>,
+    /// Over these slots and `uses`, whose values in the row that asks become constants.
+    pub(crate) condition: Option<Expr>,
+    pub(crate) uses: Vec<Slot>,
+    /// If the plan is a scan of one table.
+    pub(crate) table: Option<TableItem>,
+}
+
+/// A call that must be awaited: of a user-defined function, of one that waits, or of the check of a
+/// domain that has user-defined functions.
+#[derive(Debug)]
+pub(crate) struct FunctionCall {
+    pub(crate) slot: Slot,
+    /// An [`Expr::ScalarFunction`].
+    pub(crate) call: Expr,
+    pub(crate) args: Vec<Expression>,
+    /// The other rows get NULL.
+    pub(crate) guard: Option<Expression>,
+    pub(crate) is_volatile: bool,
+}
+
+/// Each row with each row of a pipeline whose seed it is.
 #[derive(Debug)]
 pub(crate) struct Apply {
-    pub(crate) kind: ApplyKind,
+    /// A row for which the body has none is joined with NULLs.
+    pub(crate) is_left: bool,
     pub(crate) body: Pipeline,
-    /// The slots of the rows that the body needs. It runs once for each of their values.
+    /// The slots of the rows that the body needs.
     pub(crate) uses: Vec<Slot>,
     /// The slots of the body that are joined to the rows.
     pub(crate) gives: Vec<Slot>,
 }
 
+/// One more value for each row, from a pipeline whose seed it is.
 #[derive(Debug)]
-pub(crate) enum ApplyKind {
-    Inner,
-    Left,
-    /// An inner join with a body that needs nothing, by equal values of the rows and of the body.
-    Hash(Vec<(Expression, Expression)>),
-    Exists(Slot),
-    Value(Slot, Expression),
+pub(crate) struct Subquery {
+    pub(crate) slot: Slot,
+    /// The slot by which the logical form knows it.
+    pub(crate) name: Slot,
+    pub(crate) body: Pipeline,
+    /// `None`: whether there is a row.
+    pub(crate) value: Option<Expression>,
+    /// The other rows get NULL.
+    pub(crate) guard: Option<Expression>,
+    /// The slots of the rows that the body needs. It runs once for each of their values, unless it
+    /// is volatile.
+    pub(crate) uses: Vec<Slot>,
+    pub(crate) is_volatile: bool,
+}
+
+/// Each row with the rows that have equal keys, of a pipeline that runs once in an execution.
+#[derive(Debug)]
+pub(crate) struct HashJoin {
+    pub(crate) body: Pipeline,
+    pub(crate) keys: Vec<HashKey>,
+    pub(crate) gives: Vec<Slot>,
+    /// Other steps with the same number share the body's rows.
+    pub(crate) shared: Option<Slot>,
+    /// The body may run again, if its rows do not fit into memory.
+    pub(crate) is_repeatable: bool,
+    /// As [`Read::stops_early`].
+    pub(crate) stops_early: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct HashKey {
+    pub(crate) outer: Expression,
+    pub(crate) inner: Slot,
+    pub(crate) nulls_are_equal: bool,
+}
+
+/// Window functions over rows that arrive by partition, and in order.
+#[derive(Debug)]
+pub(crate) struct Window {
+    pub(crate) partition: Vec<Slot>,
+    pub(crate) order: Vec<Slot>,
+    /// The slots that get `row_number()`, which needs no other rows.
+    pub(crate) numbers: Vec<Slot>,
+    /// Over a batch of `inputs`.
+    pub(crate) calls: Vec<(Slot, Arc<dyn WindowExpr>)>,
+    pub(crate) inputs: Vec<Slot>,
+    pub(crate) schema: SchemaRef,
+    /// How many rows after a row's peers its values may depend on; `None`: the whole partition.
+    pub(crate) lookahead: Option<usize>,
+}
+
+/// The rows of all branches, merged by `keys`.
+#[derive(Debug)]
+pub(crate) struct Append {
+    pub(crate) branches: Vec<Branch>,
+    pub(crate) slots: Vec<Slot>,
+    pub(crate) keys: Vec<SortKey>,
+    pub(crate) tree: Option<Pruning>,
+}
+
+/// Leaves out the partitions that cannot have rows for values which only the execution knows.
+#[derive(Debug)]
+pub(crate) struct Pruning {
+    pub(crate) table: Arc<Table>,
+    /// For each branch.
+    pub(crate) members: Vec<Oid>,
+    pub(crate) restrictions: Vec<Restriction>,
 }
 
 #[derive(Debug)]
@@ -198,18 +320,33 @@ pub(crate) struct Call {
 
 #[derive(Debug)]
 pub(crate) struct SortKey {
-    pub(crate) value: Expression,
+    pub(crate) slot: Slot,
     pub(crate) descending: bool,
     pub(crate) nulls_first: bool,
 }
 
-/// Some rows of each seed. If a read of the body stops early, the body runs again with more of its
-/// rows for the seeds that have too few.
+/// The first rows of each seed.
 #[derive(Debug)]
 pub(crate) struct Limit {
     pub(crate) body: Pipeline,
     pub(crate) skip: Option<Expression>,
     pub(crate) fetch: Option<Expression>,
+    /// It ends before the first row for which this does not hold.
+    pub(crate) condition: Option<Expression>,
+    /// About how many rows that leaves.
+    pub(crate) expected: Option<usize>,
+    pub(crate) seeding: Seeding,
+}
+
+/// How the body of a limit runs for several seeds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Seeding {
+    /// For all at once and to its end, since stopping would save nothing.
+    Together,
+    /// For all at once over the first rows of its source, and again with more of them for the seeds
+    /// that have too few.
+    Probing,
+    OneByOne,
 }
 
 #[derive(Debug)]

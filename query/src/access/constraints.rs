@@ -72,7 +72,8 @@ impl Constraints {
             .map(|(column, constraint)| (column.as_str(), constraint))
     }
 
-    fn add(&mut self, column: String, constraint: Constraint) {
+    /// Adds what is known of a column.
+pub fn add(&mut self, column: String, constraint: Constraint) {
         match self.columns.remove(&column) {
             None => {
                 self.columns.insert(column, constraint);
@@ -144,7 +145,8 @@ pub(crate) fn is_within(inner: &Constraint, outer: &Constraint) -> bool {
     }
 }
 
-pub(crate) fn allows(constraint: &Constraint, value: &Datum) -> bool {
+/// Whether a value is among what a constraint leaves.
+pub fn allows(constraint: &Constraint, value: &Datum) -> bool {
     use std::cmp::Ordering;
     match constraint {
         Constraint::OneOf(values) => values

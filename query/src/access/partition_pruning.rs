@@ -32,7 +32,7 @@ pub(crate) fn is_left_out(
 
 /// Of a table and those that inherit from it, each of those that hold rows, and may hold some for
 /// these conditions: those that are nearer come first.
-pub(crate) fn members(
+pub fn members(
     state: &CatalogState,
     table: &Arc<Table>,
     conditions: &Constraints,

@@ -36,7 +36,7 @@ use rpc::worker_api::ReadAt;
 use crate::access::constraints::Constraints;
 use crate::access::partition_pruning;
 use crate::access::table::PartitaTable;
-use crate::context::StatementContext;
+use crate::context::{Reader, StatementContext};
 
 /// See the module.
 #[derive(Debug)]
@@ -166,7 +166,7 @@ impl TableProvider for TableTree {
                 self.oid
             ))
         })?;
-        refuse_older_snapshot(&statement, &table)?;
+        refuse_older_snapshot(&statement.reader(), &table)?;
         let wanted: Vec<usize> =
             projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
         let known = Constraints::of(filters, |name| self.type_of(name));
@@ -229,7 +229,7 @@ impl TableProvider for TableTree {
 
 /// 40001 for a snapshot from before a partition was taken from a table: its rows were the table's
 /// then.
-fn refuse_older_snapshot(statement: &StatementContext, table: &Table) -> Result<()> {
+pub fn refuse_older_snapshot(statement: &Reader<'_>, table: &Table) -> Result<()> {
     let ReadAt::Snapshot(at) = statement.read.at else { return Ok(()) };
     let map = if table.is_declaratively_partitioned() {
         statement.catalog.partition_map(table.storage)

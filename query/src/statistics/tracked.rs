@@ -123,7 +123,7 @@ impl Tracked {
     }
 
     /// Waits until the checks that were requested so far have ended, well or not.
-    pub(super) async fn settled(&self) {
+    pub async fn settled(&self) {
         let requested = self.state.lock().requested;
         // The sender is a part of `self`, so this does not fail.
         _ = self.served.subscribe().wait_for(|served| *served >= requested).await;

@@ -1,7 +1,7 @@
-//! A plan's rows from its row plan ([`row_plan`]), if it has one and they are few.
+//! A plan's rows from the row executor ([`row_plan`]), unless the planner leaves all of it to the
+//! batch executor.
 
 use std::sync::{Arc, OnceLock};
-use telemetry::tally;
 
 use binder::bound::BoundStatement;
 use common::datum::Datum;
@@ -10,25 +10,28 @@ use common::ids::Oid;
 use common::types::SqlType;
 use datafusion::common::DFSchemaRef;
 use datafusion::logical_expr::LogicalPlan;
-use futures::StreamExt;
+use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use query::context::{Reader, StatementContext};
-use query::row_expression::execution_props;
-use row_plan::choice::{Outcome, RowPlans};
-use row_plan::{Execution, Options, Output};
+use query::memory::Spool;
+use row_plan::{Arguments, Execution, Options, Output, Plan, Plans, Running, Stop, Surroundings};
 use rpc::worker_api::ReadAt;
 use schema::settings::planning::Executor;
+use telemetry::metrics::METRICS;
+use telemetry::tally;
 
 use crate::prepared::Prepared;
+use crate::read::in_context::InContext;
 use crate::read::select::read_context;
 use crate::result::stream::ResultStream;
 use crate::result::{Rows, StoredRows};
+use crate::routine_calls::SessionRoutines;
 use crate::session::SessionState;
 
 /// Plans of one statement that are kept.
 const PLANS_MAX: usize = 64;
 
-type Entry = (DFSchemaRef, Option<Arc<RowPlans>>);
+type Entry = (DFSchemaRef, Arc<Plans>);
 
 /// The row plans of a statement's bound plans, made at first use.
 ///
@@ -48,21 +51,23 @@ pub(crate) enum Wanted {
     Batches,
     /// As batches, with the plan as text.
     Analysis,
-    /// Not at all: EXPLAIN only tries the plan.
-    Trial,
+    /// Not at all: only the plan as text, with its estimates.
+    Estimates,
 }
 
 /// What the row executor has made of a plan.
 pub(crate) enum Answer {
     /// With the plan as text, if the session observes it.
     Rows(Rows, Option<Vec<String>>),
-    /// DataFusion takes it, without these indexes.
+    /// The batch executor runs it, without these indexes.
     Declined(Vec<Oid>),
 }
 
-/// A plan of a prepared statement that has row plans.
+/// One execution of a plan of a prepared statement.
 pub(crate) struct ByRows<'a> {
-    plans: Arc<RowPlans>,
+    plans: Arc<Plans>,
+    /// The variant that [`Self::run_alone`] has chosen.
+    chosen: Option<Arc<Plan>>,
     prepared: &'a Prepared,
     bound: &'a LogicalPlan,
     types: &'a [SqlType],
@@ -71,6 +76,7 @@ pub(crate) struct ByRows<'a> {
 }
 
 impl<'a> ByRows<'a> {
+    /// `None` if the batch executor is forced.
     pub(crate) fn of(
         session: &SessionState,
         prepared: &'a Prepared,
@@ -91,24 +97,18 @@ impl<'a> ByRows<'a> {
                 uses_indexes: planning.index_scans,
                 uses_entries: planning.index_only_scans,
                 uses_hash_joins: planning.hash_joins,
+                uses_batches: planning.executor == Executor::Auto,
             };
             (
                 Arc::clone(bound.schema()),
-                RowPlans::new(
-                    bound,
-                    prepared.view.state(),
-                    &session.expression_settings(),
-                    options,
-                )
-                .map(Arc::new),
+                Arc::new(Plans::new(bound, &session.expression_settings(), options)),
             )
         };
         let (cache, is_it) =
             (&prepared.row_plans, |(schema, _): &&Entry| Arc::ptr_eq(schema, bound.schema()));
-        // Planning may be interrupted, so nobody waits for it.
-        let known = cache.first.get().filter(is_it).map(|(_, plans)| plans.clone());
+        let known = cache.first.get().filter(is_it).map(|(_, plans)| Arc::clone(plans));
         let known = known
-            .or_else(|| cache.others.lock().iter().find(is_it).map(|(_, plans)| plans.clone()));
+            .or_else(|| cache.others.lock().iter().find(is_it).map(|(_, plans)| Arc::clone(plans)));
         let plans = known.unwrap_or_else(|| {
             let entry = make();
             if let Err(entry) = cache.first.set(entry.clone()) {
@@ -118,33 +118,55 @@ impl<'a> ByRows<'a> {
             }
             entry.1
         });
-        Some(Self { plans: plans?, prepared, bound, types, parameters, wanted })
+        Some(Self { plans, chosen: None, prepared, bound, types, parameters, wanted })
     }
 
-    /// Whether it needs all of a [`StatementContext`].
-    pub(crate) fn reads_session(&self) -> bool {
-        self.plans.reads_session()
+    pub(crate) fn looks_rows_up(&self, session: &SessionState) -> bool {
+        self.plans.looks_rows_up(self.bound, self.prepared.view.state(), &self.arguments(session))
     }
 
-    pub(crate) fn looks_rows_up(&self) -> bool {
-        self.plans.looks_rows_up()
+    fn arguments(&self, session: &SessionState) -> Arguments<'a> {
+        Arguments {
+            types: self.types,
+            parameters: self.parameters,
+            session: None,
+            zone: session.settings.format().time_zone,
+        }
     }
 
-    /// Runs it in a statement's context.
-    pub(crate) async fn run(
-        &self,
+    fn is_traced(&self, session: &SessionState) -> bool {
+        self.wanted == Wanted::Analysis
+            || session.observed_plan.is_some()
+            || tally::wants_plan(self.prepared.tally_id())
+    }
+
+    async fn choose(
+        &mut self,
         session: &SessionState,
-        context: &StatementContext,
-    ) -> Result<Answer, Report> {
-        Ok(self
-            .attempt(session, context.reader(), Some(context))
-            .await?
-            .unwrap_or(Answer::Declined(Vec::new())))
+        execution: &Execution<'_>,
+    ) -> Result<Arc<Plan>, Report> {
+        let (view, is_explained) = (self.prepared.view.number(), self.wanted == Wanted::Estimates);
+        let known = self
+            .chosen
+            .take()
+            .filter(|plan| plan.suits(execution))
+            .or_else(|| self.plans.known(execution, view));
+        if let Some(plan) = known.filter(|_| !is_explained) {
+            return Ok(plan);
+        }
+        let statistics = &session.coordinator.planner.statistics;
+        self.plans.add(execution, Surroundings { statistics, view, is_explained }).await
     }
 
-    /// Runs a plan that does not read the session, as a statement by itself. One call to one group
-    /// needs no snapshot.
-    pub(crate) async fn run_alone(&self, session: &SessionState) -> Result<Answer, Report> {
+    /// Runs it as a statement by itself; `None` if it needs a [`StatementContext`]. One call to one
+    /// group needs no snapshot.
+    pub(crate) async fn run_alone(
+        &mut self,
+        session: &SessionState,
+    ) -> Result<Option<Rows>, Report> {
+        if self.plans.reads_session() {
+            return Ok(None);
+        }
         let (catalog, coordinator) = (self.prepared.view.state(), &session.coordinator);
         let committed = session
             .schema_changes
@@ -160,60 +182,153 @@ impl<'a> ByRows<'a> {
             reads: session.transaction.reads().map(AsRef::as_ref),
             freshness: session.settings.index_freshness(session.last_commit),
         };
-        if (read.at != ReadAt::Newest || !self.plans.needs_snapshot())
-            && let Some(answer) = self.attempt(session, reader, None).await?
-        {
-            return Ok(answer);
-        }
-        let (_kept, read) = read_context(session, catalog.version()).await?;
-        Ok(self
-            .attempt(session, Reader { read: &read, ..reader }, None)
-            .await?
-            .unwrap_or(Answer::Declined(Vec::new())))
-    }
-
-    /// `None`: it needs a snapshot.
-    async fn attempt(
-        &self,
-        session: &SessionState,
-        reader: Reader<'_>,
-        context: Option<&StatementContext>,
-    ) -> Result<Option<Answer>, Report> {
-        crate::stale_map::require_indexes(&session.coordinator, self.prepared, reader.read).await?;
-        let context = context.filter(|_| self.reads_session());
         let execution = Execution {
             reader,
             bound: self.bound,
-            types: self.types,
-            parameters: self.parameters,
-            session: context.and_then(|context| {
-                execution_props(&context.settings, context.lookup.clone()).config_options
-            }),
-            statement: context,
-            zone: session.settings.format().time_zone,
-            may_store: self.wanted == Wanted::Rows,
-            is_forced: session.settings.planning().executor == Executor::Row,
-            explains: matches!(self.wanted, Wanted::Analysis | Wanted::Trial)
-                || session.observed_plan.is_some()
-                || tally::wants_plan(self.prepared.tally_id()),
-            is_trial: self.wanted == Wanted::Trial,
+            arguments: self.arguments(session),
+            batches: None,
         };
-        let outcome =
-            self.plans.run(&execution, &session.coordinator.planner.statistics.sizes).await?;
-        if let Outcome::Done(_, Some(lines)) = &outcome {
-            tally::offer_plan(self.prepared.tally_id(), || lines.clone());
+        let plan = self.choose(session, &execution).await?;
+        let mut outcome =
+            Err(if plan.needs_context() { Stop::NeedsContext } else { Stop::NeedsSnapshot });
+        if !plan.needs_context() && (read.at != ReadAt::Newest || !plan.needs_snapshot()) {
+            outcome = self.attempt(session, &plan, &execution).await;
         }
-        Ok(match outcome {
-            Outcome::Done(Output::Batch(batch), lines) => {
-                let batches = futures::stream::iter((batch.num_rows() > 0).then_some(Ok(batch)));
-                Some(Answer::Rows(Rows::Batches(batches.boxed()), lines))
+        if matches!(outcome, Err(Stop::NeedsSnapshot)) {
+            let (_kept, read) = read_context(session, catalog.version()).await?;
+            let execution = Execution { reader: Reader { read: &read, ..reader }, ..execution };
+            if plan.may_read(&execution.reader) {
+                outcome = self.attempt(session, &plan, &execution).await;
             }
-            Outcome::Done(Output::Stored { types, missing, outputs, rows }, lines) => Some(
-                Answer::Rows(Rows::Stored(StoredRows { types, missing, outputs, rows }), lines),
-            ),
-            Outcome::NeedsSnapshot => None,
-            Outcome::GivenUp(avoided) => Some(Answer::Declined(avoided)),
-        })
+        }
+        self.chosen = Some(plan);
+        match outcome {
+            Err(Stop::Failed(report)) => Err(*report),
+            other => Ok(other.ok()),
+        }
+    }
+
+    async fn attempt(
+        &self,
+        session: &SessionState,
+        plan: &Plan,
+        execution: &Execution<'_>,
+    ) -> Result<Rows, Stop> {
+        crate::stale_map::require_indexes(
+            &session.coordinator,
+            self.prepared,
+            execution.reader.read,
+        )
+        .await?;
+        let mut running =
+            plan.start(&execution.reader, self.is_traced(session)).ok_or(Stop::NeedsContext)?;
+        let output = plan.first(&mut running, execution, self.wanted == Wanted::Rows).await?;
+        self.finish(session, plan, &running, execution);
+        Ok(rows_of(output))
+    }
+
+    /// Returns the plan as text, if it was traced.
+    fn finish(
+        &self,
+        session: &SessionState,
+        plan: &Plan,
+        running: &Running,
+        execution: &Execution<'_>,
+    ) -> Option<Vec<String>> {
+        plan.finish(running, &execution.reader, &session.coordinator.planner.statistics);
+        plan.analysis(running, execution)
+            .inspect(|lines| tally::offer_plan(self.prepared.tally_id(), || lines.clone()))
+    }
+
+    /// Runs it in a statement's context. Many rows come as they are asked for, unless they need the
+    /// session.
+    pub(crate) async fn run(
+        mut self,
+        session: &mut SessionState,
+        context: &Arc<StatementContext>,
+    ) -> Result<Answer, Report> {
+        crate::stale_map::require_indexes(&session.coordinator, self.prepared, &context.read)
+            .await?;
+        let mut statement = InContext::new(
+            session,
+            context,
+            self.bound,
+            self.arguments(session),
+            self.plans.reads_session(),
+        );
+        let plan = self.choose(session, &statement.execution()).await?;
+        statement.avoided = plan.avoided_indexes().to_vec();
+        let execution = statement.execution();
+        let declined = |reason: Option<&str>| {
+            if let Some(reason) = reason {
+                METRICS.plan_fallbacks.inc();
+                tracing::debug!(reason, "a statement has no row plan");
+            }
+            Ok(Answer::Declined(plan.avoided_indexes().to_vec()))
+        };
+        let Some(mut running) = plan.start(&execution.reader, self.is_traced(session)) else {
+            return declined(plan.uncovered());
+        };
+        if self.wanted == Wanted::Estimates {
+            return Ok(Answer::Rows(
+                Rows::Batches(stream::empty().boxed()),
+                plan.explain(&execution).await?,
+            ));
+        }
+        let rows = if plan.calls_routines()
+            || self.wanted == Wanted::Analysis
+            || session.observed_plan.is_some()
+        {
+            whole(&mut SessionRoutines::new(session, context), &plan, &mut running, &execution)
+                .await
+        } else {
+            plan.first(&mut running, &execution, self.wanted == Wanted::Rows).await.map(rows_of)
+        };
+        let rows = match rows {
+            Err(Stop::Unsuited) if !running.has_effects() => {
+                return declined(Some("a lookup that no key serves"));
+            }
+            rows => rows.map_err(Stop::report)?,
+        };
+        let lines = self.finish(session, &plan, &running, &execution);
+        if running.is_done() {
+            return Ok(Answer::Rows(rows, lines));
+        }
+        Ok(Answer::Rows(
+            Rows::Batches(batches(rows)?.chain(statement.rest(plan, running)).boxed()),
+            lines,
+        ))
+    }
+}
+
+/// All rows of a plan. They wait in a file if they do not fit into memory.
+async fn whole(
+    routines: &mut SessionRoutines<'_>,
+    plan: &Plan,
+    running: &mut Running,
+    execution: &Execution<'_>,
+) -> Result<Rows, Stop> {
+    let mut spool: Option<Spool> = None;
+    while !running.is_done() {
+        match plan.next(running, execution, Some(&mut *routines)).await? {
+            only if running.is_done() && spool.is_none() => {
+                return Ok(rows_of(Output::Batch(only)));
+            }
+            batch if batch.num_rows() > 0 => spool.get_or_insert_default().push(batch)?,
+            _ => {}
+        }
+    }
+    Ok(Rows::Batches(spool.unwrap_or_default().into_stream()))
+}
+
+fn rows_of(output: Output) -> Rows {
+    match output {
+        Output::Batch(batch) => {
+            Rows::Batches(stream::iter((batch.num_rows() > 0).then_some(Ok(batch))).boxed())
+        }
+        Output::Stored { types, missing, outputs, rows } => {
+            Rows::Stored(StoredRows { types, missing, outputs, rows })
+        }
     }
 }
 

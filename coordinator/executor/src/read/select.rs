@@ -1,4 +1,4 @@
-//! SELECT through a plan: its row plan if that answers; else DataFusion's, with one snapshot,
+//! SELECT through a plan: by the row executor, or by the batch executor, with one snapshot,
 //! fragments at the owners, and the rest here.
 
 use std::borrow::Cow;
@@ -54,16 +54,12 @@ pub(crate) async fn execute(
     let plan = with_transition_tables(session, &bound.plan)?;
     let mut by_rows =
         ByRows::of(session, prepared, &plan, (&prepared.bound.parameters, parameters), wanted);
-    let mut avoided = Vec::new();
-    if let Some(alone) = by_rows.take_if(|by_rows| !by_rows.reads_session()) {
-        match alone.run_alone(session).await? {
-            Answer::Rows(rows, _) => return Ok(result(rows)),
-            Answer::Declined(indexes) => avoided = indexes,
-        }
+    if let Some(by_rows) = &mut by_rows
+        && let Some(rows) = by_rows.run_alone(session).await?
+    {
+        return Ok(result(rows));
     }
-    Ok(result(
-        Box::pin(in_context(session, prepared, (bound, parameters), by_rows, avoided)).await?,
-    ))
+    Ok(result(Box::pin(in_context(session, prepared, (bound, parameters), by_rows)).await?))
 }
 
 /// The value of a query that only calls a function that waits, with parameters as its arguments. A
@@ -105,7 +101,6 @@ async fn in_context(
     prepared: &Prepared,
     (bound, parameters): (&BoundQuery, &[Datum]),
     by_rows: Option<ByRows<'_>>,
-    mut avoided: Vec<Oid>,
 ) -> Result<Rows, Report> {
     let context = match prepared.footprint() {
         Footprint::NoRows => context_at(
@@ -116,6 +111,7 @@ async fn in_context(
         ),
         Footprint::Reads | Footprint::Other => statement_context(session, &prepared.view).await?,
     };
+    let mut avoided = Vec::new();
     if let Some(by_rows) = by_rows {
         match by_rows.run(session, &context).await? {
             Answer::Rows(rows, _) => return Ok(rows),
@@ -283,21 +279,21 @@ async fn run_optimised(
         Box::pin(planner.execute(physical, context)?.inspect(move |_| _ = &kept));
     match calls {
         Some(calls) => routine_calls::serve(session, batches, calls).await,
-        None if !context.joins.merges && has_keyed_join(&plan) => {
-            Ok(or_merging(batches, Arc::clone(&coordinator), plan, Arc::clone(context)))
-        }
-        None => Ok(batches),
+        None => Ok(or_merging(batches, Arc::clone(&coordinator), plan, Arc::clone(context))),
     }
 }
 
 /// The rows of a plan with hash joins. If it runs out of memory before its first row, and has had
 /// no effect, it runs again with merge joins.
-fn or_merging(
+pub(super) fn or_merging(
     mut batches: ResultStream,
     coordinator: Arc<Coordinator>,
     plan: LogicalPlan,
     context: Arc<StatementContext>,
 ) -> ResultStream {
+    if context.joins.merges || !has_keyed_join(&plan) {
+        return batches;
+    }
     let is_volatile = |part: &Expr| {
         matches!(part, Expr::ScalarFunction(call)
             if call.func.signature().volatility == Volatility::Volatile)

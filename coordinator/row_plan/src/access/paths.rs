@@ -1,28 +1,23 @@
 //! The access paths of a table, given which slots already have values.
 //!
-//! Costs are guesses that rank the paths, and know nothing of the data but what keys promise: a
-//! unique key has one row, and more columns are better than fewer. Where a guess is wrong, the next
-//! path takes over while the statement runs ([`crate::choice`]).
+//! A whole unique key ends the search, and needs no statistics. The table is scanned only if no key
+//! or index bounds its rows, or for an order.
 
 use std::sync::Arc;
 
-use catalog::state::CatalogState;
-use common::types::Scalar;
 use datafusion::error::Result;
-use datafusion::execution::context::ExecutionProps;
-use datafusion::logical_expr::{Expr, Operator, SortExpr};
+use datafusion::logical_expr::{Expr, SortExpr};
 
 use crate::access::searches::search_terms;
+use crate::access::shares::Shares;
 use crate::access::structures::{Structure, implication, structures};
 use crate::access::terms::{Subjects, Term, Test};
 use crate::access::{ctids, sort_keys};
+use crate::cost;
+use crate::estimate::{Estimator, ReadId, points};
 use crate::relation::{Symbols, TableItem};
 use crate::slots::SlotSet;
 
-/// The rows that any table is taken to have.
-pub(crate) const TABLE_ROWS: f64 = 1e6;
-/// The rows that are read for a limit, if no condition takes any away.
-const LIMIT_ROWS: f64 = 50.0;
 /// An OR of more conditions does not use several indexes.
 const UNION_MAX: usize = 16;
 /// A relation with more buckets is not read in each of them.
@@ -32,8 +27,25 @@ const BUCKETS_MAX: u32 = 1_024;
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Requirements<'a> {
     pub(crate) order: &'a [SortExpr],
-    /// The first rows will do.
-    pub(crate) is_limited: bool,
+    /// About so many of the first rows will do.
+    pub(crate) rows: Option<f64>,
+}
+
+impl Requirements<'_> {
+    /// How many keys of the order rows have that are sorted by `keys`.
+    pub(crate) fn met_by(self, keys: &[SortExpr]) -> usize {
+        self.order.iter().zip(keys).take_while(|(wanted, key)| wanted == key).count()
+    }
+
+    /// What an operator asks of its input, if the input's `order` gives it `met` keys of the wanted
+    /// one. With none, all its rows will be sorted.
+    pub(crate) fn through(self, order: &[SortExpr], met: usize) -> Requirements<'_> {
+        Requirements { order, rows: self.rows.filter(|_| met > 0 || self.order.is_empty()) }
+    }
+
+    pub(crate) fn times(self, factor: f64) -> Self {
+        Self { rows: self.rows.map(|rows| rows * factor), ..self }
+    }
 }
 
 /// How much of the wanted order rows have.
@@ -53,6 +65,8 @@ pub(crate) struct Order {
     pub(crate) reverse: bool,
     /// So many first columns of the key make it.
     pub(crate) columns: usize,
+    /// It has so many keys of the wanted order.
+    pub(crate) keys: usize,
 }
 
 /// Values for the first columns of a key, and a range of the next.
@@ -79,8 +93,6 @@ pub(crate) struct AccessPath<'t> {
     pub(crate) alternatives: Vec<Bounds<&'t Term>>,
     /// For a local index: the table's keys that are wanted, which leave out partitions.
     pub(crate) partitions: Option<Bounds<&'t Term>>,
-    /// What must hold of the parameters, or a partial index lacks rows.
-    pub(crate) guards: Vec<Expr>,
     /// The conditions that hold for all its rows.
     exact: Vec<usize>,
     rows: f64,
@@ -97,8 +109,11 @@ pub(crate) struct Access<'t> {
     /// It can stop when a limit has its rows.
     pub(crate) stops_early: bool,
     pub(crate) is_unique: bool,
+    /// Of all its rows.
     pub(crate) rows: f64,
     pub(crate) cost: f64,
+    /// The rows that an earlier execution has read, if they were far more than estimated.
+    pub(crate) observed: f64,
 }
 
 impl<'t> Access<'t> {
@@ -108,6 +123,17 @@ impl<'t> Access<'t> {
             .flat_map(|path| path.alternatives.iter().chain(&path.partitions))
             .flat_map(Bounds::all)
             .copied()
+    }
+
+    /// The conditions that its rows are estimated by.
+    pub(crate) fn conditions(&self) -> Vec<usize> {
+        let terms = self.paths.iter().flat_map(|path| &path.alternatives).flat_map(Bounds::all);
+        terms.map(|term| term.condition).chain(self.exact.iter().copied()).collect()
+    }
+
+    /// The cost of finding the first row.
+    pub(crate) fn setup(&self) -> f64 {
+        self.paths.iter().map(|path| path.setup).sum()
     }
 
     /// Whether its rows depend on other rows.
@@ -131,8 +157,10 @@ impl AccessPath<'_> {
         self.structure.predicate.is_empty() && self.alternatives.iter().any(Bounds::is_empty)
     }
 
-    fn cost(&self, rows: f64) -> f64 {
-        self.setup + rows * if self.structure.index.is_some() { 1.5 } else { 1.0 }
+    fn cost(&self) -> f64 {
+        self.setup
+            + self.rows
+                * if self.structure.index.is_some() { cost::INDEX_ROW } else { cost::TABLE_ROW }
     }
 }
 
@@ -145,10 +173,8 @@ pub(crate) struct TablePaths<'a> {
     terms: Vec<Term>,
     /// For each OR the terms of its alternatives.
     choices: Vec<Vec<Vec<Term>>>,
-    /// The conditions that are about no other item.
-    local: Vec<usize>,
-    catalog: &'a CatalogState,
-    props: &'a ExecutionProps,
+    estimator: &'a Estimator<'a>,
+    shares: Shares<'a>,
 }
 
 impl<'a> TablePaths<'a> {
@@ -156,10 +182,13 @@ impl<'a> TablePaths<'a> {
     pub(crate) fn new(
         item: &'a TableItem,
         (conditions, needs): (&'a [&'a Expr], &[SlotSet]),
-        (symbols, catalog, props): (&'a Symbols, &'a CatalogState, &'a ExecutionProps),
+        (symbols, estimator): (&'a Symbols, &'a Estimator<'a>),
         uses_indexes: bool,
     ) -> Result<Self> {
-        let mut structures = structures(item, catalog, props)?;
+        let mut structures = structures(item, estimator.catalog, estimator.props)?;
+        structures.retain(|structure| {
+            structure.index.iter().all(|index| estimator.is_usable(&item.table, index))
+        });
         structures.truncate(if uses_indexes { usize::MAX } else { 1 });
         let typed = structures
             .iter()
@@ -174,15 +203,12 @@ impl<'a> TablePaths<'a> {
         let collated: Vec<_> = structures.iter().flat_map(|of| &of.collated).collect();
         let computed = computed.chain(collated.iter().map(|of| (of.value.clone(), of.ty)));
         let subjects = Subjects { item, computed: computed.chain(searched).collect(), symbols };
-        let (mut terms, mut choices, mut local) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut terms, mut choices) = (Vec::new(), Vec::new());
         for (position, condition) in conditions
             .iter()
             .enumerate()
             .filter(|(position, _)| needs[*position].range(item.slots()).next().is_some())
         {
-            local.extend(
-                needs[position].iter().all(|slot| item.slots().contains(slot)).then_some(position),
-            );
             let mut alternatives = subjects.alternatives(condition, position);
             alternatives.iter_mut().for_each(|all| sort_keys::add_terms(all, &collated, &subjects));
             if alternatives.len() == 1 {
@@ -193,18 +219,79 @@ impl<'a> TablePaths<'a> {
         }
         let all = terms.iter().chain(choices.iter().flatten().flatten());
         structures.extend(ctids::structure(item, &structures, all));
-        Ok(Self { subjects, structures, conditions, terms, choices, local, catalog, props })
+        let shares = Shares::new(item, conditions, symbols, estimator);
+        Ok(Self { subjects, structures, conditions, terms, choices, estimator, shares })
     }
 
-    /// The accesses that are worth a try, the best first. A partial index that parameters may rule
-    /// out is among them if `may_fail`.
+    /// The table's own key.
+    pub(crate) fn own_structure(&self) -> &Arc<Structure> {
+        &self.structures[0]
+    }
+
+    pub(crate) fn read_id(&self, structure: &Structure) -> ReadId {
+        let item = self.subjects.item;
+        (item.first, structure.index.as_ref().map_or(item.table.oid, |index| index.oid))
+    }
+
+    pub(crate) fn table_rows(&self) -> f64 {
+        self.estimator.table_rows(&self.subjects.item.table)
+    }
+
+    /// The rows that the batch executor scans, which prunes by constants and parameters.
+    pub(crate) fn scanned_rows(&self) -> f64 {
+        let prunes = |term: &&Term| {
+            !term.test.values().iter().any(Expr::any_column_refs)
+                && !matches!(term.test, Test::AnyOf(_))
+        };
+        let terms: Vec<&Term> = self.terms.iter().filter(prunes).collect();
+        self.rows(self.own_structure(), &bounds(self.own_structure(), &terms))
+    }
+
+    /// The share of rows that a condition on this table alone keeps. The first condition on a
+    /// subject has the share of all on it.
+    pub(crate) fn share(&self, condition: usize) -> f64 {
+        let Some(own) =
+            self.terms.iter().find(|term| term.condition == condition && term.needs.is_empty())
+        else {
+            return self.shares.of_condition(self.conditions[condition]);
+        };
+        let all: Vec<&Term> = self
+            .terms
+            .iter()
+            .filter(|term| term.needs.is_empty() && term.subject.expr == own.subject.expr)
+            .collect();
+        if all[0].condition == condition { self.shares.of_terms(&all) } else { 1.0 }
+    }
+
+    fn rows(&self, structure: &Structure, bounds: &Bounds<&Term>) -> f64 {
+        let is_listed = bounds.equal.iter().all(|term| matches!(term.test, Test::OneOf(_)));
+        if is_listed && is_unique(structure, bounds) {
+            return bounds.equal.iter().map(|term| points(term)).product();
+        }
+        let partial: f64 =
+            structure.predicate.iter().map(|part| self.shares.of_condition(part)).product();
+        let rows = self.table_rows()
+            * partial
+            * self.shares.of_terms(&bounds.equal)
+            * self.shares.of_terms(&bounds.range);
+        // Columns are seldom independent, but more of them are still better than fewer.
+        rows.max(1.0 + rows.min(1.0) / 4.0)
+    }
+
+    /// The accesses that are worth comparing, the cheapest for all rows first.
     pub(crate) fn accesses(
         &self,
         available: &SlotSet,
         wanted: Requirements<'_>,
-        may_fail: bool,
     ) -> Vec<Access<'_>> {
         let terms = usable(&self.terms, available);
+        let keys = self
+            .structures
+            .iter()
+            .filter(|structure| is_one_row(structure, &bounds(structure, &terms)));
+        if let Some(path) = keys.filter_map(|structure| self.path(structure, &terms, &[])).next() {
+            return vec![self.access(path, &terms, wanted)];
+        }
         let choices: Vec<Vec<Vec<&Term>>> = self
             .choices
             .iter()
@@ -217,23 +304,31 @@ impl<'a> TablePaths<'a> {
             .collect();
         let paths =
             self.structures.iter().filter_map(|structure| self.path(structure, &terms, &choices));
-        let mut accesses: Vec<Access<'_>> = paths
-            .filter(|path| may_fail || path.guards.is_empty())
-            .map(|path| self.access(path, &terms, wanted))
-            .collect();
+        let mut accesses: Vec<Access<'_>> =
+            paths.map(|path| self.access(path, &terms, wanted)).collect();
         accesses.extend(
             choices
                 .iter()
                 .filter(|choice| choice.len() <= UNION_MAX)
                 .filter_map(|choice| self.union(choice)),
         );
-        let has_bounds =
-            accesses.iter().any(|access| !access.is_scan() && access.paths[0].guards.is_empty());
+        let has_bounds = accesses.iter().any(|access| !access.is_scan());
         let is_ordered = |access: &Access<'_>| access.stops_early && access.order.columns > 0;
         let is_table = |access: &Access<'_>| access.paths[0].structure.index.is_none();
         accesses.retain(|access| {
             !access.is_scan() || is_ordered(access) || (is_table(access) && !has_bounds)
         });
+        for access in accesses.iter().filter(|access| {
+            !access.is_correlated() && access.rows * cost::INDEX_ROW > cost::BATCH_SETUP
+        }) {
+            let is_unselective = access.cost > self.table_rows() * cost::BATCH_ROW;
+            let index = access.paths[0]
+                .structure
+                .index
+                .as_ref()
+                .filter(|_| is_unselective && !access.is_scan());
+            self.estimator.basis.borrow_mut().unselective.extend(index.map(|index| index.oid));
+        }
         accesses.sort_by(|left, right| left.cost.total_cmp(&right.cost));
         accesses
     }
@@ -249,8 +344,14 @@ impl<'a> TablePaths<'a> {
         for predicate in &structure.predicate {
             match self.conditions.iter().position(|condition| *condition == predicate) {
                 Some(position) => exact.push(position),
-                None => guards.extend(implication(predicate, terms, self.props)?),
+                None => guards.extend(implication(predicate, terms, self.estimator.props)?),
             }
+        }
+        // A partial index has all wanted rows only for some parameters.
+        if self.estimator.source.is_some()
+            && !guards.iter().all(|guard| self.estimator.assume_stable(guard) == Some(Some(true)))
+        {
+            return None;
         }
         let of_choice = |choice: &Vec<Vec<&'t Term>>| {
             choice.iter().map(|terms| bounds(structure, terms)).collect()
@@ -258,7 +359,10 @@ impl<'a> TablePaths<'a> {
         let all =
             std::iter::once(vec![bounds(structure, terms)]).chain(choices.iter().map(of_choice));
         let counted = all.map(|alternatives: Vec<_>| {
-            (alternatives.iter().map(|bounds| rows(structure, bounds)).sum::<f64>(), alternatives)
+            (
+                alternatives.iter().map(|bounds| self.rows(structure, bounds)).sum::<f64>(),
+                alternatives,
+            )
         });
         let (rows, alternatives) = counted.min_by(|(left, _), (right, _)| left.total_cmp(right))?;
         if structure.searched.is_some() && alternatives.iter().any(Bounds::is_empty) {
@@ -270,16 +374,16 @@ impl<'a> TablePaths<'a> {
         exact.extend(
             alternatives[0]
                 .all()
-                .filter(|term| term.is_exact && structure.searched.is_none())
+                .filter(|term| term.is_exact)
                 .filter(is_everywhere)
                 .map(|term| term.condition),
         );
-        if structure.is_asynchronous() {
+        if structure.is_asynchronous() || structure.searched.is_some() {
             exact.clear();
         }
         let (table, count) = (
             &self.structures[0],
-            self.catalog.partition_map(structure.partitioned_by)?.partitions.len(),
+            self.estimator.catalog.partition_map(structure.partitioned_by)?.partitions.len(),
         );
         let prunes = |bounds: &Bounds<&Term>| {
             !bounds.is_empty() && bounds.equal.len() >= table.key.hash_columns
@@ -298,8 +402,13 @@ impl<'a> TablePaths<'a> {
             _ => 1,
         };
         let setup =
-            0.3 * f64::from(seeks.min(BUCKETS_MAX)) + if structure.is_global() { 1.0 } else { 0.0 };
-        Some(AccessPath { structure, alternatives, partitions, guards, exact, rows, setup })
+            cost::SEEK * (f64::from(seeks.min(BUCKETS_MAX)) + f64::from(structure.is_global()));
+        let rows = rows.max(self.estimator.observed_rows(self.read_id(structure)));
+        let mut path = AccessPath { structure, alternatives, partitions, exact, rows, setup };
+        if path.is_whole() {
+            path.setup += cost::SCAN_RISK;
+        }
+        Some(path)
     }
 
     fn access<'t>(
@@ -308,24 +417,17 @@ impl<'a> TablePaths<'a> {
         terms: &[&Term],
         wanted: Requirements<'_>,
     ) -> Access<'t> {
-        let is_unique = matches!(path.alternatives.as_slice(), [bounds]
-            if is_unique(path.structure, bounds)
-                && bounds.equal.iter().all(|term| term.test.is_single()));
+        let is_unique =
+            matches!(path.alternatives.as_slice(), [bounds] if is_one_row(path.structure, bounds));
         let order = self.order(&path, terms, wanted.order);
-        let stops_early = wanted.is_limited && order.sorted != Sorted::No;
-        let left_over = self.local.iter().filter(|position| !path.exact.contains(position)).count();
-        let early = LIMIT_ROWS
-            * 4_f64.powi(i32::try_from(left_over).unwrap_or(0))
-            * if order.sorted == Sorted::Partly { 1.2 } else { 1.0 };
-        // Of two that stop early, the narrower one stops sooner.
-        let rows = if stops_early { path.rows.min(early + path.rows.ln()) } else { path.rows };
         Access {
             exact: path.exact.clone(),
             order,
-            stops_early,
+            stops_early: wanted.rows.is_some() && order.sorted != Sorted::No && !is_unique,
             is_unique,
-            rows,
-            cost: path.cost(rows),
+            rows: path.rows,
+            cost: path.cost(),
+            observed: self.estimator.observed_rows(self.read_id(path.structure)),
             paths: vec![path],
         }
     }
@@ -336,14 +438,12 @@ impl<'a> TablePaths<'a> {
             let paths =
                 self.structures.iter().filter_map(|structure| self.path(structure, terms, &[]));
             paths
-                .filter(|path| path.guards.is_empty() && !path.is_whole())
-                .min_by(|left, right| left.cost(left.rows).total_cmp(&right.cost(right.rows)))
+                .filter(|path| !path.is_whole())
+                .min_by(|left, right| left.cost().total_cmp(&right.cost()))
         };
         let paths: Vec<AccessPath<'t>> = choice.iter().map(best).collect::<Option<_>>()?;
-        let (rows, cost) = (
-            paths.iter().map(|path| path.rows).sum(),
-            paths.iter().map(|path| path.cost(path.rows)).sum(),
-        );
+        let (rows, cost) =
+            (paths.iter().map(|path| path.rows).sum(), paths.iter().map(AccessPath::cost).sum());
         let differ = paths.iter().any(|path| !Arc::ptr_eq(path.structure, paths[0].structure));
         differ.then(|| Access {
             paths,
@@ -351,6 +451,7 @@ impl<'a> TablePaths<'a> {
             order: Order::default(),
             stops_early: false,
             is_unique: false,
+            observed: 0.0,
             rows,
             cost,
         })
@@ -368,7 +469,7 @@ impl<'a> TablePaths<'a> {
             })
         };
         let mut order = Order::default();
-        for key in keys {
+        for (before, key) in keys.iter().enumerate() {
             let Some(subject) =
                 self.subjects.subject(&key.expr).filter(|subject| subject.sorts_as_key())
             else {
@@ -395,9 +496,9 @@ impl<'a> TablePaths<'a> {
             {
                 return order;
             }
-            order = Order { sorted: Sorted::Partly, reverse, columns: at + 1 };
+            order = Order { sorted: Sorted::Partly, reverse, columns: at + 1, keys: before + 1 };
         }
-        Order { sorted: Sorted::Wholly, ..order }
+        Order { sorted: Sorted::Wholly, keys: keys.len(), ..order }
     }
 }
 
@@ -436,73 +537,12 @@ fn bounds<'t>(structure: &Structure, terms: &[&'t Term]) -> Bounds<&'t Term> {
     }
 }
 
-/// How many values a term names.
-fn points(term: &Term) -> f64 {
-    match &term.test {
-        Test::OneOf(values) => f64::from(u32::try_from(values.len()).unwrap_or(u32::MAX)),
-        Test::AnyOf(_) => 10.0,
-        _ => 1.0,
-    }
-}
-
 /// Whether each combination of values is one row at most.
 fn is_unique(structure: &Structure, bounds: &Bounds<&Term>) -> bool {
     structure.unique.is_some_and(|columns| bounds.equal.len() >= columns)
         && bounds.equal.iter().all(|term| term.test != Test::IsNull)
 }
 
-fn rows(structure: &Structure, bounds: &Bounds<&Term>) -> f64 {
-    let points: f64 = bounds.equal.iter().map(|term| points(term)).product();
-    if is_unique(structure, bounds) {
-        return points;
-    }
-    let mut rows = if structure.predicate.is_empty() { TABLE_ROWS } else { TABLE_ROWS / 100.0 };
-    let mut is_narrowed = false;
-    for term in &bounds.equal {
-        let of_few = match (term.subject.ty.scalar, &term.test) {
-            (Scalar::Bool, _) => Some(0.5),
-            (Scalar::Enum(_), _) | (_, Test::IsNull) => Some(0.1),
-            _ => None,
-        };
-        // What is written in the statement is mostly a kind of rows; the first columns of a table's
-        // key are mostly a large part of it.
-        let is_broad = structure.index.is_none()
-            || term.test.values().iter().all(|value| value.as_literal().is_some());
-        rows *= match of_few {
-            Some(share) => share,
-            None if std::mem::replace(&mut is_narrowed, true) => 0.1,
-            None if !term.needs.is_empty() => 2e-5,
-            None if is_broad => 1e-3,
-            None => 1e-4,
-        };
-    }
-    // The equalities of an inverted index.
-    rows *=
-        bounds.range.iter().filter(|term| term.test.is_equality()).map(|_| 5e-3).product::<f64>();
-    points * (1.0 + rows * share_of_range(&bounds.range))
-}
-
-fn share_of_range(terms: &[&Term]) -> f64 {
-    let has = |ops: &[Operator]| {
-        terms.iter().any(|term| match &term.test {
-            Test::Compare(op, _) | Test::InZone(op, _) => ops.contains(op),
-            _ => false,
-        })
-    };
-    let (lower, upper) = (
-        has(&[Operator::Gt, Operator::GtEq, Operator::Eq]),
-        has(&[Operator::Lt, Operator::LtEq, Operator::Eq]),
-    );
-    match (lower, upper) {
-        _ if terms.iter().any(|term| {
-            matches!(term.test, Test::Like(_) | Test::StartsWith(_) | Test::Has(..))
-        }) =>
-        {
-            1e-3
-        }
-        (true, true) => 5e-3,
-        (true, false) | (false, true) => 0.3,
-        (false, false) if terms.is_empty() => 1.0,
-        (false, false) => 0.9,
-    }
+fn is_one_row(structure: &Structure, bounds: &Bounds<&Term>) -> bool {
+    is_unique(structure, bounds) && bounds.equal.iter().all(|term| term.test.is_single())
 }

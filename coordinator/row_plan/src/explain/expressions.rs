@@ -31,6 +31,9 @@ fn unwrapped(expr: &Expr) -> &Expr {
 
 impl Writer<'_> {
     pub(super) fn subplan(&self, slot: Slot) -> String {
+        if let SlotName::Value(call) = self.slots.name(slot) {
+            return self.text(call);
+        }
         format!(
             "SubPlan {}",
             (0..=slot).filter(|slot| matches!(self.slots.name(*slot), SlotName::Subquery)).count()

@@ -1,59 +1,52 @@
-//! Expressions over slots. Calls of constants are computed, and subqueries get slots.
+//! Expressions over slots. Subqueries get slots, and so do the calls of STABLE user-defined
+//! functions that depend on no row: each is computed once, when it is first needed.
 
 use arrow::datatypes::DataType;
+use catalog::objects::routines::Volatility;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::InSubquery;
-use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
-use functions::domains::checks_by_routines;
-use functions::effects::{has_part, waits};
-use functions::routines::has_call;
+use datafusion::logical_expr::{Expr, ExprSchemable, lit};
+use functions::effects::is_required_row;
+use functions::routines::as_call;
 
 use super::Lowering;
-use crate::expression::folded;
 use crate::relation::{Query, Relation, Subquery, Usage};
-use crate::slots::{SlotName, column, not_covered};
+use crate::slots::{Slot, SlotName, column, not_covered};
 
 /// Columns of columns may double an expression at each level.
-const COPIED_MAX: usize = 50_000;
+pub(super) const COPIED_MAX: usize = 50_000;
 
 impl Lowering<'_> {
-    /// An expression over the innermost scope that is not volatile.
+    /// An expression over the innermost scope.
     pub(super) fn expr(&mut self, expr: &Expr) -> Result<Expr> {
-        self.translated(expr, false)
+        Ok(expr.clone().transform_up(|part| self.part(part).map(Transformed::yes))?.data)
     }
 
-    pub(super) fn translated(&mut self, expr: &Expr, may_be_volatile: bool) -> Result<Expr> {
-        if waits(expr) || has_call(expr) || checks_by_routines(expr) {
-            return not_covered("a function that waits or runs statements");
-        }
-        Ok(expr
-            .clone()
-            .transform_up(|part| self.part(part, may_be_volatile).map(Transformed::yes))?
-            .data)
+    pub(super) fn exprs<'e>(
+        &mut self,
+        exprs: impl IntoIterator<Item = &'e Expr>,
+    ) -> Result<Vec<Expr>> {
+        exprs.into_iter().map(|expr| self.expr(expr)).collect()
     }
 
     /// A part whose operands are translated.
-    fn part(&mut self, part: Expr, may_be_volatile: bool) -> Result<Expr> {
+    fn part(&mut self, part: Expr) -> Result<Expr> {
         match part {
             Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => self.value_of(&column),
             Expr::Alias(alias) => Ok(*alias.expr),
             Expr::ScalarSubquery(subquery) => {
-                let query = self.subquery(&subquery.subquery)?;
+                let query = self.query(&subquery.subquery)?;
                 Ok(self.slot_for(query, subquery.subquery.schema().field(0).data_type().clone()))
             }
             Expr::Exists(exists) => {
-                let query = self.subquery(&exists.subquery.subquery)?;
+                let query = self.query(&exists.subquery.subquery)?;
                 let found = self.exists(query.relation);
                 Ok(if exists.negated { !found } else { found })
             }
             Expr::InSubquery(within) => self.in_subquery(within),
-            Expr::ScalarFunction(ref call)
-                if call.func.signature().volatility == Volatility::Volatile && !may_be_volatile =>
-            {
-                not_covered("a volatile function")
-            }
+            Expr::ScalarFunction(_) if part.is_volatile_node() => self.volatile_call(part),
             Expr::Placeholder(ref placeholder) if placeholder.field.is_none() => {
                 not_covered("a parameter without a type")
             }
@@ -61,13 +54,47 @@ impl Lowering<'_> {
             Expr::InList(ref list)
                 if list.list.iter().any(|element| element.as_literal().is_none()) =>
             {
-                not_covered("a computed list")
+                let equal =
+                    list.list.iter().map(|element| Expr::clone(&list.expr).eq(element.clone()));
+                let any = equal.reduce(Expr::or).unwrap_or_else(|| lit(false));
+                Ok(if list.negated { !any } else { any })
             }
             Expr::SetComparison(_) | Expr::GroupingSet(_) | Expr::Unnest(_) => {
                 not_covered("this expression")
             }
-            other => folded(other, self.props),
+            other => self.simplified(other),
         }
+    }
+
+    /// A call that DataFusion takes for volatile, as it does all user-defined functions.
+    fn volatile_call(&mut self, part: Expr) -> Result<Expr> {
+        let routine = as_call(&part).and_then(|call| self.catalog.routine(call.invocation.oid));
+        let stable = routine.filter(|routine| match routine.volatility {
+            Volatility::Immutable => true,
+            Volatility::Stable => !self.changes_settings,
+            Volatility::Volatile => false,
+        });
+        let Some(routine) = stable else {
+            self.symbols.has_volatile_calls = true;
+            if let Expr::ScalarFunction(call) = &part
+                && !is_required_row(&part)
+            {
+                self.volatile_calls.add(&call.func, call.args.first().and_then(Expr::as_literal));
+            }
+            return self.simplified(part);
+        };
+        self.symbols.stable_routines.insert(routine.oid);
+        if !self.symbols.needs(&part).is_empty() || self.symbols.is_volatile(&part) {
+            return Ok(part);
+        }
+        let slot = self.slot_of_value(&part)?;
+        Ok(self.subquery_at(slot, Query { relation: Relation::unit(), outputs: vec![part] }))
+    }
+
+    /// A new slot with the type and the name of a value.
+    pub(super) fn slot_of_value(&mut self, value: &Expr) -> Result<Slot> {
+        let ty = value.get_type(&self.symbols.slots)?;
+        Ok(self.symbols.slots.add(ty, SlotName::Value(Box::new(value.clone()))))
     }
 
     fn value_of(&mut self, name: &Column) -> Result<Expr> {
@@ -88,19 +115,17 @@ impl Lowering<'_> {
         }
     }
 
-    pub(super) fn subquery(&mut self, plan: &LogicalPlan) -> Result<Query> {
-        if self.has_effects {
-            not_covered("a subquery over volatile values")
-        } else {
-            self.query(plan)
-        }
-    }
-
     /// The slot for the value of a query.
     pub(super) fn slot_for(&mut self, query: Query, ty: DataType) -> Expr {
-        let needs = Usage::of_query(&self.symbols, &query).needs();
         let slot = self.symbols.slots.add(ty, SlotName::Subquery);
-        self.symbols.subqueries.insert(slot, Subquery { query, needs });
+        self.subquery_at(slot, query)
+    }
+
+    fn subquery_at(&mut self, slot: Slot, query: Query) -> Expr {
+        let usage = Usage::of_query(&self.symbols, &query);
+        let needs = usage.needs();
+        let is_volatile = usage.is_volatile && !needs.is_empty();
+        self.symbols.subqueries.insert(slot, Subquery { query, needs, is_volatile });
         column(slot)
     }
 
@@ -114,14 +139,15 @@ impl Lowering<'_> {
         &mut self,
         InSubquery { expr: value, subquery, negated }: InSubquery,
     ) -> Result<Expr> {
-        let Query { relation, outputs } = self.subquery(&subquery.subquery)?;
-        let ([element], false) = (outputs.as_slice(), has_part(&value, Expr::is_volatile_node))
-        else {
+        let Query { relation, outputs } = self.repeatable(&subquery.subquery)?;
+        let ([element], false) = (outputs.as_slice(), self.symbols.is_volatile(&value)) else {
             return not_covered("this IN");
         };
         let mut any = |condition: Option<Expr>| -> Result<Expr> {
             let mut block = relation.clone().into_block();
-            condition.into_iter().try_for_each(|condition| self.restrict(&mut block, condition))?;
+            condition
+                .into_iter()
+                .try_for_each(|condition| self.symbols.restrict(&mut block, condition))?;
             Ok(self.exists(Relation::Join(block)))
         };
         let found = any(Some(element.clone().eq(Expr::clone(&value))))?;

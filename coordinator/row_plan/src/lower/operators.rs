@@ -1,159 +1,35 @@
-//! The operators that are no joins.
+//! The operators that are neither joins nor aggregates.
 
 use std::sync::Arc;
 
-use arrow::datatypes::DataType;
-use common::types::Scalar;
 use datafusion::catalog::cte_worktable::CteWorkTable;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchemaRef, JoinType, NullHandling};
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
-use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, Limit, LogicalPlan, RecursiveQuery, Sort, SortExpr, Union, Unnest,
-    Values, Window,
+    Expr, Limit, LogicalPlan, RecursiveQuery, Sort, SortExpr, Union, Unnest, Values, Window,
 };
 
 use super::Lowering;
 use crate::relation::{Item, Query, Relation, Usage};
-use crate::slots::{Slot, SlotName, column, not_covered, slot_of};
-
-fn columns(slots: &[Slot]) -> Vec<Expr> {
-    slots.iter().copied().map(column).collect()
-}
+use crate::slots::{SlotName, column, columns, not_covered};
 
 impl Lowering<'_> {
-    fn exprs<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>) -> Result<Vec<Expr>> {
-        exprs.into_iter().map(|expr| self.expr(expr)).collect()
-    }
-
     fn sort_keys(&mut self, keys: &[SortExpr]) -> Result<Vec<SortExpr>> {
-        keys.iter().map(|key| Ok(key.with_expr(self.expr(&key.expr)?))).collect()
+        let mut translated = Vec::with_capacity(keys.len());
+        for key in keys {
+            let value = self.expr(&key.expr)?;
+            translated.push(key.with_expr(self.decided(value)?));
+        }
+        translated.retain(|key| key.expr.any_column_refs() || key.expr.is_volatile());
+        Ok(translated)
     }
 
-    /// A slot for each value, of the type of a schema's column.
-    fn named(&mut self, values: Vec<Expr>, schema: &DFSchemaRef) -> Vec<(Slot, Expr)> {
-        let typed = values.into_iter().zip(schema.fields());
-        typed
-            .map(|(value, field)| {
-                (
-                    self.symbols
-                        .slots
-                        .add(field.data_type().clone(), SlotName::Value(Box::new(value.clone()))),
-                    value,
-                )
-            })
-            .collect()
-    }
-
-    pub(super) fn values(&mut self, values: &Values, may_be_volatile: bool) -> Result<Query> {
-        let row = |row: &Vec<Expr>| {
-            row.iter().map(|expr| self.translated(expr, may_be_volatile)).collect()
-        };
-        let rows: Vec<Vec<Expr>> = values.values.iter().map(row).collect::<Result<_>>()?;
-        self.has_effects |= rows.iter().flatten().any(Expr::is_volatile);
+    pub(super) fn values(&mut self, values: &Values) -> Result<Query> {
+        let rows = values.values.iter().map(|row| self.exprs(row)).collect::<Result<_>>()?;
         let slots = self.slots_of(&values.schema);
         Ok(Query { outputs: columns(&slots), relation: Relation::Values { rows, slots } })
-    }
-
-    pub(super) fn aggregate(&mut self, aggregate: &Aggregate) -> Result<Query> {
-        let input = self.query(&aggregate.input)?;
-        let all =
-            |this: &mut Self| this.exprs(aggregate.group_expr.iter().chain(&aggregate.aggr_expr));
-        let (values, _) = self.within(aggregate.input.schema(), input.outputs, all)?;
-        let mut keys = self.named(values, &aggregate.schema);
-        let outputs = keys.iter().map(|(slot, _)| column(*slot)).collect();
-        let call = |(slot, call)| match call {
-            Expr::AggregateFunction(call) if call.params.order_by.is_empty() => Ok((slot, call)),
-            _ => not_covered("this aggregate"),
-        };
-        let calls =
-            keys.drain(aggregate.group_expr.len()..).map(call).collect::<Result<Vec<_>>>()?;
-        if keys.is_empty()
-            && let Some(outputs) = self.extremes(&input.relation, &calls)
-        {
-            return Ok(Query { relation: Relation::unit(), outputs });
-        }
-        Ok(Query {
-            relation: Relation::Aggregate { input: Box::new(input.relation), keys, calls },
-            outputs,
-        })
-    }
-
-    /// `min` and `max` of indexed columns, each as the first row in an order.
-    fn extremes(
-        &mut self,
-        input: &Relation,
-        calls: &[(Slot, AggregateFunction)],
-    ) -> Option<Vec<Expr>> {
-        let Relation::Join(block) = input else { return None };
-        let [Item::Table(item)] = block.items.as_slice() else { return None };
-        let indexed = self
-            .catalog
-            .indexes_of(&item.table)
-            .flat_map(|index| index.columns.iter().map(|column| column.attnum));
-        let indexed: Vec<i16> =
-            indexed.chain(item.table.partitioning.key_columns.iter().copied()).collect();
-        let sorts_as_stored = |attnum: &i16| {
-            use Scalar::{
-                Date, Int2, Int4, Int8, Numeric, Text, Time, Timestamp, Timestamptz, Varchar,
-            };
-            let ty = item.table.column(*attnum).map(|column| column.ty).filter(|ty| !ty.is_array);
-            matches!(
-                ty.map(|ty| ty.scalar),
-                Some(
-                    Int2 | Int4
-                        | Int8
-                        | Numeric
-                        | Text
-                        | Varchar
-                        | Date
-                        | Time
-                        | Timestamp
-                        | Timestamptz
-                )
-            )
-        };
-        let key = |(slot, call): &(Slot, AggregateFunction)| {
-            let ([value], None) = (call.params.args.as_slice(), &call.params.filter) else {
-                return None;
-            };
-            let name =
-                call.func.name().split('(').next().filter(|name| matches!(*name, "min" | "max"))?;
-            let ty = self.symbols.slots.ty(slot_of(value)?);
-            let is_indexed = indexed.iter().any(|attnum| {
-                item.column(*attnum).as_ref() == Some(value) && sorts_as_stored(attnum)
-            });
-            (is_indexed && ty == self.symbols.slots.ty(*slot))
-                .then(|| (SortExpr::new(value.clone(), name == "min", false), ty.clone()))
-        };
-        let keys: Vec<(SortExpr, DataType)> = calls.iter().map(key).collect::<Option<_>>()?;
-        let first = |(key, ty): (SortExpr, DataType)| {
-            let (mut block, outputs) = (block.clone(), vec![key.expr.clone()]);
-            block.conditions.push(key.expr.clone().is_not_null());
-            let sorted = Relation::Sort { input: Box::new(Relation::Join(block)), keys: vec![key] };
-            self.slot_for(Query { relation: sorted.first(1), outputs }, ty)
-        };
-        Some(keys.into_iter().map(first).collect())
-    }
-
-    pub(super) fn distinct(&mut self, distinct: &Distinct) -> Result<Query> {
-        let Distinct::All(plan) = distinct else { return not_covered("DISTINCT ON") };
-        let input = self.query(plan)?;
-        if input.outputs.is_empty() {
-            return Ok(Query { relation: input.relation.first(1), outputs: Vec::new() });
-        }
-        let keys = self.named(input.outputs, plan.schema());
-        let outputs = keys.iter().map(|(slot, _)| column(*slot)).collect();
-        Ok(Query {
-            relation: Relation::Aggregate {
-                input: Box::new(input.relation),
-                keys,
-                calls: Vec::new(),
-            },
-            outputs,
-        })
     }
 
     pub(super) fn sort(&mut self, sort: &Sort) -> Result<Query> {
@@ -183,20 +59,33 @@ impl Lowering<'_> {
         for (call, field) in
             window.window_expr.iter().zip(window.schema.fields().iter().skip(width))
         {
-            let Expr::WindowFunction(call) = call.clone().unalias() else {
-                return not_covered("this window");
-            };
-            if call.fun.name() != "pg_row_number" || *field.data_type() != DataType::Int64 {
-                return not_covered("this window function");
+            let (call, _) =
+                self.within(window.input.schema(), outputs[..width].to_vec(), |this| {
+                    this.expr(call)
+                })?;
+            let Expr::WindowFunction(call) = call else { return not_covered("this window") };
+            let name =
+                call.fun.name().split('(').next().unwrap_or_default().trim_start_matches("pg_");
+            let slot = self
+                .symbols
+                .slots
+                .add(field.data_type().clone(), SlotName::Plain(format!("{name}()")));
+            match &mut relation {
+                // The binder gives the calls of one operator the same window.
+                Relation::Window { calls, .. } if outputs.len() > width => {
+                    calls.push((slot, *call))
+                }
+                _ => {
+                    let decided =
+                        |key: &SortExpr| Ok(key.with_expr(self.decided(key.expr.clone())?));
+                    relation = Relation::Window {
+                        input: Box::new(relation),
+                        partition: call.params.partition_by.clone(),
+                        order: call.params.order_by.iter().map(decided).collect::<Result<_>>()?,
+                        calls: vec![(slot, *call)],
+                    };
+                }
             }
-            let keys = |this: &mut Self| {
-                Ok((this.exprs(&call.params.partition_by)?, this.sort_keys(&call.params.order_by)?))
-            };
-            let ((partition, order), _) =
-                self.within(window.input.schema(), outputs[..width].to_vec(), keys)?;
-            let slot =
-                self.symbols.slots.add(DataType::Int64, SlotName::Plain("row_number()".to_owned()));
-            relation = Relation::Number { input: Box::new(relation), partition, order, slot };
             outputs.push(column(slot));
         }
         Ok(Query { relation, outputs })

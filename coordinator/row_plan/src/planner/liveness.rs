@@ -4,8 +4,9 @@
 use super::Options;
 use crate::access::structures::is_lossless;
 use crate::expression::Expression;
+use crate::operand::Operand;
 use crate::slots::{Slot, SlotSet};
-use crate::steps::{Apply, ApplyKind, Branch, InEntry, Operand, Pipeline, Read, Step};
+use crate::steps::{Append, Apply, Branch, HashJoin, InEntry, Pipeline, Read, Step, Subquery};
 
 /// Prunes a branch, and answers the slots that it needs of its seeds.
 pub(super) fn prune_branch(branch: &mut Branch, options: &Options) -> SlotSet {
@@ -52,16 +53,28 @@ fn step(step: &mut Step, live: &mut SlotSet, options: &Options) -> bool {
             replace(live, values);
             return !values.is_empty();
         }
-        Step::Apply(apply) => return self::apply(apply, live, options),
+        Step::Batch(read) => {
+            remove(live, read.columns.iter().map(|(slot, _)| slot));
+            live.extend(&read.uses);
+        }
+        Step::Call(call) if live.remove(&call.slot) || call.is_volatile => {
+            add(live, call.args.iter().chain(&call.guard))
+        }
+        Step::Call(_) => return false,
+        Step::OneByOne => {}
+        Step::Apply(apply) => self::apply(apply, live, options),
+        Step::Subquery(subquery) => return self::subquery(subquery, live, options),
+        Step::Hash(hash) => hash_join(hash, live, options),
         Step::Aggregate { keys, calls } => {
             calls.retain(|call| live.remove(&call.slot));
-            replace(live, keys);
+            live.extend(&*keys);
             add(live, calls.iter().flat_map(|call| call.args.iter().chain(&call.filter)));
         }
-        Step::Sort(keys) => add(live, keys.iter().map(|key| &key.value)),
-        Step::Number { keys, slot, .. } => {
-            live.remove(slot);
-            add(live, keys.iter().map(|key| &key.value));
+        Step::Sort { keys, .. } => live.extend(keys.iter().map(|key| key.slot)),
+        Step::Window(window) => {
+            window.numbers.retain(|slot| live.remove(slot));
+            window.calls.retain(|(slot, _)| live.remove(slot));
+            live.extend(window.partition.iter().chain(&window.order).chain(&window.inputs));
         }
         Step::Values { rows, slots } => {
             remove(live, &*slots);
@@ -69,11 +82,11 @@ fn step(step: &mut Step, live: &mut SlotSet, options: &Options) -> bool {
         }
         Step::Given { slots, .. } => remove(live, &*slots),
         Step::Unnest { lists, .. } => replace(live, lists),
-        Step::Limit(limit) => *live = prune(&mut limit.body, std::mem::take(live), options),
-        Step::Union { branches, slots } => {
-            remove(live, &*slots);
-            live.extend(branches.iter_mut().flat_map(|branch| prune_branch(branch, options)));
+        Step::Limit(limit) => {
+            add(live, &limit.condition);
+            *live = prune(&mut limit.body, std::mem::take(live), options);
         }
+        Step::Append(append) => self::append(append, live, options),
         Step::Recursion(recursion) => {
             let mut uses = prune_branch(&mut recursion.step, options);
             remove(&mut uses, &recursion.slots);
@@ -85,34 +98,59 @@ fn step(step: &mut Step, live: &mut SlotSet, options: &Options) -> bool {
     true
 }
 
-fn apply(apply: &mut Apply, live: &mut SlotSet, options: &Options) -> bool {
+fn apply(apply: &mut Apply, live: &mut SlotSet, options: &Options) {
     apply.gives.retain(|slot| live.remove(slot));
+    apply.uses = prune(&mut apply.body, apply.gives.iter().copied().collect(), options)
+        .into_iter()
+        .collect();
+    live.extend(&apply.uses);
+}
+
+fn subquery(subquery: &mut Subquery, live: &mut SlotSet, options: &Options) -> bool {
+    if !live.remove(&subquery.slot) && !subquery.is_volatile {
+        return false;
+    }
     let mut wanted = SlotSet::new();
-    match &apply.kind {
-        ApplyKind::Exists(_) | ApplyKind::Value(..) if apply.gives.is_empty() => return false,
-        ApplyKind::Exists(_) => {}
-        ApplyKind::Value(_, value) => add(&mut wanted, [value]),
-        ApplyKind::Inner | ApplyKind::Left => wanted.extend(&apply.gives),
-        ApplyKind::Hash(keys) => {
-            wanted.extend(&apply.gives);
-            add(&mut wanted, keys.iter().map(|(_, own)| own));
-            add(live, keys.iter().map(|(outer, _)| outer));
+    add(&mut wanted, &subquery.value);
+    subquery.uses = prune(&mut subquery.body, wanted, options).into_iter().collect();
+    live.extend(&subquery.uses);
+    add(live, &subquery.guard);
+    true
+}
+
+fn hash_join(hash: &mut HashJoin, live: &mut SlotSet, options: &Options) {
+    // The others that share its rows may use other columns.
+    hash.gives.retain(|slot| live.remove(slot) || hash.shared.is_some());
+    let wanted = hash.gives.iter().copied().chain(hash.keys.iter().map(|key| key.inner));
+    prune(&mut hash.body, wanted.collect(), options);
+    add(live, hash.keys.iter().map(|key| &key.outer));
+}
+
+fn append(append: &mut Append, live: &mut SlotSet, options: &Options) {
+    live.extend(append.keys.iter().map(|key| key.slot));
+    for at in (0..append.slots.len()).rev() {
+        if !live.remove(&append.slots[at]) {
+            append.slots.remove(at);
+            append.branches.iter_mut().for_each(|branch| _ = branch.outputs.remove(at));
         }
     }
-    apply.uses = prune(&mut apply.body, wanted, options).into_iter().collect();
-    live.extend(&apply.uses);
-    true
+    live.extend(append.branches.iter_mut().flat_map(|branch| prune_branch(branch, options)));
+    add_operands(
+        live,
+        append.tree.iter().flat_map(|tree| &tree.restrictions).flat_map(|one| &one.operands),
+    );
+}
+
+fn add_operands<'o>(live: &mut SlotSet, operands: impl Iterator<Item = &'o Operand>) {
+    add(live, operands.filter_map(Operand::of_row).map(|(value, _)| value));
 }
 
 fn read(read: &mut Read, live: &mut SlotSet, options: &Options) {
     read.gives = live.range(read.item.slots()).copied().collect();
     remove(live, &read.gives);
-    for operand in read.paths.iter().flat_map(|path| &path.operands) {
-        if let Operand::Computed(value, _) = operand {
-            add(live, [value]);
-        }
-    }
+    add_operands(live, read.paths.iter().flat_map(|path| &path.operands));
     read.covered = covered(read).filter(|_| options.uses_entries);
+    read.scan.take_if(|_| read.covered.is_some());
 }
 
 /// Where the entries of a read's index have the values that it gives, if they have all.

@@ -1,27 +1,31 @@
-//! The steps that read a table by an access, and a system relation by its probes.
+//! The steps that read a table by an access, a system relation by its probes, and the rows of the
+//! batch executor.
 
 use std::sync::Arc;
 
-use arrow::datatypes::DataType;
-use common::types::SqlType;
+use common::row::{ROW_KEY, ROW_VERSION, ROW_XMIN};
+use datafusion::common::{Column, TableReference};
 use datafusion::error::Result;
-use datafusion::logical_expr::Expr;
-use functions::resolve::constant;
+use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
+use query::access::table::PartitaTable;
 
 use super::{PipelineBuilder, Planner};
-use crate::access::paths::{Access, AccessPath, Bounds};
+use crate::access::paths::{Access, AccessPath, Bounds, TablePaths};
 use crate::access::probes::{Equality, Probes};
 use crate::access::terms::Term;
+use crate::cost::{self, Estimate};
+use crate::operand::Operand;
 use crate::relation::{SystemItem, TableItem};
-use crate::slots::parameter_of;
-use crate::steps::{Operand, Path, Read, Step, SystemRead};
+use crate::slots::{Slot, column, slots_in};
+use crate::steps::{BatchRead, Path, Read, Step, SystemRead};
 
 impl Planner<'_> {
+    /// `share` of the access's rows are expected to be read.
     pub(super) fn read(
         &mut self,
         line: &mut PipelineBuilder,
-        item: &TableItem,
-        access: &Access<'_>,
+        (item, table): (&TableItem, &TablePaths<'_>),
+        (access, share): (&Access<'_>, f64),
         conditions: &[&Expr],
     ) -> Result<()> {
         let paths: Vec<Path> = access
@@ -38,23 +42,95 @@ impl Planner<'_> {
         used.sort_unstable();
         used.dedup();
         let stops_early = access.stops_early && !access.is_unique;
-        self.tables.push((item.table.storage, access.is_scan() && !stops_early));
-        self.calls +=
-            paths.iter().map(|path| 1 + usize::from(path.structure.is_global())).sum::<usize>();
+        let scan = (access.exact.is_empty() && access.order.columns == 0).then(|| Path {
+            structure: Arc::clone(table.own_structure()),
+            alternatives: vec![Bounds { equal: Vec::new(), range: Vec::new() }],
+            partitions: None,
+            operands: Vec::new(),
+            is_by_key: false,
+            is_correlated: false,
+        });
+        let (rows, is_single) = (access.rows * share, line.is_single && access.is_unique);
+        line.estimate.cost +=
+            line.estimate.rows * (access.setup() + (access.cost - access.setup()) * share);
+        line.estimate.once += cost::ROUND;
+        line.stops_early |= stops_early;
         let read = Read {
             item: item.clone(),
             row_types: item.table.row_types().into(),
             missing: item.table.missing_values().into(),
             paths,
+            scan,
+            id: table.read_id(access.paths[0].structure),
+            rows,
             order: access.order,
             stops_early,
             conditions: used.into_iter().map(|at| conditions[at].clone()).collect(),
             gives: Vec::new(),
             covered: None,
         };
-        line.available.extend(item.slots());
-        self.push(line, Step::Read(Box::new(read)));
+        self.push_source(line, Step::Read(Box::new(read)), rows, item.slots());
+        line.is_single = is_single;
         Ok(())
+    }
+
+    pub(super) fn batch_scan(
+        &mut self,
+        line: &mut PipelineBuilder,
+        item: &TableItem,
+        condition: Option<Expr>,
+        rows: f64,
+    ) -> Result<()> {
+        let name = TableReference::bare(item.table.name.as_str());
+        let scan =
+            TableScanBuilder::new(name.clone(), PartitaTable::source(&item.table)).build()?;
+        let names = item.positions.iter().map(|at| item.table.columns[*at].name.as_str()).chain([
+            ROW_KEY,
+            ROW_VERSION,
+            ROW_XMIN,
+        ]);
+        let columns = item
+            .slots()
+            .zip(names.map(|own| Expr::Column(Column::new(Some(name.clone()), own))))
+            .collect();
+        let outer = condition.iter().flat_map(slots_in).filter(|slot| !item.slots().contains(slot));
+        let uses = outer.map(|slot| self.slot(line, &column(slot))).collect::<Result<_>>()?;
+        let read = BatchRead {
+            plan: Arc::new(LogicalPlan::TableScan(scan)),
+            columns,
+            condition,
+            uses,
+            table: Some(item.clone()),
+        };
+        self.push_source(line, Step::Batch(Box::new(read)), rows, item.slots());
+        Ok(())
+    }
+
+    /// A part of the bound plan, with a slot for each of its columns.
+    pub(super) fn subtree(
+        &mut self,
+        line: &mut PipelineBuilder,
+        plan: &Arc<LogicalPlan>,
+        slots: &[Slot],
+        estimate: Estimate,
+    ) {
+        let columns = slots
+            .iter()
+            .copied()
+            .zip(plan.schema().columns().into_iter().map(Expr::Column))
+            .collect();
+        let read = BatchRead {
+            plan: Arc::clone(plan),
+            columns,
+            condition: None,
+            uses: Vec::new(),
+            table: None,
+        };
+        line.estimate.cost +=
+            cost::BATCH_SETUP + estimate.batch + estimate.rows * cost::BATCH_OUTPUT_ROW;
+        line.estimate.batch += estimate.batch;
+        line.stops_early = true;
+        self.push_source(line, Step::Batch(Box::new(read)), estimate.rows, slots.iter().copied());
     }
 
     pub(super) fn system_read(
@@ -62,6 +138,7 @@ impl Planner<'_> {
         line: &mut PipelineBuilder,
         item: &SystemItem,
         probes: &Probes<'_>,
+        rows: f64,
     ) -> Result<()> {
         let (usable, mut read) = (
             line.available.clone(),
@@ -78,9 +155,9 @@ impl Planner<'_> {
             read.probes.push(probe.equalities.iter().map(compiled).collect::<Result<_>>()?);
             read.conditions.push(probe.condition.clone());
         }
-        self.system_reads += 1;
-        line.available.extend(item.slots.clone());
-        self.push(line, Step::System(Box::new(read)));
+        // The batch executor has all of the relation computed.
+        line.estimate.batch += cost::BATCH_SCAN + item.table.source.guess(None) * cost::GROUP;
+        self.push_source(line, Step::System(Box::new(read)), rows, item.slots.clone());
         Ok(())
     }
 
@@ -88,7 +165,7 @@ impl Planner<'_> {
         let mut operands = Vec::new();
         let mut tests = |terms: &[&Term]| {
             let mut position = |value: &Expr, ty| {
-                operands.push(self.operand(line, value, ty)?);
+                operands.push(Operand::new(value, ty, |value| self.value(line, value))?);
                 Ok(operands.len() - 1)
             };
             terms
@@ -108,40 +185,11 @@ impl Planner<'_> {
                 && alternatives
                     .iter()
                     .all(|bounds| bounds.equal.len() == structure.key.columns.len()),
-            is_correlated: operands.iter().any(
-                |operand| matches!(operand, Operand::Computed(value, _) if !value.slots.is_empty()),
-            ),
-            guards: path
-                .guards
-                .iter()
-                .map(|guard| self.condition(line, guard))
-                .collect::<Result<_>>()?,
+            is_correlated: operands.iter().any(|operand| operand.of_row().is_some()),
             structure,
             alternatives,
             partitions,
             operands,
-        })
-    }
-
-    fn operand(
-        &mut self,
-        line: &mut PipelineBuilder,
-        mut value: &Expr,
-        ty: SqlType,
-    ) -> Result<Operand> {
-        // An integer is fitted to the column as it is.
-        while let Expr::Cast(cast) = value
-            && matches!(
-                cast.field.data_type(),
-                DataType::Int32 | DataType::Int64 | DataType::Decimal128(..)
-            )
-        {
-            value = &cast.expr;
-        }
-        Ok(match (parameter_of(value), constant(value, ty)) {
-            (Some(at), _) => Operand::Parameter(at),
-            (_, Some(constant)) => Operand::Constant(constant),
-            _ => Operand::Computed(self.value(line, value)?, ty),
         })
     }
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use telemetry::tally::{self, Use};
 
 use bytes::Bytes;
-use common::error::Report;
+
+use catalog::objects::Index;
 use common::ids::{GroupId, RelationId};
 use common::row::{Field, RowReader};
 use common::types::Scalar;
@@ -13,14 +14,15 @@ use futures::FutureExt;
 use futures::future::try_join_all;
 use partition::hash::HASH_PREFIX_LEN;
 use partition::key::KeySchema;
-use partition::range::KeyRange;
 use query::access::paths::partition_ref;
+use query::memory::batch_bytes;
 use rpc::error::is_unknown_call;
 use rpc::hedging::Scatter;
 use rpc::reads::{Hit, ReadOrder, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
 use rpc::worker_api::{GetRequest, ReadAt};
 
 use super::frame::position;
+use super::lookups::{Lookup, range_of, split_at};
 use super::{Run, Stop};
 use crate::access::paths::Sorted;
 use crate::steps::{Path, Read};
@@ -28,15 +30,28 @@ use crate::steps::{Path, Read};
 /// So many entries of each token are read at first, to find the rarest.
 const PROBED_ENTRIES: usize = 8;
 
-/// The spans of one lookup, with their groups.
-pub(super) type Lookup = Vec<(GroupId, Span)>;
+/// Tokens with more entries all count as common.
+const PROBED_ENTRIES_MAX: usize = 2_048;
+/// A group answers with no more batches of bytes, unless it is asked for a single row.
+const BATCHES_MAX: usize = 2;
+
+/// How much a call may find.
+#[derive(Clone, Copy)]
+pub(super) struct Amount {
+    /// For each lookup.
+    pub(super) limit: Option<usize>,
+    /// For all together; more is [`Stop::TooLarge`].
+    pub(super) rows_max: usize,
+    /// Whether a lookup that reaches its limit in a partial order ends with a whole group of ties.
+    pub(super) drops_ties: bool,
+}
 
 /// What a lookup has found.
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) hits: Vec<Hit>,
-    /// There may be more.
-    pub(super) is_truncated: bool,
+    /// If there may be more: the last key that was read.
+    pub(super) last: Option<Bytes>,
 }
 
 /// What is asked of all groups alike.
@@ -46,19 +61,45 @@ struct ReadOptions {
     source: ReadSource,
     order: ReadOrder,
     limit: Option<usize>,
+    rows_max: usize,
 }
 
-fn failed(report: Report) -> Stop {
-    Stop::Failed(Box::new(report))
+pub(super) fn read_order(read: &Read, path: &Path) -> ReadOrder {
+    let is_merged = read.order.columns > 0 && path.structure.key.hash_columns > 0;
+    let ignored = if is_merged { HASH_PREFIX_LEN } else { 0 };
+    ReadOrder { ignored: u8::try_from(ignored).unwrap_or(0), reverse: read.order.reverse }
 }
 
 impl Run<'_> {
+    pub(super) async fn require_fresh(
+        &mut self,
+        index: &Index,
+        lookups: &[Lookup],
+    ) -> Result<(), Stop> {
+        let mut groups: BTreeMap<GroupId, Vec<Span>> = BTreeMap::new();
+        lookups
+            .iter()
+            .flatten()
+            .for_each(|(group, span)| groups.entry(*group).or_default().push(span.clone()));
+        let groups = groups.into_iter().map(|(group, spans)| (group, Some(spans))).collect();
+        // A statement waits for an index only once.
+        if !self.shared.lagging.contains(&index.oid)
+            && self.execution.reader.is_fresh(index, groups).await?
+        {
+            return Ok(());
+        }
+        self.shared.lagging.insert(index.oid);
+        Err(Stop::Unsuited)
+    }
+
+    /// `is_first`: the lookups do not continue earlier ones.
     pub(super) async fn fetch(
         &mut self,
         read: &Read,
         path: &Path,
         lookups: Vec<Lookup>,
-        limit: Option<usize>,
+        Amount { limit, rows_max, drops_ties }: Amount,
+        is_first: bool,
     ) -> Result<Vec<Found>, Stop> {
         let structure = &path.structure;
         let source = match &structure.index {
@@ -68,34 +109,10 @@ impl Run<'_> {
             Some(index) if !structure.is_global() => ReadSource::Rows(index.storage),
             _ => ReadSource::Relation,
         };
-        let ignored = if read.order.columns > 0 && structure.key.hash_columns > 0 {
-            HASH_PREFIX_LEN
-        } else {
-            0
-        };
-        let order =
-            ReadOrder { ignored: u8::try_from(ignored).unwrap_or(0), reverse: read.order.reverse };
-        let asked = ReadOptions { relation: structure.partitioned_by, source, order, limit };
-        if let Some(index) = structure.index.as_ref().filter(|index| index.is_asynchronous()) {
-            let mut groups: BTreeMap<GroupId, Vec<Span>> = BTreeMap::new();
-            lookups
-                .iter()
-                .flatten()
-                .for_each(|(group, span)| groups.entry(*group).or_default().push(span.clone()));
-            let groups = groups.into_iter().map(|(group, spans)| (group, Some(spans))).collect();
-            if !Box::pin(self.execution.reader.is_fresh(index, groups)).await.map_err(failed)? {
-                self.refused_index = Some(index.oid);
-                return Err(Stop::Unsuited);
-            }
-        }
-        let (times, is_alone) = (lookups.len(), lookups.len() == 1 && limit.is_none());
-        let mut found = self.call_groups(asked, lookups).await.inspect_err(|stop| {
-            self.refused_index = structure
-                .index
-                .as_ref()
-                .filter(|_| is_alone && matches!(stop, Stop::TooLarge))
-                .map(|index| index.oid);
-        })?;
+        let (order, times) = (read_order(read, path), if is_first { lookups.len() } else { 0 });
+        let asked =
+            ReadOptions { relation: structure.partitioned_by, source, order, limit, rows_max };
+        let mut found = self.call_groups(asked, lookups).await?;
         let is_scan =
             read.order.columns == 0 && path.alternatives.iter().all(|bounds| bounds.is_empty());
         let kind = structure
@@ -108,10 +125,9 @@ impl Run<'_> {
             times,
             found.iter().map(|found| found.hits.len()).sum(),
         );
-        for found in found
-            .iter_mut()
-            .filter(|found| found.is_truncated && read.order.sorted == Sorted::Partly)
-        {
+        for found in found.iter_mut().filter(|found| {
+            drops_ties && found.last.is_some() && read.order.sorted == Sorted::Partly
+        }) {
             drop_last_ties(&mut found.hits, &structure.key, read.order.columns, order);
         }
         if structure.is_global() && read.covered.is_none() {
@@ -140,7 +156,8 @@ impl Run<'_> {
                     tokens.entry((at, part.1.lo.clone())).or_default().push(part.clone())
                 });
             }
-            if tokens.is_empty() {
+            if tokens.is_empty() || limit > PROBED_ENTRIES_MAX {
+                tokens.into_iter().for_each(|((at, _), spans)| lookups[at] = spans);
                 return Ok(());
             }
             let asked = ReadOptions {
@@ -148,10 +165,14 @@ impl Run<'_> {
                 source: ReadSource::Entries(index),
                 order: ReadOrder::default(),
                 limit: Some(limit),
+                rows_max: limit * tokens.len(),
             };
-            let found = self.call_groups(asked, tokens.values().cloned().collect()).await?;
+            let found = match self.call_groups(asked, tokens.values().cloned().collect()).await {
+                Err(Stop::TooLarge) => Vec::new(),
+                found => found?,
+            };
             let mut whole: Vec<_> =
-                tokens.into_iter().zip(found).filter(|(_, found)| !found.is_truncated).collect();
+                tokens.into_iter().zip(found).filter(|(_, found)| found.last.is_none()).collect();
             // The rarest is the last to be assigned.
             whole.sort_by_key(|(_, found)| std::cmp::Reverse(found.hits.len()));
             whole.into_iter().for_each(|(((at, _), spans), _)| lookups[at] = spans);
@@ -183,13 +204,13 @@ impl Run<'_> {
         };
         let lookups: Vec<Lookup> =
             found.iter().flat_map(|found| &found.hits).map(lookup).collect::<Result<_, Stop>>()?;
-        // A row and its entry count as one.
-        self.rows_left += lookups.len();
+
         let asked = ReadOptions {
             relation: table,
             source: ReadSource::Relation,
             order: ReadOrder::default(),
             limit: None,
+            rows_max: lookups.len(),
         };
         let mut rows = self.call_groups(asked, lookups).await?.into_iter();
         for found in found {
@@ -214,19 +235,20 @@ impl Run<'_> {
             _ => self.read_spans(asked, lookups).boxed().await?,
         };
         for found in &mut found {
-            found.is_truncated = asked.limit.is_some_and(|limit| found.hits.len() >= limit);
+            let is_truncated = asked.limit.is_some_and(|limit| found.hits.len() >= limit);
+            found.last = found.hits.last().filter(|_| is_truncated).map(|hit| hit.key.clone());
         }
         for (lookup, found) in noted.into_iter().flatten().zip(&found) {
-            self.note(asked, lookup, found.hits.last().filter(|_| found.is_truncated));
+            self.note(asked, lookup, found.last.as_ref());
         }
-        self.spend(found.iter().map(|found| found.hits.len()).sum())?;
+
         Ok(found)
     }
 
     /// Without a snapshot, only what one call reads belongs together.
     fn begin_calls(&mut self, count: usize) -> Result<(), Stop> {
-        let count = count + usize::from(self.has_called);
-        self.has_called = count > 0;
+        let count = count + usize::from(self.shared.has_called);
+        self.shared.has_called = count > 0;
         if count > 1 && self.execution.reader.read.at == ReadAt::Newest {
             Err(Stop::NeedsSnapshot)
         } else {
@@ -248,15 +270,7 @@ impl Run<'_> {
             partition: span.partition,
             keys: vec![span.lo.clone()],
         };
-        let rows = reader
-            .directory
-            .leader(group)
-            .map_err(failed)?
-            .get(request)
-            .await
-            .map_err(failed)?
-            .into_iter()
-            .flatten();
+        let rows = reader.directory.leader(group)?.get(request).await?.into_iter().flatten();
         let hits = rows
             .map(|row| Hit {
                 key: span.lo.clone(),
@@ -265,7 +279,7 @@ impl Run<'_> {
                 value: row.row,
             })
             .collect();
-        Ok(Found { hits, is_truncated: false })
+        Ok(Found { hits, last: None })
     }
 
     async fn read_spans(
@@ -291,10 +305,11 @@ impl Run<'_> {
             spans[positions.len() - 1].push(span);
         }
         self.begin_calls(parts.len())?;
-        let (ReadOptions { relation, source, order, limit }, reader, groups) =
+        let (ReadOptions { relation, source, order, limit, rows_max }, reader, groups) =
             (asked, &self.execution.reader, parts.len());
+        let bytes_max = if rows_max == 1 { usize::MAX } else { BATCHES_MAX * batch_bytes() };
         let (rows_max, bytes_max, scatter) =
-            (position(self.rows_left), position(self.bytes_left()), &Scatter::new(groups));
+            (position(rows_max), position(bytes_max), &Scatter::new(groups));
         let calls = parts.into_iter().map(|(group, positions, lookups)| async move {
             let request = ReadRequest {
                 context: reader.read.at_group(group),
@@ -310,7 +325,7 @@ impl Run<'_> {
                 Ok(ReadResponse::Found(hits)) => Ok((positions, hits)),
                 Ok(ReadResponse::TooLarge) => Err(Stop::TooLarge),
                 Err(error) if is_unknown_call(&error) => Err(Stop::Unsuited),
-                Err(error) => Err(failed(error)),
+                Err(error) => Err(error.into()),
             }
         });
         for (at, hits) in try_join_all(calls)
@@ -333,26 +348,12 @@ impl Run<'_> {
 
     /// Records what a serializable transaction has read: of a truncated lookup, the keys up to the
     /// last one.
-    fn note(&self, asked: ReadOptions, lookup: Lookup, last: Option<&Hit>) {
+    fn note(&self, asked: ReadOptions, lookup: Lookup, last: Option<&Bytes>) {
         let Some(reads) = self.execution.reader.reads else { return };
-        for (group, Span { partition, lo, end }) in lookup {
-            let edge = last.map(|last| {
-                [
-                    lo.get(..usize::from(asked.order.ignored)).unwrap_or_default(),
-                    asked.order.of(&last.key),
-                ]
-                .concat()
-            });
-            let seen = match edge {
-                Some(edge) if asked.order.reverse => KeyRange { lo: edge.into(), hi: None },
-                Some(edge) => KeyRange { lo: Bytes::new(), hi: KeyRange::point(&edge).hi },
-                None => KeyRange::all(),
-            };
-            let range = seen.intersect(&match end {
-                SpanEnd::Key => KeyRange::point(&lo),
-                SpanEnd::Before(hi) => KeyRange { lo, hi: Some(hi) },
-                SpanEnd::Open => KeyRange { lo, hi: None },
-            });
+        for (group, span) in lookup {
+            let seen = last.map(|last| split_at(&span, last, asked.order));
+            let (partition, range) =
+                (span.partition, seen.map_or_else(|| range_of(&span), |[seen, _]| seen));
             match asked.source {
                 _ if range.is_empty() => {}
                 ReadSource::Relation => reads.add_range(group, partition, asked.relation, range),

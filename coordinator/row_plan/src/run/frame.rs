@@ -1,28 +1,24 @@
-//! The rows between two steps, and expressions over them.
+//! The rows between two steps.
 
+use std::cmp::Ordering;
+use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, UInt32Array, new_empty_array, new_null_array};
-use arrow::compute::{concat, take};
-use common::columns::cell;
-use common::datum::Datum;
-use common::error::SqlError;
-use common::types::SqlType;
-use datafusion::common::ScalarValue;
-use datafusion::error::DataFusionError;
-use datafusion::logical_expr::{ColumnarValue, ExprSchemable};
-use functions::large_values::{column_of, into_datum};
-use functions::resolve::scalar_value;
-use query::errors::raise;
+use arrow::array::{Array, ArrayRef, DynComparator, UInt32Array, make_comparator, new_null_array};
+use arrow::compute::{SortOptions, concat};
+use arrow::row::{RowConverter, SortField};
 use query::memory::batch_sizes::{column_bytes, fixed_width};
+use query::memory::{Reservation, batch_bytes};
 
-use super::{Run, Stop};
-use crate::expression::{Computed, Expression, Kind};
+use super::Stop;
 use crate::slots::Slot;
-use crate::steps::Stage;
+use crate::steps::SortKey;
 
-/// Values of any size are computed for so many rows at a time.
-const WIDENING_ROWS: usize = 32;
+/// A step passes on about so many rows at a time, and fewer if they exceed the size of a batch.
+pub(super) const FRAME_ROWS: usize = 4_096;
+/// So many bytes of a step are not reserved.
+const UNRESERVED_BYTES: usize = 128 << 10;
+const PURPOSE: &str = "a row plan";
 /// Rows are taken of a column of more bytes only after their sizes are added up.
 const SMALL_COLUMN_BYTES: usize = 1 << 10;
 
@@ -41,7 +37,7 @@ pub(super) struct Rows<'f> {
     pub(super) seeds: &'f Frame,
 }
 
-/// A row's position. No frame has more than a budget allows, or than a statement's text holds.
+/// A row's position. No frame that fits into memory has more.
 pub(super) fn position(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }
@@ -61,84 +57,70 @@ impl Frame {
     }
 
     /// The rows of a seed.
-    pub(super) fn rows_of(&self, seed: u32) -> std::ops::Range<usize> {
+    pub(super) fn rows_of(&self, seed: u32) -> Range<usize> {
         self.origins.partition_point(|origin| *origin < seed)
             ..self.origins.partition_point(|origin| *origin <= seed)
     }
-}
 
-impl Run<'_> {
-    pub(super) fn column(&mut self, slot: Slot, rows: Rows<'_>) -> Result<ArrayRef, Stop> {
-        if rows.frame.len() == 0 {
-            return Ok(new_empty_array(self.plan.slots.ty(slot)));
-        }
-        if let Some(column) = rows.frame.own(slot) {
-            return Ok(Arc::clone(column));
-        }
-        let column = rows.seeds.own(slot).ok_or_else(|| {
-            DataFusionError::Internal(format!("slot {slot} of a row plan has no value"))
-        })?;
-        self.take(column, &UInt32Array::from(rows.frame.origins.clone()))
+    pub(super) fn bytes(&self) -> usize {
+        let columns = self.columns.iter().map(|(_, column)| column_bytes(column, 0..column.len()));
+        columns.sum::<usize>() + size_of_val(self.origins.as_slice())
     }
 
-    /// Some rows of a column, which may be each of them many times.
-    pub(super) fn take(&mut self, column: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef, Stop> {
-        if rows.len() == column.len()
-            && rows.null_count() == 0
-            && rows.values().iter().enumerate().all(|(at, row)| at == *row as usize)
-        {
-            return Ok(Arc::clone(column));
-        }
-        if fixed_width(column.data_type()).is_none()
-            && column_bytes(column, 0..column.len()) > SMALL_COLUMN_BYTES
-        {
-            self.hold(
-                rows.iter()
-                    .flatten()
-                    .map(|row| column_bytes(column, row as usize..row as usize + 1))
-                    .sum(),
-            )?;
-        }
-        Ok(take(column, rows, None)?)
+    /// How many rows like these make a frame.
+    pub(super) fn rows_at_once(&self) -> usize {
+        (batch_bytes() / (self.bytes() / self.len().max(1)).max(1)).clamp(1, FRAME_ROWS)
     }
 
-    /// Some rows of a frame, with the columns that are wanted.
+    pub(super) fn slice(&self, rows: Range<usize>) -> Self {
+        if rows.len() == self.len() {
+            return self.clone();
+        }
+        let columns = self
+            .columns
+            .iter()
+            .map(|(slot, column)| (*slot, column.slice(rows.start, rows.len())))
+            .collect();
+        Self { origins: self.origins[rows].to_vec(), columns }
+    }
+
+    /// Its rows in frames of so many.
+    pub(super) fn chunks(&self, rows: usize) -> impl Iterator<Item = Self> {
+        (0..self.len()).step_by(rows).map(move |from| self.slice(from..self.len().min(from + rows)))
+    }
+
+    /// Each row as its own seed.
+    pub(super) fn into_seeds(self) -> Self {
+        Self { origins: Self::unit(self.len()).origins, ..self }
+    }
+
+    /// Some rows, with the columns that are wanted.
     pub(super) fn select(
-        &mut self,
-        frame: &Frame,
+        &self,
         rows: Vec<u32>,
         is_wanted: impl Fn(Slot) -> bool,
-    ) -> Result<Frame, Stop> {
-        let (origins, rows) = (
-            rows.iter().map(|row| frame.origins[*row as usize]).collect(),
-            UInt32Array::from(rows),
-        );
-        let wanted = frame.columns.iter().filter(|(slot, _)| !rows.is_empty() && is_wanted(*slot));
-        Ok(Frame {
+    ) -> Result<Self, Stop> {
+        let origins = rows.iter().map(|row| self.origins[*row as usize]).collect();
+        if rows.is_empty() || !self.columns.iter().any(|(slot, _)| is_wanted(*slot)) {
+            return Ok(Self { origins, columns: Vec::new() });
+        }
+        let (rows, wanted) =
+            (UInt32Array::from(rows), self.columns.iter().filter(|(slot, _)| is_wanted(*slot)));
+        Ok(Self {
             origins,
             columns: wanted
-                .map(|(slot, column)| Ok((*slot, self.take(column, &rows)?)))
+                .map(|(slot, column)| Ok((*slot, take(column, &rows)?)))
                 .collect::<Result<_, Stop>>()?,
         })
     }
 
-    /// The same with the columns that are used after a stage.
-    pub(super) fn kept(
-        &mut self,
-        stage: &Stage,
-        frame: &Frame,
-        rows: Vec<u32>,
-    ) -> Result<Frame, Stop> {
-        self.select(frame, rows, |slot| stage.live.binary_search(&slot).is_ok())
-    }
-
-    /// The rows of frames with the same columns, by seed, and for each seed frame by frame.
-    pub(super) fn merged(&mut self, mut frames: Vec<Frame>) -> Result<Frame, Stop> {
+    /// The rows of frames with the same columns, frame by frame.
+    pub(super) fn concat(mut frames: Vec<Self>) -> Result<Self, Stop> {
         frames.retain(|frame| frame.len() > 0);
         if frames.len() <= 1 {
             return Ok(frames.pop().unwrap_or_default());
         }
-        let mut all = Frame {
+        let mut all = Self {
             origins: frames.iter().flat_map(|frame| &frame.origins).copied().collect(),
             columns: Vec::new(),
         };
@@ -147,187 +129,142 @@ impl Run<'_> {
                 frames.iter().filter_map(|frame| frame.own(*slot)).map(AsRef::as_ref).collect();
             all.columns.push((*slot, concat(&parts)?));
         }
-        let mut order: Vec<u32> = (0..position(all.len())).collect();
-        order.sort_by_key(|row| all.origins[*row as usize]);
-        self.select(&all, order, |_| true)
+        Ok(all)
     }
 
-    fn scalar(&mut self, at: usize) -> Result<ScalarValue, DataFusionError> {
-        let (value, ty) = self.parameter(at)?;
-        self.scalars.resize(self.execution.parameters.len(), None);
-        if let Some(known) = &self.scalars[at] {
-            return Ok(known.clone());
-        }
-        Ok(self.scalars[at]
-            .insert(scalar_value(value, ty).map_err(|error| raise(error.report()))?)
-            .clone())
+    /// The same by seed, and for each seed frame by frame.
+    pub(super) fn merged(frames: Vec<Self>) -> Result<Self, Stop> {
+        let all = Self::concat(frames)?;
+        if all.origins.is_sorted() { Ok(all) } else { all.select(all.order(&[])?, |_| true) }
     }
 
-    /// A constant for each of so many rows.
-    fn repeated(&mut self, value: &ScalarValue, count: usize) -> Result<ArrayRef, Stop> {
-        if count > 1 && fixed_width(&value.data_type()).is_none() {
-            self.hold((value.size() - size_of::<ScalarValue>()).saturating_mul(count))?;
-        }
-        Ok(value.to_array_of_size(count)?)
+    /// Its rows in the order of their seeds and some keys; equal ones keep their order. A key that
+    /// it lacks is a value of the seed.
+    pub(super) fn order(&self, keys: &[SortKey]) -> Result<Vec<u32>, Stop> {
+        let comparator = |key: &SortKey| {
+            let (column, options) =
+                (self.own(key.slot)?, SortOptions::new(key.descending, key.nulls_first));
+            Some(make_comparator(column, column, options))
+        };
+        let comparators: Vec<DynComparator> =
+            keys.iter().filter_map(comparator).collect::<Result<_, _>>()?;
+        let mut order = Self::unit(self.len()).origins;
+        order.sort_by(|left, right| {
+            let (left, right) = (*left as usize, *right as usize);
+            self.origins[left]
+                .cmp(&self.origins[right])
+                .then_with(|| compare(&comparators, left, right))
+        });
+        Ok(order)
     }
 
-    pub(super) fn evaluate(
-        &mut self,
-        expression: &Expression,
-        rows: Rows<'_>,
-    ) -> Result<ArrayRef, Stop> {
-        let count = rows.frame.len();
-        match &expression.kind {
-            Kind::Slot(slot) => self.column(*slot, rows),
-            Kind::Constant(value) => self.repeated(value, count),
-            Kind::Parameter(at) if count == 1 => {
-                let (value, ty) = self.parameter(*at)?;
-                Ok(column_of(value, ty)?)
-            }
-            Kind::Parameter(at) => {
-                let value = self.scalar(*at)?;
-                self.repeated(&value, count)
-            }
-            Kind::Computed(computed) => {
-                self.has_effects |= computed.volatile_calls > 0 && count > 0;
-                if count == 0 || (self.has_effects && self.execution.is_trial) {
-                    return Ok(new_null_array(
-                        &expression.source.get_type(&self.plan.slots)?,
-                        count,
-                    ));
-                }
-                let columns = expression
-                    .slots
-                    .iter()
-                    .map(|slot| self.column(*slot, rows))
-                    .collect::<Result<_, _>>()?;
-                self.computed(computed, columns, count)
-            }
-        }
-    }
-
-    fn computed(
-        &mut self,
-        computed: &Computed,
-        columns: Vec<ArrayRef>,
-        count: usize,
-    ) -> Result<ArrayRef, Stop> {
-        let session = self.execution.session.as_ref();
-        let at_once = if computed.may_widen { WIDENING_ROWS } else { count };
-        let mut parts = Vec::new();
-        for from in (0..count).step_by(at_once) {
-            let length = at_once.min(count - from);
-            let value =
-                computed.evaluate(&columns, from..from + length, |at| self.scalar(at), session)?;
-            let part = match value {
-                ColumnarValue::Scalar(value) => self.repeated(&value, length)?,
-                ColumnarValue::Array(part) if part.len() == length => part,
-                ColumnarValue::Array(_) => {
-                    return Err(DataFusionError::Internal(
-                        "an expression gives other rows than it got".into(),
-                    )
-                    .into());
-                }
+    /// The rows that differ from the one before them in their seed or in some slots. The one before
+    /// the first is the last of `before`.
+    pub(super) fn group_starts(
+        &self,
+        slots: &[Slot],
+        before: Option<&Self>,
+    ) -> Result<Vec<usize>, Stop> {
+        let comparators = |other: &Self| {
+            let of_slot = |slot: &Slot| {
+                Some(make_comparator(other.own(*slot)?, self.own(*slot)?, SortOptions::default()))
             };
-            if computed.may_widen {
-                self.hold(column_bytes(&part, 0..length))?;
-            }
-            if length == count {
-                return Ok(part);
-            }
-            parts.push(part);
-        }
-        Ok(concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>())?)
-    }
-
-    /// The value of an expression without slots, as a column of one row.
-    pub(super) fn evaluate_once(&mut self, expression: &Expression) -> Result<ArrayRef, Stop> {
-        let unit = Frame::unit(1);
-        self.evaluate(expression, Rows { frame: &unit, seeds: &unit })
-    }
-
-    /// The same as a value of a type.
-    pub(super) fn value_once(
-        &mut self,
-        expression: &Expression,
-        ty: SqlType,
-    ) -> Result<Datum, Stop> {
-        let session = self.execution.session.as_ref();
-        match &expression.kind {
-            Kind::Computed(computed) if computed.volatile_calls == 0 => {
-                Ok(into_datum(computed.evaluate(&[], 0..1, |at| self.scalar(at), session)?, ty)?)
-            }
-            _ => Ok(cell(&self.evaluate_once(expression)?, 0, ty)?),
-        }
-    }
-
-    /// The rows for which a condition holds.
-    pub(super) fn holding(
-        &mut self,
-        condition: &Expression,
-        rows: Rows<'_>,
-    ) -> Result<Vec<u32>, Stop> {
-        let truths = self.evaluate(condition, rows)?;
-        let truths = truths.as_boolean_opt().into_iter().flatten().enumerate();
-        Ok(truths.filter(|(_, truth)| *truth == Some(true)).map(|(row, _)| position(row)).collect())
-    }
-
-    pub(super) fn filter(
-        &mut self,
-        stage: &Stage,
-        condition: &Expression,
-        rows: Rows<'_>,
-    ) -> Result<Frame, Stop> {
-        let holding = self.holding(condition, rows)?;
-        self.kept(stage, rows.frame, holding)
-    }
-
-    pub(super) fn compute(
-        &mut self,
-        values: &[(Slot, Expression)],
-        rows: Rows<'_>,
-    ) -> Result<Frame, Stop> {
-        let mut frame = rows.frame.clone();
-        // Several volatile calls take turns, row by row.
-        if frame.len() == 1
-            || values.iter().map(|(_, value)| value.volatile_calls()).sum::<usize>() <= 1
-            || !functions::evaluation::call_order::RowCalls::of(
-                values.iter().map(|(_, value)| &value.source),
-            )
-            .interleave()
+            slots.iter().filter_map(of_slot).collect::<Result<Vec<_>, _>>()
+        };
+        let continues = match before
+            .filter(|before| before.len() > 0 && before.origins.last() == self.origins.first())
         {
-            for (slot, value) in values {
-                frame.columns.push((*slot, self.evaluate(value, rows)?));
+            Some(before) => compare(&comparators(before)?, before.len() - 1, 0).is_eq(),
+            None => false,
+        };
+        let own = comparators(self)?;
+        let starts = |row: &usize| match row.checked_sub(1) {
+            Some(above) => {
+                self.origins[above] != self.origins[*row] || compare(&own, above, *row).is_ne()
             }
-            return Ok(frame);
-        }
-        let mut cells: Vec<Vec<ArrayRef>> = vec![Vec::with_capacity(frame.len()); values.len()];
-        for row in 0..frame.len() {
-            let columns =
-                frame.columns.iter().map(|(slot, column)| (*slot, column.slice(row, 1))).collect();
-            let one = Frame { origins: vec![frame.origins[row]], columns };
-            for ((_, value), cells) in values.iter().zip(&mut cells) {
-                cells.push(self.evaluate(value, Rows { frame: &one, seeds: rows.seeds })?);
-            }
-        }
-        for ((slot, _), cells) in values.iter().zip(cells) {
-            frame.columns.push((
-                *slot,
-                concat(&cells.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>())?,
-            ));
-        }
-        Ok(frame)
+            None => !continues,
+        };
+        Ok((0..self.len()).filter(starts).collect())
     }
 }
 
-impl<'a> Run<'a> {
-    pub(super) fn parameter(&self, at: usize) -> Result<(&'a Datum, SqlType), DataFusionError> {
-        let execution = self.execution;
-        let found = execution.parameters.get(at).zip(execution.types.get(at).copied());
-        found.ok_or_else(|| {
-            raise(common::error::Report::unsupported(
-                "a row plan without the values of its parameters",
-            ))
-        })
+fn compare(comparators: &[DynComparator], left: usize, right: usize) -> Ordering {
+    comparators
+        .iter()
+        .map(|compare| compare(left, right))
+        .find(|order| order.is_ne())
+        .unwrap_or(Ordering::Equal)
+}
+
+/// Some rows of a column, which may be each of them many times, or NULL.
+pub(super) fn take(column: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef, Stop> {
+    if rows.len() == column.len()
+        && rows.null_count() == 0
+        && rows.values().iter().enumerate().all(|(at, row)| at == *row as usize)
+    {
+        return Ok(Arc::clone(column));
+    }
+    if column.is_empty() {
+        return Ok(new_null_array(column.data_type(), rows.len()));
+    }
+    if rows.len() > column.len()
+        && fixed_width(column.data_type()).is_none()
+        && column_bytes(column, 0..column.len()) > SMALL_COLUMN_BYTES
+    {
+        check_room(
+            rows.iter()
+                .flatten()
+                .map(|row| column_bytes(column, row as usize..row as usize + 1))
+                .sum(),
+        )?;
+    }
+    Ok(arrow::compute::take(column, rows, None)?)
+}
+
+/// Makes bytes of rows like these, which are equal where all their values are.
+pub(super) fn converter(columns: &[ArrayRef]) -> Result<RowConverter, Stop> {
+    Ok(RowConverter::new(
+        columns.iter().map(|column| SortField::new(column.data_type().clone())).collect(),
+    )?)
+}
+
+/// Fails with 53200 if a column on its way between steps would not fit into the budget.
+pub(super) fn check_room(bytes: usize) -> Result<(), Stop> {
+    if bytes > UNRESERVED_BYTES && bytes > batch_bytes() {
+        Held::default().resize(bytes)
+    } else {
+        Ok(())
+    }
+}
+
+/// The memory that a step keeps.
+#[derive(Default)]
+pub(super) struct Held {
+    pub(super) bytes: usize,
+    reservation: Option<Reservation>,
+}
+
+impl Held {
+    pub(super) fn resize(&mut self, bytes: usize) -> Result<(), Stop> {
+        self.bytes = bytes;
+        if bytes > UNRESERVED_BYTES || self.reservation.is_some() {
+            self.reservation.get_or_insert_with(|| Reservation::new(PURPOSE)).resize(bytes)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Stop> {
+        self.resize(self.bytes + bytes)
+    }
+
+    /// The same for a step that can do without: it is refused before the budget is used up.
+    pub(super) fn try_grow(&mut self, bytes: usize) -> bool {
+        self.bytes += bytes;
+        self.bytes <= UNRESERVED_BYTES
+            || self
+                .reservation
+                .get_or_insert_with(|| Reservation::spillable(PURPOSE))
+                .resize(self.bytes)
+                .is_ok()
     }
 }

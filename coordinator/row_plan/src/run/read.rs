@@ -1,404 +1,336 @@
-//! A read: from the rows that ask to their lookups, and from what these find to columns.
+//! The read step. The lookups of many rows go in one call to each group. If that finds too much,
+//! fewer rows ask at a time, and a single row's lookup is read page by page.
 
-use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashSet, VecDeque};
 
-use arrow::array::{ArrayRef, BinaryArray, UInt32Array, UInt64Array};
-use arrow::datatypes::{Field, Schema};
 use bytes::Bytes;
-use catalog::objects::{Partition, PartitionMap};
-use common::columns::{BatchBuilder, array_from, cell};
-use common::datum::Datum;
-use common::row::decode_row;
-use common::types::{Scalar, SqlType};
-use partition::bounds::Bounds;
-use partition::range::{KeyRange, normalise};
-use query::access::paths::partition_ref;
-use rpc::reads::{Hit, Span, SpanEnd};
+use rpc::reads::Hit;
 
-use super::fetch::{Found, Lookup};
-use super::frame::{Frame, Rows, position};
-use super::{EarlyStop, Run, Stop};
-use crate::access::ranges::{NoRanges, Ranges};
-use crate::slots::Slot;
-use crate::steps::{InEntry, Operand, Path, Read, Stage};
+use super::cursor::Demand;
+use super::decode::{decode, row_key};
+use super::fetch::{Amount, Found, read_order};
+use super::frame::{FRAME_ROWS, Frame, Held, Rows};
+use super::limit::GROWTH;
+use super::lookups::{Lookup, Lookups, rest_of};
+use super::product::Product;
+use super::{Overrun, Run, Stop};
+use crate::steps::{Path, Read, Stage};
 
-impl From<NoRanges> for Stop {
-    fn from(why: NoRanges) -> Self {
-        match why {
-            NoRanges::TooMany => Self::TooLarge,
-            NoRanges::Unsuited => Self::Unsuited,
+/// The rows of a first call, which a worker reads without changing threads, and of any call.
+const FIRST_ROWS: usize = 1_024;
+const ROWS_MAX: usize = 2 * FRAME_ROWS;
+/// A read has overrun its estimate if it finds so many times the rows, and more than `FIRST_ROWS`.
+pub(crate) const OVERRUN_FACTOR: f64 = 10.0;
+/// What a key costs in the set of those that were seen, besides its bytes.
+const SEEN_KEY_BYTES: usize = 48;
+
+pub(super) struct Reading {
+    input: Frame,
+    /// The first row that has not asked yet, and how many ask together.
+    from: usize,
+    at_once: usize,
+    /// The rows that a call may find.
+    rows_max: usize,
+    /// What is left for the row before `from`.
+    pages: VecDeque<Page>,
+    seen: HashSet<Bytes>,
+    held: Held,
+    found: usize,
+}
+
+/// A lookup in one of a read's paths; `None`: in its scan.
+struct Page {
+    path: Option<usize>,
+    lookup: Lookup,
+    is_first: bool,
+}
+
+/// What one path has found for each of its lookups, and the lookup of each row.
+type Answers = (Vec<Found>, Vec<usize>);
+
+impl Reading {
+    /// `is_last`: no step after it takes rows away.
+    pub(super) fn new(input: Frame, read: &Read, demand: &Demand, is_last: bool) -> Self {
+        let expected = (read.rows as usize).max(1);
+        let (at_once, rows_max) = match demand.rows.filter(|_| read.stops_early) {
+            Some(rows) if demand.truncated.is_some() => {
+                ((ROWS_MAX / rows).max(1), rows.saturating_mul(input.len()))
+            }
+            Some(rows) if is_last && demand.is_exact => (1, rows),
+            Some(rows) => (1, rows.saturating_add(rows / 4 + 1).max(expected.min(FIRST_ROWS))),
+            None if expected.saturating_mul(input.len()) <= FIRST_ROWS / 2 => {
+                (input.len(), FIRST_ROWS)
+            }
+            None => ((FRAME_ROWS / expected).max(1), ROWS_MAX),
+        };
+        let (pages, seen, held) = Default::default();
+        Self {
+            input,
+            from: 0,
+            at_once,
+            rows_max: rows_max.clamp(1, ROWS_MAX),
+            pages,
+            seen,
+            held,
+            found: 0,
         }
     }
-}
 
-/// What one path has found: for each row that asks, one of the answers.
-struct Answers {
-    found: Vec<Found>,
-    /// Empty where all rows have the first.
-    of_row: Vec<usize>,
-}
-
-impl Answers {
-    fn of(&self, row: usize) -> &Found {
-        &self.found[self.of_row.get(row).copied().unwrap_or(0)]
+    pub(super) fn is_done(&self) -> bool {
+        self.from == self.input.len() && self.pages.is_empty()
     }
 }
 
-/// The key of the row that was found.
-fn row_key(hit: &Hit) -> &Bytes {
-    hit.row_key.as_ref().unwrap_or(&hit.key)
-}
-
-/// The rows of all paths for one row that asks, each once. An asynchronous index may have a row
-/// under its old values too, and an inverted one has it under each token.
-fn hits_of<'h>(
-    read: &Read,
-    answers: &'h [Answers],
-    row: usize,
-) -> impl Iterator<Item = &'h Hit> + use<'h> {
-    let mut seen = (answers.len() > 1
+/// An asynchronous index may have a row under its old values too, and an inverted one has it under
+/// each token.
+fn may_repeat(read: &Read) -> bool {
+    read.paths.len() > 1
         || read.paths[0].structure.is_asynchronous()
-        || read.paths[0].structure.searched.is_some())
-    .then(HashSet::new);
-    answers
-        .iter()
-        .flat_map(move |answers| &answers.of(row).hits)
-        .filter(move |hit| seen.as_mut().is_none_or(|seen| seen.insert(row_key(hit))))
+        || read.paths[0].structure.searched.is_some()
 }
 
-impl<'a> Run<'a> {
+impl Run<'_> {
     pub(super) async fn read(
+        &mut self,
+        (stage, read): (&Stage, &Read),
+        state: &mut Reading,
+        seeds: &Frame,
+        demand: &mut Demand,
+    ) -> Result<Product, Stop> {
+        let probed = demand.rows.filter(|_| read.stops_early && demand.truncated.is_some());
+        if state.pages.is_empty() {
+            let outer =
+                state.input.slice(state.from..state.input.len().min(state.from + state.at_once));
+            let rows = Rows { frame: &outer, seeds };
+            if outer.len() > 1 || probed.is_some() {
+                let amount = Amount { limit: probed, rows_max: state.rows_max, drops_ties: true };
+                match self.all_at_once(stage, read, rows, amount).await {
+                    Ok(answers) => return self.paired(read, state, outer, &answers, demand),
+                    Err(Stop::TooLarge) if state.rows_max < ROWS_MAX => state.rows_max = ROWS_MAX,
+                    Err(Stop::TooLarge | Stop::Unsuited) if outer.len() > 1 => {
+                        state.at_once = outer.len().div_ceil(GROWTH)
+                    }
+                    Err(Stop::TooLarge | Stop::Unsuited) => {
+                        demand.truncated.iter_mut().for_each(|seeds| seeds.extend(&outer.origins));
+                        state.from += 1;
+                    }
+                    Err(other) => return Err(other),
+                }
+                return Ok(Product::default());
+            }
+            self.begin_pages(stage, read, rows, state).await?;
+        }
+        self.next_page(read, state).await
+    }
+
+    async fn all_at_once(
         &mut self,
         stage: &Stage,
         read: &Read,
         rows: Rows<'_>,
-        early: Option<&mut EarlyStop>,
-    ) -> Result<Frame, Stop> {
-        let answers =
-            self.answers(stage, read, rows, early.as_ref().map(|early| early.rows)).await?;
-        let (mut outer, mut hits) = (Vec::new(), Vec::new());
-        // Each row that was found has been paid for once.
-        let paid: usize =
-            answers.iter().flat_map(|answers| &answers.found).map(|found| found.hits.len()).sum();
-        for row in 0..rows.frame.len() {
-            hits.extend(hits_of(read, &answers, row));
-            outer.resize(hits.len(), position(row));
-            if hits.len() > paid + rows.frame.len() + self.rows_left {
-                return Err(Stop::TooLarge);
-            }
+        amount: Amount,
+    ) -> Result<Vec<Answers>, Stop> {
+        let mut answers = Vec::with_capacity(read.paths.len());
+        for (at, path) in read.paths.iter().enumerate() {
+            let Lookups { distinct, of_row, .. } = self.usable_lookups(read, path, rows).await?;
+            self.trace_partitions(stage, at, &distinct);
+            answers.push((self.fetch(read, path, distinct, amount, true).await?, of_row));
         }
-        self.spend(hits.len().saturating_sub(paid + rows.frame.len()))?;
-        if let Some(early) = early {
-            early.truncated.extend(
-                rows.frame
-                    .origins
-                    .iter()
-                    .enumerate()
-                    .filter(|(row, _)| answers[0].of(*row).is_truncated)
-                    .map(|(_, origin)| origin),
-            );
-        }
-        let mut frame = self.kept(stage, rows.frame, outer)?;
-        if !hits.is_empty() && !read.gives.is_empty() {
-            self.hold(hits.iter().map(|hit| hit.value.len()).sum())?;
-            match &read.covered {
-                Some(positions) => entry_columns(read, positions, &hits, &mut frame.columns)?,
-                None => self.row_columns(read, &hits, &mut frame.columns)?,
-            }
-        }
-        Ok(frame)
+        Ok(answers)
     }
 
-    /// The rows of a plan that is one read, as they are stored.
+    async fn usable_lookups(
+        &mut self,
+        read: &Read,
+        path: &Path,
+        rows: Rows<'_>,
+    ) -> Result<Lookups, Stop> {
+        let mut lookups = self.lookups(read, path, rows)?;
+        match &path.structure.index {
+            Some(index) if lookups.needs_all => {
+                Box::pin(self.keep_rarest_tokens(
+                    path.structure.partitioned_by,
+                    index.storage,
+                    &mut lookups.distinct,
+                ))
+                .await?
+            }
+            Some(index) if index.is_asynchronous() => {
+                Box::pin(self.require_fresh(index, &lookups.distinct)).await?
+            }
+            _ => {}
+        }
+        Ok(lookups)
+    }
+
+    /// Each row with what all paths have found for it, each once.
+    fn paired(
+        &mut self,
+        read: &Read,
+        state: &mut Reading,
+        outer: Frame,
+        answers: &[Answers],
+        demand: &mut Demand,
+    ) -> Result<Product, Stop> {
+        let (mut hits, mut ranges) = (Vec::<&Hit>::new(), Vec::new());
+        for found in answers.iter().flat_map(|(found, _)| found) {
+            ranges.push(hits.len()..hits.len() + found.hits.len());
+            hits.extend(&found.hits);
+        }
+        let mut product = Product::new(outer, decode(read, &hits, &self.plan.slots)?);
+        for row in 0..product.outer.len() {
+            let (mut before, mut seen) = (0, may_repeat(read).then(HashSet::new));
+            for (found, of_row) in answers {
+                let at = of_row.get(row).copied().unwrap_or(0);
+                match &mut seen {
+                    Some(seen) => ranges[before + at]
+                        .clone()
+                        .filter(|hit| seen.insert(row_key(hits[*hit])))
+                        .for_each(|hit| product.pair(row, hit..hit + 1)),
+                    None => product.pair(row, ranges[before + at].clone()),
+                }
+                if let (Some(_), Some(truncated)) = (&found[at].last, &mut demand.truncated) {
+                    truncated.push(product.outer.origins[row]);
+                }
+                before += found.len();
+            }
+        }
+        state.from += product.outer.len();
+        if hits.len() < state.rows_max / GROWTH {
+            state.at_once = (2 * state.at_once).min(FRAME_ROWS);
+        }
+        self.note_found(read, state, hits.len());
+        Ok(product)
+    }
+
+    async fn begin_pages(
+        &mut self,
+        stage: &Stage,
+        read: &Read,
+        row: Rows<'_>,
+        state: &mut Reading,
+    ) -> Result<(), Stop> {
+        state.from += 1;
+        (state.seen, state.held) = Default::default();
+        for (at, path) in read.paths.iter().enumerate() {
+            let mut lookup = match (self.usable_lookups(read, path, row).await, &read.scan) {
+                (Err(Stop::Unsuited), Some(scan)) => {
+                    let lookup = self.lookups(read, scan, row)?.distinct.remove(0);
+                    state.pages = VecDeque::from([Page { path: None, lookup, is_first: true }]);
+                    return Ok(());
+                }
+                (lookups, _) => lookups?.distinct.remove(0),
+            };
+            self.trace_partitions(stage, at, std::slice::from_ref(&lookup));
+            // Each page sends all the spans that are left, so a long list goes in parts.
+            if lookup.len() > FIRST_ROWS && (path.is_by_key || read.order.columns == 0) {
+                let order = read_order(read, path);
+                lookup.sort_by(|(_, left), (_, right)| order.compare(&left.lo, &right.lo));
+                let parts = lookup.chunks(FIRST_ROWS).enumerate();
+                state.pages.extend(parts.map(|(part, spans)| Page {
+                    path: Some(at),
+                    lookup: spans.to_vec(),
+                    is_first: part == 0,
+                }));
+            } else {
+                state.pages.push_back(Page { path: Some(at), lookup, is_first: true });
+            }
+        }
+        Ok(())
+    }
+
+    async fn next_page(&mut self, read: &Read, state: &mut Reading) -> Result<Product, Stop> {
+        let Some(page) = state.pages.pop_front() else { return Ok(Product::default()) };
+        let path =
+            page.path.map(|at| &read.paths[at]).or(read.scan.as_ref()).ok_or(Stop::Unsuited)?;
+        let amount =
+            Amount { limit: Some(state.rows_max), rows_max: state.rows_max, drops_ties: false };
+        let Found { hits, last } =
+            match self.fetch(read, path, vec![page.lookup.clone()], amount, page.is_first).await {
+                // One row is never too large, unless it is gone with its partition.
+                Err(Stop::TooLarge) if state.rows_max == 1 => return Err(Stop::Unsuited),
+                Err(Stop::TooLarge) => {
+                    state.rows_max = state.rows_max.div_ceil(2 * GROWTH);
+                    state.pages.push_front(page);
+                    return Ok(Product::default());
+                }
+                found => found?.remove(0),
+            };
+        self.note_found(read, state, hits.len());
+        match last {
+            Some(last) => {
+                let bytes: usize = hits.iter().map(|hit| hit.value.len()).sum();
+                let fitting = query::memory::batch_bytes() / (bytes / hits.len().max(1)).max(1);
+                state.rows_max = (GROWTH * state.rows_max).min(fitting).clamp(1, ROWS_MAX);
+                // Without an order to keep, no group need be asked for rows that may not be used.
+                let mut parts: BTreeMap<_, Lookup> = BTreeMap::new();
+                for span in rest_of(page.lookup, &last, read_order(read, path)) {
+                    parts
+                        .entry((read.order.columns == 0).then_some(span.0))
+                        .or_default()
+                        .push(span);
+                }
+                parts.into_values().rev().for_each(|lookup| {
+                    state.pages.push_front(Page { path: page.path, lookup, is_first: false })
+                });
+            }
+            None if page.is_first && page.path.is_some() && hits.len() < FIRST_ROWS => {
+                state.at_once = GROWTH
+            }
+            None => {}
+        }
+        let mut new: Vec<&Hit> = hits.iter().collect();
+        if page.path.is_some() && may_repeat(read) {
+            new.retain(|hit| state.seen.insert(Bytes::copy_from_slice(row_key(hit))));
+            state.held.grow(new.iter().map(|hit| row_key(hit).len() + SEEN_KEY_BYTES).sum())?;
+        }
+        Ok(Product::crossed(
+            state.input.slice(state.from - 1..state.from),
+            decode(read, &new, &self.plan.slots)?,
+            new.len(),
+        ))
+    }
+
+    fn note_found(&mut self, read: &Read, state: &mut Reading, rows: usize) {
+        state.found += rows;
+        let (rows, estimated) = (state.found as f64 / state.input.len() as f64, read.rows.max(1.0));
+        if state.found > FIRST_ROWS && rows > OVERRUN_FACTOR * estimated {
+            self.shared.overruns.retain(|other| other.read != read.id);
+            self.shared.overruns.push(Overrun { read: read.id, estimated, rows });
+        }
+    }
+
+    /// The rows of a plan that is one read, as they are stored; `None` unless one call finds them.
     pub(super) async fn stored_rows(
         &mut self,
         stage: &Stage,
         read: &Read,
         skip: usize,
         end: Option<usize>,
-        seed: &Frame,
-    ) -> Result<Vec<Bytes>, Stop> {
-        let limit = end.filter(|_| read.stops_early);
-        let answers = if end == Some(0) {
-            Vec::new()
-        } else {
-            self.answers(stage, read, Rows { frame: seed, seeds: seed }, limit).await?
-        };
-        let rows: Vec<Bytes> = hits_of(read, &answers, 0)
-            .take(end.unwrap_or(usize::MAX))
-            .skip(skip)
-            .map(|hit| hit.value.clone())
-            .collect();
-        if answers
-            .iter()
-            .any(|answers| answers.of(0).is_truncated && Some(answers.of(0).hits.len()) < limit)
-        {
-            return Err(Stop::Unsuited);
+    ) -> Result<Option<Vec<Bytes>>, Stop> {
+        if may_repeat(read) || end == Some(0) || read.rows > FRAME_ROWS as f64 {
+            return Ok(None);
         }
-        self.traced(stage, answers.iter().map(|answers| answers.of(0).hits.len()).sum());
-        Ok(rows)
-    }
-
-    async fn answers(
-        &mut self,
-        stage: &Stage,
-        read: &Read,
-        rows: Rows<'_>,
-        limit: Option<usize>,
-    ) -> Result<Vec<Answers>, Stop> {
-        let mut answers = Vec::with_capacity(read.paths.len());
-        for (at, path) in read.paths.iter().enumerate() {
-            let mut needs_all = path.structure.searched.is_some() && path.alternatives.len() == 1;
-            let (mut lookups, of_row) = self.lookups(read, path, rows, &mut needs_all)?;
-            if let Some(index) = path.structure.index.as_ref().filter(|_| needs_all) {
-                Box::pin(self.keep_rarest_tokens(
-                    path.structure.partitioned_by,
-                    index.storage,
-                    &mut lookups,
-                ))
-                .await?;
-            }
-            if let Some(trace) = &mut self.trace {
-                let partitions = &mut trace[stage.number].partitions;
-                partitions.resize(read.paths.len(), Default::default());
-                partitions[at].extend(
-                    lookups.iter().flatten().map(|(group, span)| (*group, span.partition.id)),
-                );
-            }
-            answers.push(Answers { found: self.fetch(read, path, lookups, limit).await?, of_row });
-        }
-        Ok(answers)
-    }
-
-    /// The distinct lookups of the rows, and for each row its own.
-    fn lookups(
-        &mut self,
-        read: &Read,
-        path: &Path,
-        rows: Rows<'_>,
-        needs_all: &mut bool,
-    ) -> Result<(Vec<Lookup>, Vec<usize>), Stop> {
-        let (reader, unit) = (&self.execution.reader, Frame::default());
-        let is_too_new = |index: &Arc<_>| reader.is_older_than(index, read.table());
-        if path.structure.index.as_ref().is_some_and(is_too_new)
-            || reader.is_before_repartition(read.table())
-        {
-            return Err(Stop::Unsuited);
-        }
-        let partitions = reader
-            .catalog
-            .partition_map(path.structure.partitioned_by)
-            .zip(reader.catalog.bounds(path.structure.partitioned_by))
-            .ok_or(Stop::Unsuited)?;
-        for guard in &path.guards {
-            if self.holding(guard, Rows { frame: &Frame::unit(1), seeds: &unit })?.is_empty() {
-                return Err(Stop::Unsuited);
-            }
-        }
-        let (mut values, mut columns) = (Vec::with_capacity(path.operands.len()), Vec::new());
-        for (at, operand) in path.operands.iter().enumerate() {
-            values.push(match operand {
-                Operand::Constant(value) => Cow::Borrowed(value),
-                Operand::Parameter(at) => Cow::Borrowed(self.parameter(*at)?.0),
-                Operand::Computed(value, ty) if value.slots.is_empty() => {
-                    Cow::Owned(self.value_once(value, *ty)?)
-                }
-                Operand::Computed(value, ty) => {
-                    columns.push((at, self.evaluate(value, rows)?, *ty));
-                    Cow::Owned(Datum::Null)
-                }
-            });
-        }
-        if !path.is_correlated {
-            return Ok((
-                vec![self.lookup(read, path, &values, &partitions, needs_all)?],
-                Vec::new(),
-            ));
-        }
-        let (mut known, mut of_row) =
-            (HashMap::<Lookup, usize>::new(), Vec::with_capacity(rows.frame.len()));
-        for row in 0..rows.frame.len() {
-            for (at, column, ty) in &columns {
-                values[*at] = Cow::Owned(cell(column, row, *ty)?);
-            }
-            let (lookup, next) =
-                (self.lookup(read, path, &values, &partitions, needs_all)?, known.len());
-            if rows.frame.len() == 1 {
-                return Ok((vec![lookup], Vec::new()));
-            }
-            of_row.push(*known.entry(lookup).or_insert(next));
-        }
-        let mut lookups = vec![Lookup::new(); known.len()];
-        known.into_iter().for_each(|(lookup, at)| lookups[at] = lookup);
-        Ok((lookups, of_row))
-    }
-
-    /// The spans for one row's values. Clears `needs_all` if a matching row may lack some of the
-    /// tokens of an inverted index.
-    fn lookup(
-        &mut self,
-        read: &Read,
-        path: &Path,
-        values: &[Cow<'_, Datum>],
-        (map, bounds): &(Arc<PartitionMap>, Arc<Bounds>),
-        needs_all: &mut bool,
-    ) -> Result<Lookup, Stop> {
-        let count_max = 2 * self.rows_left + 1;
-        let ranges =
-            Ranges { key: &path.structure.key, values, zone: self.execution.zone, count_max };
-        let span = |partition: &Partition, lo, end| {
-            (partition.group, Span { partition: partition_ref(partition), lo, end })
-        };
-        let of_range = |partition, range: KeyRange| {
-            span(partition, range.lo, range.hi.map_or(SpanEnd::Open, SpanEnd::Before))
-        };
-        let mut lookup = Lookup::new();
-        if path.is_by_key {
-            for alternative in &path.alternatives {
-                let keys = ranges.prefixes(&alternative.equal)?.into_iter();
-                lookup.extend(keys.map(|key| {
-                    span(&map.partitions[bounds.route(&key)], key.into(), SpanEnd::Key)
-                }));
-            }
-            lookup.sort_unstable_by(|(_, left), (_, right)| left.lo.cmp(&right.lo));
-            lookup.dedup();
-        } else {
-            let mut all = Vec::new();
-            path.alternatives.iter().try_for_each(|alternative| {
-                match &path.structure.searched {
-                    Some((column, ..)) => ranges
-                        .add_tokens(*column, &alternative.range, &mut all)
-                        .map(|of_all| *needs_all &= of_all),
-                    None => ranges.add(alternative, read.order.columns > 0, &mut all),
-                }
-            })?;
-            let all = normalise(all);
-            if path.structure.routing.is_some() {
-                for range in &all {
-                    lookup.extend(bounds.overlapping(range).map(|at| {
-                        of_range(&map.partitions[at], bounds.range(at).intersect(range))
-                    }));
-                }
-            } else {
-                let partitions = wanted_partitions(
-                    path,
-                    Ranges { key: &read.table().partitioning.key, ..ranges },
-                    bounds,
-                )?;
-                if partitions.len().saturating_mul(all.len()) > count_max {
-                    return Err(Stop::TooLarge);
-                }
-                lookup.extend(partitions.into_iter().flat_map(|at| {
-                    all.iter().map(move |range| of_range(&map.partitions[at], range.clone()))
-                }));
-            }
-        }
-        self.spend(lookup.len() / 2)?;
-        Ok(lookup)
-    }
-
-    fn row_columns(
-        &self,
-        read: &Read,
-        hits: &[&Hit],
-        columns: &mut Vec<(Slot, ArrayRef)>,
-    ) -> Result<(), Stop> {
-        let (item, stored) = (
-            &read.item,
-            &read.gives[..read.gives.partition_point(|slot| *slot < read.item.key_slot())],
+        let (none, rows_max) = (
+            Frame::default(),
+            if read.rows as usize <= FIRST_ROWS / 2 { FIRST_ROWS } else { ROWS_MAX },
         );
-        if !stored.is_empty() {
-            let positions: Vec<usize> =
-                stored.iter().map(|slot| item.positions[slot - item.first]).collect();
-            let fields: Vec<Arc<Field>> =
-                stored.iter().map(|slot| Arc::clone(self.plan.slots.field(*slot))).collect();
-            let mut builder = BatchBuilder::new(
-                (&read.row_types, &read.missing),
-                &positions,
-                Arc::new(Schema::new(fields)),
-                hits.len(),
-            );
-            hits.iter().try_for_each(|hit| builder.append(&hit.value))?;
-            columns.extend(stored.iter().copied().zip(builder.finish()?.into_parts().1));
-        }
-        if read.gives.contains(&item.key_slot()) {
-            columns.push((
-                item.key_slot(),
-                Arc::new(BinaryArray::from_iter_values(hits.iter().map(|hit| row_key(hit)))),
-            ));
-        }
-        if read.gives.contains(&item.version_slot()) {
-            columns.push((
-                item.version_slot(),
-                Arc::new(UInt64Array::from_iter_values(hits.iter().map(|hit| hit.version.0))),
-            ));
-        }
-        if read.gives.contains(&item.xmin_slot()) {
-            let xmins = hits.iter().map(|hit| common::row::xmin(&hit.value, hit.version.0));
-            columns.push((item.xmin_slot(), Arc::new(UInt32Array::from_iter_values(xmins))));
-        }
-        Ok(())
+        let amount =
+            Amount { limit: end.filter(|_| read.stops_early), rows_max, drops_ties: false };
+        let hits = match self
+            .all_at_once(stage, read, Rows { frame: &none, seeds: &none }, amount)
+            .await
+        {
+            Err(Stop::TooLarge | Stop::Unsuited) => return Ok(None),
+            answers => answers?.remove(0).0.remove(0).hits,
+        };
+        self.traced(stage, hits.len());
+        Ok(Some(
+            hits.into_iter()
+                .take(end.unwrap_or(usize::MAX))
+                .skip(skip)
+                .map(|hit| hit.value)
+                .collect(),
+        ))
     }
-}
-
-/// The indexes of the table's partitions in which a local index is read.
-fn wanted_partitions(
-    path: &Path,
-    ranges: Ranges<'_>,
-    bounds: &Bounds,
-) -> Result<Vec<usize>, NoRanges> {
-    let Some(keys) = &path.partitions else { return Ok((0..bounds.len()).collect()) };
-    let mut all = Vec::new();
-    ranges.add(keys, false, &mut all)?;
-    let mut positions: Vec<usize> =
-        all.iter().flat_map(|range| bounds.overlapping(range)).collect();
-    positions.sort_unstable();
-    positions.dedup();
-    Ok(positions)
-}
-
-/// The columns that index entries have.
-fn entry_columns(
-    read: &Read,
-    positions: &[InEntry],
-    hits: &[&Hit],
-    columns: &mut Vec<(Slot, ArrayRef)>,
-) -> Result<(), Stop> {
-    let (structure, table) = (&read.paths[0].structure, read.table());
-    let included = structure
-        .index
-        .iter()
-        .flat_map(|index| &index.include)
-        .filter_map(|attnum| table.column(*attnum))
-        .map(|column| column.ty);
-    let entry_types: Vec<SqlType> = std::iter::once(Scalar::Bytea.into()).chain(included).collect();
-    let mut values: Vec<Vec<Datum>> = vec![Vec::with_capacity(hits.len()); positions.len()];
-    for hit in hits {
-        let (mut key, mut entry, mut table_key) = (None, None, None);
-        for (position, values) in positions.iter().zip(&mut values) {
-            if entry.is_none() && !matches!(position, InEntry::Key(_)) {
-                entry = Some(decode_row(&entry_types, &[], &hit.value)?);
-            }
-            let value = match (*position, entry.as_deref_mut()) {
-                (InEntry::Key(at), _) => {
-                    key.get_or_insert_with(|| structure.key.decode(&hit.key).0).get_mut(at)
-                }
-                (InEntry::Included(at), Some(entry)) => entry.get_mut(at + 1),
-                (InEntry::TableKey(at), Some([Datum::Bytea(bytes), ..])) => table_key
-                    .get_or_insert_with(|| table.partitioning.key.decode(bytes).0)
-                    .get_mut(at),
-                _ => None,
-            };
-            values.push(std::mem::replace(value.ok_or(Stop::Unsuited)?, Datum::Null));
-        }
-    }
-    for (slot, values) in read.gives.iter().zip(values) {
-        columns.push((
-            *slot,
-            array_from(read.row_types[read.item.positions[slot - read.item.first]], &values)?,
-        ));
-    }
-    Ok(())
 }

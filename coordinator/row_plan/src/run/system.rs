@@ -1,19 +1,18 @@
 //! A read of a system relation. Each row that asks takes the probe that finds the fewest rows for
 //! it.
 
-use arrow::array::UInt32Array;
+use std::sync::Arc;
+
 use common::columns::cell;
 use common::datum::Datum;
 use query::system::{Sought, SystemRows};
 
-use super::frame::{Frame, Rows, position};
+use super::frame::Rows;
+use super::product::Product;
 use super::{Run, Stop};
 use crate::access::probes::Equality;
 use crate::expression::Expression;
 use crate::steps::{Stage, SystemRead};
-
-/// So many rows in memory cost as much as one that is looked up.
-const ROWS_PER_LOOKUP: usize = 8;
 
 /// An equality with its value for each row, or with one for all.
 type Evaluated = Equality<Vec<Datum>>;
@@ -52,8 +51,8 @@ impl Run<'_> {
         stage: &Stage,
         read: &SystemRead,
         rows: Rows<'_>,
-    ) -> Result<Frame, Stop> {
-        let statement = self.execution.statement.ok_or(Stop::Unsuited)?;
+    ) -> Result<Product, Stop> {
+        let statement = self.batches()?.context();
         let mut probes = Vec::with_capacity(read.probes.len());
         for probe in &read.probes {
             probes.push(
@@ -68,33 +67,22 @@ impl Run<'_> {
         let columns: Vec<usize> =
             stage.live.iter().filter(|at| slots.contains(at)).map(|at| at - slots.start).collect();
         let all = read.item.table.source.rows(statement, &sought, &columns).await?;
-        let (mut outer, mut found, mut own) = (Vec::new(), Vec::new(), Vec::new());
+        let inner = columns.iter().map(|at| (slots.start + at, Arc::clone(all.batch.column(*at))));
+        let (mut product, mut own) =
+            (Product::new(rows.frame.clone(), inner.collect()), Vec::new());
         for row in 0..rows.frame.len() {
             match probes
                 .iter()
                 .min_by_key(|probe| lists(probe, row, &all).map(|list| list.len()).sum::<usize>())
             {
                 Some(probe) => own.extend(lists(probe, row, &all).flatten()),
-                None => own.extend(0..position(all.batch.num_rows())),
+                None => product.pair(row, 0..all.batch.num_rows()),
             }
             own.sort_unstable();
             own.dedup();
-            found.append(&mut own);
-            outer.resize(found.len(), position(row));
-            if found.len() / ROWS_PER_LOOKUP > self.rows_left {
-                return Err(Stop::TooLarge);
-            }
+            own.drain(..).for_each(|found| product.pair(row, found as usize..found as usize + 1));
         }
-        self.spend(found.len() / ROWS_PER_LOOKUP)?;
-        let (mut frame, found) = (self.kept(stage, rows.frame, outer)?, UInt32Array::from(found));
-        for slot in
-            stage.live.iter().filter(|slot| !found.is_empty() && read.item.slots.contains(slot))
-        {
-            frame
-                .columns
-                .push((*slot, self.take(all.batch.column(slot - read.item.slots.start), &found)?));
-        }
-        Ok(frame)
+        Ok(product)
     }
 
     fn evaluated(

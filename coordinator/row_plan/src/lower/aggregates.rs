@@ -1,0 +1,218 @@
+//! Aggregates and DISTINCT. Grouping sets are a union of aggregates over the same rows.
+
+use std::sync::Arc;
+
+use arrow::datatypes::DataType;
+use common::types::Scalar;
+use datafusion::common::{DFSchemaRef, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::AggregateFunction;
+use datafusion::logical_expr::{
+    Aggregate, Distinct, Expr, GroupingSet, LogicalPlan, SortExpr, lit,
+};
+
+use super::Lowering;
+use crate::relation::{Item, Query, Relation};
+use crate::slots::{Slot, SlotName, SlotSet, column, columns, not_covered, slot_of, substituted};
+
+impl Lowering<'_> {
+    /// A slot for each value, of the type of a schema's column.
+    fn named(&mut self, values: Vec<Expr>, schema: &DFSchemaRef) -> Vec<(Slot, Expr)> {
+        let typed = values.into_iter().zip(schema.fields());
+        typed
+            .map(|(value, field)| {
+                (
+                    self.symbols
+                        .slots
+                        .add(field.data_type().clone(), SlotName::Value(Box::new(value.clone()))),
+                    value,
+                )
+            })
+            .collect()
+    }
+
+    pub(super) fn aggregate(&mut self, aggregate: &Aggregate, plan: &LogicalPlan) -> Result<Query> {
+        let input = self.query(&aggregate.input)?;
+        if let [Expr::GroupingSet(sets)] = aggregate.group_expr.as_slice() {
+            return self.grouping_sets(aggregate, sets, input);
+        }
+        let all =
+            |this: &mut Self| this.exprs(aggregate.group_expr.iter().chain(&aggregate.aggr_expr));
+        let (values, _) = self.within(aggregate.input.schema(), input.outputs, all)?;
+        let (keys, calls) = values.split_at(aggregate.group_expr.len());
+        let mut query = self.grouped(input.relation, keys, calls)?;
+        if let Relation::Aggregate { input, keys, calls, subtree } = &mut query.relation {
+            if keys.is_empty()
+                && let Some(outputs) = self.extremes(input, calls)
+            {
+                return Ok(Query { relation: Relation::unit(), outputs });
+            }
+            *subtree = self.subtree(plan).filter(|_| keys.len() + calls.len() == values.len());
+        }
+        Ok(query)
+    }
+
+    fn subtree(&self, plan: &LogicalPlan) -> Option<Arc<LogicalPlan>> {
+        self.stands_alone(plan).then(|| Arc::new(plan.clone()))
+    }
+
+    /// The groups of one grouping set. Its outputs are the keys, and then the aggregates.
+    fn grouped(&mut self, input: Relation, set: &[Expr], aggregates: &[Expr]) -> Result<Query> {
+        let (mut keys, mut calls, mut outputs) = (Vec::new(), Vec::new(), Vec::new());
+        for key in set {
+            let slot = self.slot_of_value(key)?;
+            keys.push((slot, key.clone()));
+            outputs.push(column(slot));
+        }
+        for aggregate in aggregates {
+            outputs.push(match (grouping_bits(aggregate, set), aggregate) {
+                (Some(bits), _) => bits,
+                (None, Expr::Literal(..)) => aggregate.clone(),
+                (None, Expr::AggregateFunction(call)) if call.params.order_by.is_empty() => {
+                    let slot = self.slot_of_value(aggregate)?;
+                    calls.push((slot, call.clone()));
+                    column(slot)
+                }
+                _ => return not_covered("this aggregate"),
+            });
+        }
+        Ok(Query {
+            relation: Relation::Aggregate { input: Box::new(input), keys, calls, subtree: None },
+            outputs,
+        })
+    }
+
+    fn grouping_sets(
+        &mut self,
+        aggregate: &Aggregate,
+        grouping: &GroupingSet,
+        input: Query,
+    ) -> Result<Query> {
+        let GroupingSet::GroupingSets(sets) = grouping else { return not_covered("this grouping") };
+        self.operators = self.operators.saturating_mul(sets.len());
+        if self.is_too_large() {
+            return not_covered("so many grouping sets");
+        }
+        let written = grouping.distinct_expr();
+        let all = |this: &mut Self| this.exprs(written.iter().copied().chain(&aggregate.aggr_expr));
+        let (values, _) = self.within(aggregate.input.schema(), input.outputs, all)?;
+        let used: SlotSet = values.iter().flat_map(crate::slots::slots_in).collect();
+        let outputs = used.iter().copied().map(column).collect();
+        let rows = self.materialized(Query { relation: input.relation, outputs })?;
+        let renamed: Vec<(Slot, Expr)> = used.into_iter().zip(rows.outputs).collect();
+        let values: Vec<Expr> =
+            values.iter().map(|value| substituted(value, &renamed)).collect::<Result<_>>()?;
+        let (keys, calls) = values.split_at(written.len());
+        let mut branches = Vec::with_capacity(sets.len());
+        for set in sets {
+            let is_in_set = |at: usize| written.get(at).is_some_and(|key| set.contains(key));
+            let own: Vec<Expr> =
+                (0..keys.len()).filter(|at| is_in_set(*at)).map(|at| keys[at].clone()).collect();
+            let call = |(written, call): (&Expr, &Expr)| {
+                grouping_bits(written, set).unwrap_or_else(|| call.clone())
+            };
+            let calls: Vec<Expr> = aggregate.aggr_expr.iter().zip(calls).map(call).collect();
+            let mut branch = self.grouped(rows.relation.clone(), &own, &calls)?;
+            // After the keys comes DataFusion's number of the set, which the binder does not use.
+            for at in (0..=keys.len()).filter(|at| !is_in_set(*at)) {
+                branch.outputs.insert(
+                    at,
+                    lit(ScalarValue::try_from(aggregate.schema.field(at).data_type())?),
+                );
+            }
+            branches.push(branch);
+        }
+        let slots = self.slots_of(&aggregate.schema);
+        Ok(Query { outputs: columns(&slots), relation: Relation::Union { branches, slots } })
+    }
+
+    /// `min` and `max` of indexed columns, each as the first row in an order.
+    fn extremes(
+        &mut self,
+        input: &Relation,
+        calls: &[(Slot, AggregateFunction)],
+    ) -> Option<Vec<Expr>> {
+        let item = match input {
+            Relation::Tree { item, .. } => item,
+            Relation::Join(block) => match block.items.as_slice() {
+                [Item::Table(item) | Item::Derived(Relation::Tree { item, .. })] => item,
+                _ => return None,
+            },
+            _ => return None,
+        };
+        let indexed = self
+            .catalog
+            .indexes_of(&item.table)
+            .flat_map(|index| index.columns.iter().map(|column| column.attnum));
+        let indexed: Vec<i16> =
+            indexed.chain(item.table.partitioning.key_columns.iter().copied()).collect();
+        let sorts_as_stored = |attnum: &i16| {
+            use Scalar::{
+                Date, Int2, Int4, Int8, Numeric, Text, Time, Timestamp, Timestamptz, Varchar,
+            };
+            let ty = item.table.column(*attnum).map(|column| column.ty).filter(|ty| !ty.is_array);
+            matches!(
+                ty.map(|ty| ty.scalar),
+                Some(
+                    Int2 | Int4
+                        | Int8
+                        | Numeric
+                        | Text
+                        | Varchar
+                        | Date
+                        | Time
+                        | Timestamp
+                        | Timestamptz
+                )
+            )
+        };
+        let key = |(slot, call): &(Slot, AggregateFunction)| {
+            let ([value], None) = (call.params.args.as_slice(), &call.params.filter) else {
+                return None;
+            };
+            let name =
+                call.func.name().split('(').next().filter(|name| matches!(*name, "min" | "max"))?;
+            let ty = self.symbols.slots.ty(slot_of(value)?);
+            let is_indexed = indexed.iter().any(|attnum| {
+                item.column(*attnum).as_ref() == Some(value) && sorts_as_stored(attnum)
+            });
+            (is_indexed && ty == self.symbols.slots.ty(*slot))
+                .then(|| (SortExpr::new(value.clone(), name == "min", false), ty.clone()))
+        };
+        let keys: Vec<(SortExpr, DataType)> = calls.iter().map(key).collect::<Option<_>>()?;
+        let first = |(key, ty): (SortExpr, DataType)| {
+            let (mut block, outputs) = (input.clone().into_block(), vec![key.expr.clone()]);
+            self.symbols.restrict(&mut block, key.expr.clone().is_not_null()).ok()?;
+            let sorted = Relation::Sort { input: Box::new(Relation::Join(block)), keys: vec![key] };
+            Some(self.slot_for(Query { relation: sorted.first(1), outputs }, ty))
+        };
+        keys.into_iter().map(first).collect()
+    }
+
+    pub(super) fn distinct(&mut self, distinct: &Distinct, whole: &LogicalPlan) -> Result<Query> {
+        let Distinct::All(plan) = distinct else { return not_covered("DISTINCT ON") };
+        let input = self.query(plan)?;
+        if input.outputs.is_empty() {
+            return Ok(Query { relation: input.relation.first(1), outputs: Vec::new() });
+        }
+        let keys = self.named(input.outputs, plan.schema());
+        let outputs = keys.iter().map(|(slot, _)| column(*slot)).collect();
+        Ok(Query {
+            relation: Relation::Aggregate {
+                input: Box::new(input.relation),
+                keys,
+                calls: Vec::new(),
+                subtree: self.subtree(whole),
+            },
+            outputs,
+        })
+    }
+}
+
+/// The value of a call of GROUPING in a grouping set; `None` for any other aggregate.
+fn grouping_bits(call: &Expr, set: &[Expr]) -> Option<Expr> {
+    let Expr::AggregateFunction(call) = call.clone().unalias() else { return None };
+    let bits =
+        || call.params.args.iter().fold(0, |bits, arg| bits << 1 | i32::from(!set.contains(arg)));
+    (call.func.name() == "grouping").then(|| lit(bits()))
+}

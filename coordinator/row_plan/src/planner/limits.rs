@@ -1,0 +1,98 @@
+//! Limits. Each asks its input for no more rows than it needs, and chooses how it stops for each seed.
+
+use datafusion::error::Result;
+use datafusion::logical_expr::Expr;
+
+use super::{PipelineBuilder, Planner};
+use crate::access::paths::{Requirements, Sorted};
+use crate::cost;
+use crate::relation::{Relation, Usage};
+use crate::steps::{Limit, Seeding, Stage, Step};
+
+impl Planner<'_> {
+    pub(super) fn limit(
+        &mut self,
+        input: &Relation,
+        counts: [&Option<Expr>; 2],
+        line: &mut PipelineBuilder,
+        wanted: Requirements<'_>,
+    ) -> Result<()> {
+        let [skipped, fetched] = counts.map(|count| self.estimator.count(count.as_ref()?));
+        let rows = fetched.into_iter().chain(wanted.through(&[], 0).rows).reduce(f64::min);
+        let (skipped, is_single) = (skipped.unwrap_or(0.0), line.is_single);
+        self.relation(
+            input,
+            line,
+            Requirements { order: &[], rows: rows.map(|rows| rows + skipped) },
+        )?;
+        let [skip, fetch] = counts.map(|count| count.as_ref().map(|count| self.value(line, count)));
+        let seeding = match line.stops_early {
+            false => Seeding::Together,
+            true if !is_single
+                && may_probe(&line.stages)
+                && !Usage::of_relation(self.symbols, input).is_volatile =>
+            {
+                Seeding::Probing
+            }
+            true => Seeding::OneByOne,
+        };
+        let (skip, fetch, body) =
+            (skip.transpose()?, fetch.transpose()?, std::mem::take(&mut line.stages));
+        line.estimate.rows = (line.estimate.rows - skipped).max(line.estimate.rows.min(1.0));
+        self.push_limit(
+            line,
+            Limit { body, skip, fetch, condition: None, expected: None, seeding },
+            rows,
+        );
+        Ok(())
+    }
+
+    pub(super) fn take_while(
+        &mut self,
+        input: &Relation,
+        (condition, count): (&Expr, &Expr),
+        line: &mut PipelineBuilder,
+        wanted: Requirements<'_>,
+    ) -> Result<usize> {
+        let rows = self.estimator.count(count);
+        self.relation(input, line, Requirements { order: &[], rows })?;
+        let limit = Limit {
+            condition: Some(self.condition(line, condition)?),
+            body: std::mem::take(&mut line.stages),
+            skip: None,
+            fetch: None,
+            expected: rows.map(|rows| (rows as usize).saturating_add(2)),
+            seeding: if line.stops_early { Seeding::OneByOne } else { Seeding::Together },
+        };
+        self.push_limit(line, limit, rows);
+        Ok(if let Relation::Window { order, .. } = input { wanted.met_by(order) } else { 0 })
+    }
+
+    fn push_limit(&mut self, line: &mut PipelineBuilder, limit: Limit, rows: Option<f64>) {
+        line.estimate.rows = line.estimate.rows.min(rows.unwrap_or(f64::MAX));
+        if limit.seeding == Seeding::OneByOne {
+            line.estimate.cost += cost::ROUND;
+        }
+        line.stops_early &= limit.fetch.is_none();
+        line.resists_batches = true;
+        self.push(line, Step::Limit(Box::new(limit)));
+    }
+}
+
+/// Whether the first rows of a pipeline come from the first rows of its source.
+fn may_probe(stages: &[Stage]) -> bool {
+    let source = stages.iter().enumerate().find_map(|(at, stage)| match &stage.step {
+        Step::Read(read) if read.stops_early => Some((at, read.order)),
+        Step::Hash(hash) if hash.stops_early => Some((at, Default::default())),
+        _ => None,
+    });
+    source.is_some_and(|(at, order)| {
+        stages[at + 1..].iter().all(|stage| match &stage.step {
+            Step::Sort { presorted, .. } => {
+                order.sorted == Sorted::Partly && *presorted == order.keys
+            }
+            Step::Aggregate { .. } | Step::Window(_) => false,
+            _ => true,
+        })
+    })
+}

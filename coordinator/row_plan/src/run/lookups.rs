@@ -1,0 +1,210 @@
+//! From the rows that ask to the spans of keys that are read for them.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use catalog::objects::{Partition, PartitionMap};
+use common::columns::cell;
+use common::datum::Datum;
+use common::ids::GroupId;
+use partition::bounds::Bounds;
+use partition::range::{KeyRange, normalise};
+use query::access::paths::partition_ref;
+use rpc::reads::{ReadOrder, Span, SpanEnd};
+
+use super::frame::Rows;
+use super::{Run, Stop};
+use crate::access::ranges::{NoRanges, Ranges};
+use crate::steps::{Path, Read, Stage};
+
+/// The spans of one lookup, and of the lookups of several rows.
+const LOOKUP_SPANS_MAX: usize = 1 << 20;
+const CALL_SPANS_MAX: usize = 1 << 15;
+
+/// The spans of one lookup, with their groups.
+pub(super) type Lookup = Vec<(GroupId, Span)>;
+
+/// The lookups of some rows in one path.
+pub(super) struct Lookups {
+    pub(super) distinct: Vec<Lookup>,
+    /// For each row one of them. Empty where all rows have the first.
+    pub(super) of_row: Vec<usize>,
+    /// They are of an inverted index, and a matching row has all the tokens of its lookup.
+    pub(super) needs_all: bool,
+}
+
+impl From<NoRanges> for Stop {
+    fn from(_: NoRanges) -> Self {
+        Self::Unsuited
+    }
+}
+
+pub(super) fn range_of(span: &Span) -> KeyRange {
+    match &span.end {
+        SpanEnd::Key => KeyRange::point(&span.lo),
+        SpanEnd::Before(hi) => KeyRange { lo: span.lo.clone(), hi: Some(hi.clone()) },
+        SpanEnd::Open => KeyRange { lo: span.lo.clone(), hi: None },
+    }
+}
+
+/// The keys of a span that come up to `last` in an order, and those after it.
+pub(super) fn split_at(span: &Span, last: &[u8], order: ReadOrder) -> [KeyRange; 2] {
+    let bucket = span.lo.get(..usize::from(order.ignored)).unwrap_or_default();
+    let edge =
+        Bytes::from([bucket, order.of(last), if order.reverse { &[] } else { &[0] }].concat());
+    let (below, above) =
+        (KeyRange { lo: Bytes::new(), hi: Some(edge.clone()) }, KeyRange { lo: edge, hi: None });
+    if order.reverse { [above, below] } else { [below, above] }
+        .map(|side| side.intersect(&range_of(span)))
+}
+
+/// What is left of a lookup whose keys were read up to `last`.
+pub(super) fn rest_of(mut lookup: Lookup, last: &[u8], order: ReadOrder) -> Lookup {
+    lookup.retain_mut(|(_, span)| {
+        let [_, rest] = split_at(span, last, order);
+        let is_left = !rest.is_empty();
+        if span.end != SpanEnd::Key {
+            (span.lo, span.end) = (rest.lo, rest.hi.map_or(SpanEnd::Open, SpanEnd::Before));
+        }
+        is_left
+    });
+    lookup
+}
+
+impl Run<'_> {
+    pub(super) fn trace_partitions(&mut self, stage: &Stage, path: usize, lookups: &[Lookup]) {
+        if let Some(trace) = &mut self.shared.trace {
+            let partitions = &mut trace[stage.number].partitions;
+            partitions.resize(partitions.len().max(path + 1), Default::default());
+            partitions[path]
+                .extend(lookups.iter().flatten().map(|(group, span)| (*group, span.partition.id)));
+        }
+    }
+
+    pub(super) fn lookups(
+        &mut self,
+        read: &Read,
+        path: &Path,
+        rows: Rows<'_>,
+    ) -> Result<Lookups, Stop> {
+        let (catalog, relation) = (self.execution.reader.catalog, path.structure.partitioned_by);
+        let partitions =
+            catalog.partition_map(relation).zip(catalog.bounds(relation)).ok_or(Stop::Unsuited)?;
+        let (mut values, mut columns) = (Vec::with_capacity(path.operands.len()), Vec::new());
+        for (at, operand) in path.operands.iter().enumerate() {
+            values.push(match operand.of_row() {
+                Some((value, ty)) => {
+                    columns.push((at, self.evaluate(value, rows)?, ty));
+                    Cow::Owned(Datum::Null)
+                }
+                None => operand.value(&self.execution.arguments)?,
+            });
+        }
+        let mut needs_all = path.structure.searched.is_some() && path.alternatives.len() == 1;
+        let (mut known, mut of_row, mut spans) = (HashMap::<Lookup, usize>::new(), Vec::new(), 0);
+        for row in 0..rows.frame.len().max(1) {
+            for (at, column, ty) in &columns {
+                values[*at] = Cow::Owned(cell(column, row, *ty)?);
+            }
+            let (lookup, next) =
+                (self.lookup(read, path, &values, &partitions, &mut needs_all)?, known.len());
+            if !path.is_correlated || rows.frame.len() == 1 {
+                return Ok(Lookups { distinct: vec![lookup], of_row, needs_all });
+            }
+            spans += lookup.len();
+            if spans > CALL_SPANS_MAX {
+                return Err(Stop::TooLarge);
+            }
+            of_row.push(*known.entry(lookup).or_insert(next));
+        }
+        let mut distinct = vec![Lookup::new(); known.len()];
+        known.into_iter().for_each(|(lookup, at)| distinct[at] = lookup);
+        Ok(Lookups { distinct, of_row, needs_all })
+    }
+
+    /// The spans for one row's values. Clears `needs_all` if a matching row may lack some of the
+    /// tokens of an inverted index.
+    fn lookup(
+        &self,
+        read: &Read,
+        path: &Path,
+        values: &[Cow<'_, Datum>],
+        (map, bounds): &(Arc<PartitionMap>, Arc<Bounds>),
+        needs_all: &mut bool,
+    ) -> Result<Lookup, Stop> {
+        let count_max = LOOKUP_SPANS_MAX;
+        let ranges = Ranges {
+            key: &path.structure.key,
+            values,
+            zone: self.execution.arguments.zone,
+            count_max,
+        };
+        let span = |partition: &Partition, lo, end| {
+            (partition.group, Span { partition: partition_ref(partition), lo, end })
+        };
+        let of_range = |partition, range: KeyRange| {
+            span(partition, range.lo, range.hi.map_or(SpanEnd::Open, SpanEnd::Before))
+        };
+        let mut lookup = Lookup::new();
+        if path.is_by_key {
+            for alternative in &path.alternatives {
+                let keys = ranges.prefixes(&alternative.equal)?.into_iter();
+                lookup.extend(keys.map(|key| {
+                    span(&map.partitions[bounds.route(&key)], key.into(), SpanEnd::Key)
+                }));
+            }
+            lookup.sort_unstable_by(|(_, left), (_, right)| left.lo.cmp(&right.lo));
+            lookup.dedup();
+        } else {
+            let mut all = Vec::new();
+            path.alternatives.iter().try_for_each(|alternative| {
+                match &path.structure.searched {
+                    Some((column, ..)) => ranges
+                        .add_tokens(*column, &alternative.range, &mut all)
+                        .map(|of_all| *needs_all &= of_all),
+                    None => ranges.add(alternative, read.order.columns > 0, &mut all),
+                }
+            })?;
+            let all = normalise(all);
+            if path.structure.routing.is_some() {
+                for range in &all {
+                    lookup.extend(bounds.overlapping(range).map(|at| {
+                        of_range(&map.partitions[at], bounds.range(at).intersect(range))
+                    }));
+                }
+            } else {
+                let partitions = wanted_partitions(
+                    path,
+                    Ranges { key: &read.table().partitioning.key, ..ranges },
+                    bounds,
+                )?;
+                if partitions.len().saturating_mul(all.len()) > count_max {
+                    return Err(Stop::Unsuited);
+                }
+                lookup.extend(partitions.into_iter().flat_map(|at| {
+                    all.iter().map(move |range| of_range(&map.partitions[at], range.clone()))
+                }));
+            }
+        }
+
+        Ok(lookup)
+    }
+}
+
+/// The indexes of the table's partitions in which a local index is read.
+fn wanted_partitions(
+    path: &Path,
+    ranges: Ranges<'_>,
+    bounds: &Bounds,
+) -> Result<Vec<usize>, NoRanges> {
+    let Some(keys) = &path.partitions else { return Ok((0..bounds.len()).collect()) };
+    let mut all = Vec::new();
+    ranges.add(keys, false, &mut all)?;
+    let mut positions: Vec<usize> =
+        all.iter().flat_map(|range| bounds.overlapping(range)).collect();
+    positions.sort_unstable();
+    positions.dedup();
+    Ok(positions)
+}

@@ -1,0 +1,200 @@
+//! The steps whose rows are in the statement itself: VALUES, given rows, and the elements of lists.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, UInt32Array};
+use arrow::compute::{concat, interleave};
+use common::error::Report;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{ScalarValue, TableReference};
+use datafusion::datasource::{MemTable, source_as_provider};
+use datafusion::logical_expr::LogicalPlan;
+
+use super::frame::{Frame, Rows, position, take};
+use super::product::Product;
+use super::{Run, Stop};
+use crate::expression::Expression;
+use crate::slots::Slot;
+use crate::steps::Stage;
+
+/// The batches of given rows that are still to be paired with the rows that ask.
+pub(super) struct GivenReading {
+    input: Frame,
+    /// The last first.
+    batches: Vec<RecordBatch>,
+}
+
+impl GivenReading {
+    pub(super) fn new(
+        input: Frame,
+        plan: &LogicalPlan,
+        name: &TableReference,
+    ) -> Result<Self, Stop> {
+        let mut batches = given_batches(plan, name)
+            .ok_or_else(|| Report::internal("a plan lacks its given rows"))?;
+        batches.reverse();
+        Ok(Self { input, batches })
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    /// One row is paired batch by batch, and several with all batches at once.
+    pub(super) fn next(&mut self, stage: &Stage, slots: &[Slot]) -> Result<Product, Stop> {
+        let batches = self.batches.split_off(if self.input.len() == 1 {
+            self.batches.len().saturating_sub(1)
+        } else {
+            0
+        });
+        let (count, mut inner) = (batches.iter().map(RecordBatch::num_rows).sum(), Vec::new());
+        for (at, slot) in
+            slots.iter().enumerate().filter(|(_, slot)| count > 0 && stage.is_live(**slot))
+        {
+            let parts: Vec<&dyn Array> =
+                batches.iter().rev().map(|batch| batch.column(at).as_ref()).collect();
+            inner.push((*slot, concat(&parts)?));
+        }
+        Ok(Product::crossed(self.input.clone(), inner, count))
+    }
+}
+
+impl Run<'_> {
+    pub(super) fn values(
+        &mut self,
+        values: &[Vec<Expression>],
+        slots: &[Slot],
+        rows: Rows<'_>,
+    ) -> Result<Product, Stop> {
+        let (mut product, frame) =
+            (Product::new(rows.frame.clone(), Vec::new()), Frame::unit(values.len()));
+        (0..rows.frame.len())
+            .for_each(|row| product.pair(row, row * values.len()..(row + 1) * values.len()));
+        let mut whole = Vec::with_capacity(slots.len());
+        let is_order_free = values.iter().flatten().map(Expression::volatile_calls).sum::<usize>()
+            <= values.len()
+            || values.len() > 1
+                && functions::evaluation::call_order::are_columns(values, |cell| &cell.source);
+        for at in 0..slots.len() {
+            whole.push(self.whole_column(values, at, is_order_free, (rows, &frame))?);
+        }
+        let mut cells: Vec<Vec<ArrayRef>> = vec![Vec::new(); slots.len()];
+        for (value, at) in values
+            .iter()
+            .flat_map(|row| row.iter().zip(0..slots.len()))
+            .filter(|(_, at)| whole[*at].is_none())
+        {
+            cells[at].push(self.evaluate(value, rows)?);
+        }
+        let order: Vec<(usize, usize)> = (0..rows.frame.len())
+            .flat_map(|row| (0..values.len()).map(move |at| (at, row)))
+            .collect();
+        for ((slot, whole), cells) in slots.iter().zip(whole).zip(cells) {
+            let of_cells = || {
+                interleave(&cells.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>(), &order)
+            };
+            product.inner.push((*slot, whole.map_or_else(of_cells, Ok)?));
+        }
+        Ok(product)
+    }
+
+    /// A column of VALUES that need not be computed cell by cell: constants, or one expression in
+    /// all rows, as a default is. `is_order_free`: the order of volatile calls is not visible.
+    fn whole_column(
+        &mut self,
+        values: &[Vec<Expression>],
+        at: usize,
+        is_order_free: bool,
+        (rows, repeated): (Rows<'_>, &Frame),
+    ) -> Result<Option<ArrayRef>, Stop> {
+        let mut cells = values.iter().map(|row| &row[at]);
+        let Some(first) =
+            cells.clone().next().filter(|_| values.len() > 1 && rows.frame.len() == 1)
+        else {
+            return Ok(None);
+        };
+        let is_plain = |cell: &Expression| {
+            cell.as_constant().is_some_and(|value| !value.data_type().is_nested())
+        };
+        if cells.clone().all(is_plain) {
+            return Ok(ScalarValue::iter_to_array(
+                cells.filter_map(Expression::as_constant).cloned(),
+            )
+            .ok());
+        }
+        let is_shared = cells.clone().all(|cell| cell.slots.is_empty())
+            && (is_order_free || !first.is_volatile())
+            && cells.all(|cell| cell.source == first.source);
+        is_shared
+            .then(|| self.evaluate(first, Rows { frame: repeated, seeds: rows.seeds }))
+            .transpose()
+    }
+
+    pub(super) fn unnest(
+        &mut self,
+        lists: &[(Slot, Expression)],
+        keeps_empty: bool,
+        rows: Rows<'_>,
+    ) -> Result<Product, Stop> {
+        // A list that is the same for all rows is not copied for each.
+        let is_shared = lists.iter().all(|(_, list)| list.slots.is_empty() && !list.is_volatile());
+        let evaluated = |(_, list): &(Slot, Expression)| {
+            if is_shared { self.evaluate_once(list) } else { self.evaluate(list, rows) }
+        };
+        let columns: Vec<ArrayRef> = lists.iter().map(evaluated).collect::<Result<_, _>>()?;
+        let columns: Vec<&ListArray> = columns
+            .iter()
+            .map(|column| column.as_list_opt())
+            .collect::<Option<_>>()
+            .ok_or(Stop::Unsuited)?;
+        let (mut product, mut elements) =
+            (Product::new(rows.frame.clone(), Vec::new()), vec![Vec::new(); lists.len()]);
+        for row in 0..rows.frame.len() {
+            let at = if is_shared { 0 } else { row };
+            let span = |list: &ListArray| {
+                let [from, to] =
+                    [at, at + 1].map(|at| list.value_offsets()[at].cast_unsigned() as usize);
+                from..if list.is_valid(at) { to } else { from }
+            };
+            let longest = columns.iter().map(|list| span(list).len()).max().unwrap_or(0);
+            match columns.as_slice() {
+                _ if longest == 0 && keeps_empty => product.pair_with_nulls(row),
+                [only] => product.pair(row, span(only)),
+                _ => {
+                    let before = elements.first().map_or(0, Vec::len);
+                    product.pair(row, before..before + longest);
+                    for (list, elements) in columns.iter().zip(&mut elements) {
+                        elements.extend(span(list).map(|at| Some(position(at))));
+                        elements.resize(before + longest, None);
+                    }
+                }
+            }
+        }
+        for (((slot, _), list), elements) in lists.iter().zip(columns).zip(elements) {
+            let values = if lists.len() == 1 {
+                Arc::clone(list.values())
+            } else {
+                take(list.values(), &UInt32Array::from(elements))?
+            };
+            product.inner.push((*slot, values));
+        }
+        Ok(product)
+    }
+}
+
+/// The batches of the table in memory that a plan reads under a name.
+fn given_batches(plan: &LogicalPlan, name: &TableReference) -> Option<Vec<RecordBatch>> {
+    let mut found = None;
+    _ = plan.apply_with_subqueries(|node| {
+        let LogicalPlan::TableScan(scan) = node else { return Ok(TreeNodeRecursion::Continue) };
+        found = source_as_provider(&scan.source).ok().filter(|_| scan.table_name == *name);
+        Ok(if found.is_some() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    });
+    let parts = found?
+        .downcast_ref::<MemTable>()?
+        .batches
+        .iter()
+        .map(|part| Some(part.try_read().ok()?.clone()))
+        .collect::<Option<Vec<_>>>()?;
+    Some(parts.concat())
+}

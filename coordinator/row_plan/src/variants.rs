@@ -1,0 +1,388 @@
+//! The plans of one statement, and which of them an execution runs.
+//!
+//! A plan is made for the parameters of the execution that first needs it, and records what it has
+//! assumed of them: which are NULL, whether a value is common, the size of a limit. An execution
+//! for which no plan's assumptions hold adds a variant. A variant is dropped when the statistics of
+//! its tables change, and when it reads ten times the rows that were estimated.
+
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use arrow::array::RecordBatch;
+use catalog::objects::{Index, Table};
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::ids::{CatalogVersion, Oid};
+use datafusion::error::DataFusionError;
+use datafusion::execution::context::ExecutionProps;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use functions::context::SessionSettings;
+use functions::domains::checks_by_routines;
+use functions::effects::plan_has_part;
+use futures::future::BoxFuture;
+use query::context::Reader;
+use query::direct::needs_session;
+use query::row_expression::execution_props;
+use query::statistics::{Statistics, Urgency};
+use rpc::worker_api::ReadAt;
+
+use crate::estimate::{Basis, Estimator, ReadId};
+use crate::operand::Arguments;
+use crate::planner::{Options, plan};
+use crate::run::{Execution, OVERRUN_FACTOR, Output, Routines, Running, Stop};
+use crate::steps::{RowPlan, Step, for_each_stage};
+use crate::{cost, explain};
+
+const VARIANTS_MAX: usize = 8;
+/// The conditions of one plan that are evaluated over samples.
+const SAMPLINGS_MAX: usize = 16;
+/// How long a plan with scans waits for statistics that are being fetched, and EXPLAIN for new ones.
+const STATISTICS_WAIT: Duration = Duration::from_millis(250);
+const EXPLAIN_WAIT: Duration = Duration::from_secs(2);
+/// After so many executions, a plan that was corrected by observed rows is estimated afresh.
+const CORRECTED_EXECUTIONS: u64 = 1_024;
+
+/// The plans of a statement.
+pub struct Plans {
+    options: Options,
+    props: ExecutionProps,
+    reads_session: bool,
+    /// The newest first.
+    variants: ArcSwap<Vec<Arc<Plan>>>,
+}
+
+/// What choosing a plan takes, besides the execution.
+#[derive(Clone, Copy)]
+pub struct Surroundings<'a> {
+    pub statistics: &'a Statistics,
+    /// Distinguishes the states of one catalog version that transactions have changed.
+    pub view: u64,
+    pub is_explained: bool,
+}
+
+/// Who runs the top of a plan.
+enum Root {
+    Rows(RowPlan),
+    /// The batch executor runs the whole bound plan, because that costs less or for this reason.
+    Batches(Option<String>),
+}
+
+/// One variant.
+pub struct Plan {
+    root: Root,
+    basis: Basis,
+    view: (CatalogVersion, u64),
+    is_costly: bool,
+    /// What its row plan reads.
+    reads: Vec<(Arc<Table>, Option<Arc<Index>>)>,
+    scans: bool,
+    calls_routines: bool,
+    needs_snapshot: AtomicBool,
+    needs_context: AtomicBool,
+    /// What it was corrected by, and what its successor will be.
+    observed: Vec<(ReadId, f64)>,
+    overrun: std::sync::OnceLock<Vec<(ReadId, f64)>>,
+    /// Since the last one that overran an estimate.
+    executions: AtomicU64,
+}
+
+impl Plans {
+    pub fn new(bound: &LogicalPlan, settings: &SessionSettings, options: Options) -> Self {
+        let reads = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if needs_session(&call.func) || call.func.as_async().is_some() || functions::described_call(part).is_none() && checks_by_routines(part));
+        Self {
+            options,
+            props: execution_props(settings, None),
+            reads_session: plan_has_part(bound, reads),
+            variants: ArcSwap::default(),
+        }
+    }
+
+    /// Whether [`Arguments::session`] is needed.
+    pub fn reads_session(&self) -> bool {
+        self.reads_session
+    }
+
+    /// Whether, with any parameters, it reads tables and scans none.
+    pub fn looks_rows_up(
+        &self,
+        bound: &LogicalPlan,
+        catalog: &CatalogState,
+        arguments: &Arguments<'_>,
+    ) -> bool {
+        let options = Options { uses_batches: false, ..self.options.clone() };
+        let planned = Plan::new(bound, self.estimator(catalog, arguments, &[]), &options, 0);
+        planned.is_ok_and(|plan| !plan.reads.is_empty() && !plan.scans)
+    }
+
+    fn estimator<'a>(
+        &'a self,
+        catalog: &'a CatalogState,
+        arguments: &'a Arguments<'a>,
+        observed: &'a [(ReadId, f64)],
+    ) -> Estimator<'a> {
+        Estimator {
+            catalog,
+            props: &self.props,
+            source: None,
+            arguments,
+            observed,
+            basis: RefCell::default(),
+            samplings_left: Cell::new(SAMPLINGS_MAX),
+        }
+    }
+
+    /// The variant that serves an execution, if there is one already.
+    pub fn known(&self, execution: &Execution<'_>, view: u64) -> Option<Arc<Plan>> {
+        let serves = |plan: &&Arc<Plan>| {
+            plan.overrun.get().is_none()
+                && plan.is_current(execution, view)
+                && plan.suits(execution)
+        };
+        self.variants.load().iter().find(serves).cloned()
+    }
+
+    /// A new variant for an execution.
+    pub fn add<'a>(
+        &'a self,
+        execution: &'a Execution<'a>,
+        around: Surroundings<'a>,
+    ) -> BoxFuture<'a, Result<Arc<Plan>, Report>> {
+        Box::pin(self.add_variant(execution, around))
+    }
+
+    async fn add_variant(
+        &self,
+        execution: &Execution<'_>,
+        around: Surroundings<'_>,
+    ) -> Result<Arc<Plan>, Report> {
+        let mut plan = self.plan(execution, around)?;
+        if around.is_explained {
+            let tables: Vec<_> =
+                plan.basis.tables.values().map(|seen| Arc::clone(&seen.table)).collect();
+            let _late = tokio::time::timeout(
+                EXPLAIN_WAIT,
+                around.statistics.refresh(&tables, Urgency::Shown),
+            )
+            .await;
+        } else if plan.scans || plan.is_costly {
+            let pending: Vec<_> =
+                plan.basis.tables.values().map(|seen| seen.tracked.settled()).collect();
+            let _late =
+                tokio::time::timeout(STATISTICS_WAIT, futures::future::join_all(pending)).await;
+        }
+        if around.is_explained || !plan.is_current(execution, around.view) {
+            plan = self.plan(execution, around)?;
+        }
+        let plan = Arc::new(plan);
+        // Other values may need a far cheaper plan, and this one costs more than planning does.
+        let is_kept = !(plan.is_costly && plan.basis.is_specific && plan.observed.is_empty());
+        if is_kept {
+            let others = self.variants.load_full();
+            let others = others.iter().filter(|other| {
+                other.is_current(execution, around.view) && !other.suits(execution)
+            });
+            self.variants.store(Arc::new(
+                [&plan].into_iter().chain(others).take(VARIANTS_MAX).cloned().collect(),
+            ));
+        }
+        Ok(plan)
+    }
+
+    fn plan(&self, execution: &Execution<'_>, around: Surroundings<'_>) -> Result<Plan, Report> {
+        let variants = self.variants.load_full();
+        let before = variants
+            .iter()
+            .find(|plan| plan.is_current(execution, around.view) && plan.suits(execution));
+        let observed = before.map_or(&[][..], |plan| plan.overrun.get().unwrap_or(&plan.observed));
+        let estimator = Estimator {
+            source: Some((around.statistics, execution.reader)),
+            ..self.estimator(execution.reader.catalog, &execution.arguments, observed)
+        };
+        Plan::new(execution.bound, estimator, &self.options, around.view)
+    }
+}
+
+impl Plan {
+    fn new(
+        bound: &LogicalPlan,
+        estimator: Estimator<'_>,
+        options: &Options,
+        view: u64,
+    ) -> Result<Self, Report> {
+        let (root, is_costly) = match plan(bound, &estimator, options) {
+            Ok((_, estimate)) if options.uses_batches && estimate.is_cheaper_in_batches() => {
+                (Root::Batches(None), true)
+            }
+            Ok((plan, estimate)) => (Root::Rows(plan), estimate.total() > 2.0 * cost::BATCH_SETUP),
+            Err(DataFusionError::NotImplemented(reason)) => (Root::Batches(Some(reason)), false),
+            Err(error) => return Err(query::errors::report(&error)),
+        };
+        let (mut reads, mut calls, mut scans, mut calls_routines, mut needs_context) =
+            (Vec::new(), 0, false, false, false);
+        match &root {
+            Root::Batches(_) => needs_context = true,
+            Root::Rows(plan) => for_each_stage(&plan.root.body, &mut |stage| match &stage.step {
+                Step::Read(read) => {
+                    for path in &read.paths {
+                        reads.push((Arc::clone(&read.item.table), path.structure.index.clone()));
+                        calls += 1 + usize::from(path.structure.is_global());
+                        scans |= path.is_whole() && !read.stops_early;
+                    }
+                }
+                Step::Batch(_) => (scans, needs_context) = (true, true),
+                Step::System(_) => needs_context = true,
+                Step::Call(call) => {
+                    calls_routines |= !matches!(&call.call, Expr::ScalarFunction(call) if call.func.as_async().is_some())
+                }
+                _ => {}
+            }),
+        }
+        Ok(Self {
+            root,
+            view: (estimator.catalog.version(), view),
+            observed: estimator.observed.to_vec(),
+            basis: estimator.basis.into_inner(),
+            is_costly,
+            reads,
+            scans,
+            calls_routines,
+            needs_snapshot: AtomicBool::new(calls > 1),
+            needs_context: AtomicBool::new(needs_context),
+            overrun: Default::default(),
+            executions: AtomicU64::new(0),
+        })
+    }
+
+    fn is_current(&self, execution: &Execution<'_>, view: u64) -> bool {
+        (!self.basis.has_trees || self.view == (execution.reader.catalog.version(), view))
+            && self.basis.tables.values().all(|seen| seen.tracked.generation() == seen.generation)
+            && (self.observed.is_empty() || self.executions.load(Relaxed) < CORRECTED_EXECUTIONS)
+    }
+
+    /// Whether its assumptions hold for an execution.
+    pub fn suits(&self, Execution { reader, arguments, .. }: &Execution<'_>) -> bool {
+        self.basis.assumptions.iter().all(|assumption| assumption.holds(arguments, reader.catalog))
+            && self.may_read(reader)
+            && !self.basis.unusable.iter().any(|(table, index)| reader.may_use(index, table))
+    }
+
+    /// Whether a snapshot can use all of its indexes.
+    pub fn may_read(&self, reader: &Reader<'_>) -> bool {
+        self.reads
+            .iter()
+            .all(|(table, index)| index.as_ref().is_none_or(|index| reader.may_use(index, table)))
+    }
+
+    /// Why the statement has no row plan, if it has none.
+    pub fn uncovered(&self) -> Option<&str> {
+        if let Root::Batches(reason) = &self.root { reason.as_deref() } else { None }
+    }
+
+    /// The indexes that the batch executor should not read.
+    pub fn avoided_indexes(&self) -> &[Oid] {
+        &self.basis.unselective
+    }
+
+    /// Whether it is no use to try without a snapshot.
+    pub fn needs_snapshot(&self) -> bool {
+        self.needs_snapshot.load(Relaxed)
+    }
+
+    /// Whether it is no use to try without [`Execution::batches`].
+    pub fn needs_context(&self) -> bool {
+        self.needs_context.load(Relaxed)
+    }
+
+    /// Whether it needs [`Routines`].
+    pub fn calls_routines(&self) -> bool {
+        self.calls_routines
+    }
+
+    /// `None` if the batch executor runs the whole statement. Only that one can read a table as it
+    /// was partitioned at an older snapshot.
+    pub fn start(&self, reader: &Reader<'_>, is_traced: bool) -> Option<Running> {
+        let is_retired = reader.read.at != ReadAt::Newest
+            && self.reads.iter().any(|(table, _)| reader.is_before_repartition(table));
+        self.rows().ok().filter(|_| !is_retired).map(|plan| Running::new(plan, is_traced))
+    }
+
+    fn rows(&self) -> Result<&RowPlan, Stop> {
+        if let Root::Rows(plan) = &self.root { Ok(plan) } else { Err(Stop::Unsuited) }
+    }
+
+    /// The first rows of an execution without user-defined functions. Without a context it must
+    /// have no others.
+    pub async fn first(
+        &self,
+        running: &mut Running,
+        execution: &Execution<'_>,
+        may_store: bool,
+    ) -> Result<Output, Stop> {
+        let stored = if may_store {
+            running.stored(self.rows()?, execution).await.transpose()
+        } else {
+            None
+        };
+        let mut output = match stored {
+            Some(output) => output,
+            None => running.next(self.rows()?, execution, None).await.map(Output::Batch),
+        };
+        if output.is_ok() && !running.is_done() && execution.batches.is_none() {
+            output = Err(Stop::NeedsContext);
+        }
+        match output {
+            Err(Stop::NeedsSnapshot) => self.needs_snapshot.store(true, Relaxed),
+            Err(Stop::NeedsContext) => self.needs_context.store(true, Relaxed),
+            _ => {}
+        }
+        output
+    }
+
+    /// The next rows, until [`Running::is_done`].
+    pub async fn next<'a>(
+        &'a self,
+        running: &'a mut Running,
+        execution: &'a Execution<'a>,
+        routines: Option<&'a mut (dyn Routines + 'a)>,
+    ) -> Result<RecordBatch, Stop> {
+        running.next(self.rows()?, execution, routines).await
+    }
+
+    /// Learns from an execution that has ended. An overrun counts as spread over the executions
+    /// since the last one, so a rare outlier does not change the plan of all.
+    pub fn finish(&self, running: &Running, reader: &Reader<'_>, statistics: &Statistics) {
+        let executions = (self.executions.fetch_add(1, Relaxed) + 1) as f64;
+        if running.shared.overruns.is_empty() {
+            return;
+        }
+        self.executions.store(0, Relaxed);
+        self.basis.tables.values().for_each(|seen| statistics.suspect(reader, &seen.table));
+        let mut observed = self.observed.clone();
+        for overrun in running
+            .shared
+            .overruns
+            .iter()
+            .filter(|one| one.rows / executions > OVERRUN_FACTOR * one.estimated)
+        {
+            observed.retain(|(read, _)| *read != overrun.read);
+            observed.push((overrun.read, overrun.rows / executions));
+        }
+        if observed != self.observed {
+            self.overrun.get_or_init(|| observed);
+        }
+    }
+
+    /// The plan as text, with the rows of an execution that was traced.
+    pub fn analysis(&self, running: &Running, execution: &Execution<'_>) -> Option<Vec<String>> {
+        Some(explain::analysis(self.rows().ok()?, running.shared.trace.as_ref()?, execution))
+    }
+
+    /// The same with its estimates; `None` if the batch executor runs the whole statement.
+    pub async fn explain(&self, execution: &Execution<'_>) -> Result<Option<Vec<String>>, Report> {
+        let Ok(plan) = self.rows() else { return Ok(None) };
+        explain::estimates(plan, execution).await.map(Some)
+    }
+}
