@@ -95,7 +95,8 @@ impl Reader<'_> {
 
     /// Whether an index can answer the statement, if it is fresh.
     pub fn may_use(&self, index: &Index, table: &Table) -> bool {
-        !self.is_older_than(index, table) && (!index.is_asynchronous() || self.may_read_asynchronous())
+        !self.is_older_than(index, table)
+            && (!index.is_asynchronous() || self.may_read_asynchronous())
     }
 
     fn may_read_asynchronous(&self) -> bool {
@@ -121,8 +122,10 @@ impl Reader<'_> {
         if !index.is_asynchronous() {
             return Ok(true);
         }
-        if !self.may_read_asynchronous() { return Ok(false); }
-let ReadAt::Snapshot(snapshot) = self.read.at else { return Ok(false) };
+        if !self.may_read_asynchronous() {
+            return Ok(false);
+        }
+        let ReadAt::Snapshot(snapshot) = self.read.at else { return Ok(false) };
         let at = match self.freshness {
             IndexFreshness::Any => Timestamp::MIN,
             IndexFreshness::Strong => snapshot,

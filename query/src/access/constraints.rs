@@ -73,7 +73,7 @@ impl Constraints {
     }
 
     /// Adds what is known of a column.
-pub fn add(&mut self, column: String, constraint: Constraint) {
+    pub fn add(&mut self, column: String, constraint: Constraint) {
         match self.columns.remove(&column) {
             None => {
                 self.columns.insert(column, constraint);

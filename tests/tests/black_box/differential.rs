@@ -17,6 +17,7 @@
 
 mod access_paths;
 mod joins;
+mod plans;
 
 use std::fmt::Write;
 use std::path::PathBuf;

@@ -241,6 +241,48 @@ impl QueryGenerator<'_> {
         )
     }
 
+    /// A query whose order and limit pass through a group, a window or a union.
+    fn layered_query(&mut self) -> String {
+        let (x, y) = (self.random.pick(&LAYOUTS).0, self.random.pick(&LAYOUTS).0);
+        let (key, column) =
+            (self.random.word(&["id", "g", "a", "b", "s", "d"]), self.random.word(SORTED));
+        let (outer, direction) =
+            (self.condition("x"), self.random.word(&["", " DESC", " NULLS FIRST"]));
+        let (from, order) =
+            (format!("FROM {x} x WHERE {outer}"), format!("ORDER BY x.{key}{direction}"));
+        let count = self.value(&["1", "3", "10", "NULL::int"]);
+        match self.random.below(7) {
+            0 => {
+                format!("SELECT x.{key}, count(x.{column}) {from} GROUP BY 1 {order} LIMIT {count}")
+            }
+            1 => format!(
+                "SELECT DISTINCT ON (x.{key}) x.id {from} {order}, x.{column}, id LIMIT {count}"
+            ),
+            2 => {
+                let call = self.random.word(&["rank()", "lead(id, 2)", "sum(a)", "ntile(4)"]);
+                let partition = self.random.word(&["", "PARTITION BY g", "PARTITION BY a"]);
+                let window = format!("{call} OVER ({partition} {order}, id)");
+                format!("SELECT id, {window} {from} {order}, id LIMIT {count}")
+            }
+            3 => format!(
+                "SELECT * FROM (SELECT id, rank() OVER ({order}) {from}) x WHERE rank <= {count} \
+                 ORDER BY rank, id"
+            ),
+            4 => format!(
+                "SELECT id FROM (TABLE {x} UNION ALL TABLE {y}) x WHERE {outer} {order}, id LIMIT \
+                 {count}"
+            ),
+            5 => format!(
+                "SELECT x.id, y.id FROM (SELECT * {from} {order}, id LIMIT {count}) x FULL JOIN \
+                 {y} y ON y.a = x.g ORDER BY 1, 2"
+            ),
+            _ => format!(
+                "SELECT y.id, z.* FROM {y} y, LATERAL (SELECT x.{key}, count(*) {from} AND x.g = \
+                 y.a GROUP BY 1 {order} LIMIT {count}) z ORDER BY 1, 2"
+            ),
+        }
+    }
+
     fn query(&mut self) -> String {
         let (x, y) = (self.random.pick(&LAYOUTS).0, self.random.pick(&LAYOUTS).0);
         let (left, right, column) =
@@ -308,7 +350,7 @@ impl QueryGenerator<'_> {
 /// A text that prepares a query and runs it.
 fn statement(random: &mut Random, postgres: &mut Client) -> String {
     let mut maker = QueryGenerator { random, parameters: Vec::new() };
-    let query = maker.query();
+    let query = if maker.random.percent(30) { maker.layered_query() } else { maker.query() };
     if maker.parameters.is_empty() {
         return query;
     }
