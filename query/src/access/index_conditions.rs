@@ -11,14 +11,15 @@ use std::sync::Arc;
 use arrow::datatypes::Schema;
 use catalog::objects::{Index, IndexColumn, RowComputation, Table};
 use catalog::state::CatalogState;
-use common::error::Report;
+use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::types::SqlType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction;
-use functions::collation_classes::class_expr;
+use functions::collation_classes::{class_expr, class_of};
+use partition::prune::Constraint;
 
 use crate::access::constraints::Constraints;
 use crate::errors::report;
@@ -66,7 +67,7 @@ impl IndexConditions {
         let reading = Reading { table, simplifier: simplifier(schema)? };
         let mut found = Self::default();
         let mut computed: HashMap<String, SqlType> = HashMap::new();
-        let mut exposed = filters.to_vec();
+        let (mut exposed, mut sort_keys) = (filters.to_vec(), Vec::new());
         for index in &indexes {
             for (at, column) in index.columns.iter().enumerate() {
                 let Some(target) = reading.computed(column)? else { continue };
@@ -75,6 +76,7 @@ impl IndexConditions {
                     .into_iter()
                     .map(|filter| replaced(filter, &target, &name))
                     .collect::<Result<_, Report>>()?;
+                sort_keys.extend(reading.sort_keys(column, filters)?.map(|of| (name.clone(), of)));
                 computed.insert(name.clone(), column.key_type(table));
                 found.names.insert((index.oid, at), name);
             }
@@ -89,6 +91,9 @@ impl IndexConditions {
         }
         found.constraints =
             Constraints::of(&exposed, |name| types(name).or_else(|| computed.get(name).copied()));
+        for (name, keys) in sort_keys {
+            found.constraints.add(name, keys);
+        }
         Ok(found)
     }
 
@@ -125,14 +130,38 @@ struct Reading<'a> {
 impl Reading<'_> {
     /// What keys have for a column of an index, unless that is a column of the table.
     fn computed(&self, column: &IndexColumn) -> Result<Option<Expr>, Report> {
-        let computed =
-            column.expression.as_ref().map(|computation| self.expr(computation)).transpose()?;
-        let Some(collation) = column.classes else { return Ok(computed) };
-        let plain = self
-            .table
-            .column(column.attnum)
-            .map(|c| Expr::Column(Column::new_unqualified(&c.name)));
-        Ok(computed.or(plain).map(|value| class_expr(value, column.ty(self.table), collation)))
+        let value = self.value(column)?;
+        Ok(match column.classes {
+            Some(by) => value.map(|value| class_expr(value, column.ty(self.table), by)),
+            None => value.filter(|_| column.expression.is_some()),
+        })
+    }
+
+    fn value(&self, column: &IndexColumn) -> Result<Option<Expr>, Report> {
+        if let Some(computation) = &column.expression {
+            return self.expr(computation).map(Some);
+        }
+        Ok(self.table.column(column.attnum).map(|c| Expr::Column(Column::new_unqualified(&c.name))))
+    }
+
+    /// The sort keys of the texts that filters name. Equality in a deterministic collation compares
+    /// the texts themselves.
+    fn sort_keys(
+        &self,
+        column: &IndexColumn,
+        filters: &[Expr],
+    ) -> Result<Option<Constraint>, Report> {
+        const NAME: &str = "\u{1}";
+        if column.classes.is_none_or(|by| !by.definition().is_deterministic) {
+            return Ok(None);
+        }
+        let Some(value) = self.value(column)? else { return Ok(None) };
+        let exposed = filters.iter().map(|filter| replaced(filter.clone(), &value, NAME));
+        let (exposed, ty) = (exposed.collect::<Result<Vec<_>, _>>()?, column.ty(self.table));
+        let known = Constraints::of(&exposed, |name| (name == NAME).then_some(ty));
+        let Some(Constraint::OneOf(texts)) = known.get(NAME) else { return Ok(None) };
+        let keys = texts.iter().map(|text| class_of(text.clone(), ty, column.classes));
+        Ok(Some(Constraint::OneOf(keys.collect::<Result<Vec<_>, _>>().map_err(|e| e.report())?)))
     }
 
     /// What an index computes, in the form that filters have.

@@ -264,7 +264,8 @@ impl<'a> TablePaths<'a> {
     }
 
     fn rows(&self, structure: &Structure, bounds: &Bounds<&Term>) -> f64 {
-        let is_listed = bounds.equal.iter().all(|term| matches!(term.test, Test::OneOf(_)));
+        let is_listed =
+            bounds.equal.iter().all(|term| matches!(term.test, Test::OneOf(_) | Test::Ctid(..)));
         if is_listed && is_unique(structure, bounds) {
             return bounds.equal.iter().map(|term| points(term)).product();
         }
@@ -272,7 +273,7 @@ impl<'a> TablePaths<'a> {
             structure.predicate.iter().map(|part| self.shares.of_condition(part)).product();
         let rows = self.table_rows()
             * partial
-            * self.shares.of_terms(&bounds.equal)
+            * self.shares.of_terms(&sort_keys::originals(&bounds.equal, &self.terms))
             * self.shares.of_terms(&bounds.range);
         // Columns are seldom independent, but more of them are still better than fewer.
         rows.max(1.0 + rows.min(1.0) / 4.0)

@@ -48,3 +48,12 @@ pub(crate) fn add_terms(terms: &mut Vec<Term>, collated: &[&Collated], subjects:
     let implied: Vec<Term> = pairs.filter_map(|(term, value)| value.term(term, subjects)).collect();
     terms.extend(implied);
 }
+
+/// Some terms, with the original from `all` in place of each added one: statistics describe values,
+/// not their keys. An exact term is the only original one of its condition.
+pub(crate) fn originals<'t>(terms: &[&'t Term], all: &'t [Term]) -> Vec<&'t Term> {
+    let original = |term: &&'t Term| {
+        all.iter().find(|first| term.is_exact && first.condition == term.condition).unwrap_or(*term)
+    };
+    terms.iter().map(original).collect()
+}

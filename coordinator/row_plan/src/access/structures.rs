@@ -11,10 +11,13 @@ use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
+use functions::collation_classes::code_point_expr;
+use functions::context::{SessionSettings, settings_of};
 use partition::key::KeySchema;
 use query::errors::raise;
 use query::inverted::{SearchedColumn, is_inverted, searched_columns};
 use query::stored_expression;
+use schema::sync_index::bind_computation;
 
 use crate::access::sort_keys::Collated;
 use crate::access::terms::{Term, Test};
@@ -70,9 +73,11 @@ pub(crate) fn structures(
     });
     let mut all = vec![Arc::clone(&own)];
     for index in catalog.indexes_of(table).filter(|index| {
-        index.state == IndexState::Ready && (index.is_searchable() || is_inverted(index))
+        index.state == IndexState::Ready
+            && (index.has_entries() || is_inverted(index))
+            && !index.has_other_collator()
     }) {
-        let mut structure = of_index(index, item, props)?;
+        let mut structure = of_index(index, item, catalog, props)?;
         if is_inverted(index) {
             let subjects = std::mem::take(&mut structure.subjects);
             all.extend(searched_columns(table, index).into_iter().filter_map(|column| {
@@ -92,7 +97,12 @@ pub(crate) fn structures(
 }
 
 /// An index with its own columns.
-fn of_index(index: &Arc<Index>, item: &TableItem, props: &ExecutionProps) -> Result<Structure> {
+fn of_index(
+    index: &Arc<Index>,
+    item: &TableItem,
+    catalog: &CatalogState,
+    props: &ExecutionProps,
+) -> Result<Structure> {
     let (partitioned_by, key, routing) = match &index.scope {
         IndexScope::Local => (item.table.storage, index.key.clone(), None),
         IndexScope::Global { partitioning, .. } => {
@@ -102,7 +112,7 @@ fn of_index(index: &Arc<Index>, item: &TableItem, props: &ExecutionProps) -> Res
     let (mut subjects, mut collated) = (Vec::with_capacity(index.columns.len()), Vec::new());
     for indexed in &index.columns {
         let value = match &indexed.expression {
-            Some(expression) => Some(over_slots(expression, item, props)?),
+            Some(expression) => Some(over_slots(expression, item, catalog, props)?),
             None => item.column(indexed.attnum),
         };
         subjects.push(match (value, indexed.classes) {
@@ -113,7 +123,8 @@ fn of_index(index: &Arc<Index>, item: &TableItem, props: &ExecutionProps) -> Res
             (value, _) => value,
         });
     }
-    let predicate = index.predicate.as_ref().map(|predicate| over_slots(predicate, item, props));
+    let predicate =
+        index.predicate.as_ref().map(|predicate| over_slots(predicate, item, catalog, props));
     Ok(Structure {
         index: Some(Arc::clone(index)),
         partitioned_by,
@@ -132,6 +143,7 @@ fn of_index(index: &Arc<Index>, item: &TableItem, props: &ExecutionProps) -> Res
 fn over_slots(
     computation: &RowComputation,
     item: &TableItem,
+    catalog: &CatalogState,
     props: &ExecutionProps,
 ) -> Result<Expr> {
     let translate = |part: Expr| match (slot_of(&part).map(|position| item.slot_at(position)), part)
@@ -141,10 +153,33 @@ fn over_slots(
         (None, Expr::Alias(alias)) => Ok(*alias.expr),
         (None, other) => folded(other, props),
     };
-    Ok(stored_expression::decode(&computation.code)
-        .map_err(raise)?
-        .transform_up(|part| translate(part).map(Transformed::yes))?
-        .data)
+    let stored = match &props.config_options {
+        _ if !computation.calls_routines => stored_expression::decode(&computation.code),
+        Some(options) => {
+            let types = Arc::clone(catalog.user_types());
+            let settings = SessionSettings { types, ..settings_of(options).clone() };
+            bind_computation(&item.table, computation, &settings).map(|bound| bound.expr)
+        }
+        None => return not_covered("a user-defined function without a session"),
+    };
+    Ok(stored.map_err(raise)?.transform_up(|part| translate(part).map(Transformed::yes))?.data)
+}
+
+/// The sort key by which a structure finds the `min` or `max` of a value, if one does. `is_folded`:
+/// the aggregate is that of citext.
+pub(crate) fn extreme_key(
+    structures: &[Arc<Structure>],
+    value: &Expr,
+    is_folded: bool,
+) -> Option<Expr> {
+    let mut columns = structures.iter().flat_map(|of| of.subjects.iter().zip(&of.key.columns));
+    let ty = columns.find(|(subject, _)| subject.as_ref() == Some(value))?.1.ty;
+    let sorts_alike = match ty.scalar {
+        _ if ty.is_array => false,
+        scalar if is_folded => scalar == Scalar::Citext,
+        scalar => scalar == Scalar::Numeric || is_lossless(ty),
+    };
+    sorts_alike.then(|| code_point_expr(value.clone(), ty))
 }
 
 /// Whether a key gives a value back as it was.

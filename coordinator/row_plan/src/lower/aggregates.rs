@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use arrow::datatypes::DataType;
-use common::types::Scalar;
 use datafusion::common::{DFSchemaRef, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, GroupingSet, LogicalPlan, SortExpr, lit,
+    Aggregate, Distinct, Expr, ExprSchemable, GroupingSet, LogicalPlan, SortExpr, lit,
 };
 
 use super::Lowering;
+use crate::access::structures::{extreme_key, structures};
 use crate::relation::{Item, Query, Relation};
-use crate::slots::{Slot, SlotName, SlotSet, column, columns, not_covered, slot_of, substituted};
+use crate::slots::{Slot, SlotName, SlotSet, column, columns, not_covered, substituted};
 
 impl Lowering<'_> {
     /// A slot for each value, of the type of a schema's column.
@@ -140,48 +140,21 @@ impl Lowering<'_> {
             },
             _ => return None,
         };
-        let indexed = self
-            .catalog
-            .indexes_of(&item.table)
-            .flat_map(|index| index.columns.iter().map(|column| column.attnum));
-        let indexed: Vec<i16> =
-            indexed.chain(item.table.partitioning.key_columns.iter().copied()).collect();
-        let sorts_as_stored = |attnum: &i16| {
-            use Scalar::{
-                Date, Int2, Int4, Int8, Numeric, Text, Time, Timestamp, Timestamptz, Varchar,
-            };
-            let ty = item.table.column(*attnum).map(|column| column.ty).filter(|ty| !ty.is_array);
-            matches!(
-                ty.map(|ty| ty.scalar),
-                Some(
-                    Int2 | Int4
-                        | Int8
-                        | Numeric
-                        | Text
-                        | Varchar
-                        | Date
-                        | Time
-                        | Timestamp
-                        | Timestamptz
-                )
-            )
-        };
         let key = |(slot, call): &(Slot, AggregateFunction)| {
             let ([value], None) = (call.params.args.as_slice(), &call.params.filter) else {
                 return None;
             };
             let name =
                 call.func.name().split('(').next().filter(|name| matches!(*name, "min" | "max"))?;
-            let ty = self.symbols.slots.ty(slot_of(value)?);
-            let is_indexed = indexed.iter().any(|attnum| {
-                item.column(*attnum).as_ref() == Some(value) && sorts_as_stored(attnum)
-            });
-            (is_indexed && ty == self.symbols.slots.ty(*slot))
-                .then(|| (SortExpr::new(value.clone(), name == "min", false), ty.clone()))
+            let structures = structures(item, self.catalog, self.props).ok()?;
+            let key = extreme_key(&structures, value, call.func.name().contains("(citext)"))?;
+            let ty = value.get_type(&self.symbols.slots).ok()?;
+            (ty == *self.symbols.slots.ty(*slot))
+                .then(|| (SortExpr::new(key, name == "min", false), value.clone(), ty))
         };
-        let keys: Vec<(SortExpr, DataType)> = calls.iter().map(key).collect::<Option<_>>()?;
-        let first = |(key, ty): (SortExpr, DataType)| {
-            let (mut block, outputs) = (input.clone().into_block(), vec![key.expr.clone()]);
+        let keys: Vec<_> = calls.iter().map(key).collect::<Option<_>>()?;
+        let first = |(key, value, ty): (SortExpr, Expr, DataType)| {
+            let (mut block, outputs) = (input.clone().into_block(), vec![value]);
             self.symbols.restrict(&mut block, key.expr.clone().is_not_null()).ok()?;
             let sorted = Relation::Sort { input: Box::new(Relation::Join(block)), keys: vec![key] };
             Some(self.slot_for(Query { relation: sorted.first(1), outputs }, ty))

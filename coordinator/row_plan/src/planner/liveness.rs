@@ -161,6 +161,10 @@ fn covered(read: &Read) -> Option<Vec<InEntry>> {
         .index
         .as_ref()
         .filter(|index| !index.is_asynchronous() && path.structure.searched.is_none())?;
+    // A function that was replaced leaves the entries of deleted rows behind.
+    if index.calls_routines() {
+        return None;
+    }
     let partitioning = &read.table().partitioning;
     // A key is decoded from its beginning.
     let in_key = |attnum: i16, attnums: &mut dyn Iterator<Item = i16>| {
