@@ -22,6 +22,7 @@ use executor::hosts::{Running, SaltChange, StatementRunner};
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
+use executor::usage::auto_explain;
 use executor::{read_only, transaction_control};
 use pg_catalog::host::PgCatalog;
 use rpc::catalog_api::CatalogApi;
@@ -213,6 +214,9 @@ async fn run(
     if kind.queries() {
         let coordinator = Arc::clone(&session.coordinator);
         session.transaction.begin_query(&coordinator).await?;
+    }
+    if session.settings.auto_explain().min_duration.is_some() {
+        return Box::pin(auto_explain::execute(session, prepared, parameters, origin)).await;
     }
     executor::execute::execute(session, prepared, parameters, origin).await
 }

@@ -143,12 +143,14 @@ impl Statistics {
         let (reader, joins, catalog) = (&context.reader(), context.joins, &context.catalog);
         let size = |table: Arc<Table>| async move {
             let tracked = self.table(reader, &table);
-            if is_explained {
+            // A sample lacks the rows that were not committed when it was taken.
+            let is_unsampled = |known: Arc<TableStatistics>| {
+                known.rows >= joins.large_rows.max(1) as f64 && known.sample_rows() == 0
+            };
+            if is_explained || tracked.current().is_some_and(is_unsampled) {
                 tracked.request(Urgency::Shown);
             }
-            if is_explained || tracked.current().is_none_or(|known| known.sample_rows() == 0) {
-                let _late = tokio::time::timeout(JOIN_WAIT, tracked.settled()).await;
-            }
+            let _late = tokio::time::timeout(JOIN_WAIT, tracked.settled()).await;
             Some((tracked.current()?, table))
         };
         let sized: Vec<_> =

@@ -1,4 +1,4 @@
-//! VACUUM, ANALYZE, CLUSTER and CHECKPOINT.
+//! VACUUM, ANALYZE, CLUSTER, CHECKPOINT and LOAD.
 //!
 //! Workers remove old row versions by themselves, and rows are always in the order of their key. So
 //! VACUUM and CLUSTER check what they name; VACUUM and ANALYZE also make this coordinator take new
@@ -17,6 +17,7 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use query::statistics::Urgency;
 use schema::names::{folded, split_name};
+use schema::settings::auto_explain::is_built_in_library;
 use sqlparser::ast::{Ident, ObjectName};
 use syntax::parse::ParsedStatement;
 use syntax::statement::maintenance::{MaintenanceStatement, TableColumns};
@@ -40,13 +41,16 @@ pub async fn execute(
         .as_deref()
         .ok_or_else(|| Report::internal("a maintenance command without its tree"))?;
     match statement {
-        MaintenanceStatement::Vacuum { is_full, tables } => {
+        MaintenanceStatement::Vacuum { is_full, analyzes, tables } => {
             refuse_in_block(session, "VACUUM")?;
-            if analyze(session, tables, "vacuum").await? && *is_full {
+            let urgency = if *analyzes { Urgency::Analyze } else { Urgency::Vacuum };
+            if analyze(session, tables, "vacuum", urgency).await? && *is_full {
                 session.coordinator.compact_storage().await?;
             }
         }
-        MaintenanceStatement::Analyze(tables) => _ = analyze(session, tables, "analyze").await?,
+        MaintenanceStatement::Analyze(tables) => {
+            _ = analyze(session, tables, "analyze", Urgency::Analyze).await?
+        }
         MaintenanceStatement::Cluster { table: None, .. } => refuse_in_block(session, "CLUSTER")?,
         MaintenanceStatement::Cluster { table: Some(table), index } => {
             cluster(session, table, index.as_ref())?
@@ -57,6 +61,7 @@ pub async fn execute(
         MaintenanceStatement::AlterSystem(change) => {
             cluster_settings::alter(session, change).await?
         }
+        MaintenanceStatement::Load(library) => load(session, library)?,
         MaintenanceStatement::Checkpoint => {
             if !session.has_privileges_of(CHECKPOINT) {
                 let message =
@@ -69,15 +74,28 @@ pub async fn execute(
     Ok(StatementResult::Command(statement.tag().to_owned()))
 }
 
+/// The libraries that can be named are built in, so there is nothing to do.
+fn load(session: &SessionState, library: &str) -> Result<(), Report> {
+    if !session.is_superuser() {
+        let message = format!("access to library \"{library}\" is not allowed");
+        return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
+    if !is_built_in_library(library) {
+        return Err(Report::unsupported(format!("loading the library \"{library}\"")));
+    }
+    Ok(())
+}
+
 /// Renews the estimates of tables; answers whether one was not skipped.
 async fn analyze(
     session: &mut SessionState,
     tables: &[TableColumns],
     verb: &str,
+    urgency: Urgency,
 ) -> Result<bool, Report> {
     let mut found = Vec::new();
     let is_any_left = check_tables(session, tables, verb, &mut found)?;
-    session.coordinator.planner.statistics.refresh(&found, Urgency::Analyze).await;
+    session.coordinator.planner.statistics.refresh(&found, urgency).await;
     Ok(is_any_left)
 }
 

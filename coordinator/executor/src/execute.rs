@@ -55,7 +55,7 @@ pub async fn execute(
         return Err(Report::clone(denied));
     }
     require_own_writes(session, prepared, origin)?;
-    crate::usage::count(session, prepared);
+    let call = crate::usage::ShapeCall::begin(session, prepared);
     let mut statement = Running::new(session, Arc::clone(prepared), parameters, origin);
     let mut result = stale_map::retrying(session, &mut statement).await;
     if let Some(block) = &statement.block {
@@ -66,6 +66,9 @@ pub async fn execute(
             let ended = Box::pin(transaction_control::end_implicit(session, result.is_ok())).await;
             result = result.and_then(|result| ended.map(|()| result));
         }
+    }
+    if let Some(call) = call {
+        result = result.map(|result| call.end(result));
     }
     result.map_err(|error| redact(session, error, &assigned_by(&statement.prepared)))
 }

@@ -25,7 +25,7 @@ use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::prepared_statements::prepared_with_values;
 use crate::session::{RunPlan, SessionState};
 
-mod formats;
+pub(crate) mod formats;
 mod traffic;
 
 /// The column of the result.

@@ -83,6 +83,7 @@ pub struct SessionState {
     pub wants_batches: bool,
     /// Where a statement that is being analyzed leaves the plan that it ran.
     pub observed_plan: Option<ObservedPlan>,
+    pub plan_notices: crate::usage::auto_explain::PlanNotices,
     /// What it has seen of sequences.
     pub sequences: Arc<SequenceMemory>,
     /// The transactions that had numbers.
@@ -131,6 +132,7 @@ impl SessionState {
             notices: Vec::new(),
             wants_batches: false,
             observed_plan: None,
+            plan_notices: Arc::default(),
             sequences: Arc::default(),
             numbers: Arc::default(),
             schema_changes: None,

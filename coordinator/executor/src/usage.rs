@@ -1,6 +1,9 @@
 //! Counts the calls of a bound statement: by its shape for `partita.advice`, and by its text for
 //! `pg_stat_statements`.
 
+pub mod auto_explain;
+mod row_counts;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,7 +18,9 @@ use telemetry::tally::{self, Tally, Use};
 use txn::maintenance::counters::Call;
 use txn::maintenance::frequent::Calls;
 
+use self::row_counts::RowCounts;
 use crate::prepared::Prepared;
+use crate::result::StatementResult;
 use crate::session::SessionState;
 
 /// Bytes of a plan that are kept.
@@ -74,11 +79,8 @@ impl Measurement {
                 let plan = tally.plan.take().or_else(by_key).unwrap_or_default().join("\n");
                 plan[..plan.floor_char_boundary(PLAN_BYTES_MAX)].into()
             });
-            if let Some(rows) = rows {
-                if let Some(Some(calls)) = prepared.usage.by_shape.get() {
-                    calls.rows_read.fetch_add(tally.rows_read(), Ordering::Relaxed);
-                    calls.rows_returned.fetch_add(rows, Ordering::Relaxed);
-                }
+            tally.plan = None;
+            if rows.is_some() {
                 note_bulk_writes(session, tally);
             }
             let call = Call { key: identity.key, text: &identity.text, took, rows, plan };
@@ -129,10 +131,24 @@ pub(crate) fn count_lookup(target: &TargetTable, partition: PartitionRef, is_fou
     tally::count(target.table.oid.0, Use::Key, 1, usize::from(is_found));
 }
 
-/// Counts a call by its shape.
-pub(crate) fn count(session: &SessionState, prepared: &Prepared) {
-    if let Some(calls) = prepared.usage.by_shape.get_or_init(|| enter(session, prepared)) {
+/// A call that is counted by its shape.
+pub(crate) struct ShapeCall(Calls, RowCounts);
+
+impl ShapeCall {
+    /// `None` for a statement that gives no occasion for advice.
+    pub(crate) fn begin(session: &SessionState, prepared: &Prepared) -> Option<Self> {
+        let calls = prepared.usage.by_shape.get_or_init(|| enter(session, prepared)).clone()?;
         calls.count.fetch_add(1, Ordering::Relaxed);
+        Some(Self(calls, RowCounts::begin()))
+    }
+
+    /// Adds its rows when the result has ended.
+    pub(crate) fn end(self, result: StatementResult) -> StatementResult {
+        let Self(calls, counts) = self;
+        counts.on_end(result, move |counts| {
+            calls.rows_read.fetch_add(counts.read, Ordering::Relaxed);
+            calls.rows_returned.fetch_add(counts.returned, Ordering::Relaxed);
+        })
     }
 }
 

@@ -154,7 +154,10 @@ impl SystemView {
         let of = |rows: Vec<Row>| self.in_columns(&rows);
         let compute = match self.source {
             RowSource::Empty => return of(Vec::new()),
-            RowSource::Asked(rows) => return of(rows(reading).await),
+            RowSource::Asked(rows) => {
+                let only = narrowing::relations(self.relation, reading.catalog, sought);
+                return of(rows(Reading { only: only.as_deref(), ..reading }).await);
+            }
             RowSource::Computed(compute) => compute,
         };
         let is_kept = kept::is_kept(self.relation) && reading.awaiting.is_empty();

@@ -6,6 +6,7 @@
 //! because drivers set them. A setting that concerns integrity or access has its effect, or refuses
 //! the values that would need one.
 
+pub mod auto_explain;
 pub mod cluster;
 mod derived;
 pub mod planning;
@@ -32,6 +33,7 @@ use query::freshness::IndexFreshness;
 use types::format_settings::FormatSettings;
 use types::text::encodings::Charset;
 
+use self::auto_explain::AutoExplain;
 use self::planning::Planning;
 use self::registry::{Definition, Kind, REGISTRY, definition};
 pub use self::values::parse_bool;
@@ -50,6 +52,7 @@ pub struct Settings {
     freshness: FreshnessSetting,
     read_staleness: Option<Duration>,
     log_min_duration: Option<Duration>,
+    auto_explain: AutoExplain,
     planning: Planning,
     /// Only in a copy that is made to be shown.
     cluster: Option<ClusterSettings>,
@@ -144,6 +147,7 @@ impl Settings {
             freshness: FreshnessSetting::Strong,
             read_staleness: None,
             log_min_duration: None,
+            auto_explain: AutoExplain::DEFAULT,
             planning: Planning::DEFAULT,
             cluster: None,
             search_path: Arc::from([]),
@@ -207,6 +211,11 @@ impl Settings {
     /// The schemas that unqualified names are looked up in, in order.
     pub fn search_path(&self) -> &Arc<[String]> {
         &self.search_path
+    }
+
+    /// Which plans are logged.
+    pub fn auto_explain(&self) -> &AutoExplain {
+        &self.auto_explain
     }
 
     /// How plans are chosen.

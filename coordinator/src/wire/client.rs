@@ -225,6 +225,8 @@ impl Client {
     /// `Err` if that ends the session.
     pub(super) fn failed(&mut self, report: &Report) -> Result<(), ConnectionError> {
         self.session.statement_failed();
+        // A statement that was cancelled while it was analyzed leaves it set.
+        self.session.observed_plan = None;
         self.session.coordinator.count_error(report.sqlstate);
         self.connection.discard_unfinished();
         self.put_notices();
@@ -316,6 +318,8 @@ impl Client {
     pub(super) fn put_notices(&mut self) {
         let warnings = self.session.locks.take_warnings();
         self.session.notices.extend(warnings);
+        let plans = std::mem::take(&mut *self.session.plan_notices.lock());
+        self.session.notices.extend(plans);
         if self.session.notices.is_empty() {
             return;
         }

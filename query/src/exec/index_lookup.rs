@@ -28,6 +28,7 @@ use datafusion::physical_plan::{
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
 use rpc::worker_api::{FoundRow, GetRequest};
+use telemetry::tally::RowsRead;
 
 use crate::access::paths::partition_ref;
 use crate::context::StatementContext;
@@ -153,6 +154,8 @@ impl ExecutionPlan for IndexLookupExec {
                 Ok::<_, DataFusionError>(Some((rows, (batches, rest, lookup))))
             },
         );
+        let read = context.session_config().get_extension::<RowsRead>().unwrap_or_default();
+        let rows = rows.inspect_ok(move |batch| read.add(batch.num_rows() as u64));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows.boxed())))
     }
 }

@@ -23,6 +23,8 @@ pub struct ColumnStatistics {
     pub null_share: f64,
     /// The number of different values in the table, without NULL.
     pub distinct: f64,
+    /// The same, divided by the rows that the table had when it was sampled.
+    pub distinct_share: f64,
     /// The mean stored bytes of a value that is not NULL.
     pub width: f64,
     /// The values that are clearly more frequent than the average, or all if there are few, with
@@ -67,9 +69,11 @@ impl ColumnStatistics {
         let rest = present - frequent().map(|run| run.len() as f64).sum::<f64>();
         let share = sampled / table_rows.max(sampled);
         let factor = if rest > 0.0 { rest / (rest - once + once * share) } else { 1.0 };
+        let distinct = (known + (seen - known) * factor).round();
         Self {
             null_share: 1.0 - present / sampled,
-            distinct: (known + (seen - known) * factor).round(),
+            distinct,
+            distinct_share: distinct / table_rows.max(sampled),
             width: values.iter().map(|(_, bytes)| *bytes as f64).sum::<f64>() / present,
             common: common
                 .iter()

@@ -49,6 +49,8 @@ pub(super) struct History {
     changes: u64,
     sampled_rows: Option<u64>,
     paused_until: Option<Instant>,
+    /// Open transactions have written most of the rows, which cannot be sampled before they commit.
+    pub(super) is_loading: bool,
 }
 
 impl History {
@@ -72,8 +74,10 @@ impl History {
         let written = size.writes.checked_sub(self.writes).unwrap_or(size.rows);
         (self.writes, self.changes) = (size.writes, self.changes + written);
         let (rows, is_due) = (size.rows as f64, self.is_due(size.rows, urgency));
-        let is_obsolete =
-            self.sampled_rows.is_none_or(|old| old.max(size.rows) > 2 * old.min(size.rows));
+        let was_loading =
+            std::mem::replace(&mut self.is_loading, 2 * size.uncommitted_rows > size.rows);
+        let is_obsolete = (was_loading && !self.is_loading)
+            || self.sampled_rows.is_none_or(|old| old.max(size.rows) > 2 * old.min(size.rows));
         let is_paused = urgency < Urgency::Shown && Some(Instant::now()) < self.paused_until;
         if !is_obsolete && (is_paused || !is_due) {
             if let Some(old) = tracked.current().filter(|old| old.rows != rows) {

@@ -23,6 +23,7 @@ const SAMPLE_WAIT: Duration = Duration::from_secs(60);
 pub(super) struct Size {
     /// With those that open transactions have added, which their own statements read.
     pub(super) rows: u64,
+    pub(super) uncommitted_rows: u64,
     bytes: u64,
     /// See [`rpc::worker_api::PartitionSize::writes`].
     pub(super) writes: u64,
@@ -52,6 +53,7 @@ impl Placement {
         let sizes = tokio::time::timeout(SIZE_WAIT, try_join_all(calls)).await.ok()?.ok()?;
         Some(sizes.iter().flatten().fold(Size::default(), |sum, size| Size {
             rows: sum.rows + size.rows + size.uncommitted_rows.max(0).cast_unsigned(),
+            uncommitted_rows: sum.uncommitted_rows + size.uncommitted_rows.max(0).cast_unsigned(),
             bytes: sum.bytes + size.bytes + size.uncommitted_bytes,
             writes: sum.writes + size.writes,
             is_counting: sum.is_counting || size.is_counting,

@@ -22,6 +22,8 @@ use super::store::Store;
 use super::table::reads_alike;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// While [`History::is_loading`].
+const LOADING_INTERVAL: Duration = Duration::from_millis(250);
 const QUIET_CHECKS: u32 = 8;
 /// A table is suspected at most this often.
 const SUSPICION_INTERVAL: Duration = Duration::from_secs(5);
@@ -189,7 +191,8 @@ impl Tracked {
             }
             drop(store);
             self.served.send_modify(|served| *served = request.max(*served));
-            _ = tokio::time::timeout(CHECK_INTERVAL, self.requests.notified()).await;
+            let interval = if history.is_loading { LOADING_INTERVAL } else { CHECK_INTERVAL };
+            _ = tokio::time::timeout(interval, self.requests.notified()).await;
         }
     }
 

@@ -41,7 +41,7 @@ pub(super) async fn walk<T: Send + 'static>(
             ScanEnd::Done => return Ok(sum),
             ScanEnd::Stopped => progress(&sum),
             // Its client may have been answered already.
-            ScanEnd::Undecided(transaction) => _ = core.resolve(transaction).await?,
+            ScanEnd::Undecided(transaction) => core.resolve(transaction).await?,
         }
     }
 }

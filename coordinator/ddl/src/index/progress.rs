@@ -16,10 +16,12 @@ pub(super) struct Progress(Arc<ConnectedSession>);
 
 impl Progress {
     pub(super) fn begin(session: &SessionState, index: &Index, command: &str) -> Self {
-        let rows = session
-            .state()
-            .table(index.table)
-            .and_then(|table| session.coordinator.planner.statistics.known(&table));
+        let statistics = &session.coordinator.planner.statistics;
+        let rows = session.state().table(index.table).and_then(|table| {
+            // The queries that the index is for come next.
+            statistics.prefetch(&table);
+            statistics.known(&table)
+        });
         let (command, phase) = (command.to_owned(), BUILDING.to_owned());
         let build = IndexBuild {
             command,

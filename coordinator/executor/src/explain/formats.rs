@@ -43,24 +43,39 @@ pub(super) fn column_type(format: ExplainFormat) -> Scalar {
 
 /// The lines of the text as one document.
 pub(super) fn document(lines: &[String], format: ExplainFormat) -> String {
-    let query = query(lines);
+    written(&query(lines), lines, format)
+}
+
+/// The same with the statement's text, as `auto_explain` logs it: in JSON, one object.
+pub(crate) fn logged(text: String, lines: &[String], format: ExplainFormat) -> String {
+    let mut query = query(lines);
+    query.insert(0, ("Query Text", Value::Text(text)));
+    if format != ExplainFormat::Json {
+        return written(&query, lines, format);
+    }
+    let mut out = String::new();
+    json(&query, 0, &mut out);
+    out
+}
+
+fn written(query: &Entries, lines: &[String], format: ExplainFormat) -> String {
     match format {
         ExplainFormat::Text => lines.join("\n"),
         ExplainFormat::Json => {
             let mut out = "[\n  ".to_owned();
-            json(&query, 2, &mut out);
+            json(query, 2, &mut out);
             out.push_str("\n]");
             out
         }
         ExplainFormat::Yaml => {
             let mut out = String::new();
-            yaml_item(&query, 0, &mut out);
+            yaml_item(query, 0, &mut out);
             out.trim_end().to_owned()
         }
         ExplainFormat::Xml => {
             let mut out = "<explain xmlns=\"http://www.postgresql.org/2009/explain\">\n  <Query>\n"
                 .to_owned();
-            xml(&query, 4, &mut out);
+            xml(query, 4, &mut out);
             out.push_str("  </Query>\n</explain>");
             out
         }

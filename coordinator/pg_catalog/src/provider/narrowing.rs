@@ -25,6 +25,8 @@ pub(crate) const COLUMNS: &[(&str, &str)] = &[
     ("tables", "table_name"),
     ("columns", "table_name"),
 ];
+/// The same of relations whose rows come from the workers.
+const ASKED_COLUMNS: &[(&str, &str)] = &[("pg_stats", "tablename")];
 
 /// The relations that all sought rows are about, in the order of their oids.
 pub(crate) fn relations(
@@ -33,10 +35,9 @@ pub(crate) fn relations(
     sought: &[Sought<'_>],
 ) -> Option<Vec<Oid>> {
     let names_relations = |sought: &&Sought<'_>| {
-        relation
-            .columns
-            .get(sought.column)
-            .is_some_and(|column| COLUMNS.contains(&(relation.name, column.name)))
+        relation.columns.get(sought.column).is_some_and(|column| {
+            [COLUMNS, ASKED_COLUMNS].iter().any(|all| all.contains(&(relation.name, column.name)))
+        })
     };
     let fewest = sought.iter().filter(names_relations).min_by_key(|sought| sought.values.len())?;
     if fewest.values.len() > VALUES_MAX {

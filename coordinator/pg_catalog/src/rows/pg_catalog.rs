@@ -3,6 +3,7 @@
 
 pub(crate) mod activity;
 mod attributes;
+mod column_statistics;
 mod comments;
 pub(crate) mod constraints;
 pub(crate) mod databases;
@@ -88,6 +89,7 @@ pub(crate) fn source(name: &str) -> RowSource {
 fn of_cluster(name: &str) -> RowSource {
     RowSource::Asked(match name {
         "pg_stat_all_indexes" | "pg_stat_user_indexes" => usage::pg_stat_user_indexes,
+        "pg_stats" => column_statistics::pg_stats,
         "pg_stat_statements" => usage::pg_stat_statements,
         "pg_stat_database" => databases::pg_stat_database,
         "pg_stat_progress_create_index" => activity::pg_stat_progress_create_index,

@@ -81,6 +81,9 @@ impl Settings {
             "idle_in_transaction_session_timeout" => {
                 self.timeouts.idle_in_transaction = bound(value)
             }
+            _ if let Some(own) = name.strip_prefix("auto_explain.") => {
+                self.auto_explain.set(own, value)
+            }
             _ if self.planning.set(name, value) => {}
             _ => return Ok(()),
         }

@@ -7,6 +7,7 @@ use types::format_settings::FormatSettings;
 use types::settings_text;
 use types::text::encodings::Charset;
 
+use super::auto_explain::is_built_in_library;
 use super::derived::parse_freshness;
 use super::registry::{Definition, Kind};
 
@@ -66,7 +67,11 @@ pub(super) fn check(
     let needs_an_effect = match known.name {
         "default_with_oids" | "ignore_checksum_failure" | "zero_damaged_pages" => value == "on",
         "backslash_quote" => value == "off",
-        "session_preload_libraries" | "local_preload_libraries" => !value.is_empty(),
+        "session_preload_libraries" => value
+            .split(',')
+            .map(|library| library.trim().trim_matches('"'))
+            .any(|library| !library.is_empty() && !is_built_in_library(library)),
+        "local_preload_libraries" => !value.is_empty(),
         _ => false,
     };
     if needs_an_effect {

@@ -48,7 +48,8 @@ impl Coordinator {
                 .iter()
                 .for_each(|shard| all.statements.extend(shard.lock().statements.clone())),
             StatisticsCall::Uses => {
-                shards.iter().for_each(|shard| all.uses.extend(shard.lock().uses.clone()))
+                shards.iter().for_each(|shard| all.uses.extend(shard.lock().uses.clone()));
+                all.analyses = self.planner.statistics.analyses();
             }
             StatisticsCall::Throughput => {
                 all.throughput.extend(self.counters.throughput.lock().iter().cloned())
@@ -65,6 +66,9 @@ impl Coordinator {
                     .for_each(|shard| shard.lock().statements.retain(|key, _| !is_meant(key)));
             }
             StatisticsCall::ResetUses(database) => {
+                self.planner
+                    .statistics
+                    .reset_analyses(|table| database_of(&state, table) == Some(database));
                 self.counters.retain_uses(|table| {
                     database_of(&state, table).is_some_and(|other| other != database)
                 });
@@ -95,6 +99,7 @@ impl Coordinator {
             part.uses.into_iter().for_each(|(used, count)| *uses.entry(used).or_default() += count);
             all.throughput.extend(part.throughput);
             all.load.extend(part.load);
+            all.analyses.extend(part.analyses);
         }
         Statistics {
             statements: statements.into_iter().collect(),

@@ -1,5 +1,5 @@
-//! VACUUM, ANALYZE, CLUSTER, REINDEX, CHECKPOINT and ALTER SYSTEM. Options are checked here; the
-//! tree keeps those that have an effect.
+//! VACUUM, ANALYZE, CLUSTER, REINDEX, CHECKPOINT, LOAD and ALTER SYSTEM. Options are checked here;
+//! the tree keeps those that have an effect.
 
 use common::sqlstate::SqlState;
 use sqlparser::ast::{Ident, ObjectName, Statement};
@@ -9,6 +9,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::errors::refusal;
 use crate::ident::ident_name;
+use crate::statement::routine::required_string;
 use crate::tokens::{accepts, plain_name, relation_name, significant};
 
 type Parsed<T> = Result<T, ParserError>;
@@ -22,6 +23,7 @@ pub enum MaintenanceStatement {
     /// Without tables: all of the database.
     Vacuum {
         is_full: bool,
+        analyzes: bool,
         tables: Vec<TableColumns>,
     },
     Analyze(Vec<TableColumns>),
@@ -34,6 +36,8 @@ pub enum MaintenanceStatement {
         concurrently: bool,
     },
     Checkpoint,
+    /// With the name of the library.
+    Load(String),
     /// With the SET or RESET of one of Partita's own settings, as it would stand alone.
     AlterSystem(Box<Statement>),
 }
@@ -65,6 +69,7 @@ impl MaintenanceStatement {
             Self::Cluster { .. } => "CLUSTER",
             Self::Reindex { .. } => "REINDEX",
             Self::Checkpoint => "CHECKPOINT",
+            Self::Load(_) => "LOAD",
             Self::AlterSystem(_) => "ALTER SYSTEM",
         }
     }
@@ -72,7 +77,8 @@ impl MaintenanceStatement {
 
 /// Whether the tokens begin such a statement.
 pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
-    const VERBS: [&str; 6] = ["vacuum", "analyze", "analyse", "cluster", "reindex", "checkpoint"];
+    const VERBS: [&str; 7] =
+        ["vacuum", "analyze", "analyse", "cluster", "reindex", "checkpoint", "load"];
     let Some(Token::Word(word)) = significant(tokens).next().map(|(_, first)| &first.token) else {
         return false;
     };
@@ -100,6 +106,8 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
         reindex(parser)
     } else if accepts(parser, "CHECKPOINT") {
         Ok(MaintenanceStatement::Checkpoint)
+    } else if accepts(parser, "LOAD") {
+        required_string(parser).map(MaintenanceStatement::Load)
     } else if parser.parse_keywords(&[Keyword::ALTER, Keyword::SYSTEM]) {
         Ok(MaintenanceStatement::AlterSystem(Box::new(parser.parse_statement()?)))
     } else {
@@ -142,7 +150,7 @@ fn vacuum(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
     if !analyzes && tables.iter().any(|table| !table.columns.is_empty()) {
         return refused("ANALYZE option must be specified when a column list is provided");
     }
-    Ok(MaintenanceStatement::Vacuum { is_full, tables })
+    Ok(MaintenanceStatement::Vacuum { is_full, analyzes, tables })
 }
 
 fn cluster(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {

@@ -231,6 +231,25 @@ fn uses_of_tables_and_indexes_are_counted() {
 }
 
 #[test]
+fn plans_are_logged_with_the_rows_read() {
+    let folder = directory();
+    let partita = Partita::start_with(folder.path(), &["--log-format", "json"], &[]).unwrap();
+    let mut client = Client::connect(partita.address()).unwrap();
+    run(&mut client, "CREATE TABLE t AS SELECT n, 'x' AS password FROM generate_series(1, 70) n");
+    run(&mut client, "LOAD 'auto_explain'; SET auto_explain.log_min_duration = 0");
+    for executor in ["row", "batch"] {
+        run(&mut client, &format!("SET partita.executor = {executor}"));
+        run(&mut client, "SELECT n FROM t WHERE n < 4");
+    }
+    run(&mut client, "SELECT n FROM t WHERE password = 'hidden'");
+    let log = std::fs::read_to_string(folder.path().join("log")).unwrap();
+    let parts = ["Query Text: SELECT n FROM t WHERE n < 4", "Route: ", "Rows Read: 70", "Rows: 3"];
+    let plans = log.lines().filter(|line| parts.iter().all(|part| line.contains(part)));
+    assert_eq!(plans.count(), 2, "{log}");
+    assert!(log.contains("password = $1") && !log.contains("hidden"), "{log}");
+}
+
+#[test]
 fn slow_statements_are_logged_as_json() {
     let folder = directory();
     let partita = Partita::start_with(folder.path(), &["--log-format", "json"], &[]).unwrap();

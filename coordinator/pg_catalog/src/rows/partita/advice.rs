@@ -47,6 +47,8 @@ pub(crate) fn advice(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
                     oid(table),
                     text(problem),
                     text(advice),
+                    big(statement.rows_read),
+                    big(statement.rows_returned),
                 ]
             };
             rows.extend(all.into_iter().map(row));

@@ -2,33 +2,47 @@
 //! blocks, its log and vacuuming is NULL.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use catalog::objects::privileges::Members;
 use catalog::objects::roles::READ_ALL_STATS;
 use catalog::objects::{Enforcement, Table};
 use common::datum::Datum;
+use common::ids::Oid;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use rpc::statistics::{StatementKey, StatementTotals, StatisticsCall};
+use query::statistics::{AUTOANALYZE_ROWS, Urgency};
+use rpc::statistics::{Analyses, StatementKey, StatementTotals, StatisticsCall};
 use schema::built_in::objects::{self, ListedIndex};
 use telemetry::tally::{Count, Use};
 
 use crate::rows::{NULL, Reading, Row, TRUE, big, oid, text};
+use crate::sizes::Sizes;
 
 /// The columns of `pg_stat_statements` about planning, and those from blocks to JIT.
 const PLANNING_COLUMNS: usize = 6;
 const BLOCK_COLUMNS: usize = 25;
+/// Those of `pg_stat_user_tables` from `n_dead_tup` to `last_autovacuum`.
+const VACUUM_COLUMNS: usize = 5;
+/// Reading that view has so many tables sampled that have no statistics, and waits so long.
+const SAMPLED_TABLES_MAX: usize = 16;
+const SAMPLE_WAIT: Duration = Duration::from_millis(500);
 
 /// By table.
-struct Uses(HashMap<u32, Vec<(Use, Count)>>);
+struct Uses(HashMap<u32, Vec<(Use, Count)>>, HashMap<Oid, Analyses>);
 
 impl Uses {
     async fn ask(reading: Reading<'_>) -> Self {
         let mut uses: HashMap<u32, Vec<(Use, Count)>> = HashMap::new();
-        for ((table, kind), count) in reading.statistics(StatisticsCall::Uses).await.uses {
+        let mut analyses: HashMap<Oid, Analyses> = HashMap::new();
+        let all = reading.statistics(StatisticsCall::Uses).await;
+        all.analyses
+            .into_iter()
+            .for_each(|(table, more)| *analyses.entry(table).or_default() += more);
+        for ((table, kind), count) in all.uses {
             uses.entry(table).or_default().push((kind, count));
         }
-        Self(uses)
+        Self(uses, analyses)
     }
 
     fn sum(&self, table: &Table, counts: impl Fn(Use) -> bool) -> Count {
@@ -45,7 +59,10 @@ impl Uses {
 
 pub(crate) fn pg_stat_user_tables(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
-        let (sizes, uses) = tokio::join!(reading.sizes(), Uses::ask(reading));
+        let (sizes, mut uses) = tokio::join!(reading.sizes(), Uses::ask(reading));
+        if sample_unknown(reading, &sizes, &uses).await {
+            uses = Uses::ask(reading).await;
+        }
         let row = |table: &Table| {
             let [scans, inserts, updates, deletes] =
                 [Use::Scan, Use::Insert, Use::Update, Use::Delete]
@@ -68,11 +85,33 @@ pub(crate) fn pg_stat_user_tables(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row
                 NULL,
                 sizes.relation(reading.catalog, table.storage).map_or(NULL, |size| big(size.rows)),
             ]);
+            let done = uses.1.get(&table.oid).copied().unwrap_or_default();
+            row.extend(std::iter::repeat_n(NULL, VACUUM_COLUMNS));
+            row.extend(
+                [done.last_manual, done.last_automatic].map(|at| at.map_or(NULL, Datum::Timestamp)),
+            );
+            row.extend([NULL, NULL, big(done.manual), big(done.automatic)]);
             row
         };
         reading.catalog.tables().map(|table| row(table)).collect()
     }
     .boxed()
+}
+
+/// Samples tables that no coordinator has used since its start; returns whether there were any.
+async fn sample_unknown(reading: Reading<'_>, sizes: &Sizes, uses: &Uses) -> bool {
+    let Some(coordinator) = &reading.system.coordinator else { return false };
+    let rows = |table: &Table| sizes.relation(reading.catalog, table.storage).map(|size| size.rows);
+    let unknown: Vec<_> = reading
+        .catalog
+        .tables()
+        .filter(|table| !uses.1.contains_key(&table.oid) && rows(table) > Some(AUTOANALYZE_ROWS))
+        .take(SAMPLED_TABLES_MAX)
+        .cloned()
+        .collect();
+    let sampling = coordinator.planner.statistics.refresh(&unknown, Urgency::Routine);
+    let _late = tokio::time::timeout(SAMPLE_WAIT, sampling).await;
+    !unknown.is_empty()
 }
 
 pub(crate) fn pg_stat_user_indexes(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
@@ -125,6 +164,7 @@ pub(crate) fn pg_stat_statements(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>
             Datum::Float8(totals.partitions as f64 / calls),
             big(totals.partitions_max),
             plan,
+            big(totals.rows_read),
         ]);
         row
     };
