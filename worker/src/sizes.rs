@@ -58,7 +58,11 @@ impl SizeChange {
 struct Known {
     size: PartitionSize,
     uncertain: u64,
+    /// Writes that were open when the last count began, which may have seen their commit.
+    open_writes: u64,
     complete: bool,
+    /// When the last count began.
+    began: Duration,
     /// Not counted again before.
     next: Duration,
 }
@@ -82,6 +86,7 @@ struct Counted {
 #[derive(Debug, Default)]
 pub(crate) struct Sizes {
     known: Mutex<HashMap<PartitionId, KnownPartition>>,
+    count_ended: tokio::sync::Notify,
 }
 
 impl Sizes {
@@ -97,8 +102,13 @@ impl Sizes {
                 own.size.bytes = own.size.bytes.saturating_add_signed(change.bytes);
                 own.size.writes += change.writes;
                 // A count that is running may or may not see them.
-                own.uncertain +=
-                    if own.size.is_counting { change.writes } else { change.uncertain };
+                let doubted = if own.size.is_counting {
+                    change.writes
+                } else {
+                    change.writes.min(own.open_writes)
+                };
+                own.open_writes = own.open_writes.saturating_sub(doubted);
+                own.uncertain += change.uncertain.max(doubted);
                 local_indexes.values_mut().for_each(|index| index.uncertain += change.writes);
             }
         }
@@ -113,12 +123,14 @@ impl Sizes {
     }
 
     /// Whether it must be counted; marks that it is being.
-    fn claim(&self, counted: Counted, now: Duration) -> bool {
+    fn claim(&self, counted: Counted, now: Duration, open_writes: u64) -> bool {
         self.update(counted, |known| {
             let tolerated = if known.size.rows < SMALL_ROWS { 0 } else { known.size.rows / 10 };
             let is_due = !known.complete || (known.uncertain > tolerated && now >= known.next);
             let claimed = is_due && !known.size.is_counting;
-            known.size.is_counting |= claimed;
+            if claimed {
+                (known.size.is_counting, known.began, known.open_writes) = (true, now, open_writes);
+            }
             claimed
         })
     }

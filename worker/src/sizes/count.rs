@@ -11,7 +11,7 @@ use common::ids::{PartitionId, RelationId};
 use rpc::worker_api::PartitionSize;
 
 use super::walk::walk;
-use super::{Counted, SMALL_ROWS};
+use super::{Counted, SMALL_ROWS, SizeChange};
 use crate::core::{Core, OwnedPartition};
 use crate::index::entries::with_prefix;
 
@@ -27,28 +27,51 @@ pub(crate) async fn sizes(
     asked: Vec<(RelationId, PartitionId)>,
 ) -> Vec<PartitionSize> {
     let state = core.cache.current();
-    let (mut counts, mut found) = (Vec::new(), Vec::with_capacity(asked.len()));
-    for &(space, partition) in &asked {
-        let own = locate(core, &state, space, partition);
-        found.push(own.as_ref().map(|(counted, _)| *counted));
-        if let Some((counted, owned)) = own
-            && core.sizes.claim(counted, core.clock.monotonic())
-        {
-            counts.push(common::tasks::spawn("count", count(Arc::clone(core), counted, owned)));
+    let located: Vec<_> =
+        asked.iter().map(|(space, partition)| locate(core, &state, *space, *partition)).collect();
+    let found: Vec<_> =
+        located.iter().map(|own| own.as_ref().map(|(counted, _)| *counted)).collect();
+    let deadline = tokio::time::Instant::now() + FIRST_COUNT_WAIT;
+    // Another asker's count may miss a commit that this one knows of, and is then repeated.
+    let _late = tokio::time::timeout_at(deadline, await_counts(core, &found)).await;
+    let open = uncommitted(core);
+    for (counted, owned) in located.into_iter().flatten() {
+        let open_writes = open.get(&counted.partition).map_or(0, |change| change.writes);
+        if core.sizes.claim(counted, core.clock.monotonic(), open_writes) {
+            let core = Arc::clone(core);
+            common::tasks::spawn("count", async move {
+                count(Arc::clone(&core), counted, owned).await;
+                core.sizes.count_ended.notify_waiters();
+            });
         }
     }
-    if !counts.is_empty() {
-        // Not in time: what has been counted so far is answered.
-        let _late = tokio::time::timeout(FIRST_COUNT_WAIT, futures::future::join_all(counts)).await;
-    }
+    // Not in time: what has been counted so far is answered.
+    let _late = tokio::time::timeout_at(deadline, await_counts(core, &found)).await;
     let uncommitted = uncommitted(core);
     let size = |counted: Counted| {
         let open = uncommitted.get(&counted.partition).filter(|_| counted.local_index.is_none());
-        let (uncommitted_rows, uncommitted_bytes) = open.copied().unwrap_or_default();
+        let (uncommitted_rows, uncommitted_bytes) =
+            open.map_or((0, 0), |change| (change.rows, change.bytes.cast_unsigned()));
         let committed = core.sizes.update(counted, |known| known.size);
         PartitionSize { uncommitted_rows, uncommitted_bytes, ..committed }
     };
     found.into_iter().map(|counted| counted.map(size).unwrap_or_default()).collect()
+}
+
+/// Waits for the counts that have begun within the last [`FIRST_COUNT_WAIT`].
+async fn await_counts(core: &Core, all: &[Option<Counted>]) {
+    let now = core.clock.monotonic();
+    for counted in all {
+        let Some(counted) = *counted else { continue };
+        loop {
+            let ended = core.sizes.count_ended.notified();
+            let known = core.sizes.update(counted, |known| *known);
+            if !known.size.is_counting || now >= known.began + FIRST_COUNT_WAIT {
+                break;
+            }
+            ended.await;
+        }
+    }
 }
 
 /// The keys that a key space has in a partition of this worker.
@@ -77,13 +100,14 @@ fn locate(
 }
 
 /// The rows and bytes that open transactions have written to each partition.
-fn uncommitted(core: &Core) -> HashMap<PartitionId, (i64, u64)> {
-    let mut sums: HashMap<PartitionId, (i64, u64)> = HashMap::new();
+fn uncommitted(core: &Core) -> HashMap<PartitionId, SizeChange> {
+    let mut sums: HashMap<PartitionId, SizeChange> = HashMap::new();
     for participant in core.participants.all() {
         participant.visit_sizes(|(partition, change)| {
-            let (rows, bytes) = sums.entry(*partition).or_default();
-            *rows += change.rows;
-            *bytes += change.bytes.max(0).cast_unsigned();
+            let sum = sums.entry(*partition).or_default();
+            sum.rows += change.rows;
+            sum.bytes += change.bytes.max(0);
+            sum.writes += change.writes;
         });
     }
     sums
