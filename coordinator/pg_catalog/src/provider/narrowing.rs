@@ -6,7 +6,7 @@ use common::datum::Datum;
 use common::ids::Oid;
 use query::system::{Sought, oid_of};
 use schema::built_in::definitions::SystemRelation;
-use schema::built_in::objects;
+use schema::built_in::{objects, pg_type};
 
 /// For more values it is better to compute all rows, and keep them.
 const VALUES_MAX: usize = 32;
@@ -28,8 +28,22 @@ pub(crate) const COLUMNS: &[(&str, &str)] = &[
 /// The same of relations whose rows come from the workers.
 const ASKED_COLUMNS: &[(&str, &str)] = &[("pg_stats", "tablename")];
 
-/// The relations that all sought rows are about, in the order of their oids.
+/// The relations that all sought rows are about, in the order of their oids. For `pg_type` they are
+/// built-in types.
 pub(crate) fn relations(
+    relation: &SystemRelation,
+    state: &CatalogState,
+    sought: &[Sought<'_>],
+) -> Option<Vec<Oid>> {
+    let mut oids = named(relation, state, sought)
+        .or_else(|| sought.iter().find_map(|sought| implied(relation, state, sought)))?;
+    oids.sort_unstable();
+    oids.dedup();
+    Some(oids)
+}
+
+/// By one of [`COLUMNS`].
+fn named(
     relation: &SystemRelation,
     state: &CatalogState,
     sought: &[Sought<'_>],
@@ -50,7 +64,27 @@ pub(crate) fn relations(
             other => oids.extend(oid_of(other).map(Oid)),
         }
     }
-    oids.sort_unstable();
-    oids.dedup();
     Some(oids)
+}
+
+/// By a column of which only some values lead to few rows.
+fn implied(
+    relation: &SystemRelation,
+    state: &CatalogState,
+    sought: &Sought<'_>,
+) -> Option<Vec<Oid>> {
+    if sought.values.len() > VALUES_MAX {
+        return None;
+    }
+    let oids = || sought.values.iter().filter_map(|value| oid_of(value).map(Oid));
+    match (relation.name, relation.columns.get(sought.column)?.name) {
+        // It is 0 for all constraints that are not foreign keys.
+        ("pg_constraint", "confrelid") if oids().all(|oid| oid.0 != 0) => {
+            Some(oids().flat_map(|oid| state.referencing(oid)).map(|table| table.oid).collect())
+        }
+        ("pg_type", "oid") if oids().all(|oid| pg_type::by_oid(oid).is_some()) => {
+            Some(oids().collect())
+        }
+        _ => None,
+    }
 }

@@ -344,7 +344,10 @@ pub(crate) fn pg_inherits(reading: &Reading<'_>) -> Vec<Row> {
         let whole = objects::whole_of(reading.catalog, &index)?;
         Some(vec![oid(index.oid), oid(whole), Datum::Int4(1), FALSE])
     };
-    let of_indexes = objects::indexes(reading.catalog).filter_map(of_index);
+    let partitions = reading.catalog.tables().filter(|table| table.partition_bound.is_some());
+    let of_indexes = partitions
+        .flat_map(|table| objects::indexes_of(reading.catalog, table))
+        .filter_map(of_index);
     reading.catalog.tables().flat_map(of_table).chain(of_indexes).collect()
 }
 

@@ -49,12 +49,16 @@ pub(crate) fn is_known(kind: &str, wanted: u32) -> Option<bool> {
 }
 
 pub(crate) fn pg_type(reading: &Reading<'_>) -> Vec<Row> {
-    let users = reading.catalog.all_user_types().chain(reading.catalog.user_types().of_relations());
-    let own = list::all().iter().filter_map(|ty| {
+    let built_in_row = |ty: &list::PgType| {
         let mut row = type_row(ty);
         row[2] = oid(reading.schema_of(ty.extension())?);
         Some(row)
-    });
+    };
+    if let Some(only) = reading.only {
+        return only.iter().filter_map(|ty| built_in_row(list::by_oid(*ty)?)).collect();
+    }
+    let users = reading.catalog.all_user_types().chain(reading.catalog.user_types().of_relations());
+    let own = list::all().iter().filter_map(built_in_row);
     let own = own.chain(STANDARD_DOMAINS.into_iter().flat_map(standard_domain_rows));
     own.chain(definitions::all().iter().flat_map(system_row_types))
         .chain(users.flat_map(|ty| user_type_rows(reading, ty)))
