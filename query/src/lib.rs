@@ -16,7 +16,7 @@
 //! | [`system`] | system relations, as both executors read them |
 //! | [`sampled_table`] | a table under TABLESAMPLE SYSTEM |
 //! | [`inverted`] | the tokens of GIN indexes |
-//! | [`table_sizes`], [`statistics`] | about how many rows tables have; samples of them, and estimates for operators |
+//! | [`statistics`] | the rows, samples and column distributions of tables, and estimates for operators |
 //! | [`errors`] | DataFusion's errors as reports |
 
 pub mod access;
@@ -38,4 +38,3 @@ pub mod scan;
 pub mod statistics;
 pub mod stored_expression;
 pub mod system;
-pub mod table_sizes;

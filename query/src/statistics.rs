@@ -41,7 +41,6 @@ use self::store::{SAMPLINGS_MAX, Source, Store};
 pub use self::table::TableStatistics;
 pub use self::tracked::Tracked;
 use crate::context::{JoinSettings, Reader, StatementContext};
-use crate::table_sizes::TableSizes;
 
 /// How long a join of the batch executor waits for statistics that are on their way.
 const JOIN_WAIT: Duration = Duration::from_secs(2);
@@ -51,7 +50,6 @@ const REFRESHES_MAX: usize = 16;
 /// What one coordinator has learnt of tables.
 #[derive(Debug, Default)]
 pub struct Statistics {
-    pub sizes: Arc<TableSizes>,
     store: Arc<Store>,
 }
 
