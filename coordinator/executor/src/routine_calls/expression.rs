@@ -35,8 +35,11 @@ const CONDITIONS_MAX: usize = 64;
 pub(crate) struct CompiledExpressions {
     /// For [`row`].
     row: OnceLock<Option<Vec<Expression>>>,
-    conditions: Mutex<Vec<(Expr, Vec<SqlType>, Arc<RowExpression>)>>,
+    conditions: Mutex<Vec<CompiledCondition>>,
 }
+
+/// A condition, the types of its row, and its compiled form.
+type CompiledCondition = (Expr, Vec<SqlType>, Arc<RowExpression>);
 
 impl CompiledExpressions {
     /// A condition on the row `t`, which must be evaluated with the [`session_config`].
