@@ -402,8 +402,9 @@ impl<'a> TablePaths<'a> {
             }
             _ => 1,
         };
-        let setup =
-            cost::SEEK * (f64::from(seeks.min(BUCKETS_MAX)) + f64::from(structure.is_global()));
+        // An inverted index reads several spans, so it loses a tie with an ordered one.
+        let is_indirect = structure.is_global() || structure.searched.is_some();
+        let setup = cost::SEEK * (f64::from(seeks.min(BUCKETS_MAX)) + f64::from(is_indirect));
         let rows = rows.max(self.estimator.observed_rows(self.read_id(structure)));
         let mut path = AccessPath { structure, alternatives, partitions, exact, rows, setup };
         if path.is_whole() {
