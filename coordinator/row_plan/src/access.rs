@@ -7,13 +7,19 @@
 //! - `sort_keys`: further terms for the indexes that are in a locale's order.
 //! - `ctids`: the terms and keys of rows that are named by their `ctid`.
 //! - `paths`: the access paths, with their order and their cost. `shares`: the rows that they find.
+//! - `estimate`, `restriction`, `distribution`: estimates from statistics and parameters.
+//!   `assumptions`: the parameters for which they hold.
 //! - `values`, `ranges`: for each execution, from the values that are compared to ranges of keys.
 //! - `probes`: the same question for system relations, whose rows are in memory.
 
+mod assumptions;
 pub(crate) mod ctids;
+mod distribution;
+pub(crate) mod estimate;
 pub(crate) mod paths;
 pub(crate) mod probes;
 pub(crate) mod ranges;
+pub(crate) mod restriction;
 pub(crate) mod searches;
 mod shares;
 pub(crate) mod sort_keys;

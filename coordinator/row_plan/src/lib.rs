@@ -12,7 +12,7 @@
 //! | `slots`, `relation` | the logical form: values have numbers, and joins are flat lists of items and conditions |
 //! | `lower` | from a bound plan to that form |
 //! | `access` | what conditions say of keys and indexes, and the ways to read a table |
-//! | `estimate`, `cost` | how many rows there are, and what they cost |
+//! | `cost` | the cost model |
 //! | `planner` | the order of joins, and the steps |
 //! | `steps`, `expression`, `operand` | the plan that runs |
 //! | `run` | one execution |
@@ -21,7 +21,6 @@
 
 mod access;
 mod cost;
-mod estimate;
 mod explain;
 mod expression;
 mod lower;

@@ -36,7 +36,7 @@ use query::access::table_tree::TableTree;
 use query::planner::is_cacheable;
 use query::system::SystemTable;
 
-use crate::estimate::Estimator;
+use crate::access::estimate::Estimator;
 use crate::relation::{Item, Query, Relation, Symbols, SystemItem, TableItem, Usage};
 use crate::slots::{Slot, SlotName, column, columns, not_covered};
 

@@ -31,9 +31,9 @@ use common::types::SqlType;
 use datafusion::error::Result;
 use datafusion::logical_expr::LogicalPlan;
 
+use crate::access::estimate::Estimator;
 use crate::access::paths::Requirements;
 use crate::cost::{self, Estimate};
-use crate::estimate::Estimator;
 use crate::expression::{Expression, Kind};
 use crate::lower::lower;
 use crate::relation::{Query, Relation, Symbols};

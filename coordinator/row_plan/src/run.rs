@@ -57,7 +57,7 @@ use rpc::worker_api::BatchStream;
 use self::cursor::Cursor;
 use self::frame::{FRAME_ROWS, Frame, Rows};
 pub(crate) use self::read::OVERRUN_FACTOR;
-use crate::estimate::ReadId;
+use crate::access::estimate::ReadId;
 use crate::operand::Arguments;
 use crate::planner::only_read;
 use crate::slots::Slot;

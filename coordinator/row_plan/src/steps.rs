@@ -17,12 +17,12 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::window::WindowExpr;
 
+use crate::access::estimate::ReadId;
 use crate::access::paths::{Bounds, Order};
 use crate::access::probes::Equality;
+use crate::access::restriction::Restriction;
 use crate::access::structures::Structure;
 use crate::access::terms::Test;
-use crate::estimate::ReadId;
-use crate::estimate::restriction::Restriction;
 use crate::expression::Expression;
 use crate::operand::Operand;
 use crate::relation::{SystemItem, TableItem};

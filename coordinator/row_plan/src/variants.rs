@@ -29,7 +29,7 @@ use query::row_expression::execution_props;
 use query::statistics::{Statistics, Urgency};
 use rpc::worker_api::ReadAt;
 
-use crate::estimate::{Basis, Estimator, ReadId};
+use crate::access::estimate::{Basis, Estimator, ReadId};
 use crate::operand::Arguments;
 use crate::planner::{Options, plan};
 use crate::run::{Execution, OVERRUN_FACTOR, Output, Routines, Running, Stop};
@@ -39,7 +39,7 @@ use crate::{cost, explain};
 const VARIANTS_MAX: usize = 8;
 /// The conditions of one plan that are evaluated over samples.
 const SAMPLINGS_MAX: usize = 16;
-/// How long a plan with scans waits for statistics that are being fetched, and EXPLAIN for new ones.
+/// How long a plan with scans waits for pending statistics, and EXPLAIN for new ones.
 const STATISTICS_WAIT: Duration = Duration::from_millis(250);
 const EXPLAIN_WAIT: Duration = Duration::from_secs(2);
 /// After so many executions, a plan that was corrected by observed rows is estimated afresh.

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, SortExpr};
 
+use crate::access::estimate::{Estimator, ReadId, points};
 use crate::access::searches::search_terms;
 use crate::access::shares::Shares;
 use crate::access::structures::{Structure, implication, structures};
 use crate::access::terms::{Subjects, Term, Test};
 use crate::access::{ctids, sort_keys};
 use crate::cost;
-use crate::estimate::{Estimator, ReadId, points};
 use crate::relation::{Symbols, TableItem};
 use crate::slots::SlotSet;
 

@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use common::types::Scalar;
 use datafusion::logical_expr::{Expr, Operator};
 
+use crate::access::estimate::{Estimator, points};
 use crate::access::terms::{Term, Test};
-use crate::estimate::{Estimator, points};
 use crate::relation::{Symbols, TableItem};
 
 /// Of a condition that is no term, and that the sample cannot estimate.

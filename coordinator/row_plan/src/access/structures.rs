@@ -7,7 +7,7 @@ use catalog::state::CatalogState;
 use common::ids::RelationId;
 use common::types::{Scalar, SqlType};
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::error::Result;
+use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
@@ -77,7 +77,11 @@ pub(crate) fn structures(
             && (index.has_entries() || is_inverted(index))
             && !index.has_other_collator()
     }) {
-        let mut structure = of_index(index, item, catalog, props)?;
+        let mut structure = match of_index(index, item, catalog, props) {
+            // A child's index may be on a column that its parent lacks.
+            Err(DataFusionError::NotImplemented(_)) => continue,
+            structure => structure?,
+        };
         if is_inverted(index) {
             let subjects = std::mem::take(&mut structure.subjects);
             all.extend(searched_columns(table, index).into_iter().filter_map(|column| {

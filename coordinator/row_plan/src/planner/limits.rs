@@ -1,4 +1,4 @@
-//! Limits. Each asks its input for no more rows than it needs, and chooses how it stops for each seed.
+//! Limits. Each asks its input for no more rows than it needs, and chooses how it stops.
 
 use datafusion::error::Result;
 use datafusion::logical_expr::Expr;

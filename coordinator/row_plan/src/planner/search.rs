@@ -9,9 +9,9 @@ use functions::effects::needs_guard;
 
 use super::entries::{Conditions, Entry, Source};
 use super::{Options, UNKNOWN_SHARE};
+use crate::access::estimate::Estimator;
 use crate::access::paths::{Access, Requirements, TablePaths};
 use crate::cost;
-use crate::estimate::Estimator;
 use crate::relation::{Item, Symbols};
 use crate::slots::SlotSet;
 

@@ -11,12 +11,12 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ExprSchemable, SortExpr, lit};
 
 use super::{FEW_ROWS, PipelineBuilder, Planner};
+use crate::access::estimate::is_of_parameters;
 use crate::access::paths::Requirements;
+use crate::access::restriction::Restriction;
 use crate::access::structures::is_lossless;
 use crate::access::terms::{Subjects, Term};
 use crate::cost;
-use crate::estimate::is_of_parameters;
-use crate::estimate::restriction::Restriction;
 use crate::relation::{Block, Item, Query, Relation, TableItem, Usage};
 use crate::slots::{Slot, SlotName, SlotSet, column, not_covered, slots_in, substituted};
 use crate::steps::{Append, HashJoin, Pruning, Recursion, SortKey, Step};

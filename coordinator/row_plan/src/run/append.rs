@@ -12,7 +12,7 @@ use query::access::table_tree::refuse_older_snapshot;
 use super::cursor::{Cursor, Demand};
 use super::frame::{Frame, Held, Rows, converter, position};
 use super::{Run, Stop};
-use crate::estimate::restriction::members;
+use crate::access::restriction::members;
 use crate::slots::Slot;
 use crate::steps::{Append, Branch, Pruning, Recursion};
 

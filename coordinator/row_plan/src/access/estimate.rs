@@ -6,10 +6,6 @@
 //! A test of a column (`restriction`) is estimated by the column's `distribution`, and any other
 //! condition by evaluating it over the table's sample.
 
-mod assumptions;
-mod distribution;
-pub(crate) mod restriction;
-
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,8 +25,9 @@ use functions::effects::{has_part, waits};
 use query::context::Reader;
 use query::statistics::{Statistics, TableStatistics, Tracked};
 
-use self::assumptions::{Assumption, count_of, share_of, size_class};
-use self::restriction::{Restriction, members};
+use super::assumptions::{Assumption, count_of, share_of, size_class};
+use super::distribution;
+use super::restriction::{Restriction, members};
 use crate::access::terms::{Term, Test};
 use crate::expression::{Expression, Kind, reads_session};
 use crate::operand::{Arguments, Operand};
@@ -55,7 +52,6 @@ pub(crate) struct SeenStatistics {
     pub(crate) table: Arc<Table>,
     pub(crate) tracked: Arc<Tracked>,
     pub(crate) generation: u64,
-    pub(crate) statistics: Option<Arc<TableStatistics>>,
 }
 
 /// What a plan rests on.
@@ -110,15 +106,9 @@ impl Estimator<'_> {
         let mut basis = self.basis.borrow_mut();
         let seen = basis.tables.entry(table.oid).or_insert_with(|| {
             let tracked = statistics.table(reader, table);
-            let generation = tracked.generation();
-            SeenStatistics {
-                table: Arc::clone(table),
-                generation,
-                statistics: tracked.current(),
-                tracked,
-            }
+            SeenStatistics { table: Arc::clone(table), generation: tracked.generation(), tracked }
         });
-        seen.statistics.clone()
+        seen.tracked.current()
     }
 
     fn compile(&self, value: &Expr) -> Result<Expression> {
@@ -246,11 +236,8 @@ impl Estimator<'_> {
             _ if is_even || class(1.0) == 0 || share.is_none() => {}
             (false, false) => {}
             (false, true) if basis.assumptions.len() < ASSUMPTIONS_MAX => {
-                basis.assumptions.push(Assumption::Rows(
-                    Arc::clone(&statistics),
-                    restriction,
-                    share.map(class),
-                ));
+                let tracked = Arc::clone(&basis.tables[&item.table.oid].tracked);
+                basis.assumptions.push(Assumption::Rows(tracked, restriction, share.map(class)));
             }
             _ => basis.is_specific = true,
         }

@@ -7,7 +7,7 @@ use catalog::objects::Table;
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;
-use query::statistics::TableStatistics;
+use query::statistics::{TableStatistics, Tracked};
 
 use super::distribution;
 use super::restriction::{Restriction, members};
@@ -25,7 +25,7 @@ pub(crate) enum Assumption {
     /// A limit is of this size class, or NULL.
     Count(Operand, Option<u32>),
     /// The rows within a restriction are of this size class.
-    Rows(Arc<TableStatistics>, Restriction, Option<u32>),
+    Rows(Arc<Tracked>, Restriction, Option<u32>),
 }
 
 impl Assumption {
@@ -40,8 +40,9 @@ impl Assumption {
                 members(catalog, table, constraints).iter().map(|member| &member.oid).eq(oids)
             }
             Self::Count(count, class) => count_of(count, arguments).map(size_class) == *class,
-            Self::Rows(statistics, restriction, class) => {
-                share_of(statistics, restriction, arguments)
+            Self::Rows(tracked, restriction, class) => {
+                let Some(statistics) = tracked.current() else { return false };
+                share_of(&statistics, restriction, arguments)
                     .map(|share| size_class(share * statistics.rows))
                     == *class
             }
