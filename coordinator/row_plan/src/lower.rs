@@ -51,6 +51,8 @@ const ITEMS_MAX: usize = 64;
 struct Scope {
     schema: DFSchemaRef,
     values: Vec<Expr>,
+    /// The scalar subqueries so far. The binder repeats one for each column that it assigns.
+    subqueries: Vec<(Arc<LogicalPlan>, Expr)>,
 }
 
 struct Lowering<'a> {
@@ -250,7 +252,7 @@ impl Lowering<'_> {
         values: Vec<Expr>,
         work: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<(T, Vec<Expr>)> {
-        self.scopes.push(Scope { schema: Arc::clone(schema), values });
+        self.scopes.push(Scope { schema: Arc::clone(schema), values, subqueries: Vec::new() });
         let done = work(self);
         let values = self.scopes.pop().map(|scope| scope.values).unwrap_or_default();
         Ok((done?, values))

@@ -88,7 +88,15 @@ async fn declare(
     if declare.hold {
         session.settings.roles().refuse_restricted("create a cursor WITH HOLD")?;
     }
-    let rows = rows_of(session, prepared, &declare.statement, parameters).await?;
+    let rows = match rows_of(session, prepared, &declare.statement, parameters).await {
+        // The first rows are computed ahead. A data exception in them belongs to FETCH.
+        Err(error)
+            if error.sqlstate.as_str().starts_with("22") && !prepared.bound.calls_routines =>
+        {
+            Box::pin(futures::stream::iter([Err(error)]))
+        }
+        rows => rows?,
+    };
     let mut columns = result_columns(&declare.statement);
     columns.truncate(columns.len() - KEY_COLUMNS * declare.keys.len());
     let scroll = match declare.scroll {

@@ -122,7 +122,7 @@ impl Restriction {
 
 fn starting(start: String) -> Option<Constraint> {
     let mut end = start.clone();
-    let last = end.pop().and_then(|last| char::from_u32(u32::from(last) + 1));
+    let last = char::from_u32(u32::from(end.pop()?) + 1);
     let hi = last.map(|last| (Datum::Text(format!("{end}{last}")), false));
     Some(Constraint::Between { lo: Some((Datum::Text(start), true)), hi })
 }

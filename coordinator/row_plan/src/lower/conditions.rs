@@ -3,6 +3,7 @@
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
+use functions::effects::{fails_readily, has_part};
 
 use super::Lowering;
 use crate::relation::{Block, Item, Query, Relation, Usage};
@@ -37,7 +38,10 @@ impl Lowering<'_> {
                     continue;
                 }
             };
-            self.semi_join(&mut block, inner)?;
+            // PostgreSQL makes a join of EXISTS, but of IN only without outer references.
+            let is_correlated = matches!(conjunct, Expr::InSubquery(within)
+                if !within.subquery.outer_ref_columns.is_empty());
+            self.semi_join(&mut block, inner, is_correlated)?;
         }
         Ok(volatile.into_iter().fold(Relation::Join(block), |input, condition| Relation::Filter {
             input: Box::new(input),
@@ -47,8 +51,10 @@ impl Lowering<'_> {
 
     /// Keeps the rows for which `inner` has one. Where equalities tie the two together, either may
     /// be read first.
-    fn semi_join(&mut self, block: &mut Block, inner: Block) -> Result<()> {
+    fn semi_join(&mut self, block: &mut Block, inner: Block, is_correlated: bool) -> Result<()> {
         let made = self.made_by(&inner);
+        // Read first, it would meet rows that its correlation keeps from such a condition.
+        let may_fail = inner.conditions.iter().any(|condition| has_part(condition, fails_readily));
         let (mut alone, mut tied) = (
             Block { items: inner.items.clone(), conditions: Vec::new() },
             Block { items: inner.items, conditions: Vec::new() },
@@ -67,7 +73,7 @@ impl Lowering<'_> {
             self.symbols.restrict(&mut tied, condition)?;
         }
         let exists = self.exists(Relation::Join(tied));
-        if keys.is_empty() {
+        if keys.is_empty() || may_fail && is_correlated {
             block.conditions.push(exists);
         } else {
             let keys = Relation::Join(alone).distinct(keys);

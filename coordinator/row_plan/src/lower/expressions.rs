@@ -1,13 +1,15 @@
 //! Expressions over slots. Subqueries get slots, and so do the calls of STABLE user-defined
 //! functions that depend on no row: each is computed once, when it is first needed.
 
+use std::sync::Arc;
+
 use arrow::datatypes::DataType;
 use catalog::objects::routines::Volatility;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::InSubquery;
-use datafusion::logical_expr::{Expr, ExprSchemable, lit};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, lit};
 use functions::effects::is_required_row;
 use functions::routines::as_call;
 
@@ -36,10 +38,7 @@ impl Lowering<'_> {
         match part {
             Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => self.value_of(&column),
             Expr::Alias(alias) => Ok(*alias.expr),
-            Expr::ScalarSubquery(subquery) => {
-                let query = self.query(&subquery.subquery)?;
-                Ok(self.slot_for(query, subquery.subquery.schema().field(0).data_type().clone()))
-            }
+            Expr::ScalarSubquery(subquery) => self.scalar_subquery(subquery.subquery),
             Expr::Exists(exists) => {
                 let query = self.query(&exists.subquery.subquery)?;
                 let found = self.exists(query.relation);
@@ -64,6 +63,19 @@ impl Lowering<'_> {
             }
             other => self.simplified(other),
         }
+    }
+
+    fn scalar_subquery(&mut self, plan: Arc<LogicalPlan>) -> Result<Expr> {
+        let mut known = self.scopes.last().into_iter().flat_map(|scope| &scope.subqueries);
+        if let Some((_, value)) = known.find(|(other, _)| *other == plan) {
+            return Ok(value.clone());
+        }
+        let query = self.query(&plan)?;
+        let value = self.slot_for(query, plan.schema().field(0).data_type().clone());
+        if let Some(scope) = self.scopes.last_mut() {
+            scope.subqueries.push((plan, value.clone()));
+        }
+        Ok(value)
     }
 
     /// A call that DataFusion takes for volatile, as it does all user-defined functions.

@@ -4,7 +4,7 @@
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
-use functions::effects::{has_part, needs_guard};
+use functions::effects::{fails_readily, has_part, needs_guard};
 
 use super::entries::{Entry, JoinKey, Source};
 use super::expressions::has_awaited_call;
@@ -134,9 +134,21 @@ impl Planner<'_> {
     ) -> Result<()> {
         let (entry, conditions) = (&joined.search.entries[next.entry], joined.search.conditions);
         let mut body = PipelineBuilder::alone();
+        // In a subquery, a condition that may fail is not for the rows that no outer row asks for.
+        let is_deferred = |at: &usize| {
+            !joined.search.runs_once
+                && !joined.holds[*at]
+                && !next.used.contains(at)
+                && conditions.needs[*at].is_subset(&entry.makes)
+                && conditions.levels.iter().all(|level| *level == 0)
+                && has_part(conditions.exprs[*at], fails_readily)
+        };
+        let deferred: Vec<usize> = (0..conditions.exprs.len()).filter(is_deferred).collect();
+        deferred.iter().for_each(|at| joined.holds[*at] = true);
         self.item(&mut body, next, joined)?;
         // A join key may be a policy's condition, which holds only after the join.
         self.filters_at(0, &mut body, joined)?;
+        deferred.iter().for_each(|at| joined.holds[*at] = false);
         let is_open =
             |key: &JoinKey<'_>| self.options.uses_hash_joins && !joined.holds[key.condition];
         let join_keys: Vec<JoinKey<'_>> =

@@ -8,6 +8,7 @@ use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use datafusion::common::ScalarValue;
+use query::memory::batch_bytes;
 
 use super::cursor::{Cursor, Demand};
 use super::frame::{FRAME_ROWS, Frame, Rows, position};
@@ -30,6 +31,8 @@ pub(super) struct Limiting {
     /// With the position of its first seed.
     body: Option<(u32, Cursor)>,
     counter: Counter,
+    /// Its rows have proved too wide to be kept for many seeds at once.
+    is_wide: bool,
 }
 
 /// The seed whose rows are arriving, and how many have.
@@ -48,7 +51,7 @@ impl Limiting {
     ) -> Self {
         let wanted = end.or(limit.expected).or(demand.rows.map(|rows| rows.saturating_add(skip)));
         let waiting = 0..if end == Some(0) { 0 } else { seeds.len() };
-        Self { skip, end, wanted, waiting, body: None, counter: Counter::default() }
+        Self { skip, end, wanted, waiting, body: None, counter: Counter::default(), is_wide: false }
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -131,7 +134,7 @@ impl Run<'_> {
             let probed = state.end.filter(|end| {
                 limit.seeding == Seeding::Probing && seeds.len() > 1 && *end <= PROBED_ROWS_MAX
             });
-            if let Some(end) = probed {
+            if let Some(end) = probed.filter(|_| !state.is_wide) {
                 return Box::pin(self.probe(limit, state, seeds, end)).await;
             }
             let together = if limit.seeding == Seeding::Together { seeds.len() } else { 1 };
@@ -162,7 +165,7 @@ impl Run<'_> {
         Frame::concat(frames)
     }
 
-    /// All rows for the next seeds.
+    /// All rows for the next seeds; none if they prove too wide.
     async fn probe(
         &mut self,
         limit: &Limit,
@@ -172,7 +175,7 @@ impl Run<'_> {
     ) -> Result<Frame, Stop> {
         let chunk =
             state.waiting.start..state.waiting.end.min(state.waiting.start + FRAME_ROWS / end);
-        state.waiting.start = chunk.end;
+        let (next, mut bytes) = (chunk.end, 0);
         // The seeds that have too few rows so far.
         let mut open: Vec<u32> = chunk.map(position).collect();
         let (mut frames, mut rows) =
@@ -189,7 +192,13 @@ impl Run<'_> {
             while (is_probe || state.counter.rows < end)
                 && let Some(frame) = self.pull(&limit.body, &mut cursor).await?
             {
-                parts.push(state.within(frame, None)?);
+                let part = state.within(frame, None)?;
+                bytes += part.bytes();
+                if bytes > GROWTH * batch_bytes() {
+                    state.is_wide = true;
+                    return Ok(Frame::default());
+                }
+                parts.push(part);
             }
             let (frame, mut short) =
                 (Frame::concat(parts)?, cursor.demand.truncated.unwrap_or_default());
@@ -203,6 +212,7 @@ impl Run<'_> {
             open.extend(short.into_iter().map(|seed| asked[seed as usize]));
             rows *= if is_probe { GROWTH } else { 1 };
         }
+        state.waiting.start = next;
         Frame::merged(frames)
     }
 }
