@@ -35,8 +35,9 @@ pub(crate) struct Envelope {
     protocol: u32,
     #[prost(bytes = "bytes", tag = "5")]
     cluster: Bytes,
-    /// In the stream of a fragment: the rows that it has read since the last message.
-    #[prost(uint64, tag = "6")]
+    /// In the stream of a fragment: the rows that it has read since the last message. The number 6
+    /// is that of the frames of a packet, which a refused caller may send here.
+    #[prost(uint64, tag = "7")]
     pub(crate) rows_read: u64,
 }
 
