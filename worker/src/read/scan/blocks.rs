@@ -23,7 +23,7 @@ const BLOCK_HEIGHT: u32 = 8;
 /// A span of about two to this power rows is taken or left whole, if most of it is wanted.
 const UNDIVIDED_HEIGHT: u32 = 4;
 /// A table's height is measured in two to this power places, or in each of its partitions.
-const FIRST_LEVELS: u32 = 2;
+const FIRST_LEVELS: u32 = 1;
 /// No height is measured beyond this.
 const HEIGHT_MAX: u32 = 40;
 
