@@ -311,13 +311,6 @@ pub trait CatalogLookup:
     ///
     /// With `async_trait` the compiler would take minutes to prove that the future is `Send`.
     fn ask<'a>(&'a self, name: &'a str, args: &'a [Datum]) -> Asking<'a>;
-    /// Runs a function that a user made, for the arguments of several rows: their results, for sets
-    /// as arrays.
-    fn run_routine(
-        &self,
-        invocation: crate::routines::Invocation,
-        rows: Vec<Vec<Datum>>,
-    ) -> Result<Vec<Datum>, Report>;
 }
 
 /// Carries a [`CatalogLookup`] in DataFusion's configuration.

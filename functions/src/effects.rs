@@ -117,20 +117,6 @@ pub fn has_subquery(expr: &Expr) -> bool {
     has_part(expr, |part| subquery_of(part).is_some())
 }
 
-/// Whether a query of one value has a column without NULLs and yet may have no row: DataFusion
-/// would take its value for one that is never NULL.
-pub fn hides_null(plan: &LogicalPlan) -> bool {
-    fn has_a_row(plan: &LogicalPlan) -> bool {
-        match plan {
-            LogicalPlan::Projection(projection) => has_a_row(&projection.input),
-            LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.is_empty(),
-            LogicalPlan::EmptyRelation(empty) => empty.produce_one_row,
-            _ => false,
-        }
-    }
-    !plan.schema().field(0).is_nullable() && !has_a_row(plan)
-}
-
 /// Whether a plan answers something else each time.
 pub fn is_volatile_plan(plan: &LogicalPlan) -> bool {
     plan_has_part(plan, |part| part.is_volatile_node() && !is_required_row(part))

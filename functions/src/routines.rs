@@ -1,8 +1,7 @@
 //! User-defined functions and operators, as the catalog describes them, and their calls in
 //! expressions.
 //!
-//! [`crate::resolve::routines`] decides which one a call means. A coordinator runs it
-//! ([`crate::context::CatalogLookup::run_routine`]).
+//! [`crate::resolve::routines`] decides which one a call means. A coordinator runs it.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -523,7 +523,7 @@ impl VectorisedFunction {
         Ok(ColumnarValue::Array(array_from(self.result, &results).map_err(raise_row)?))
     }
 
-    /// Lets the coordinator run a user's function for all rows at once.
+    /// The results of a user-defined function, which the caller provides as [`crate::answers`].
     fn run_routine(
         &self,
         oid: Oid,
@@ -547,12 +547,7 @@ impl VectorisedFunction {
             };
             let invocation = self.invocation(oid);
             let known = crate::answers::known(&invocation, &rows);
-            let asked = || {
-                crate::context::catalog_of(&args.config_options)
-                    .ok_or_else(missing)?
-                    .run_routine(invocation, rows)
-            };
-            let answers = known.unwrap_or_else(asked).map_err(raise)?;
+            let answers = known.unwrap_or_else(|| Err(missing())).map_err(raise)?;
             let mut size = ResultSize::default();
             for (position, answer) in positions.into_iter().zip(answers) {
                 results[position] = size.add(answer).map_err(crate::error::raise)?;

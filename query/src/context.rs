@@ -7,7 +7,7 @@ use std::sync::Arc;
 use catalog::objects::{Index, Table};
 use catalog::state::CatalogState;
 use common::error::Report;
-use common::ids::{GroupId, Oid, Timestamp};
+use common::ids::{GroupId, Timestamp};
 use functions::context::{CatalogLookup, SessionSettings};
 use rpc::directory::WorkerDirectory;
 use rpc::worker_api::{ReadAt, Reading};
@@ -37,8 +37,6 @@ pub struct StatementContext {
     pub kept: Option<Arc<dyn std::any::Any + Send + Sync>>,
     /// For functions that read the catalog, and for the system views.
     pub lookup: Option<Arc<dyn CatalogLookup>>,
-    /// Indexes that are estimated to match too much of their table.
-    pub avoided_indexes: Vec<Oid>,
     pub joins: JoinSettings,
 }
 

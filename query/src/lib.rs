@@ -1,19 +1,20 @@
-//! Plans and runs queries on DataFusion, on coordinators and on workers.
+//! The batch executor: runs the subtrees that the planner (`row_plan`) gives to DataFusion, on
+//! coordinators and on workers.
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | [`planner`] | the entry point on a coordinator: from a bound plan to batches |
+//! | [`planner`] | the entry point on a coordinator: from a subtree to batches |
 //! | [`optimizer`] | the rule lists, and the rules that keep PostgreSQL's semantics |
-//! | [`access`] | access paths: which partitions and which index a scan reads |
+//! | [`access`] | which partitions and keys a scan reads |
 //! | [`distributed`] | fragments: which operators run on workers, and how they get there |
 //! | [`exec`] | physical operators, limits on the size of batches, interruption |
-//! | [`explain`] | plans as text |
+//! | [`describe`] | operators in words, for EXPLAIN |
 //! | [`memory`] | the memory budget, and spilling |
 //! | [`scan`] | what a scan reads, as plain data, and the trait through which a worker serves it |
 //! | [`direct`] | expressions over few rows, whose parameters and settings come with each evaluation |
 //! | [`row_expression`], [`stored_expression`] | expressions over one row, without a plan; those that the catalog stores for indexes |
 //! | [`context`], [`freshness`], [`read_log`] | a statement's context, how fresh its index reads must be, and what a serializable transaction has read |
-//! | [`system`] | system relations, as both executors read them |
+//! | [`system`] | system relations |
 //! | [`sampled_table`] | a table under TABLESAMPLE SYSTEM |
 //! | [`inverted`] | the tokens of GIN indexes |
 //! | [`statistics`] | the rows, samples and column distributions of tables, and estimates for operators |
@@ -21,11 +22,11 @@
 
 pub mod access;
 pub mod context;
+pub mod describe;
 pub mod direct;
 pub mod distributed;
 pub mod errors;
 pub mod exec;
-pub mod explain;
 pub mod freshness;
 pub mod inverted;
 pub mod memory;

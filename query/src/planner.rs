@@ -1,15 +1,12 @@
-//! The planner: turns a bound plan into batches on a coordinator.
+//! From a subtree of a plan to operators and their batches, on a coordinator.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::Report;
 use common::ids::Oid;
 use common::interrupt;
-use common::types::SqlType;
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{ParamValues, ScalarValue};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
@@ -20,27 +17,29 @@ use datafusion::prelude::SessionConfig;
 use functions::context::CatalogExtension;
 use functions::effects::plan_has_part;
 use functions::evaluation::barrier::Barrier;
-use functions::{large_values, resolve};
 use futures::StreamExt;
 use rpc::worker_api::BatchStream;
 
 use crate::access::table::PartitaTable;
 use crate::context::StatementContext;
+use crate::describe::Operator;
 use crate::distributed::fragment::MERGED_BATCH_ROWS;
 use crate::errors::report;
-use crate::exec::apply::QueryPlanner;
 use crate::exec::batch_limits::LimitBatches;
 use crate::exec::gather::streams;
 use crate::exec::yielding::{self, Polled};
-use crate::explain;
 use crate::memory;
-use crate::optimizer::decorrelation;
+use crate::optimizer::barriers::remove_barrier;
 use crate::optimizer::rules;
-use crate::optimizer::simplify::check_constants;
+use crate::optimizer::short_circuit::guard_operands;
+use crate::optimizer::simplify::rewrite_expressions;
 use crate::statistics::Statistics;
 
 /// Bytes that a merge of ordered streams may read ahead.
 const READ_AHEAD_BYTES: usize = 4 << 20;
+
+/// A larger parameter is bound on a thread of its own.
+const INLINE_BYTES_MAX: usize = 1 << 20;
 
 /// One shared, trimmed session state.
 #[derive(Debug)]
@@ -77,8 +76,7 @@ impl Planner {
             .with_config(config)
             .with_runtime_env(memory::runtime())
             .with_analyzer_rules(Vec::new())
-            .with_optimizer_rules(yielding::checked_logical(rules::logical()?))
-            .with_query_planner(Arc::new(QueryPlanner::new(Arc::clone(&simplifier))))
+            .with_optimizer_rules(yielding::checked_logical(rules::logical()))
             .with_physical_optimizer_rules(yielding::checked_physical(rules::physical()?))
             .with_physical_optimizer_rule(Arc::new(LimitBatches))
             .build();
@@ -115,25 +113,14 @@ impl Planner {
     /// [`is_cacheable`] says yes to serves other statements too.
     pub fn optimise(
         &self,
-        plan: &LogicalPlan,
+        plan: LogicalPlan,
         context: &Arc<StatementContext>,
     ) -> Result<LogicalPlan, Report> {
         let state = self.state_for(context);
-        let optimised = decorrelation::prepare(plan.clone())
-            .and_then(|plan| {
-                self.analyzer.execute_and_check(plan, state.config_options(), |_, _| {})
-            })
+        self.analyzer
+            .execute_and_check(plan, state.config_options(), |_, _| {})
             .and_then(|plan| state.optimizer().optimize(plan, &state, |_, _| {}))
-            .map_err(|e| report(&e))?;
-        // What a stable function answers is no constant to PostgreSQL, and a parameter may yet rule
-        // a branch out.
-        let is_settled = || {
-            is_cacheable(plan) && !plan_has_part(plan, |part| matches!(part, Expr::Placeholder(_)))
-        };
-        match check_constants(&optimised, state.execution_props()) {
-            Err(error) if is_settled() => Err(report(&error)),
-            _ => Ok(optimised),
-        }
+            .map_err(|e| report(&e))
     }
 
     /// The plan with values in place of its placeholders.
@@ -142,24 +129,28 @@ impl Planner {
     pub fn bind_parameters(
         &self,
         plan: LogicalPlan,
-        types: &[SqlType],
-        values: &[Datum],
+        values: HashMap<String, Expr>,
         context: &Arc<StatementContext>,
     ) -> Result<LogicalPlan, Report> {
-        let scalars: Result<Vec<ScalarValue>, Report> = types
-            .iter()
-            .zip(values)
-            .map(|(ty, value)| resolve::scalar_value(value, *ty).map_err(|e| e.report()))
-            .collect();
-        let (scalars, state, simplifier) =
-            (ParamValues::from(scalars?), self.state_for(context), Arc::clone(&self.simplifier));
-        let bind = move || simplifier.optimize(plan.with_param_values(scalars)?, &state, |_, _| {});
-        // DataFusion copies each value several times.
-        let bound = if values.iter().any(large_values::is_large) {
-            interrupt::detached(bind)
-        } else {
-            bind()
+        if values.is_empty() {
+            return Ok(plan);
+        }
+        let is_large =
+            values.values().filter_map(Expr::as_literal).any(|it| it.size() > INLINE_BYTES_MAX);
+        let (state, simplifier) = (self.state_for(context), Arc::clone(&self.simplifier));
+        let bind = move || {
+            let value = |part: Expr| match &part {
+                Expr::Placeholder(own) if let Some(value) = values.get(&own.id) => {
+                    Ok(Transformed::yes(value.clone()))
+                }
+                _ => Ok(Transformed::no(part)),
+            };
+            let bound = plan
+                .transform_up(|node| rewrite_expressions(node, |expr| expr.transform_up(value)))?;
+            simplifier.optimize(bound.data, &state, |_, _| {})
         };
+        // DataFusion copies each value several times.
+        let bound = if is_large { interrupt::detached(bind) } else { bind() };
         bound.map_err(|e| report(&e))
     }
 
@@ -177,20 +168,22 @@ impl Planner {
             self.state_for(context),
         );
         state.config_mut().options_mut().extensions.insert(plan_statistics);
-        state.query_planner().create_physical_plan(plan, &state).await.map_err(|e| report(&e))
+        let last_steps = |node| guard_operands(node)?.transform_data(remove_barrier);
+        let plan = plan.clone().transform_up(last_steps).map_err(|e| report(&e))?.data;
+        state.query_planner().create_physical_plan(&plan, &state).await.map_err(|e| report(&e))
     }
 
     /// The operators as EXPLAIN shows them, with their estimated rows.
-    pub async fn explain(
+    pub async fn describe(
         &self,
         plan: &LogicalPlan,
         context: &Arc<StatementContext>,
-    ) -> Result<Vec<String>, Report> {
+    ) -> Result<Operator, Report> {
         let plan_statistics = self
             .statistics
             .plan_statistics(context, tables(plan), hidden_tables(plan).as_ref(), true)
             .await;
-        Ok(explain::estimated_lines(&self.physical(plan, context).await?, &plan_statistics))
+        Ok(Operator::estimated(&self.physical(plan, context).await?, &plan_statistics))
     }
 
     /// Starts the operators; batches come as they are asked for.
@@ -271,45 +264,6 @@ mod tests {
     }
 
     #[test]
-    fn logical_rules() {
-        let planner = Planner::new().unwrap();
-        let names: Vec<&str> =
-            planner.state.optimizer().rules.iter().map(|rule| rule.name()).collect();
-        let expected = [
-            "rewrite_set_comparison",
-            "optimize_unions",
-            "unions_to_filter",
-            "simplify",
-            "forget_dependencies",
-            "replace_distinct_aggregate",
-            "decorrelate_predicate_subquery",
-            "scalar_subquery_to_join",
-            "decorrelate_lateral_join",
-            "apply_the_rest",
-            "keys_of_equalities",
-            "forget_dependencies",
-            "eliminate_duplicated_expr",
-            "eliminate_filter",
-            "eliminate_cross_join",
-            "eliminate_limit",
-            "propagate_empty_relation",
-            "filter_null_join_keys",
-            "eliminate_outer_join",
-            "push_down_limit",
-            "place_filters",
-            "single_distinct_aggregation_to_group_by",
-            "eliminate_group_by_constant",
-            "common_sub_expression_eliminate",
-            "extract_leaf_expressions",
-            "push_down_leaf_projections",
-            "forget_dependencies",
-            "optimize_projections",
-            "place_applies",
-        ];
-        assert_eq!(names, expected);
-    }
-
-    #[test]
     fn rules_after_parameters_are_bound() {
         let planner = Planner::new().unwrap();
         let names: Vec<&str> = planner.simplifier.rules.iter().map(|rule| rule.name()).collect();
@@ -322,10 +276,7 @@ mod tests {
         let names: Vec<&str> =
             planner.state.physical_optimizers().iter().map(|rule| rule.name()).collect();
         let expected = [
-            "own_recursion",
-            "keep_call_order",
             "reduce_by_semi_joins",
-            "order_joins",
             "build_smaller_sides",
             "colocate",
             "OutputRequirements",

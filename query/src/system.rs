@@ -1,4 +1,4 @@
-//! System relations as both executors read them: rows in memory, which the coordinator computes,
+//! System relations as the row executor reads them: rows in memory, which the coordinator computes,
 //! with indexes that are made at first use.
 
 use std::fmt::Debug;
@@ -61,22 +61,12 @@ impl TableProvider for SystemTable {
 
     async fn scan(
         &self,
-        state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        _state: &dyn Session,
+        _projection: Option<&Vec<usize>>,
         _filters: &[Expr],
-        limit: Option<usize>,
+        _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let statement = state.config().get_extension::<StatementContext>();
-        let statement = statement.ok_or_else(|| {
-            DataFusionError::Internal("a system view is planned outside of a statement".into())
-        })?;
-        let all: Vec<usize> = (0..self.schema.fields().len()).collect();
-        let rows = self.source.rows(&statement, &[], projection.unwrap_or(&all)).await?;
-        let batch = rows.batch.slice(0, rows.batch.num_rows().min(limit.unwrap_or(usize::MAX)));
-        crate::exec::system_rows::scan(
-            self.name,
-            &projection.map_or_else(|| Ok(batch.clone()), |wanted| batch.project(wanted))?,
-        )
+        Err(DataFusionError::Internal("only the row executor reads a system relation".into()))
     }
 }
 

@@ -59,7 +59,7 @@ impl Metrics {
                 "Transactions of this coordinator that have committed in several groups",
                 &self.two_phase_commits,
             ),
-            ("plan_fallbacks", "Statements without a row plan", &self.plan_fallbacks),
+            ("plan_fallbacks", "Statements planned again without lookups", &self.plan_fallbacks),
             ("log_bytes", "Bytes appended to the logs", &self.log_bytes),
             ("raft_terms", "Terms that this node has begun as a leader", &self.raft_terms),
             (

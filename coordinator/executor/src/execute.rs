@@ -285,7 +285,7 @@ pub(crate) async fn execute_by_plan(
     }
     match statement {
         BoundStatement::Query { query: bound, .. } => {
-            select::execute(session, prepared, bound, parameters, Wanted::Batches).await
+            select::execute(session, prepared, bound, parameters, Wanted::Deferred).await
         }
         // The rows of several tables collide.
         BoundStatement::Insert(bound)

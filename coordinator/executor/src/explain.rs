@@ -10,20 +10,20 @@ use common::error::Report;
 use datafusion::logical_expr::LogicalPlan;
 use futures::TryStreamExt;
 use query::access::paths::{Route, RouteKind};
-use query::explain::{lines, route_text};
+use query::describe::route_text;
 
 use sqlparser::ast::Statement;
 
 use crate::execute;
 use crate::point::PointPlan;
 use crate::prepared::Prepared;
-use crate::read::by_rows::{self, Answer, ByRows, Wanted};
+use crate::read::by_rows::{self, ByRows, Wanted};
 use crate::read::local_rows::PlanInputs;
-use crate::read::select::{avoiding, statement_context};
+use crate::read::select::statement_context;
 use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
+use crate::session::SessionState;
 use crate::session::prepared_statements::prepared_with_values;
-use crate::session::{RunPlan, SessionState};
 
 pub(crate) mod formats;
 mod traffic;
@@ -155,11 +155,7 @@ async fn analyze_change(
             session.observed_plan = Some(Arc::default());
             let result = execute::execute_by_plan(session, prepared, statement, parameters).await;
             let plan = session.observed_plan.take().and_then(|slot| slot.lock().take());
-            let mut text = match plan {
-                Some(RunPlan::Rows(text)) => text,
-                Some(RunPlan::Batches(plan)) => lines(&plan, true),
-                None => Vec::new(),
-            };
+            let mut text = plan.unwrap_or_default();
             text.insert(text.len().min(1), verb(statement).unwrap_or_default().to_owned());
             (text, result?)
         }
@@ -238,38 +234,12 @@ async fn plan_lines(
     let mut context = statement_context(session, &prepared.view).await?;
     let traffic = analyze.then(|| traffic::Traffic::measure(Arc::make_mut(&mut context)));
     let clock = Arc::clone(&session.coordinator.clock);
-    let (mut start, wanted) =
+    let (start, wanted) =
         (clock.monotonic(), if analyze { Wanted::Analysis } else { Wanted::Estimates });
-    let answer =
-        match ByRows::of(session, prepared, plan, (&prepared.bound.parameters, parameters), wanted)
-        {
-            Some(by_rows) => by_rows.run(session, &context).await,
-            None => Ok(Answer::Declined(Vec::new())),
-        };
-    let (mut text, rows) = match answer? {
-        Answer::Rows(rows, text) => {
-            (text.unwrap_or_default(), count(by_rows::batches(rows)?).await?)
-        }
-        Answer::Declined(avoided) => {
-            let (context, planner, types) = (
-                avoiding(&context, avoided),
-                &session.coordinator.planner,
-                &prepared.bound.parameters,
-            );
-            let mut optimised = planner.optimise(plan, &context)?;
-            if !types.is_empty() && parameters.len() == types.len() {
-                optimised = planner.bind_parameters(optimised, types, parameters, &context)?;
-            }
-            if analyze {
-                let physical = planner.physical(&optimised, &context).await?;
-                start = clock.monotonic();
-                let rows = count(planner.execute(Arc::clone(&physical), &context)?).await?;
-                (lines(&physical, true), rows)
-            } else {
-                (planner.explain(&optimised, &context).await?, 0)
-            }
-        }
-    };
+    let by_rows =
+        ByRows::of(session, prepared, plan, (&prepared.bound.parameters, parameters), wanted);
+    let (rows, text) = by_rows.run(session, &context).await?;
+    let (mut text, rows) = (text.unwrap_or_default(), count(by_rows::batches(rows)?).await?);
     if let Some(verb) = verb(statement) {
         text.insert(1, verb.to_owned());
     }

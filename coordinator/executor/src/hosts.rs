@@ -19,11 +19,11 @@ use futures::future::BoxFuture;
 use partition::key::KeyColumn;
 use query::context::StatementContext;
 use schema::schema_view::SchemaView;
+use schema::settings::Settings;
 use syntax::parse::ParsedStatement;
 
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
-use crate::routine_calls::Caller;
 use crate::session::SessionState;
 use crate::triggers::firing::Firing;
 
@@ -125,8 +125,8 @@ pub trait CatalogFunctions: Sync {
     /// What the kernels of one statement ask; the statement was bound against `view`.
     fn lookup(&self, session: &SessionState, view: &SchemaView) -> Arc<dyn CatalogLookup>;
 
-    /// Sends the statement's calls of user-defined functions to `caller`.
-    fn route_calls(&self, statement: &StatementContext, caller: Caller);
+    /// Lets a statement's expressions see the settings that a user-defined function has left.
+    fn show_settings(&self, statement: &StatementContext, settings: Settings);
 }
 
 /// Work that borrows the session.

@@ -18,7 +18,7 @@
 //! volatile functions) gives no template, and the general path takes it.
 //!
 //! `select`, `locking_select`, `insert` and `change` each build and run one kind of template, with
-//! `planner`, `key` and `expression`. `partitioned` picks the partition of a declaratively
+//! `shape`, `planner`, `key` and `expression`. `partitioned` picks the partition of a declaratively
 //! partitioned table first.
 
 mod change;
@@ -30,6 +30,7 @@ mod partitioned;
 mod planner;
 mod row_lock;
 mod select;
+mod shape;
 
 use std::sync::Arc;
 
@@ -47,6 +48,7 @@ use crate::point::locking_select::PointLockingSelect;
 use crate::point::partitioned::PointInPartition;
 use crate::point::planner::Planner;
 use crate::point::select::PointSelect;
+use crate::point::shape::Shape;
 use crate::prepared::Prepared;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
@@ -68,15 +70,19 @@ impl PointPlan {
         settings: &SessionSettings,
     ) -> Result<Option<Self>, Report> {
         let planner = Planner { view, settings, parameters: &bound.parameters, partition: None };
-        if let BoundStatement::Query { simple: Some(select), .. } = &bound.statement
-            && select.is_locking
-        {
-            return planner.locking_select(select, &bound.locking);
+        if let BoundStatement::Insert(insert) = &bound.statement {
+            return planner.insert(insert);
         }
-        if partitioned::concerns(&bound.statement) {
-            return Ok(PointInPartition::plan(&planner, bound)?.map(Self::InPartition));
+        match Shape::of(bound, view.state()) {
+            None => Ok(None),
+            Some(shape) if !bound.locking.is_empty() => {
+                planner.locking_select(&shape, &bound.locking)
+            }
+            Some(shape) if shape.in_partitions => {
+                Ok(PointInPartition::plan(&planner, bound, shape)?.map(Self::InPartition))
+            }
+            Some(shape) => planner.statement(&bound.statement, &shape),
         }
-        planner.statement(&bound.statement)
     }
 
     /// Runs it; `None` when the general path must take this execution (a key value that is NULL,
@@ -114,18 +120,19 @@ impl PointPlan {
 
 impl Planner<'_> {
     /// The template of a statement on one table.
-    pub(crate) fn statement(
+    fn statement(
         &self,
         statement: &BoundStatement,
+        shape: &Shape,
     ) -> Result<Option<PointPlan>, Report> {
         match statement {
-            BoundStatement::Query { simple: Some(select), query } => {
+            BoundStatement::Query { query } => {
                 let types: Vec<SqlType> = query.columns.iter().map(|c| c.ty).collect();
-                Ok(self.select(select, &types)?.map(PointPlan::Select))
+                Ok(self.select(shape, &types)?.map(PointPlan::Select))
             }
-            BoundStatement::Insert(insert) => self.insert(insert),
-            BoundStatement::Update(update) => self.update(update),
-            BoundStatement::Delete(delete) => self.delete(delete),
+
+            BoundStatement::Update(update) => self.update(update, shape),
+            BoundStatement::Delete(delete) => self.delete(delete, shape),
             _ => Ok(None),
         }
     }

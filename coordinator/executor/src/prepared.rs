@@ -12,7 +12,6 @@ use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use common::user_types::LookupLog;
-use datafusion::logical_expr::LogicalPlan;
 use schema::privileges;
 use schema::schema_view::{LoggedView, SchemaView};
 use schema::settings::Settings;
@@ -55,8 +54,6 @@ pub struct Binding {
     pub role: Oid,
     /// Why that role may not run it.
     pub denied: Option<Box<Report>>,
-    /// The optimised logical plan with its placeholders, made at first use.
-    pub optimised: OnceLock<LogicalPlan>,
     footprint: OnceLock<Footprint>,
     pub(crate) usage: Usage,
     pub(crate) expressions: CompiledExpressions,
@@ -103,7 +100,6 @@ impl Binding {
             bound,
             point,
             row_plans: Arc::default(),
-            optimised: OnceLock::new(),
             footprint: OnceLock::new(),
             usage: Usage::default(),
             expressions: CompiledExpressions::default(),
@@ -171,7 +167,6 @@ impl Prepared {
             has_consequences: self.has_consequences,
             role: self.role,
             denied: None,
-            optimised: OnceLock::new(),
             footprint: OnceLock::from(Footprint::Other),
             usage: Usage::default(),
             expressions: CompiledExpressions::default(),
@@ -190,8 +185,7 @@ impl Prepared {
             BoundStatement::Delete(delete) => &delete.source,
             _ => return false,
         };
-        ByRows::of(session, self, plan, (&[], &[]), Wanted::Rows)
-            .is_some_and(|by_rows| by_rows.looks_rows_up(session))
+        ByRows::of(session, self, plan, (&[], &[]), Wanted::Rows).looks_rows_up(session)
     }
 
     /// What a [`telemetry::tally`] knows it by, also with rows filled in.

@@ -19,7 +19,6 @@ use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::{Oid, Timestamp};
 use common::types::SqlType;
-use datafusion::physical_plan::ExecutionPlan;
 use functions::context::CatalogLookup;
 use parking_lot::Mutex;
 use schema::schema_view::SchemaView;
@@ -44,14 +43,7 @@ use crate::session::statement_state::StatementState;
 use crate::triggers::firing::TransitionTables;
 
 /// Receives the plan that ran, for a caller that reports it.
-pub type ObservedPlan = Arc<Mutex<Option<RunPlan>>>;
-
-/// A plan that has run.
-pub enum RunPlan {
-    /// A row plan, as text.
-    Rows(Vec<String>),
-    Batches(Arc<dyn ExecutionPlan>),
-}
+pub type ObservedPlan = Arc<Mutex<Option<Vec<String>>>>;
 
 /// A client's session.
 pub struct SessionState {

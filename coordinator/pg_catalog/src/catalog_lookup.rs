@@ -49,16 +49,6 @@ impl CatalogLookup for SystemContext {
     fn ask<'a>(&'a self, name: &'a str, args: &'a [Datum]) -> Asking<'a> {
         Box::pin(self.waiting_call(name, args))
     }
-
-    fn run_routine(
-        &self,
-        invocation: functions::routines::Invocation,
-        rows: Vec<Vec<Datum>>,
-    ) -> Result<Vec<Datum>, Report> {
-        let caller = self.caller.lock().clone();
-        let missing = || Report::unsupported("a call of a function of this kind in this place");
-        caller.ok_or_else(missing)?.call(invocation, rows)
-    }
 }
 
 impl SystemContext {

@@ -14,7 +14,6 @@ use common::user_types::UserType;
 use common::user_types::extensions::Extension;
 use executor::cursors::Cursors;
 use executor::hosts::StatementRunner;
-use executor::routine_calls::Caller;
 use executor::session::SessionState;
 use executor::session::prepared_statements::PreparedStatements;
 use functions::context::SessionSettings;
@@ -77,8 +76,8 @@ pub(crate) struct SystemContext {
     /// The session's advisory locks, and how it waits for more of them.
     pub(super) locks: Option<Arc<SessionLocks>>,
     pub(super) wait: LockWait,
-    /// Who runs the functions of the statement's plan that users made.
-    pub(crate) caller: parking_lot::Mutex<Option<Caller>>,
+    /// The settings that the statement's last user-defined function has left.
+    pub(crate) after_calls: parking_lot::Mutex<Option<Settings>>,
 }
 
 impl SystemContext {
@@ -114,7 +113,7 @@ impl SystemContext {
             notifications: Arc::clone(&session.notifications),
             locks: Some(Arc::clone(&session.locks)),
             wait: session.lock_wait(),
-            caller: parking_lot::Mutex::default(),
+            after_calls: parking_lot::Mutex::default(),
         }
     }
 
@@ -153,7 +152,7 @@ impl SystemContext {
             notifications: Arc::default(),
             locks: None,
             wait: LockWait::FOREVER,
-            caller: parking_lot::Mutex::default(),
+            after_calls: parking_lot::Mutex::default(),
         }
     }
 

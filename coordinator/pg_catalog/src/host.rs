@@ -7,12 +7,12 @@ use catalog::objects::Sequence;
 use common::types::Scalar;
 use datafusion::datasource::provider_as_source;
 use executor::hosts::CatalogFunctions;
-use executor::routine_calls::Caller;
 use executor::session::SessionState;
 use functions::context::CatalogLookup;
 use query::context::StatementContext;
 use schema::built_in::definitions;
 use schema::schema_view::{SchemaView, SystemCatalog};
+use schema::settings::Settings;
 
 use crate::context::SystemContext;
 use crate::{provider, sequence_row};
@@ -84,9 +84,9 @@ impl CatalogFunctions for PgCatalog {
         Arc::new(SystemContext::new(session, view, &Self))
     }
 
-    fn route_calls(&self, statement: &StatementContext, caller: Caller) {
+    fn show_settings(&self, statement: &StatementContext, settings: Settings) {
         if let Some(context) = SystemContext::of(statement) {
-            *context.caller.lock() = Some(caller);
+            *context.after_calls.lock() = Some(settings);
         }
     }
 }

@@ -6,19 +6,17 @@
 mod expressions;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use common::error::Report;
 use common::ids::RelationId;
 use query::access::paths::{Route, RouteKind};
-use query::explain::route_text;
+use query::describe::{Operator, route_text, unknown_value};
 
 use self::expressions::Writer;
 use crate::expression::Expression;
-use crate::run::{Execution, StageTrace, known_partitions};
+use crate::run::{Execution, StageTrace, Stop, bound_plan, known_partitions};
 use crate::slots::{Slot, SlotName, column};
-use crate::steps::{
-    BatchRead, HashJoin, Path, Read, RowPlan, SortKey, Stage, Step, SystemRead, for_each_stage,
-};
+use crate::steps::{HashJoin, Path, Read, RowPlan, SortKey, Stage, Step, SystemRead};
 
 /// An operator with its properties, and those below it.
 struct Node {
@@ -26,8 +24,9 @@ struct Node {
     rows: Option<usize>,
     properties: Vec<(&'static str, String)>,
     children: Vec<Self>,
-    /// The operators of the batch executor below it.
-    batch_lines: Vec<String>,
+    /// It is an operator of the batch executor, not all of which count their rows.
+    is_batch: bool,
+    compute: Option<Duration>,
 }
 
 impl Node {
@@ -36,7 +35,8 @@ impl Node {
             title: title.into(),
             rows: None,
             properties: Vec::new(),
-            batch_lines: Vec::new(),
+            is_batch: false,
+            compute: None,
             children: children.into_iter().collect(),
         }
     }
@@ -50,8 +50,11 @@ impl Node {
     fn write(&self, indent: usize, is_estimated: bool, lines: &mut Vec<String>) {
         let rows = match self.rows {
             Some(rows) if is_estimated => format!(" (rows={rows})"),
+            Some(rows) if let Some(time) = self.compute => {
+                format!(" (actual rows={rows} compute={:.3} ms)", time.as_secs_f64() * 1e3)
+            }
             Some(rows) => format!(" (actual rows={rows})"),
-            None if is_estimated => String::new(),
+            None if is_estimated || self.is_batch => String::new(),
             None => " (never executed)".to_owned(),
         };
         let arrow = if indent == 0 { "" } else { "->  " };
@@ -62,13 +65,6 @@ impl Node {
                 .iter()
                 .map(|(name, value)| format!("{}{name}: {value}", " ".repeat(inner))),
         );
-        for (at, line) in self.batch_lines.iter().enumerate() {
-            lines.push(format!(
-                "{}{}{line}",
-                " ".repeat(inner),
-                if at == 0 { "->  " } else { "    " }
-            ));
-        }
         self.children.iter().for_each(|child| child.write(inner, is_estimated, lines));
     }
 }
@@ -79,8 +75,10 @@ struct Explainer<'a> {
     writer: Writer<'a>,
     routes: Vec<Route>,
     plan: &'a RowPlan,
-    /// For estimates: the route and the operators of each subtree, by the number of its stage.
-    subtrees: Option<BTreeMap<usize, Vec<String>>>,
+    /// The shared queries that were shown, by their first stages.
+    shown: BTreeSet<usize>,
+    /// For estimates: the operators of each subtree, by the number of its stage.
+    subtrees: Option<BTreeMap<usize, Operator>>,
 }
 
 /// The route, and then the operators with the rows of an execution.
@@ -96,33 +94,40 @@ pub(crate) fn analysis(
 pub(crate) async fn estimates(
     plan: &RowPlan,
     execution: &Execution<'_>,
-) -> Result<Vec<String>, Report> {
-    let (mut plans, mut subtrees) = (Vec::new(), BTreeMap::new());
-    for_each_stage(&plan.root.body, &mut |stage| match (&stage.step, execution.batches) {
-        (Step::Batch(read), Some(batches)) if read.table.is_none() && !plan.has_barriers => {
-            plans.push((stage.number, batches.explain(&read.plan)))
+) -> Result<Vec<String>, Stop> {
+    let (mut reads, mut subtrees, writer) = (Vec::new(), BTreeMap::new(), writer(plan, execution));
+    plan.for_each_stage(|stage| {
+        if let Step::Batch(read) = &stage.step {
+            reads.push((stage.number, read))
         }
-        _ => {}
     });
-    for (number, lines) in plans {
-        subtrees.insert(number, lines.await?);
+    for (number, read) in reads {
+        let unknown =
+            |slot: &Slot| unknown_value(&writer.text(&column(*slot)), plan.slots.ty(*slot));
+        let subtree = bound_plan(read, read.uses.iter().map(unknown).collect(), execution)?;
+        let batches = execution.batches.ok_or(Stop::NeedsContext)?;
+        subtrees.insert(number, batches.planner().describe(&subtree, batches.context()).await?);
     }
     Ok(lines(plan, &known_partitions(plan, execution), execution, Some(subtrees)))
+}
+
+fn writer<'a>(plan: &'a RowPlan, execution: &Execution<'_>) -> Writer<'a> {
+    let mut reads = 0;
+    plan.for_each_stage(|stage| {
+        reads += usize::from(matches!(stage.step, Step::Read(_) | Step::System(_) | Step::Batch(_)))
+    });
+
+    Writer { slots: &plan.slots, names_tables: reads > 1, zone: execution.arguments.zone }
 }
 
 fn lines(
     plan: &RowPlan,
     trace: &[StageTrace],
     execution: &Execution<'_>,
-    subtrees: Option<BTreeMap<usize, Vec<String>>>,
+    subtrees: Option<BTreeMap<usize, Operator>>,
 ) -> Vec<String> {
-    let mut reads = 0;
-    for_each_stage(&plan.root.body, &mut |stage| {
-        reads += usize::from(matches!(stage.step, Step::Read(_) | Step::System(_) | Step::Batch(_)))
-    });
-    let writer =
-        Writer { slots: &plan.slots, names_tables: reads > 1, zone: execution.arguments.zone };
-    let mut explainer = Explainer { trace, execution, writer, routes: Vec::new(), plan, subtrees };
+    let (writer, routes, shown) = (writer(plan, execution), Vec::new(), BTreeSet::new());
+    let mut explainer = Explainer { trace, execution, writer, routes, shown, plan, subtrees };
     let root = explainer.tree(&plan.root.body);
     let widest = explainer
         .routes
@@ -144,13 +149,18 @@ impl Explainer<'_> {
     }
 
     fn tree(&mut self, stages: &[Stage]) -> Node {
+        if stages.first().is_some_and(|first| !self.shown.insert(first.number)) {
+            return Node {
+                rows: stages.last().and_then(|last| self.rows(last)),
+                ..Node::new("CTE Scan", None)
+            };
+        }
         let mut below: Option<Node> = None;
         for stage in stages {
             let has_run = below.as_ref().is_some_and(|below| below.rows.is_some());
-            below = Some(Node {
-                rows: self.rows(stage).or(has_run.then_some(0)),
-                ..self.node(stage, below)
-            });
+            let node = self.node(stage, below);
+            let own = node.rows.filter(|_| node.is_batch);
+            below = Some(Node { rows: own.or(self.rows(stage)).or(has_run.then_some(0)), ..node });
         }
         below.unwrap_or_else(|| Node { rows: Some(1), ..Node::new("Result", None) })
     }
@@ -199,12 +209,12 @@ impl Explainer<'_> {
                 return Node::new(title, below.into_iter().chain([self.tree(&apply.body)]));
             }
             Step::Subquery(subquery) => {
-                let both = below.into_iter().chain([self.tree(&subquery.body)]);
+                let both = below.into_iter().chain([self.tree(&subquery.query.body)]);
                 return Node::new("Subquery", both)
                     .with("Subplan Name", self.writer.subplan(subquery.name));
             }
             Step::Hash(hash) if !hash.keys.is_empty() => return self.hash_join(hash, below),
-            Step::Hash(hash) => Node::new("Materialize", [self.tree(&hash.body)]),
+            Step::Hash(hash) => Node::new("Materialize", [self.tree(&hash.rows.body)]),
             Step::Aggregate { keys, .. } => {
                 return Node::new("Aggregate", below).with("Group Key", self.slots(keys));
             }
@@ -225,7 +235,7 @@ impl Explainer<'_> {
                 Node::new(title, append.branches.iter().map(|branch| self.tree(&branch.body)))
                     .with("Sort Key", self.order(&append.keys))
             }
-            Step::Batch(read) => self.batch(stage, read),
+            Step::Batch(_) => self.batch(stage),
             Step::Recursion(recursion) => Node::new(
                 "Recursive Union",
                 [self.tree(&recursion.start.body), self.tree(&recursion.step.body)],
@@ -243,7 +253,7 @@ impl Explainer<'_> {
     }
 
     fn hash_join(&mut self, hash: &HashJoin, below: Option<Node>) -> Node {
-        let both = below.into_iter().chain([self.tree(&hash.body)]);
+        let both = below.into_iter().chain([self.tree(&hash.rows.body)]);
         let equalities = hash
             .keys
             .iter()
@@ -251,26 +261,31 @@ impl Explainer<'_> {
         Node::new("Hash Join", both).with("Hash Cond", equalities.collect::<Vec<_>>().join(" AND "))
     }
 
-    fn batch(&mut self, stage: &Stage, read: &BatchRead) -> Node {
-        for table in query::planner::tables(&read.plan)
-            .into_iter()
-            .filter_map(|oid| self.execution.reader.catalog.table(oid))
-        {
-            self.routes.push(self.scatter(table.storage));
-        }
-        let Some(item) = &read.table else {
-            let lines = self.subtrees.as_mut().and_then(|all| all.remove(&stage.number));
-            return Node {
-                batch_lines: lines.into_iter().flatten().skip(1).collect(),
-                ..Node::new("Batch Plan", None)
-            };
+    fn batch(&mut self, stage: &Stage) -> Node {
+        let root = match &mut self.subtrees {
+            Some(all) => all.remove(&stage.number),
+            None => self.trace[stage.number].operators.as_ref().map(Operator::measured),
         };
-        let (name, filter) = (
-            &item.table.name,
-            read.condition.iter().map(|condition| self.writer.conjunct(condition)),
-        );
-        Node::new(format!("Batch Scan on {name}{}", self.alias(item.first, name)), None)
-            .with("Filter", filter.collect())
+        match root.map(|root| self.operator(root)) {
+            Some(root)
+                if std::ptr::eq(std::slice::from_ref(stage), self.plan.root.body.as_slice()) =>
+            {
+                root
+            }
+            root => Node::new("Batch Plan", root),
+        }
+    }
+
+    fn operator(&mut self, operator: Operator) -> Node {
+        self.routes.extend(operator.routes);
+        let rows = operator.rows.filter(|_| self.subtrees.is_none() || !self.plan.has_barriers);
+        let children = operator.inputs.into_iter().map(|input| self.operator(input));
+        Node {
+            rows,
+            is_batch: true,
+            compute: operator.compute,
+            ..Node::new(operator.title, children)
+        }
     }
 
     /// The route to all partitions of a relation.

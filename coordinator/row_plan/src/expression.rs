@@ -18,16 +18,15 @@ use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext
 use datafusion::logical_expr::{ColumnarValue, Expr, Volatility};
 use datafusion::physical_expr::expressions::{self, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physical_expr};
+use functions::domains::checks_by_routines;
 use functions::effects::has_part;
+use functions::routines::as_call;
 use query::direct::{Direct, Inputs, needs_session};
 use query::memory::batch_sizes::fixed_width;
 use query::optimizer::short_circuit;
 use query::optimizer::simplify::computed;
 
-use crate::slots::{Slot, Slots, not_covered, parameter_of, slot_of, slots_in};
-
-/// A plan keeps no larger constant.
-const CONSTANT_BYTES_MAX: usize = 1 << 20;
+use crate::slots::{Slot, Slots, parameter_of, slot_of, slots_in};
 
 /// An expression over slots and parameters.
 #[derive(Debug)]
@@ -206,6 +205,18 @@ impl Computed {
     }
 }
 
+/// Whether a part is a call that needs a step of its own.
+pub(crate) fn is_awaited(part: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = part else { return false };
+    call.func.as_async().is_some()
+        || as_call(part).is_some()
+        || functions::described_call(part).is_none() && checks_by_routines(part)
+}
+
+pub(crate) fn has_awaited_call(expr: &Expr) -> bool {
+    has_part(expr, is_awaited)
+}
+
 /// Whether an expression reads the clock, the settings or the catalog.
 pub(crate) fn reads_session(expr: &Expr) -> bool {
     has_part(expr, |part| match part {
@@ -234,7 +245,7 @@ pub(crate) fn may_widen(expr: &Expr) -> bool {
 /// The `x` of `WHEN hold(x) THEN held()`, by which COALESCE computes an operand only once.
 pub(crate) fn held_value(when: &Expr) -> Option<&Expr> {
     let call = functions::described_call(when).filter(|call| call.name == "hold")?;
-    call.args.first().filter(|_| functions::routines::as_call(when).is_none())
+    call.args.first().filter(|_| as_call(when).is_none())
 }
 
 /// Whether a part is an immutable operation on constants.
@@ -265,12 +276,6 @@ pub(crate) fn is_foldable(part: &Expr) -> bool {
 }
 
 /// Such a part as its value, unless it fails; any other expression as it is.
-pub(crate) fn folded(part: Expr, props: &ExecutionProps) -> Result<Expr> {
-    match is_foldable(&part).then(|| computed(&part, props)) {
-        Some(Ok(Expr::Literal(value, _))) if value.size() > CONSTANT_BYTES_MAX => {
-            not_covered("so large a constant")
-        }
-        Some(Ok(constant)) => Ok(constant),
-        _ => Ok(part),
-    }
+pub(crate) fn folded(part: Expr, props: &ExecutionProps) -> Expr {
+    is_foldable(&part).then(|| computed(&part, props).ok()).flatten().unwrap_or(part)
 }

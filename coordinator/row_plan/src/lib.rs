@@ -5,7 +5,7 @@
 //! to each group however many rows ask. Values are Arrow columns, and expressions, aggregates and
 //! window functions are those of DataFusion's plans, so both executors compute the same.
 //!
-//! The batch executor gets what it runs at a lower cost: a scan, an aggregate, or all of the plan.
+//! The batch executor gets the subtrees that it runs at a lower cost, up to all of the plan.
 //!
 //! | module | subject |
 //! | --- | --- |
@@ -13,7 +13,8 @@
 //! | `lower` | from a bound plan to that form |
 //! | `access` | what conditions say of keys and indexes, and the ways to read a table |
 //! | `cost` | the cost model |
-//! | `planner` | the order of joins, and the steps |
+//! | `planner` | the order of joins, the steps, and the subtrees for the batch executor |
+//! | `single_table` | the plans that the point path may take |
 //! | `steps`, `expression`, `operand` | the plan that runs |
 //! | `run` | one execution |
 //! | `variants` | the plans of one statement |
@@ -28,11 +29,13 @@ mod operand;
 mod planner;
 mod relation;
 mod run;
+mod single_table;
 mod slots;
 mod steps;
 mod variants;
 
 pub use operand::Arguments;
 pub use planner::Options;
-pub use run::{BatchExecutor, Execution, Output, Routines, Running, Stop};
+pub use run::{BatchExecutor, Execution, Output, Routines, Running, Started, Stop};
+pub use single_table::SingleTable;
 pub use variants::{Plan, Plans, Surroundings};

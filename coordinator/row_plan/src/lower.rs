@@ -1,8 +1,7 @@
 //! From a bound plan to its logical form ([`crate::relation`]).
 //!
 //! `expressions` translates expressions and their subqueries, and `constants` simplifies them.
-//! `conditions`, `joins`, `aggregates` and `operators` have the operators. One that has no logical
-//! form becomes a subtree for the batch executor, together with as much above it as it depends on.
+//! `conditions`, `joins`, `aggregates` and `operators` have the operators.
 
 mod aggregates;
 mod conditions;
@@ -19,33 +18,40 @@ use catalog::state::CatalogState;
 use common::ids::Oid;
 use common::row::TABLE_OID;
 use datafusion::catalog::cte_worktable::CteWorkTable;
-use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchemaRef, ScalarValue};
 use datafusion::datasource::{MemTable, source_as_provider};
-use datafusion::error::{DataFusionError, Result};
+use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, TableScan, lit};
-use functions::domains::checks_by_routines;
 use functions::effects::plan_has_part;
 use functions::evaluation::barrier::Barrier;
 use functions::evaluation::call_order::RowCalls;
 use functions::evaluation::live_settings;
-use functions::routines::{as_call, has_call};
+use functions::routines::has_call;
 use query::access::table::PartitaTable;
 use query::access::table_tree::TableTree;
 use query::planner::is_cacheable;
 use query::system::SystemTable;
 
 use crate::access::estimate::Estimator;
-use crate::relation::{Item, Query, Relation, Symbols, SystemItem, TableItem, Usage};
+use crate::relation::{
+    Item, Query, Relation, Subquery, Symbols, SystemItem, TableItem, Usage, with_stack,
+};
 use crate::slots::{Slot, SlotName, column, columns, not_covered};
 
-/// Operators within each other. Planning and running recurse so deep.
-const DEPTH_MAX: usize = 96;
-/// Operators in all.
-const OPERATORS_MAX: usize = 1_024;
-/// Items of one block.
-const ITEMS_MAX: usize = 64;
+/// Columns of columns may double an expression at each level. Once so many parts were copied, each
+/// projection computes its columns.
+const COPIED_MAX: usize = 50_000;
+/// The rows of a table provider that does not know them.
+const PROVIDED_ROWS: usize = 1_000;
+
+/// The new rows of a recursion.
+enum WorkTable {
+    /// One of them, in these slots.
+    Row(Vec<Slot>),
+    /// All of them, with a list for each column.
+    Lists(Vec<Slot>),
+}
 
 /// The columns of an operator's input, as expressions over slots.
 struct Scope {
@@ -61,11 +67,10 @@ struct Lowering<'a> {
     symbols: Symbols,
     /// The innermost last.
     scopes: Vec<Scope>,
-    work_tables: Vec<(String, Vec<Slot>)>,
+    work_tables: Vec<(String, WorkTable)>,
     /// The names of the tables so far, which EXPLAIN distinguishes by numbers.
     tables: Vec<String>,
-    depth: usize,
-    operators: usize,
+
     /// Parts of expressions that were copied to where their columns are used.
     copied: usize,
     estimator: &'a Estimator<'a>,
@@ -87,8 +92,7 @@ pub(crate) fn lower<'a>(
         scopes: Vec::new(),
         work_tables: Vec::new(),
         tables: Vec::new(),
-        depth: 0,
-        operators: 0,
+
         copied: 0,
         estimator,
         volatile_calls: RowCalls::default(),
@@ -128,56 +132,12 @@ impl Lowering<'_> {
     }
 
     fn query(&mut self, plan: &LogicalPlan) -> Result<Query> {
-        (self.depth, self.operators) = (self.depth + 1, self.operators + 1);
-        if self.depth > DEPTH_MAX || self.is_too_large() {
-            self.operators += OPERATORS_MAX;
-            return not_covered("so large a plan");
+        let query = with_stack(|| self.operator(plan))?;
+        if query.outputs.len() == plan.schema().fields().len() {
+            Ok(query)
+        } else {
+            not_covered("these columns")
         }
-        let (depth, work_tables) = (self.depth, self.work_tables.len());
-        let lowered = self.operator(plan);
-        self.depth = depth - 1;
-        self.work_tables.truncate(work_tables);
-        match lowered {
-            Ok(query) if query.outputs.len() != plan.schema().fields().len() => {
-                not_covered("these columns")
-            }
-            Err(DataFusionError::NotImplemented(_))
-                if !self.is_too_large() && self.stands_alone(plan) =>
-            {
-                let slots = self.slots_of(plan.schema());
-                let (outputs, plan) = (columns(&slots), Arc::new(plan.clone()));
-                Ok(Query { outputs, relation: Relation::Batch { plan, slots } })
-            }
-            other => other,
-        }
-    }
-
-    fn is_too_large(&self) -> bool {
-        self.operators > OPERATORS_MAX || self.copied > expressions::COPIED_MAX
-    }
-
-    /// Whether the batch executor can run a subtree without the rest of the statement.
-    fn stands_alone(&self, plan: &LogicalPlan) -> bool {
-        let depends = |part: &Expr| match part {
-            Expr::OuterReferenceColumn(_, name) => {
-                self.scopes.iter().any(|scope| scope.schema.has_column(name))
-            }
-            Expr::ScalarFunction(_) => as_call(part).is_some() || checks_by_routines(part),
-            _ => false,
-        };
-        let stop_at_given_rows = |node: &LogicalPlan| {
-            let LogicalPlan::TableScan(scan) = node else { return Ok(TreeNodeRecursion::Continue) };
-            let provider = source_as_provider(&scan.source)?;
-            let is_given = provider.is::<MemTable>()
-                || provider.is::<CteWorkTable>() && !self.work_tables.is_empty();
-            Ok(if is_given { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-        };
-        !matches!(plan, LogicalPlan::Subquery(_))
-            && !plan_has_part(plan, depends)
-            && matches!(
-                plan.apply_with_subqueries(stop_at_given_rows),
-                Ok(TreeNodeRecursion::Continue)
-            )
     }
 
     /// A query that has the same rows each time that it is read.
@@ -197,7 +157,8 @@ impl Lowering<'_> {
         let slots: Vec<Slot> =
             query.outputs.iter().map(|value| self.slot_of_value(value)).collect::<Result<_>>()?;
         let outputs = columns(&slots[..width]);
-        Ok(Query { outputs, relation: Relation::Materialized { query: Box::new(query), slots } })
+        let rows = Arc::new(Subquery::new(query, &self.symbols));
+        Ok(Query { outputs, relation: Relation::Materialized { rows, slots } })
     }
 
     fn operator(&mut self, plan: &LogicalPlan) -> Result<Query> {
@@ -221,15 +182,11 @@ impl Lowering<'_> {
                 Ok(Query { relation: Relation::unit(), outputs: Vec::new() })
             }
             LogicalPlan::EmptyRelation(empty) => {
-                let slots = self.slots_of(&empty.schema);
-                Ok(Query {
-                    outputs: columns(&slots),
-                    relation: Relation::Union { branches: Vec::new(), slots },
-                })
+                Ok(Query::union(Vec::new(), self.slots_of(&empty.schema), None))
             }
             LogicalPlan::Values(values) => self.values(values),
-            LogicalPlan::Aggregate(aggregate) => self.aggregate(aggregate, plan),
-            LogicalPlan::Distinct(distinct) => self.distinct(distinct, plan),
+            LogicalPlan::Aggregate(aggregate) => self.aggregate(aggregate),
+            LogicalPlan::Distinct(distinct) => self.distinct(distinct),
             LogicalPlan::Sort(sort) => self.sort(sort),
             LogicalPlan::Limit(limit) => self.limit(limit),
             LogicalPlan::Window(window) => self.window(window),
@@ -270,6 +227,12 @@ impl Lowering<'_> {
             };
             relation = self.computed(relation, &mut outputs, &projection.schema, is_ordered);
         }
+        if self.copied > COPIED_MAX {
+            let is_computed = |_: &Symbols, output: &Expr| {
+                output.any_column_refs() && output.try_as_col().is_none()
+            };
+            relation = self.computed(relation, &mut outputs, &projection.schema, is_computed);
+        }
         Ok(Query { relation, outputs })
     }
 
@@ -280,16 +243,13 @@ impl Lowering<'_> {
             .map(|field| {
                 self.symbols.slots.add(
                     field.data_type().clone(),
-                    SlotName::Plain(query::explain::name(field.name())),
+                    SlotName::Plain(query::describe::name(field.name())),
                 )
             })
             .collect()
     }
 
     fn scan(&mut self, scan: &TableScan) -> Result<Query> {
-        if scan.projection.is_some() || !scan.filters.is_empty() || scan.fetch.is_some() {
-            return not_covered("an optimised scan");
-        }
         let provider = source_as_provider(&scan.source)?;
         if let Some(table) = provider.downcast_ref::<PartitaTable>() {
             return self.table(scan, table.oid());
@@ -305,25 +265,19 @@ impl Lowering<'_> {
         if let Some(table) = provider.downcast_ref::<SystemTable>() {
             return Ok(self.system(scan, table));
         }
-        if let Some(work) = provider.downcast_ref::<CteWorkTable>()
-            && let Some((_, slots)) = self.work_tables.iter().rfind(|(name, _)| name == work.name())
-        {
-            let outputs = slots
-                .iter()
-                .take(scan.projected_schema.fields().len())
-                .copied()
-                .map(column)
-                .collect();
-            return Ok(Query { relation: Relation::unit(), outputs });
-        }
-        if !provider.is::<MemTable>() {
-            return not_covered("this relation");
+        if let Some(work) = provider.downcast_ref::<CteWorkTable>() {
+            return self.work_table(work.name(), &scan.projected_schema);
         }
         let slots = self.slots_of(&scan.projected_schema);
-        Ok(Query {
-            outputs: slots.iter().copied().map(column).collect(),
-            relation: Relation::Given { name: scan.table_name.clone(), slots },
-        })
+        let outputs = columns(&slots);
+        let relation = if provider.is::<MemTable>() {
+            Relation::Given { name: scan.table_name.clone(), slots }
+        } else {
+            let known = provider.statistics().and_then(|known| known.num_rows.get_value().copied());
+            let scan = Arc::new(LogicalPlan::TableScan(scan.clone()));
+            Relation::Provided { scan, slots, rows: known.unwrap_or(PROVIDED_ROWS) as f64 }
+        };
+        Ok(Query { relation, outputs })
     }
 
     /// A slot for each of a table's columns.

@@ -6,13 +6,15 @@
 //! | module | subject |
 //! | --- | --- |
 //! | `entries`, `search`, `joins` | a block: the ways to read each item, their order, and its steps |
-//! | `reads` | the steps that read a table or a system relation, or run the batch executor |
+//! | `reads` | the steps that read a table or a system relation |
+//! | `batch` | the subtrees that the batch executor runs |
 //! | `groups` | sorts, aggregates and windows |
 //! | `unions` | UNION ALL, tables with children, and recursion |
 //! | `limits` | limits, and how they stop their input |
 //! | `expressions` | the steps for the subqueries and the awaited calls of an expression |
 //! | `liveness` | takes away what nobody uses |
 
+mod batch;
 mod entries;
 mod expressions;
 mod groups;
@@ -24,30 +26,33 @@ mod search;
 mod unions;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arrow::datatypes::Schema;
+use common::error::Report;
+use common::sqlstate::SqlState;
 use common::types::SqlType;
 use datafusion::error::Result;
 use datafusion::logical_expr::LogicalPlan;
+use query::errors::raise;
+use schema::settings::planning::Executor;
 
 use crate::access::estimate::Estimator;
 use crate::access::paths::Requirements;
 use crate::cost::{self, Estimate};
 use crate::expression::{Expression, Kind};
 use crate::lower::lower;
-use crate::relation::{Query, Relation, Symbols};
-use crate::slots::{Slot, SlotSet, Slots, not_covered};
+use crate::relation::{Query, Relation, Symbols, with_stack};
+use crate::slots::{Slot, SlotSet, Slots, column, slot_of};
 use crate::steps::{Apply, Branch, Limit, Pipeline, Read, RowPlan, Stage, Step};
 
 /// The rows of something of which nothing is known but that they are few.
 const FEW_ROWS: f64 = 10.0;
 /// The share of rows for which a condition holds of which nothing is known.
 const UNKNOWN_SHARE: f64 = 0.5;
-/// The rows of a subtree that only the batch executor can run.
-const SUBTREE_ROWS: f64 = 20_000.0;
 /// Planning ends after so many stages, those of rejected alternatives included.
-const STAGES_MAX: usize = 50_000;
+const STAGES_MAX: usize = 1_000_000;
 
 /// How a statement is planned, besides its bound plan.
 #[derive(Clone, Debug)]
@@ -58,8 +63,9 @@ pub struct Options {
     /// Whether rows may be made of index entries alone.
     pub uses_entries: bool,
     pub uses_hash_joins: bool,
-    /// Whether the batch executor gets what it runs at a lower cost.
-    pub uses_batches: bool,
+    /// Whether the batch executor's joins may run in another order than they were written.
+    pub reorders_joins: bool,
+    pub executor: Executor,
 }
 
 struct Planner<'a> {
@@ -69,6 +75,10 @@ struct Planner<'a> {
     slots: Cow<'a, Slots>,
     options: &'a Options,
     stages: usize,
+    /// The relations that were built for the batch executor.
+    built: usize,
+    /// The queries that run once however often they are used, by the slot that names them.
+    shared: BTreeMap<Slot, (Arc<Branch>, Estimate)>,
 }
 
 /// A pipeline that is being made.
@@ -80,8 +90,6 @@ struct PipelineBuilder {
     is_single: bool,
     /// Its source can stop before its last row.
     stops_early: bool,
-    /// The batch executor cannot make a join of it, and would plan it again for each seed.
-    resists_batches: bool,
 }
 
 impl PipelineBuilder {
@@ -92,7 +100,6 @@ impl PipelineBuilder {
             estimate: Estimate::UNIT,
             is_single,
             stops_early: false,
-            resists_batches: false,
         }
     }
 
@@ -106,19 +113,9 @@ impl PipelineBuilder {
         Self::new(self.available.clone(), self.is_single)
     }
 
-    /// Adds the cost of a body that runs for each row.
-    fn charge_body(&mut self, body: &Self) {
-        self.estimate.add_for_each_row(body.estimate);
-        self.resists_batches |= body.resists_batches;
-        if body.resists_batches && !body.available.is_disjoint(&self.available) {
-            self.estimate.batch += self.estimate.rows * (cost::BATCH_SETUP + body.estimate.total());
-        }
-    }
-
-    /// Adds a cost for each row that both executors have.
+    /// Adds a cost for each row.
     fn charge_rows(&mut self, cost: f64) {
         self.estimate.cost += self.estimate.rows * cost;
-        self.estimate.batch += self.estimate.rows * cost;
     }
 }
 
@@ -135,9 +132,10 @@ pub(crate) fn plan<'a>(
         slots: Cow::Borrowed(&symbols.slots),
         options,
         stages: 0,
+        built: 0,
+        shared: BTreeMap::new(),
     };
-    let mut line = PipelineBuilder::alone();
-    let mut root = planner.branch(&query, &mut line, Requirements::default())?;
+    let (mut root, estimate) = planner.root(query)?;
     liveness::prune_branch(&mut root, options);
     let fields =
         bound.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
@@ -150,7 +148,7 @@ pub(crate) fn plan<'a>(
         slots: if let Cow::Owned(slots) = slots { slots } else { symbols.slots },
         stages,
     };
-    Ok((plan, line.estimate))
+    Ok((plan, estimate))
 }
 
 /// The only read of a plan that has nothing else but a limit.
@@ -216,11 +214,11 @@ impl Planner<'_> {
         line.stops_early |= body.stops_early;
         if line.stages.is_empty() && !is_left {
             (line.stages, line.estimate) = (body.stages, body.estimate);
-            line.resists_batches |= body.resists_batches;
+
             line.is_single &= body.is_single;
             return line.available.extend(gives);
         }
-        line.charge_body(&body);
+        line.estimate.add_for_each_row(body.estimate);
         let (rows, is_single) =
             (body.estimate.rows.max(f64::from(is_left)), line.is_single && body.is_single);
         let apply = Apply {
@@ -231,6 +229,48 @@ impl Planner<'_> {
         };
         self.push_source(line, Step::Apply(Box::new(apply)), rows, gives.iter().copied());
         line.is_single = is_single;
+    }
+
+    /// The batch executor may also compute the statement's outputs, beside the data.
+    fn root(&mut self, query: Query) -> Result<(Branch, Estimate)> {
+        let (mut line, mut computed) = (PipelineBuilder::alone(), Vec::new());
+        self.relation(&query.relation, &mut line, Requirements::default())?;
+        let outputs = self.values(&mut line, &query.outputs)?;
+        let Query { relation, outputs: mut rest } = query;
+        if self.is_worth_batches(&line) {
+            for output in &mut rest {
+                let is_computed = output.any_column_refs()
+                    && (slot_of(output).is_none() || self.symbols.has_correlated_subquery(output));
+                if is_computed && self.suits_batches(output, false) {
+                    let slot = self.new_slot(output)?;
+                    computed.push((slot, std::mem::replace(output, column(slot))));
+                }
+            }
+        }
+        if !computed.is_empty() {
+            let whole = Relation::Compute { input: Box::new(relation), values: computed };
+            let mut other = PipelineBuilder::alone();
+            if self.try_subtree(&whole, &mut other)? {
+                let outputs = self.values(&mut other, &rest)?;
+                if self.prefers_batches(other.estimate.total(), &line) {
+                    return Ok((Branch { body: other.stages, outputs }, other.estimate));
+                }
+            }
+        }
+        Ok((Branch { body: line.stages, outputs }, line.estimate))
+    }
+
+    fn planned_once(
+        &mut self,
+        name: Slot,
+        plan: impl FnOnce(&mut Self) -> Result<(Branch, Estimate)>,
+    ) -> Result<(Arc<Branch>, Estimate)> {
+        if !self.shared.contains_key(&name) {
+            let (mut branch, estimate) = plan(self)?;
+            liveness::prune_branch(&mut branch, self.options);
+            self.shared.insert(name, (Arc::new(branch), estimate));
+        }
+        Ok(self.shared[&name].clone())
     }
 
     /// Takes the stages of the pipeline.
@@ -254,21 +294,47 @@ impl Planner<'_> {
         line: &mut PipelineBuilder,
         wanted: Requirements<'_>,
     ) -> Result<usize> {
-        common::interrupt::check();
         if self.stages > STAGES_MAX {
-            return not_covered("so large a plan");
+            return Err(raise(Report::new(
+                SqlState::STATEMENT_TOO_COMPLEX,
+                "statement is too complex to plan",
+            )));
         }
+        let start = line.is_single.then(|| line.within());
+        let sorted = with_stack(|| self.by_rows(relation, line, wanted))?;
+        let Some(mut other) = start.filter(|_| self.is_worth_batches(line)) else {
+            return Ok(sorted);
+        };
+        if !self.try_subtree(relation, &mut other)? {
+            return Ok(sorted);
+        }
+        let kept = if matches!(relation, Relation::Sort { .. }) { sorted } else { 0 };
+        let sorting = if kept < sorted { cost::sort(other.estimate.rows) } else { 0.0 };
+        if !self.prefers_batches(other.estimate.total() + sorting, line) {
+            return Ok(sorted);
+        }
+        *line = PipelineBuilder { is_single: line.is_single, ..other };
+        Ok(kept)
+    }
+
+    /// The same with the row executor for its last operator.
+    fn by_rows(
+        &mut self,
+        relation: &Relation,
+        line: &mut PipelineBuilder,
+        wanted: Requirements<'_>,
+    ) -> Result<usize> {
         match relation {
             Relation::Join(block) => self.block(block, line, wanted),
             Relation::Barrier { input } => self.relation(input, line, wanted),
             Relation::Compute { input, values } => {
                 let sorted = self.relation(input, line, wanted)?;
-                self.pace(line, values.iter().map(|(_, value)| value), wanted);
+                self.pace(line, values.iter().map(|(_, value)| value), wanted.through(&[], sorted));
                 self.compute(line, values).map(|()| sorted)
             }
             Relation::Filter { input, condition } => {
                 let sorted = self.relation(input, line, wanted.times(1.0 / UNKNOWN_SHARE))?;
-                self.pace(line, [condition], wanted);
+                self.pace(line, [condition.as_ref()], wanted.through(&[], sorted));
                 self.filter(line, condition, UNKNOWN_SHARE).map(|()| sorted)
             }
             Relation::Sort { input, keys } => {
@@ -281,23 +347,13 @@ impl Planner<'_> {
             Relation::While { input, condition, count } => {
                 self.take_while(input, (condition, count), line, wanted)
             }
-            Relation::Aggregate { input, keys, calls, subtree } => {
-                let mut alone = line.within();
-                let sorted = self.aggregate(input, (keys, calls), line, wanted)?;
-                let is_cheaper = self.options.uses_batches
-                    && alone.is_single
-                    && line.estimate.is_cheaper_in_batches();
-                let Some(plan) = subtree.as_ref().filter(|_| is_cheaper) else { return Ok(sorted) };
-                let slots: Vec<Slot> =
-                    keys.iter().map(|key| key.0).chain(calls.iter().map(|call| call.0)).collect();
-                self.subtree(&mut alone, plan, &slots, line.estimate);
-                *line = alone;
-                Ok(0)
+            Relation::Aggregate { input, keys, calls } => {
+                self.aggregate(input, (keys, calls), line, wanted)
             }
             Relation::Window { input, partition, order, calls } => {
                 self.window(input, (partition, order, calls), line, wanted)
             }
-            Relation::Union { branches, slots } => self.union(branches, slots, line, wanted),
+            Relation::Union { branches, slots, .. } => self.union(branches, slots, line, wanted),
             Relation::Tree { item, conditions } => self.tree(item, conditions, line, wanted),
             leaf => self.leaf(leaf, line).map(|()| 0),
         }
@@ -306,28 +362,20 @@ impl Planner<'_> {
     /// A relation that knows no order, and passes no requirement on.
     fn leaf(&mut self, relation: &Relation, line: &mut PipelineBuilder) -> Result<()> {
         match relation {
-            Relation::Materialized { query, slots } => self.materialized(query, slots, line)?,
-            Relation::Recursion { start, step, slots, is_distinct } => {
-                self.recursion([start, step], slots, *is_distinct, line)?
+            Relation::Materialized { rows, slots } => self.materialized(rows, slots, line)?,
+            Relation::Recursion { start, step, slots, lists, is_distinct } => {
+                self.recursion([start, step], (slots, lists.as_deref()), *is_distinct, line)?
             }
             Relation::Values { rows, slots } => {
                 let step = Step::Values { rows: self.cells(line, rows)?, slots: slots.clone() };
-                line.estimate.batch += rows.len() as f64 * cost::SUBQUERY;
+
                 self.push_source(line, step, rows.len() as f64, slots.iter().copied());
             }
             Relation::Given { name, slots } => {
                 let step = Step::Given { name: name.clone(), slots: slots.clone() };
                 self.push_source(line, step, FEW_ROWS, slots.iter().copied());
             }
-            Relation::Batch { plan, slots } => {
-                let estimate = Estimate {
-                    rows: SUBTREE_ROWS,
-                    batch: SUBTREE_ROWS * cost::BATCH_ROW,
-                    ..Estimate::UNIT
-                };
-                self.subtree(line, plan, slots, estimate);
-            }
-            _ => return not_covered("this relation"),
+            _ => self.subtree(relation, line)?,
         }
         Ok(())
     }

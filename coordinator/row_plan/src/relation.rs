@@ -21,7 +21,7 @@ use functions::routines::as_call;
 use query::system::SystemTable;
 
 pub(crate) use self::usage::Usage;
-use crate::slots::{Slot, SlotSet, Slots, column, slot_of, slots_in};
+use crate::slots::{Slot, SlotSet, Slots, column, columns, slot_of, slots_in};
 
 /// Rows.
 #[derive(Clone, Debug)]
@@ -35,14 +35,12 @@ pub(crate) enum Relation {
     /// A volatile condition, which is evaluated once for each row of its input.
     Filter {
         input: Box<Self>,
-        condition: Expr,
+        condition: Box<Expr>,
     },
     Aggregate {
         input: Box<Self>,
         keys: Vec<(Slot, Expr)>,
         calls: Vec<(Slot, AggregateFunction)>,
-        /// The same rows as a plan for the batch executor, if they can be computed by themselves.
-        subtree: Option<Arc<LogicalPlan>>,
     },
     Sort {
         input: Box<Self>,
@@ -72,7 +70,7 @@ pub(crate) enum Relation {
     },
     /// Rows that are computed once, however often the relation occurs. No condition moves into it.
     Materialized {
-        query: Box<Query>,
+        rows: Arc<Subquery>,
         slots: Vec<Slot>,
     },
     /// A table and those that inherit from it. All use its slots, and the next one for their oid.
@@ -80,14 +78,16 @@ pub(crate) enum Relation {
         item: TableItem,
         conditions: Vec<Expr>,
     },
-    /// A subtree that only the batch executor can run.
-    Batch {
-        plan: Arc<LogicalPlan>,
+    /// About so many rows that only a table provider gives: a sample, a long series, a sequence.
+    Provided {
+        scan: Arc<LogicalPlan>,
         slots: Vec<Slot>,
+        rows: f64,
     },
     Union {
         branches: Vec<Query>,
         slots: Vec<Slot>,
+        origin: Option<Origin>,
     },
     Values {
         rows: Vec<Vec<Expr>>,
@@ -103,8 +103,36 @@ pub(crate) enum Relation {
         start: Box<Query>,
         step: Box<Query>,
         slots: Vec<Slot>,
+        /// If present, the step runs once for all new rows, whose columns are lists in these.
+        lists: Option<Vec<Slot>>,
         is_distinct: bool,
     },
+}
+
+/// The operator that a union stands for, which the batch executor runs as such.
+#[derive(Clone, Debug)]
+pub(crate) struct Origin {
+    pub(crate) operator: Arc<Compound>,
+    /// Those that were pushed into the branches.
+    pub(crate) conditions: Vec<Expr>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Compound {
+    /// The conditions are over the union's slots.
+    FullJoin { sides: Box<[Query; 2]>, conditions: Vec<Expr> },
+    GroupingSets {
+        input: Box<Relation>,
+        keys: Vec<(Slot, Expr)>,
+        sets: Vec<Vec<Slot>>,
+        calls: Vec<Expr>,
+    },
+}
+
+/// Runs one level of a recursion over relations, on a new stack if little is left.
+pub(crate) fn with_stack<T>(work: impl FnOnce() -> T) -> T {
+    common::interrupt::check();
+    stacker::maybe_grow(1 << 20, 16 << 20, work)
 }
 
 /// Rows with their columns.
@@ -112,6 +140,15 @@ pub(crate) enum Relation {
 pub(crate) struct Query {
     pub(crate) relation: Relation,
     pub(crate) outputs: Vec<Expr>,
+}
+
+impl Query {
+    /// The rows of all branches, which may be the expansion of one operator.
+    pub(crate) fn union(branches: Vec<Self>, slots: Vec<Slot>, of: Option<Compound>) -> Self {
+        let origin =
+            of.map(|operator| Origin { operator: Arc::new(operator), conditions: Vec::new() });
+        Self { outputs: columns(&slots), relation: Relation::Union { branches, slots, origin } }
+    }
 }
 
 /// The product of some items, where all conditions hold. Without items it is one row.
@@ -122,6 +159,21 @@ pub(crate) struct Block {
 }
 
 impl Block {
+    /// Its conditions, and its semi joins as EXISTS.
+    pub(crate) fn predicates(&self) -> impl Iterator<Item = &Expr> {
+        self.conditions.iter().chain(self.items.iter().filter_map(|item| match item {
+            Item::Semi { exists, .. } => Some(exists),
+            _ => None,
+        }))
+    }
+
+    pub(crate) fn is_beneath_barrier(&self, condition: &Expr) -> bool {
+        self.items.iter().any(|item| match item {
+            Item::Table(table) => table.barriers.last().is_some_and(|all| all.contains(condition)),
+            _ => false,
+        })
+    }
+
     /// Its conditions, followed by those of its semi joins.
     pub(crate) fn all_conditions(&self) -> Vec<&Expr> {
         let mut all: Vec<&Expr> = self.conditions.iter().collect();
@@ -213,14 +265,32 @@ pub(crate) struct SystemItem {
     pub(crate) slots: std::ops::Range<Slot>,
 }
 
-/// A subquery in an expression: its one value, or without outputs whether it has a row.
+/// A query with its usage. In an expression: its one value, or without outputs whether it has a row.
 #[derive(Debug)]
 pub(crate) struct Subquery {
     pub(crate) query: Query,
     /// Its outer references.
     pub(crate) needs: SlotSet,
-    /// It must run again for each row, though the outer references are equal.
-    pub(crate) is_volatile: bool,
+    /// See [`Usage::is_volatile`] and [`Usage::may_fail`].
+    pub(crate) has_effects: bool,
+    pub(crate) may_fail: bool,
+}
+
+impl Subquery {
+    pub(crate) fn new(query: Query, symbols: &Symbols) -> Self {
+        let usage = Usage::of_query(symbols, &query);
+        Self {
+            query,
+            needs: usage.needs(),
+            has_effects: usage.is_volatile,
+            may_fail: usage.may_fail,
+        }
+    }
+
+    /// Whether it must run again for each row, though the outer references are equal.
+    pub(crate) fn is_volatile(&self) -> bool {
+        self.has_effects && !self.needs.is_empty()
+    }
 }
 
 /// What all relations of a statement share.
@@ -233,6 +303,7 @@ pub(crate) struct Symbols {
     /// The called functions that are STABLE or IMMUTABLE. To DataFusion all are volatile.
     pub(crate) stable_routines: BTreeSet<Oid>,
     pub(crate) has_volatile_calls: bool,
+    pub(crate) has_failing_calls: bool,
     /// Two volatile calls may use the same state, so rows must reach them one by one.
     pub(crate) interleaves: bool,
     pub(crate) has_barriers: bool,
@@ -254,7 +325,7 @@ impl Symbols {
     /// The same without regard to its operands.
     pub(crate) fn is_volatile_part(&self, part: &Expr) -> bool {
         match (slot_of(part), as_call(part)) {
-            (Some(slot), _) => self.subqueries.get(&slot).is_some_and(|query| query.is_volatile),
+            (Some(slot), _) => self.subqueries.get(&slot).is_some_and(Subquery::is_volatile),
             (_, Some(call)) => !self.stable_routines.contains(&call.invocation.oid),
             _ => part.is_volatile_node(),
         }
@@ -303,7 +374,19 @@ impl Relation {
 
     /// One row for each value of the keys.
     pub(crate) fn distinct(self, keys: Vec<(Slot, Expr)>) -> Self {
-        Self::Aggregate { input: Box::new(self), keys, calls: Vec::new(), subtree: None }
+        Self::Aggregate { input: Box::new(self), keys, calls: Vec::new() }
+    }
+
+    pub(crate) fn may_have_several_rows(&self) -> bool {
+        match self {
+            Self::Aggregate { keys, .. } => !keys.is_empty(),
+            Self::Limit { fetch, .. } => *fetch != Some(datafusion::logical_expr::lit(1_i64)),
+            Self::Join(block) => block.items.iter().any(|item| match item {
+                Item::Derived(relation) => relation.may_have_several_rows(),
+                _ => true,
+            }),
+            _ => true,
+        }
     }
 
     /// The first rows.

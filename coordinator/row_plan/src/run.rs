@@ -47,13 +47,16 @@ use common::types::SqlType;
 use datafusion::common::ScalarValue;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::ExecutionPlan;
 use functions::routines::Invocation;
 use futures::future::BoxFuture;
 use query::context::{Reader, StatementContext};
 use query::memory::batch_bytes;
 use query::memory::batch_sizes::total_bytes;
+use query::planner::Planner;
 use rpc::worker_api::BatchStream;
 
+pub(crate) use self::batches::bound_plan;
 use self::cursor::Cursor;
 use self::frame::{FRAME_ROWS, Frame, Rows};
 pub(crate) use self::read::OVERRUN_FACTOR;
@@ -61,17 +64,19 @@ use crate::access::estimate::ReadId;
 use crate::operand::Arguments;
 use crate::planner::only_read;
 use crate::slots::Slot;
-use crate::steps::{RowPlan, Stage, Step, for_each_stage};
+use crate::steps::{RowPlan, Stage, Step};
+
+/// The operators of a subtree, and their rows.
+pub type Started = (Arc<dyn ExecutionPlan>, BatchStream);
 
 /// The batch executor, for the subtrees of one statement.
 pub trait BatchExecutor: Sync {
-    fn context(&self) -> &StatementContext;
+    fn context(&self) -> &Arc<StatementContext>;
 
-    /// Starts a plan, which may have the statement's parameters.
-    fn start(&self, plan: LogicalPlan) -> BoxFuture<'_, Result<BatchStream, Report>>;
+    fn planner(&self) -> &Planner;
 
-    /// Its route and operators as text.
-    fn explain<'a>(&'a self, plan: &'a LogicalPlan) -> BoxFuture<'a, Result<Vec<String>, Report>>;
+    /// Starts a plan without parameters.
+    fn start(&self, plan: LogicalPlan) -> BoxFuture<'_, Result<Started, Report>>;
 }
 
 /// Runs user-defined functions in the statement's session.
@@ -166,6 +171,8 @@ pub(crate) struct StageTrace {
     pub(crate) rows: Option<usize>,
     /// Of each of its paths.
     pub(crate) partitions: Vec<BTreeSet<(GroupId, PartitionId)>>,
+    /// Of a subtree that the batch executor has run.
+    pub(crate) operators: Option<Arc<dyn ExecutionPlan>>,
 }
 
 /// A read that has found far more rows for each lookup than was estimated.
@@ -289,7 +296,7 @@ impl Running {
 pub(crate) fn known_partitions(plan: &RowPlan, execution: &Execution<'_>) -> Vec<StageTrace> {
     let (mut shared, unit) = (Running::new(plan, true).shared, Frame::unit(1));
     let mut run = Run { plan, execution, routines: None, shared: &mut shared };
-    for_each_stage(&plan.root.body, &mut |stage| {
+    plan.for_each_stage(|stage| {
         let Step::Read(read) = &stage.step else { return };
         for (at, path) in read.paths.iter().enumerate().filter(|(_, path)| !path.is_correlated) {
             if let Ok(found) = run.lookups(read, path, Rows { frame: &unit, seeds: &unit }) {

@@ -5,7 +5,7 @@
 //! its seed. Aggregates, sorts and limits take the rows of each seed by themselves. So a subquery
 //! runs once for all rows that ask. Rows pass every step in the order of their seeds.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arrow::datatypes::SchemaRef;
 use catalog::objects::Table;
@@ -41,23 +41,27 @@ pub(crate) struct RowPlan {
     pub(crate) stages: usize,
 }
 
-/// Calls `visit` for each stage of a pipeline, and of those within it.
-pub(crate) fn for_each_stage<'p>(pipeline: &'p [Stage], visit: &mut impl FnMut(&'p Stage)) {
-    for stage in pipeline {
-        visit(stage);
-        match &stage.step {
-            Step::Apply(apply) => for_each_stage(&apply.body, visit),
-            Step::Subquery(subquery) => for_each_stage(&subquery.body, visit),
-            Step::Hash(hash) => for_each_stage(&hash.body, visit),
-            Step::Limit(limit) => for_each_stage(&limit.body, visit),
-            Step::Append(append) => {
-                append.branches.iter().for_each(|branch| for_each_stage(&branch.body, visit))
+impl RowPlan {
+    /// Calls `visit` once for each stage.
+    pub(crate) fn for_each_stage<'p>(&'p self, mut visit: impl FnMut(&'p Stage)) {
+        let (mut open, mut is_seen) = (vec![&self.root.body], vec![false; self.stages]);
+        while let Some(pipeline) = open.pop() {
+            for stage in
+                pipeline.iter().filter(|it| !std::mem::replace(&mut is_seen[it.number], true))
+            {
+                visit(stage);
+                match &stage.step {
+                    Step::Apply(apply) => open.push(&apply.body),
+                    Step::Subquery(subquery) => open.push(&subquery.query.body),
+                    Step::Hash(hash) => open.push(&hash.rows.body),
+                    Step::Limit(limit) => open.push(&limit.body),
+                    Step::Append(append) => {
+                        open.extend(append.branches.iter().map(|one| &one.body))
+                    }
+                    Step::Recursion(both) => open.extend([&both.start.body, &both.step.body]),
+                    _ => {}
+                }
             }
-            Step::Recursion(recursion) => {
-                for_each_stage(&recursion.start.body, visit);
-                for_each_stage(&recursion.step.body, visit);
-            }
-            _ => {}
         }
     }
 }
@@ -207,11 +211,15 @@ pub(crate) struct BatchRead {
     pub(crate) plan: Arc<LogicalPlan>,
     /// Its slots, each with its column of the plan.
     pub(crate) columns: Vec<(Slot, Expr)>,
-    /// Over these slots and `uses`, whose values in the row that asks become constants.
-    pub(crate) condition: Option<Expr>,
+    /// The slots whose values in the row that asks are parameters of the plan.
     pub(crate) uses: Vec<Slot>,
-    /// If the plan is a scan of one table.
-    pub(crate) table: Option<TableItem>,
+    /// The plan after DataFusion's logical rules, if it is the same for all executions.
+    pub(crate) optimised: OnceLock<LogicalPlan>,
+}
+
+/// The placeholder for one of [`BatchRead::uses`].
+pub(crate) fn parameter_name(slot: Slot) -> String {
+    format!("$slot{slot}")
 }
 
 /// A call that must be awaited: of a user-defined function, of one that waits, or of the check of a
@@ -245,9 +253,8 @@ pub(crate) struct Subquery {
     pub(crate) slot: Slot,
     /// The slot by which the logical form knows it.
     pub(crate) name: Slot,
-    pub(crate) body: Pipeline,
-    /// `None`: whether there is a row.
-    pub(crate) value: Option<Expression>,
+    /// Without an output, its value is whether there is a row. An uncorrelated one is shared.
+    pub(crate) query: Arc<Branch>,
     /// The other rows get NULL.
     pub(crate) guard: Option<Expression>,
     /// The slots of the rows that the body needs. It runs once for each of their values, unless it
@@ -259,7 +266,7 @@ pub(crate) struct Subquery {
 /// Each row with the rows that have equal keys, of a pipeline that runs once in an execution.
 #[derive(Debug)]
 pub(crate) struct HashJoin {
-    pub(crate) body: Pipeline,
+    pub(crate) rows: Arc<Branch>,
     pub(crate) keys: Vec<HashKey>,
     pub(crate) gives: Vec<Slot>,
     /// Other steps with the same number share the body's rows.
@@ -356,6 +363,8 @@ pub(crate) struct Recursion {
     pub(crate) step: Branch,
     pub(crate) uses: Vec<Slot>,
     pub(crate) slots: Vec<Slot>,
+    /// If present, the step has one seed for all new rows of a seed, with a list for each column.
+    pub(crate) lists: Option<Vec<Slot>>,
     /// The second half of the columns identifies equal rows.
     pub(crate) is_distinct: bool,
 }

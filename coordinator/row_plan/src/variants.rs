@@ -5,7 +5,7 @@
 //! for which no plan's assumptions hold adds a variant. A variant is dropped when the statistics of
 //! its tables change, and when it reads ten times the rows that were estimated.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -15,12 +15,10 @@ use arrow::array::RecordBatch;
 use catalog::objects::{Index, Table};
 use catalog::state::CatalogState;
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid};
-use datafusion::error::DataFusionError;
+use common::ids::CatalogVersion;
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::context::SessionSettings;
-use functions::domains::checks_by_routines;
 use functions::effects::plan_has_part;
 use futures::future::BoxFuture;
 use query::context::Reader;
@@ -28,17 +26,17 @@ use query::direct::needs_session;
 use query::row_expression::execution_props;
 use query::statistics::{Statistics, Urgency};
 use rpc::worker_api::ReadAt;
+use schema::settings::planning::Executor;
 
 use crate::access::estimate::{Basis, Estimator, ReadId};
+use crate::expression::is_awaited;
 use crate::operand::Arguments;
 use crate::planner::{Options, plan};
 use crate::run::{Execution, OVERRUN_FACTOR, Output, Routines, Running, Stop};
-use crate::steps::{RowPlan, Step, for_each_stage};
+use crate::steps::{RowPlan, Step};
 use crate::{cost, explain};
 
 const VARIANTS_MAX: usize = 8;
-/// The conditions of one plan that are evaluated over samples.
-const SAMPLINGS_MAX: usize = 16;
 /// How long a plan with scans waits for pending statistics, and EXPLAIN for new ones.
 const STATISTICS_WAIT: Duration = Duration::from_millis(250);
 const EXPLAIN_WAIT: Duration = Duration::from_secs(2);
@@ -63,16 +61,9 @@ pub struct Surroundings<'a> {
     pub is_explained: bool,
 }
 
-/// Who runs the top of a plan.
-enum Root {
-    Rows(RowPlan),
-    /// The batch executor runs the whole bound plan, because that costs less or for this reason.
-    Batches(Option<String>),
-}
-
 /// One variant.
 pub struct Plan {
-    root: Root,
+    steps: RowPlan,
     basis: Basis,
     view: (CatalogVersion, u64),
     is_costly: bool,
@@ -91,7 +82,10 @@ pub struct Plan {
 
 impl Plans {
     pub fn new(bound: &LogicalPlan, settings: &SessionSettings, options: Options) -> Self {
-        let reads = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if needs_session(&call.func) || call.func.as_async().is_some() || functions::described_call(part).is_none() && checks_by_routines(part));
+        let reads = |part: &Expr| match part {
+            Expr::ScalarFunction(call) => needs_session(&call.func) || is_awaited(part),
+            _ => false,
+        };
         Self {
             options,
             props: execution_props(settings, None),
@@ -105,16 +99,22 @@ impl Plans {
         self.reads_session
     }
 
-    /// Whether, with any parameters, it reads tables and scans none.
+    /// Whether, with any parameters, it looks up rows of tables or catalogs, and scans no table.
     pub fn looks_rows_up(
         &self,
         bound: &LogicalPlan,
         catalog: &CatalogState,
         arguments: &Arguments<'_>,
     ) -> bool {
-        let options = Options { uses_batches: false, ..self.options.clone() };
+        let options = Options { executor: Executor::Row, ..self.options.clone() };
         let planned = Plan::new(bound, self.estimator(catalog, arguments, &[]), &options, 0);
-        planned.is_ok_and(|plan| !plan.reads.is_empty() && !plan.scans)
+        planned.is_ok_and(|plan| {
+            let mut looks_up = !plan.reads.is_empty();
+            plan.steps.for_each_stage(|stage| {
+                looks_up |= matches!(&stage.step, Step::System(read) if !read.probes.is_empty())
+            });
+            looks_up && !plan.scans
+        })
     }
 
     fn estimator<'a>(
@@ -130,7 +130,7 @@ impl Plans {
             arguments,
             observed,
             basis: RefCell::default(),
-            samplings_left: Cell::new(SAMPLINGS_MAX),
+            sampled: RefCell::default(),
         }
     }
 
@@ -179,7 +179,7 @@ impl Plans {
         let plan = Arc::new(plan);
         // Other values may need a far cheaper plan, and this one costs more than planning does.
         let is_kept = !(plan.is_costly && plan.basis.is_specific && plan.observed.is_empty());
-        if is_kept {
+        if is_kept && !plan.basis.has_large_constant {
             let others = self.variants.load_full();
             let others = others.iter().filter(|other| {
                 other.is_current(execution, around.view) && !other.suits(execution)
@@ -189,6 +189,20 @@ impl Plans {
             ));
         }
         Ok(plan)
+    }
+
+    /// For one execution whose lookups cannot be served: the batch executor reads all tables.
+    pub fn without_lookups(
+        &self,
+        execution: &Execution<'_>,
+        around: Surroundings<'_>,
+    ) -> Result<Arc<Plan>, Report> {
+        let estimator = Estimator {
+            source: Some((around.statistics, execution.reader)),
+            ..self.estimator(execution.reader.catalog, &execution.arguments, &[])
+        };
+        let options = Options { executor: Executor::Batch, ..self.options.clone() };
+        Plan::new(execution.bound, estimator, &options, around.view).map(Arc::new)
     }
 
     fn plan(&self, execution: &Execution<'_>, around: Surroundings<'_>) -> Result<Plan, Report> {
@@ -212,40 +226,33 @@ impl Plan {
         options: &Options,
         view: u64,
     ) -> Result<Self, Report> {
-        let (root, is_costly) = match plan(bound, &estimator, options) {
-            Ok((_, estimate)) if options.uses_batches && estimate.is_cheaper_in_batches() => {
-                (Root::Batches(None), true)
-            }
-            Ok((plan, estimate)) => (Root::Rows(plan), estimate.total() > 2.0 * cost::BATCH_SETUP),
-            Err(DataFusionError::NotImplemented(reason)) => (Root::Batches(Some(reason)), false),
-            Err(error) => return Err(query::errors::report(&error)),
-        };
+        let (steps, estimate) =
+            plan(bound, &estimator, options).map_err(|error| query::errors::report(&error))?;
         let (mut reads, mut calls, mut scans, mut calls_routines, mut needs_context) =
             (Vec::new(), 0, false, false, false);
-        match &root {
-            Root::Batches(_) => needs_context = true,
-            Root::Rows(plan) => for_each_stage(&plan.root.body, &mut |stage| match &stage.step {
-                Step::Read(read) => {
-                    for path in &read.paths {
-                        reads.push((Arc::clone(&read.item.table), path.structure.index.clone()));
-                        calls += 1 + usize::from(path.structure.is_global());
-                        scans |= path.is_whole() && !read.stops_early;
-                    }
+        steps.for_each_stage(|stage| match &stage.step {
+            Step::Read(read) => {
+                for path in &read.paths {
+                    reads.push((Arc::clone(&read.item.table), path.structure.index.clone()));
+                    calls += 1 + usize::from(path.structure.is_global());
+                    scans |= path.is_whole() && !read.stops_early;
                 }
-                Step::Batch(_) => (scans, needs_context) = (true, true),
-                Step::System(_) => needs_context = true,
-                Step::Call(call) => {
-                    calls_routines |= !matches!(&call.call, Expr::ScalarFunction(call) if call.func.as_async().is_some())
-                }
-                _ => {}
-            }),
-        }
+            }
+            Step::Batch(_) => (scans, needs_context) = (true, true),
+            Step::System(_) => needs_context = true,
+            Step::Call(call) => {
+                let waits =
+                    matches!(&call.call, Expr::ScalarFunction(it) if it.func.as_async().is_some());
+                calls_routines |= !waits;
+            }
+            _ => {}
+        });
         Ok(Self {
-            root,
+            steps,
             view: (estimator.catalog.version(), view),
             observed: estimator.observed.to_vec(),
             basis: estimator.basis.into_inner(),
-            is_costly,
+            is_costly: estimate.total() > cost::BATCH_SETUP + cost::BATCH_SCAN,
             reads,
             scans,
             calls_routines,
@@ -276,16 +283,6 @@ impl Plan {
             .all(|(table, index)| index.as_ref().is_none_or(|index| reader.may_use(index, table)))
     }
 
-    /// Why the statement has no row plan, if it has none.
-    pub fn uncovered(&self) -> Option<&str> {
-        if let Root::Batches(reason) = &self.root { reason.as_deref() } else { None }
-    }
-
-    /// The indexes that the batch executor should not read.
-    pub fn avoided_indexes(&self) -> &[Oid] {
-        &self.basis.unselective
-    }
-
     /// Whether it is no use to try without a snapshot.
     pub fn needs_snapshot(&self) -> bool {
         self.needs_snapshot.load(Relaxed)
@@ -296,21 +293,21 @@ impl Plan {
         self.needs_context.load(Relaxed)
     }
 
+    /// Whether it costs more than starting the batch executor does.
+    pub fn is_costly(&self) -> bool {
+        self.is_costly
+    }
+
     /// Whether it needs [`Routines`].
     pub fn calls_routines(&self) -> bool {
         self.calls_routines
     }
 
-    /// `None` if the batch executor runs the whole statement. Only that one can read a table as it
-    /// was partitioned at an older snapshot.
+    /// `None` if it looks up rows in a table that was repartitioned after the snapshot.
     pub fn start(&self, reader: &Reader<'_>, is_traced: bool) -> Option<Running> {
         let is_retired = reader.read.at != ReadAt::Newest
             && self.reads.iter().any(|(table, _)| reader.is_before_repartition(table));
-        self.rows().ok().filter(|_| !is_retired).map(|plan| Running::new(plan, is_traced))
-    }
-
-    fn rows(&self) -> Result<&RowPlan, Stop> {
-        if let Root::Rows(plan) = &self.root { Ok(plan) } else { Err(Stop::Unsuited) }
+        (!is_retired).then(|| Running::new(&self.steps, is_traced))
     }
 
     /// The first rows of an execution without user-defined functions. Without a context it must
@@ -321,14 +318,11 @@ impl Plan {
         execution: &Execution<'_>,
         may_store: bool,
     ) -> Result<Output, Stop> {
-        let stored = if may_store {
-            running.stored(self.rows()?, execution).await.transpose()
-        } else {
-            None
-        };
+        let stored =
+            if may_store { running.stored(&self.steps, execution).await.transpose() } else { None };
         let mut output = match stored {
             Some(output) => output,
-            None => running.next(self.rows()?, execution, None).await.map(Output::Batch),
+            None => running.next(&self.steps, execution, None).await.map(Output::Batch),
         };
         if output.is_ok() && !running.is_done() && execution.batches.is_none() {
             output = Err(Stop::NeedsContext);
@@ -348,7 +342,7 @@ impl Plan {
         execution: &'a Execution<'a>,
         routines: Option<&'a mut (dyn Routines + 'a)>,
     ) -> Result<RecordBatch, Stop> {
-        running.next(self.rows()?, execution, routines).await
+        running.next(&self.steps, execution, routines).await
     }
 
     /// Learns from an execution that has ended. An overrun counts as spread over the executions
@@ -377,12 +371,11 @@ impl Plan {
 
     /// The plan as text, with the rows of an execution that was traced.
     pub fn analysis(&self, running: &Running, execution: &Execution<'_>) -> Option<Vec<String>> {
-        Some(explain::analysis(self.rows().ok()?, running.shared.trace.as_ref()?, execution))
+        Some(explain::analysis(&self.steps, running.shared.trace.as_ref()?, execution))
     }
 
-    /// The same with its estimates; `None` if the batch executor runs the whole statement.
-    pub async fn explain(&self, execution: &Execution<'_>) -> Result<Option<Vec<String>>, Report> {
-        let Ok(plan) = self.rows() else { return Ok(None) };
-        explain::estimates(plan, execution).await.map(Some)
+    /// The same with its estimates.
+    pub async fn explain(&self, execution: &Execution<'_>) -> Result<Vec<String>, Stop> {
+        explain::estimates(&self.steps, execution).await
     }
 }

@@ -64,14 +64,6 @@ impl Constraints {
         self.row_key.as_deref()
     }
 
-    /// What is known of the only column of which something is.
-    pub(crate) fn only(&self) -> Option<(&str, &Constraint)> {
-        let mut all = self.columns.iter();
-        all.next()
-            .filter(|_| all.next().is_none())
-            .map(|(column, constraint)| (column.as_str(), constraint))
-    }
-
     /// Adds what is known of a column.
     pub fn add(&mut self, column: String, constraint: Constraint) {
         match self.columns.remove(&column) {
@@ -116,32 +108,6 @@ fn tighter(a: Bound, b: Bound, wins: std::cmp::Ordering) -> Bound {
             }
         }
         (one, None) | (None, one) => one,
-    }
-}
-
-/// Whether NULL is among what a constraint leaves.
-pub(crate) fn allows_null(constraint: &Constraint) -> bool {
-    allows(constraint, &Datum::Null)
-}
-
-/// Whether all that `inner` leaves is left by `outer`.
-pub(crate) fn is_within(inner: &Constraint, outer: &Constraint) -> bool {
-    use std::cmp::Ordering;
-    let ends_within = |inner: &Bound, outer: &Bound, past: Ordering| match (inner, outer) {
-        (_, None) => true,
-        (None, Some(_)) => false,
-        (Some((inner, with)), Some((outer, outer_with))) => match inner.sql_cmp(outer) {
-            Ordering::Equal => *outer_with || !*with,
-            order => order == past,
-        },
-    };
-    match (inner, outer) {
-        (Constraint::OneOf(values), outer) => values.iter().all(|value| allows(outer, value)),
-        (Constraint::Between { .. }, Constraint::OneOf(_)) => false,
-        (Constraint::Between { lo, hi }, Constraint::Between { lo: outer_lo, hi: outer_hi }) => {
-            ends_within(lo, outer_lo, Ordering::Greater)
-                && ends_within(hi, outer_hi, Ordering::Less)
-        }
     }
 }
 

@@ -1,9 +1,6 @@
-//! Access path selection: which structure a scan reads, and which parts of it.
+//! The key ranges and partitions that a scan reads.
 
-use std::sync::Arc;
-
-use catalog::objects::{Index, IndexScope, IndexState, PartitionMap, Table};
-use catalog::state::CatalogState;
+use catalog::objects::{PartitionMap, Table};
 use common::error::{Report, SqlError};
 use common::ids::GroupId;
 use common::row::ROW_KEY;
@@ -14,7 +11,6 @@ use partition::range::{KeyRange, intersection, normalise};
 use rpc::worker_api::PartitionRef;
 
 use crate::access::constraints::Constraints;
-use crate::access::index_conditions::IndexConditions;
 use crate::scan::ScanPiece;
 
 /// How a statement reaches its partitions.
@@ -35,18 +31,10 @@ pub struct Route {
     pub read: usize,
     pub total: usize,
     pub groups: usize,
-    /// The table or index that is read, as `cars` or `cars_color on cars`.
+    /// The table that is read.
     pub what: String,
     /// Why the others were left out.
     pub why: String,
-}
-
-/// The structure that is read.
-#[derive(Clone, Debug)]
-pub enum Structure {
-    Table,
-    LocalIndex(Arc<Index>),
-    GlobalIndex(Arc<Index>),
 }
 
 /// The pieces of one group.
@@ -59,42 +47,11 @@ pub struct GroupPieces {
 /// A decided access.
 #[derive(Clone, Debug)]
 pub struct Access {
-    pub structure: Structure,
     pub groups: Vec<GroupPieces>,
     pub route: Route,
-    /// How many ranges are read: with one range no row is found twice.
-    pub ranges: usize,
     /// Of a hash table's own key: whether all partition columns are bound to one value, so that one
     /// hash value is read.
     pub is_one_hash: bool,
-}
-
-/// The access paths of a table under constraints, the best one first; the table's own order is
-/// always among them.
-pub fn choose(
-    state: &CatalogState,
-    table: &Table,
-    conditions: &IndexConditions,
-) -> Result<Vec<Access>, Report> {
-    let map = state.partition_map(table.storage).ok_or_else(|| missing_map(&table.name))?;
-    let bounds = state.bounds(table.storage).ok_or_else(|| missing_map(&table.name))?;
-    let by_key = by_table_key(table, (&map, &bounds), conditions.constraints())?;
-    if by_key.route.kind == RouteKind::Point || by_key.route.read == 0 {
-        return Ok(vec![by_key]);
-    }
-    let mut candidates = Vec::new();
-    for index in state
-        .indexes_of(table)
-        .filter(|i| i.state == IndexState::Ready && i.is_searchable() && conditions.is_usable(i))
-    {
-        candidates.extend(by_index(state, table, index, conditions)?);
-    }
-    // A global index that reads one partition beats a local one that reads all; more bound columns
-    // beat fewer.
-    candidates.sort_by_key(|(bound, access)| (std::cmp::Reverse(*bound), access.route.read));
-    let mut candidates: Vec<Access> = candidates.into_iter().map(|(_, access)| access).collect();
-    candidates.push(by_key);
-    Ok(candidates)
 }
 
 fn column_constraints(
@@ -145,10 +102,6 @@ fn prune_alternatives(
     Ok(pruned)
 }
 
-fn missing_map(name: &str) -> Report {
-    Report::internal(format!("relation \"{name}\" has no partition map"))
-}
-
 /// The access by a table's own key, in these partitions.
 pub fn by_table_key(
     table: &Table,
@@ -165,13 +118,7 @@ pub fn by_table_key(
             table.name.clone(),
             vec![ROW_KEY.to_owned()],
         );
-        return Ok(Access {
-            structure: Structure::Table,
-            groups,
-            route,
-            ranges: 1,
-            is_one_hash: true,
-        });
+        return Ok(Access { groups, route, is_one_hash: true });
     }
     let partitioning = &table.partitioning;
     let columns = column_constraints(table, partitioning.key_columns.iter().copied(), constraints);
@@ -186,79 +133,7 @@ pub fn by_table_key(
         .map(|c| c.name.clone())
         .collect();
     let route = route(&groups, map.partitions.len(), is_point, table.name.clone(), names);
-    Ok(Access {
-        structure: Structure::Table,
-        groups,
-        route,
-        ranges: pruned.ranges.len(),
-        is_one_hash: is_point && partitioning.key.salts.is_empty(),
-    })
-}
-
-/// The access through an index whose first columns are bound to values, and how many are.
-fn by_index(
-    state: &CatalogState,
-    table: &Table,
-    index: &Arc<Index>,
-    conditions: &IndexConditions,
-) -> Result<Option<(usize, Access)>, Report> {
-    let constraints = conditions.constraints();
-    let known = |(at, column)| constraints.get(conditions.name(table, index, at, column)?).cloned();
-    let columns: Vec<Option<Constraint>> = index.columns.iter().enumerate().map(known).collect();
-    let bound = columns.iter().take_while(|c| matches!(c, Some(Constraint::OneOf(_)))).count();
-    if bound == 0 {
-        return Ok(None);
-    }
-    let names = index.columns.iter().take(bound).filter_map(|c| match &c.expression {
-        Some(expression) => Some(expression.text.clone()),
-        None => table.column(c.attnum).map(|c| c.name.clone()),
-    });
-    let names = names.collect();
-    let what = format!("{} on {}", index.name, table.name);
-    let access = match &index.scope {
-        IndexScope::Local => {
-            let map = state.partition_map(table.storage).ok_or_else(|| missing_map(&table.name))?;
-            let entries = prune(&index.key, &columns)?;
-            let keys = column_constraints(
-                table,
-                table.partitioning.key_columns.iter().copied(),
-                constraints,
-            );
-            let bounds = state.bounds(table.storage).ok_or_else(|| missing_map(&table.name))?;
-            let rows = prune(&table.partitioning.key, &keys)?;
-            let groups = index_pieces(&map, &bounds, &rows.ranges, &entries.ranges);
-            let mut route = route(&groups, map.partitions.len(), false, what, names);
-            if route.read == route.total {
-                route.why = "a local index: every partition indexes its own rows".into();
-            }
-            Access {
-                structure: Structure::LocalIndex(Arc::clone(index)),
-                groups,
-                route,
-                ranges: entries.ranges.len(),
-                is_one_hash: false,
-            }
-        }
-        IndexScope::Global { partitioning, .. } => {
-            if bound < partitioning.key.hash_columns {
-                return Ok(None);
-            }
-            let map = state.partition_map(index.storage).ok_or_else(|| missing_map(&index.name))?;
-            let bounds = state.bounds(index.storage).ok_or_else(|| missing_map(&index.name))?;
-            let entries = prune(&partitioning.key, &columns)?;
-            let groups = pieces(&map, &bounds, &entries.ranges);
-            let is_point = (0..bound).all(|at| is_single(columns.get(at)));
-            let route = route(&groups, map.partitions.len(), is_point, what, names);
-            Access {
-                structure: Structure::GlobalIndex(Arc::clone(index)),
-                groups,
-                route,
-                ranges: entries.ranges.len(),
-                is_one_hash: false,
-            }
-        }
-    };
-    Ok(Some((bound, access)))
+    Ok(Access { groups, route, is_one_hash: is_point && partitioning.key.salts.is_empty() })
 }
 
 fn route(
@@ -311,31 +186,6 @@ pub fn pieces(map: &PartitionMap, bounds: &Bounds, ranges: &[KeyRange]) -> Vec<G
                 partition.group,
                 ScanPiece { partition: partition_ref(partition), lo: part.lo, hi: part.hi },
             );
-        }
-    }
-    groups
-}
-
-/// The pieces of ranges of a local index, in the table's partitions that the row ranges leave.
-fn index_pieces(
-    map: &PartitionMap,
-    bounds: &Bounds,
-    rows: &[KeyRange],
-    entries: &[KeyRange],
-) -> Vec<GroupPieces> {
-    let mut wanted: Vec<usize> = rows.iter().flat_map(|range| bounds.overlapping(range)).collect();
-    wanted.sort_unstable();
-    wanted.dedup();
-    let mut groups = Vec::new();
-    for at in wanted {
-        let partition = &map.partitions[at];
-        for range in entries {
-            let piece = ScanPiece {
-                partition: partition_ref(partition),
-                lo: range.lo.clone(),
-                hi: range.hi.clone(),
-            };
-            add(&mut groups, partition.group, piece);
         }
     }
     groups

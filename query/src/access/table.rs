@@ -1,47 +1,39 @@
-//! The provider of a table: which partitions a scan reads, through which structure, and the leaf
-//! for it.
+//! The provider of a table: which partitions a scan reads, and the leaf for it.
 
 use std::sync::Arc;
 use telemetry::tally::{self, Use};
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use async_trait::async_trait;
-use catalog::objects::{Index, PartitionMap, Partitioning, Table};
+use catalog::objects::{PartitionMap, Partitioning, Table};
 use common::error::Report;
 use common::ids::Oid;
 use common::row::{ROW_KEY, ROW_VERSION, ROW_XMIN};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::tree_node::TreeNode;
-use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::datasource::provider_as_source;
 use datafusion::error::{DataFusionError, Result};
-use datafusion::logical_expr::{
-    Expr, TableProviderFilterPushDown, TableScan, TableSource, TableType,
-};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableSource, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
 use partition::bounds::Bounds;
 use rpc::worker_api::ReadAt;
 
-use crate::access::index_conditions::IndexConditions;
+use crate::access::constraints::Constraints;
 use crate::access::partition_pruning;
-use crate::access::paths::{self, Access, Structure};
-use crate::access::table_tree::TableTree;
+use crate::access::paths::{self, Access};
 use crate::context::StatementContext;
 use crate::distributed::layout::{Layout, streams};
 use crate::distributed::scatter::ScatterExec;
 use crate::errors::raise;
-use crate::exec::index_lookup::IndexLookupExec;
 use crate::exec::scan::{BucketOrder, ScanExec};
-use crate::freshness::IndexFreshness;
 use crate::scan::{AccessPath, MergeColumn, ScanColumn, ScanSpec};
 
 /// A table in a plan.
 #[derive(Debug)]
 pub struct PartitaTable {
     oid: Oid,
-    name: String,
     schema: SchemaRef,
     /// For each column of the schema but the hidden ones: its position in the stored row, and its
     /// type.
@@ -64,12 +56,7 @@ impl PartitaTable {
         fields.push(Field::new(ROW_KEY, DataType::Binary, false));
         fields.push(Field::new(ROW_VERSION, DataType::UInt64, false));
         fields.push(Field::new(ROW_XMIN, DataType::UInt32, false));
-        Self {
-            oid: table.oid,
-            name: table.name.clone(),
-            schema: Arc::new(Schema::new(fields)),
-            columns,
-        }
+        Self { oid: table.oid, schema: Arc::new(Schema::new(fields)), columns }
     }
 
     /// The table.
@@ -97,15 +84,6 @@ impl PartitaTable {
     }
 }
 
-/// The name of a scan's table, for EXPLAIN.
-pub(crate) fn name_of(scan: &TableScan) -> String {
-    let provider = source_as_provider(&scan.source).ok();
-    let table = provider.as_ref().and_then(|provider| provider.downcast_ref::<PartitaTable>());
-    let tree = provider.as_ref().and_then(|provider| provider.downcast_ref::<TableTree>());
-    let name = table.map(|table| table.name.clone()).or_else(|| Some(tree?.name().to_owned()));
-    name.unwrap_or_else(|| scan.table_name.to_string())
-}
-
 #[async_trait]
 impl TableProvider for PartitaTable {
     fn schema(&self) -> SchemaRef {
@@ -121,17 +99,7 @@ impl TableProvider for PartitaTable {
         filters: &[&Expr],
     ) -> Result<Vec<TableProviderFilterPushDown>> {
         // Filters choose partitions here; the rows are filtered above.
-        let kind = |filter: &&Expr| {
-            let subquery = filter.exists(|e| {
-                Ok(matches!(e, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_)))
-            });
-            if subquery.unwrap_or(true) {
-                TableProviderFilterPushDown::Unsupported
-            } else {
-                TableProviderFilterPushDown::Inexact
-            }
-        };
-        Ok(filters.iter().map(kind).collect())
+        Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
     }
 
     async fn scan(
@@ -154,11 +122,8 @@ impl TableProvider for PartitaTable {
             projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
         let schema = Arc::new(self.schema.project(&wanted)?);
         let columns: Vec<ScanColumn> = wanted.iter().map(|at| self.scan_column(*at)).collect();
-        let types = |name: &str| self.type_of(name);
-        let conditions =
-            IndexConditions::of(&statement.catalog, &table, &self.schema, filters, types)
-                .map_err(raise)?;
-        if partition_pruning::is_left_out(&statement.catalog, &table, conditions.constraints()) {
+        let constraints = Constraints::of(filters, |name| self.type_of(name));
+        if partition_pruning::is_left_out(&statement.catalog, &table, &constraints) {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
         let limit = if filters.is_empty() { limit } else { None };
@@ -169,25 +134,17 @@ impl TableProvider for PartitaTable {
             let bounds = Bounds::new(
                 map.partitions.iter().skip(1).map(|partition| partition.lower.clone()).collect(),
             );
-            let access = paths::by_table_key(&retired, (&map, &bounds), conditions.constraints())
-                .map_err(raise)?;
-            return plan(&statement, (&retired, &map), access, columns, schema, limit);
+            let access =
+                paths::by_table_key(&retired, (&map, &bounds), &constraints).map_err(raise)?;
+            return Ok(plan(&statement, (&retired, &map), access, columns, schema, limit));
         }
-        for access in paths::choose(&statement.catalog, &table, &conditions).map_err(raise)? {
-            if is_usable(&access, &table, &statement).await? {
-                let storage = if let Structure::GlobalIndex(index) = &access.structure {
-                    index.storage
-                } else {
-                    table.storage
-                };
-                let map = statement
-                    .catalog
-                    .partition_map(storage)
-                    .ok_or_else(|| DataFusionError::Internal("a relation without a map".into()))?;
-                return plan(&statement, (&table, &map), access, columns, schema, limit);
-            }
-        }
-        Err(DataFusionError::Internal("no way to read the table".into()))
+        let (map, bounds) = statement
+            .catalog
+            .partition_map(table.storage)
+            .zip(statement.catalog.bounds(table.storage))
+            .ok_or_else(|| DataFusionError::Internal("a relation without a map".into()))?;
+        let access = paths::by_table_key(&table, (&map, &bounds), &constraints).map_err(raise)?;
+        Ok(plan(&statement, (&table, &map), access, columns, schema, limit))
     }
 }
 
@@ -224,19 +181,6 @@ pub fn repartitioned(table: &str) -> Report {
     .with_hint("The transaction might succeed if retried.")
 }
 
-/// Whether an access may answer the statement.
-async fn is_usable(access: &Access, table: &Table, statement: &StatementContext) -> Result<bool> {
-    let (Structure::LocalIndex(index) | Structure::GlobalIndex(index)) = &access.structure else {
-        return Ok(true);
-    };
-    let (reader, groups) =
-        (statement.reader(), access.groups.iter().map(|pieces| (pieces.group, None)).collect());
-    if statement.avoided_indexes.contains(&index.oid) || reader.is_older_than(index, table) {
-        return Ok(false);
-    }
-    reader.is_fresh(index, groups).await.map_err(raise)
-}
-
 fn plan(
     statement: &Arc<StatementContext>,
     (table, map): (&Arc<Table>, &PartitionMap),
@@ -244,12 +188,12 @@ fn plan(
     columns: Vec<ScanColumn>,
     schema: SchemaRef,
     limit: Option<usize>,
-) -> Result<Arc<dyn ExecutionPlan>> {
+) -> Arc<dyn ExecutionPlan> {
     count_scan(statement, table, &path);
     let route = Arc::new(path.route);
     let (slots, targets, streams) = streams(&path.groups, map);
     if streams.is_empty() {
-        return Ok(Arc::new(EmptyExec::new(schema)));
+        return Arc::new(EmptyExec::new(schema));
     }
     let positions = (slots.into(), targets.into());
     let layout = Layout::of_scan(table, map, &columns);
@@ -265,64 +209,24 @@ fn plan(
         merge: Vec::new(),
         limit,
     };
-    match path.structure {
-        Structure::Table => {
-            let columns = key_order(&table.partitioning, table, &spec);
-            let leaf = match table.partitioning.key.hash_columns {
-                0 => in_key_order(spec, schema, columns),
-                _ if path.is_one_hash => in_key_order(spec, schema, columns),
-                _ => {
-                    let buckets =
-                        BucketOrder { columns, buckets: table.partitioning.key.hash_buckets };
-                    ScanExec::new(Arc::new(spec), schema).in_buckets(Some(Arc::new(buckets)))
-                }
-            };
-            let copies = match map.partitions.as_slice() {
-                [only] if table.is_reference() => Some(AccessPath::Copy {
-                    owner: only.group,
-                    is_known: statement.read.at_group(only.group).is_known,
-                }),
-                _ => None,
-            };
-            Ok(Arc::new(
-                ScatterExec::new(Arc::new(leaf), positions, layout, vec![route])
-                    .with_copies(copies),
-            ))
-        }
-        Structure::LocalIndex(index) => {
-            let access = AccessPath::LocalIndex { index: index.oid, storage: index.storage };
-            let leaf = ScanExec::new(Arc::new(ScanSpec { access, ..spec }), schema);
-            Ok(Arc::new(ScatterExec::new(Arc::new(leaf), positions, layout, vec![route])))
-        }
-        Structure::GlobalIndex(index) => {
-            let leaf = entry_scan(table, &index, &spec);
-            let input = Arc::new(ScatterExec::new(Arc::new(leaf), positions, None, vec![route]));
-            let repeats = path.ranges > 1 || statement.freshness != IndexFreshness::Strong;
-            Ok(Arc::new(IndexLookupExec::new(
-                input,
-                Arc::clone(table),
-                spec.columns,
-                schema,
-                repeats,
-            )))
-        }
-    }
-}
 
-/// The scan of a global index's entries for the keys of their rows.
-fn entry_scan(table: &Table, index: &Index, spec: &ScanSpec) -> ScanExec {
-    let included = index.include.iter().filter_map(|a| table.column(*a)).map(|c| c.ty);
-    let entry_types: Vec<SqlType> = std::iter::once(Scalar::Bytea.into()).chain(included).collect();
-    let entries = ScanSpec {
-        storage: index.storage,
-        missing: vec![common::datum::Datum::Null; entry_types.len()],
-        row_types: entry_types,
-        columns: vec![ScanColumn::Stored(0)],
-        limit: None,
-        ..spec.clone()
+    let columns = key_order(&table.partitioning, table, &spec);
+    let leaf = match table.partitioning.key.hash_columns {
+        0 => in_key_order(spec, schema, columns),
+        _ if path.is_one_hash => in_key_order(spec, schema, columns),
+        _ => {
+            let buckets = BucketOrder { columns, buckets: table.partitioning.key.hash_buckets };
+            ScanExec::new(Arc::new(spec), schema).in_buckets(Some(Arc::new(buckets)))
+        }
     };
-    let entry_schema = Arc::new(Schema::new(vec![Field::new("key", DataType::Binary, true)]));
-    ScanExec::new(Arc::new(entries), entry_schema)
+    let copies = match map.partitions.as_slice() {
+        [only] if table.is_reference() => Some(AccessPath::Copy {
+            owner: only.group,
+            is_known: statement.read.at_group(only.group).is_known,
+        }),
+        _ => None,
+    };
+    Arc::new(ScatterExec::new(Arc::new(leaf), positions, layout, vec![route]).with_copies(copies))
 }
 
 /// The groups count the rows.
@@ -337,11 +241,7 @@ fn count_scan(statement: &StatementContext, table: &Table, access: &Access) {
             .map(|bounds| bounds.range(bounds.route(&piece.lo)))
             .is_some_and(|own| own.lo == piece.lo && own.hi == piece.hi)
     };
-    let kind = match &access.structure {
-        Structure::LocalIndex(index) | Structure::GlobalIndex(index) => Use::Index(index.oid.0),
-        Structure::Table if pieces().all(is_whole) => Use::Scan,
-        Structure::Table => Use::Key,
-    };
+    let kind = if pieces().all(is_whole) { Use::Scan } else { Use::Key };
     tally::count(table.oid.0, kind, 1, 0);
     tally::touch(pieces().map(|piece| piece.partition.id.0));
 }

@@ -17,7 +17,6 @@ use common::row::{ROW_KEY, ROW_VERSION, ROW_XMIN, TABLE_OID};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::datasource::provider_as_source;
 use datafusion::error::{DataFusionError, Result};
@@ -37,12 +36,12 @@ use crate::access::constraints::Constraints;
 use crate::access::partition_pruning;
 use crate::access::table::PartitaTable;
 use crate::context::{Reader, StatementContext};
+use crate::optimizer::short_circuit;
 
 /// See the module.
 #[derive(Debug)]
 pub struct TableTree {
     oid: Oid,
-    name: String,
     schema: SchemaRef,
     /// Of the columns before the hidden ones.
     types: Vec<SqlType>,
@@ -61,7 +60,7 @@ impl TableTree {
         let types = table.visible_columns().map(|column| column.ty).collect();
         provider_as_source(Arc::new(Self {
             oid: table.oid,
-            name: table.name.clone(),
+
             schema: Arc::new(Schema::new(fields)),
             types,
         }))
@@ -70,11 +69,6 @@ impl TableTree {
     /// The named table.
     pub fn oid(&self) -> Oid {
         self.oid
-    }
-
-    /// The named table's name.
-    pub(crate) fn name(&self) -> &str {
-        &self.name
     }
 
     fn type_of(&self, name: &str) -> Option<SqlType> {
@@ -137,17 +131,7 @@ impl TableProvider for TableTree {
         filters: &[&Expr],
     ) -> Result<Vec<TableProviderFilterPushDown>> {
         // Each table's rows are filtered beside them.
-        let kind = |filter: &&Expr| {
-            let subquery = filter.exists(|e| {
-                Ok(matches!(e, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_)))
-            });
-            match (subquery.unwrap_or(true), filter.contains_outer()) {
-                (true, _) => TableProviderFilterPushDown::Unsupported,
-                (_, true) => TableProviderFilterPushDown::Inexact,
-                _ => TableProviderFilterPushDown::Exact,
-            }
-        };
-        Ok(filters.iter().map(kind).collect())
+        Ok(vec![TableProviderFilterPushDown::Exact; filters.len()])
     }
 
     async fn scan(
@@ -180,9 +164,8 @@ impl TableProvider for TableTree {
         if members.is_empty() || filters.iter().any(is_never) {
             return Ok(Arc::new(EmptyExec::new(Arc::new(self.schema.project(&wanted)?))));
         }
-        let exact: Vec<&Expr> = filters.iter().filter(|filter| !filter.contains_outer()).collect();
         let mut read = wanted.clone();
-        for column in exact.iter().flat_map(|filter| filter.column_refs()) {
+        for column in filters.iter().flat_map(|filter| filter.column_refs()) {
             let at = self.schema.index_of(&column.name)?;
             if !read.contains(&at) {
                 read.push(at);
@@ -193,11 +176,11 @@ impl TableProvider for TableTree {
         let below: Vec<Expr> = filters.iter().filter(|filter| !of_table(filter)).cloned().collect();
         let asked = ScanRequest { filters: &below, limit: limit.filter(|_| filters.is_empty()) };
         let schema = Arc::new(self.schema.project(&read)?);
-        let predicate = match conjunction(exact.into_iter().cloned()) {
+        let predicate = match conjunction(filters.iter().cloned()) {
             Some(condition) => {
                 let schema = DFSchema::try_from(Schema::clone(&schema))?;
                 Some(create_physical_expr(
-                    &condition,
+                    &short_circuit::condition(condition)?,
                     &schema,
                     state.execution_props(),
                     &PhysicalPlanningContext::default(),

@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::{PartitionMap, PartitionMethod, Table};
+use catalog::state::CatalogState;
 use common::ids::GroupId;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::utils::JoinOnRef;
@@ -76,6 +77,18 @@ impl Layout {
             }),
             columns,
         })
+    }
+
+    /// Whether two tables have the rows with equal partition columns in the same streams.
+    pub fn are_alike(catalog: &CatalogState, tables: [&Table; 2]) -> bool {
+        let [one, other] = tables.map(|table| {
+            let columns: Vec<_> = (0..table.columns.len()).map(ScanColumn::Stored).collect();
+            Some(
+                Self::of_scan(table, &*catalog.partition_map(table.storage)?, &columns)?
+                    .distribution,
+            )
+        });
+        one.is_some() && one == other
     }
 
     /// Whether these keys pair the partition columns of two sides whose equal values are in the

@@ -55,7 +55,6 @@ use datafusion::physical_plan::{
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 
-use crate::exec::call_order::CallsExec;
 use crate::memory;
 use crate::memory::batch_sizes::{is_narrow, slices};
 use input::InputExec;
@@ -110,7 +109,7 @@ impl Kind {
     /// `None`: the operator stays as it is.
     fn of(plan: &Plan) -> Option<Self> {
         let has_wide_input = || plan.children().iter().any(|child| !is_narrow(&child.schema()));
-        let (kind, is_needed) = if plan.is::<ProjectionExec>() || plan.is::<CallsExec>() {
+        let (kind, is_needed) = if plan.is::<ProjectionExec>() {
             (Self::Projection, widening::may_widen(plan))
         } else if plan.is::<FilterExec>() {
             (Self::Filter, !is_narrow(&plan.schema()) || widening::may_widen(plan))

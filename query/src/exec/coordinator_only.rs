@@ -4,9 +4,11 @@
 use datafusion::common::tree_node::TreeNode;
 use std::sync::Arc;
 
-use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use functions::resolve::registry;
+
+/// Begins the name of a function that stands for a constant, in a plan that is only shown.
+pub(crate) const UNKNOWN_VALUE: char = '\u{2}';
 
 /// Whether this node of an expression, apart from its children, needs the coordinator.
 pub(crate) fn is_bound_to_coordinator(part: &Arc<dyn PhysicalExpr>) -> bool {
@@ -16,7 +18,9 @@ pub(crate) fn is_bound_to_coordinator(part: &Arc<dyn PhysicalExpr>) -> bool {
             || functions::evaluation::live_settings::is_live(call.fun())
             || registry::scalar_udf(call.fun().name()).is_none()
     };
-    part.downcast_ref::<ScalarSubqueryExpr>().is_some() || part.downcast_ref().is_some_and(stays)
+    part.downcast_ref().is_some_and(|call: &ScalarFunctionExpr| {
+        !call.name().starts_with(UNKNOWN_VALUE) && stays(call)
+    })
 }
 
 /// Whether an expression can be computed anywhere and any number of times, with the same result and

@@ -8,24 +8,19 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
-use functions::effects::has_subquery;
 use functions::evaluation::barrier::{Barrier, is_leakproof};
 
 use crate::access::table::PartitaTable;
-use crate::optimizer::apply::Apply;
 use crate::optimizer::filter_placement::filtered;
 
 /// The barrier over a plan, with the leakproof conditions beneath it and the others above.
 pub(crate) fn place_around(beneath: LogicalPlan, conditions: Vec<Expr>) -> Result<LogicalPlan> {
     let (moving, staying): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(is_leakproof);
-    let beneath = staying
-        .iter()
-        .filter(|condition| !condition.is_volatile() && !has_subquery(condition))
-        .try_fold(beneath, with_access_condition)?;
+    let beneath = staying.iter().try_fold(beneath, with_access_condition)?;
     filtered(Barrier::over(filtered(beneath, moving)?), staying)
 }
 
-/// Lets the scan of a table choose its partitions and index by a condition that is evaluated later.
+/// Lets the scan of a table choose its partitions and keys by a condition that is evaluated later.
 fn with_access_condition(plan: LogicalPlan, condition: &Expr) -> Result<LogicalPlan> {
     let columns = condition.column_refs();
     if columns.is_empty() || !columns.iter().all(|column| plan.schema().has_column(column)) {
@@ -43,16 +38,10 @@ fn with_access_condition(plan: LogicalPlan, condition: &Expr) -> Result<LogicalP
         }
         // No two relations of a statement have the same qualifier.
         LogicalPlan::Filter(_) | LogicalPlan::Projection(_) => true,
-        LogicalPlan::Join(ref join) => matches!(
-            join.join_type,
-            JoinType::Inner | JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark
-        ),
-        ref other => {
-            Barrier::beneath(other).is_some()
-                || Apply::of(other).is_some_and(|apply| {
-                    columns.iter().all(|column| apply.input.schema().has_column(column))
-                })
+        LogicalPlan::Join(ref join) => {
+            matches!(join.join_type, JoinType::Inner | JoinType::LeftSemi | JoinType::LeftAnti)
         }
+        ref other => Barrier::beneath(other).is_some(),
     };
     if !passes {
         return Ok(plan);
@@ -69,6 +58,6 @@ pub(crate) fn remove_barrier(node: LogicalPlan) -> Result<Transformed<LogicalPla
     while let LogicalPlan::Projection(projection) = last {
         last = &projection.input;
     }
-    let is_join = matches!(last, LogicalPlan::Join(_)) || Apply::of(last).is_some();
+    let is_join = matches!(last, LogicalPlan::Join(_));
     filtered(beneath.clone(), Vec::from_iter(is_join.then(|| lit(true)))).map(Transformed::yes)
 }

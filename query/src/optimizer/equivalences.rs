@@ -8,6 +8,7 @@
 //!   neither constants, nor equalities, nor orders;
 //! - rows that are equal on the right side of a join are not in the order of its left side;
 //! - a sort that is moved from above OFFSET to below it leaves out other rows;
+//! - the limit of a sort that is left out would go to an earlier sort, below a window or a filter;
 //! - two copies of one key of groups are not all of two keys, and a key that a set repeats is not
 //!   unique;
 //! - a running `min` or `max` may begin with NULLs, and so may AND and OR of what is in order;
@@ -97,7 +98,7 @@ fn orders_by_belief(node: &Arc<dyn ExecutionPlan>) -> Result<bool> {
             .any(|key| matches!(key.expr.data_type(&input.schema()), Ok(DataType::Boolean)))
     });
     input.exists(|below| {
-        Ok(is_of_truth && orders(below)
+        Ok((is_of_truth || node.fetch().is_some()) && orders(below)
             || !is_plain && below.children().len() > 1
             || below.is::<UnnestExec>()
             || has_running_extreme(below))

@@ -2,10 +2,7 @@
 //! meaning.
 //!
 //! DataFusion moves a condition through any operator whose new columns it does not name. That is
-//! wrong for one that names no column at all, below an aggregate that makes a row of none, and for
-//! a volatile one, which is evaluated once for each row at the point where it was written.
-//! Conditions over the input of an [`Apply`] go below it, so that the dependent plan runs for the
-//! rows alone that are wanted.
+//! wrong for one that names no column at all, below an aggregate that makes a row of none.
 
 use std::sync::Arc;
 
@@ -20,7 +17,6 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use functions::effects::{has_part, needs_guard};
 use functions::evaluation::barrier::Barrier;
 
-use crate::optimizer::apply::Apply;
 use crate::optimizer::barriers::place_around;
 
 /// The rule, which replaces DataFusion's.
@@ -54,13 +50,8 @@ impl OptimizerRule for PlaceFilters {
         }
         let (moving, staying): (Vec<Expr>, Vec<Expr>) =
             conditions.into_iter().partition(|condition| may_pass(condition, &input));
-        let below = match Apply::of(&input) {
-            _ if moving.is_empty() => input,
-            Some(apply) => apply
-                .over(Arc::new(filtered(LogicalPlan::clone(&apply.input), moving)?))?
-                .into_plan(),
-            None => pushed(filtered(input, moving)?, config)?.data,
-        };
+        let below =
+            if moving.is_empty() { input } else { pushed(filtered(input, moving)?, config)?.data };
         Ok(Transformed::yes(filtered(below, staying)?))
     }
 }
@@ -111,22 +102,14 @@ fn stacked(plan: LogicalPlan) -> (Vec<Expr>, LogicalPlan) {
     let LogicalPlan::Filter(filter) = plan else { return (Vec::new(), plan) };
     let (mut conditions, input) = stacked(Arc::unwrap_or_clone(filter.input));
     let mut own = split_conjunction_owned(filter.predicate);
-    own.retain(|condition| !conditions.contains(condition) || condition.is_volatile());
+    own.retain(|condition| !conditions.contains(condition));
     conditions.extend(own);
     (conditions, input)
 }
 
 fn may_pass(condition: &Expr, operator: &LogicalPlan) -> bool {
-    match operator {
-        // PostgreSQL, too, asks a condition over one side of a join for that side's rows.
-        _ if condition.is_volatile() => {
-            matches!(operator, LogicalPlan::Join(_)) && condition.any_column_refs()
-        }
-        LogicalPlan::Aggregate(_) | LogicalPlan::Join(_) => condition.any_column_refs(),
-        _ => Apply::of(operator).is_none_or(|apply| {
-            condition.column_refs().iter().all(|column| apply.input.schema().has_column(column))
-        }),
-    }
+    condition.any_column_refs()
+        || !matches!(operator, LogicalPlan::Aggregate(_) | LogicalPlan::Join(_))
 }
 
 /// The rows of a plan for which all conditions hold.

@@ -1,5 +1,4 @@
-//! The rule lists of the analyzer and the optimizers: DataFusion's defaults, with our replacements
-//! and additions.
+//! The rule lists. The physical one is DataFusion's default, with our replacements and additions.
 //!
 //! Rules are replaced by name. If DataFusion renames, drops or repeats a replaced rule, no planner
 //! can be built. The tests in [`crate::planner`] hold the final lists, so a rule that DataFusion
@@ -9,11 +8,14 @@ use std::sync::Arc;
 
 use common::error::Report;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
-use datafusion::optimizer::decorrelate_lateral_join::DecorrelateLateralJoin;
-use datafusion::optimizer::decorrelate_predicate_subquery::DecorrelatePredicateSubquery;
+use datafusion::optimizer::common_subexpr_eliminate::CommonSubexprEliminate;
+use datafusion::optimizer::eliminate_duplicated_expr::EliminateDuplicatedExpr;
 use datafusion::optimizer::eliminate_filter::EliminateFilter;
 use datafusion::optimizer::eliminate_limit::EliminateLimit;
-use datafusion::optimizer::scalar_subquery_to_join::ScalarSubqueryToJoin;
+use datafusion::optimizer::eliminate_outer_join::EliminateOuterJoin;
+use datafusion::optimizer::optimize_projections::OptimizeProjections;
+use datafusion::optimizer::push_down_limit::PushDownLimit;
+use datafusion::optimizer::single_distinct_to_groupby::SingleDistinctToGroupBy;
 use datafusion::optimizer::{Analyzer, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -21,17 +23,11 @@ use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 
 use crate::distributed::checkpoints::AddCheckpoints;
 use crate::distributed::pushdown::{Colocate, PushIntoScatter};
-use crate::exec::call_order::KeepCallOrder;
 use crate::exec::gather::GatherUnions;
-use crate::exec::recursion::OwnRecursion;
-use crate::optimizer::apply_placement::PlaceApplies;
 use crate::optimizer::build_sides::BuildSmallerSides;
-use crate::optimizer::decorrelation::{ApplyTheRest, Tolerant};
 use crate::optimizer::equivalences::ForgetEquivalences;
 use crate::optimizer::filter_placement::PlaceFilters;
 use crate::optimizer::functional_dependencies::ForgetDependencies;
-use crate::optimizer::join_keys::KeysOfEqualities;
-use crate::optimizer::join_order::OrderJoins;
 use crate::optimizer::projection_placement::{PlaceProjections, PushProjections};
 use crate::optimizer::semi_join_reduction::ReduceBySemiJoins;
 use crate::optimizer::simplify::Simplify;
@@ -45,8 +41,7 @@ pub(crate) fn analyzer() -> Analyzer {
     Analyzer::with_rules(vec![Arc::new(ResolveGroupingFunction)])
 }
 
-/// The rules for an optimised plan whose parameters or outer references have just been given
-/// values.
+/// The rules for an optimised plan whose parameters have just been given values.
 pub(crate) fn simplifier() -> Optimizer {
     Optimizer::with_rules(vec![
         Arc::new(Simplify),
@@ -55,45 +50,29 @@ pub(crate) fn simplifier() -> Optimizer {
     ])
 }
 
-/// The logical rules. Those that turn subqueries into joins are followed by the one that turns the
-/// remaining subqueries into applies.
-pub(crate) fn logical() -> Result<Vec<LogicalRule>, Report> {
-    let mut list: RuleList<LogicalRule> =
-        RuleList { rules: Optimizer::new().rules, name_of: |rule| rule.name() };
-    list.replace("decorrelate_predicate_subquery", |_| {
-        vec![Arc::new(Tolerant(DecorrelatePredicateSubquery::new()))]
-    })?;
-    list.replace("scalar_subquery_to_join", |_| {
-        vec![Arc::new(Tolerant(ScalarSubqueryToJoin::new()))]
-    })?;
-    list.replace("decorrelate_lateral_join", |_| {
-        vec![Arc::new(Tolerant(DecorrelateLateralJoin::new())), Arc::new(ApplyTheRest)]
-    })?;
-    // It treats the rows that a join repeats as equal, though a volatile function may distinguish
-    // them.
-    list.remove("eliminate_join")?;
-    list.replace("extract_equijoin_predicate", |_| vec![Arc::new(KeysOfEqualities)])?;
-    for name in ["replace_distinct_aggregate", "eliminate_duplicated_expr", "optimize_projections"]
-    {
-        list.replace(name, |rule| vec![Arc::new(ForgetDependencies), rule])?;
-    }
-    list.replace("simplify_expressions", |_| vec![Arc::new(Simplify)])?;
-    list.replace("push_down_filter", |_| vec![Arc::new(PlaceFilters)])?;
-    list.rules.push(Arc::new(PlaceApplies));
-    Ok(list.rules)
+/// The logical rules. None changes the order of joins.
+pub(crate) fn logical() -> Vec<LogicalRule> {
+    vec![
+        Arc::new(Simplify),
+        Arc::new(ForgetDependencies),
+        Arc::new(EliminateDuplicatedExpr::new()),
+        Arc::new(EliminateFilter::new()),
+        Arc::new(EliminateLimit::new()),
+        Arc::new(EliminateOuterJoin::new()),
+        Arc::new(PushDownLimit::new()),
+        Arc::new(PlaceFilters),
+        Arc::new(SingleDistinctToGroupBy::new()),
+        Arc::new(CommonSubexprEliminate::new()),
+        Arc::new(ForgetDependencies),
+        Arc::new(OptimizeProjections::new()),
+    ]
 }
 
 /// The physical rules. Co-located operators are combined before DataFusion's rules run; other
 /// operators move into fragments once the exchanges are placed.
 pub(crate) fn physical() -> Result<Vec<PhysicalRule>, Report> {
-    let mut rules: Vec<PhysicalRule> = vec![
-        Arc::new(OwnRecursion),
-        Arc::new(KeepCallOrder),
-        Arc::new(ReduceBySemiJoins),
-        Arc::new(OrderJoins),
-        Arc::new(BuildSmallerSides),
-        Arc::new(Colocate),
-    ];
+    let mut rules: Vec<PhysicalRule> =
+        vec![Arc::new(ReduceBySemiJoins), Arc::new(BuildSmallerSides), Arc::new(Colocate)];
     rules.extend(PhysicalOptimizer::new().rules);
     let mut list: RuleList<PhysicalRule> = RuleList { rules, name_of: |rule| rule.name() };
     // Filters are placed already, and none of our scans absorbs one.

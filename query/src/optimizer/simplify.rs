@@ -3,8 +3,7 @@
 //! This replaces DataFusion's simplifier, some of whose rules change the meaning: they merge IN
 //! lists without regard to NULL, and make AND and OR of a CASE, which then evaluates a volatile
 //! condition twice. Every rule here holds in three-valued logic, and none repeats an operand. A
-//! constant that fails stays as it is, for [`check_constants`] or for the first row that comes to
-//! it.
+//! constant that fails stays as it is, for the first row that comes to it.
 
 use std::sync::Arc;
 
@@ -14,7 +13,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef, ScalarValue};
 use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
-use datafusion::logical_expr::expr::{Exists, InList, InSubquery, ScalarFunction};
+use datafusion::logical_expr::expr::{InList, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
@@ -85,18 +84,6 @@ pub fn computed(expr: &Expr, props: &ExecutionProps) -> Result<Expr> {
     let value = create_physical_expr(expr, &schema, props, &PhysicalPlanningContext::default())?
         .evaluate(&row)?;
     into_scalar(value).map(lit)
-}
-
-/// The error of a constant that is left in an optimised plan: PostgreSQL reports it whether there
-/// are rows or not.
-pub(crate) fn check_constants(plan: &LogicalPlan, props: &ExecutionProps) -> Result<()> {
-    let check = |part: &Expr| {
-        if is_constant(part)? {
-            computed(part, props)?;
-        }
-        Ok(TreeNodeRecursion::Continue)
-    };
-    plan.apply_with_subqueries(|node| node.apply_expressions(|expr| expr.apply(check))).map(drop)
 }
 
 /// Simplifies expressions over the columns of a schema.
@@ -184,12 +171,6 @@ impl Simplifier {
         match (op, right.as_literal()) {
             (Eq | NotEq | Lt | LtEq | Gt | GtEq, Some(value)) if value.is_null() => {
                 lit(ScalarValue::Boolean(None))
-            }
-            // DataFusion drops such an equality from a subquery that becomes a join, though it does
-            // not hold for NULL.
-            (Eq | NotEq, None) if left == right && left.contains_outer() && !left.is_volatile() => {
-                let equal = left.is_not_null().or(lit(ScalarValue::Boolean(None)));
-                if op == Eq { equal } else { negated(equal) }
             }
             (IsDistinctFrom, Some(value)) if value.is_null() => left.is_not_null(),
             (IsNotDistinctFrom, Some(value)) if value.is_null() => left.is_null(),
@@ -298,10 +279,6 @@ fn negated(expr: Expr) -> Expr {
         Expr::IsNull(inner) => Expr::IsNotNull(inner),
         Expr::IsNotNull(inner) => Expr::IsNull(inner),
         Expr::InList(list) => Expr::InList(InList { negated: !list.negated, ..list }),
-        Expr::InSubquery(within) => {
-            Expr::InSubquery(InSubquery { negated: !within.negated, ..within })
-        }
-        Expr::Exists(exists) => Expr::Exists(Exists { negated: !exists.negated, ..exists }),
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => match (op, op.negate()) {
             (Operator::And, _) => negated(*left).or(negated(*right)),
             (Operator::Or, _) => negated(*left).and(negated(*right)),
@@ -344,7 +321,7 @@ fn in_one_list(left: &Expr, right: &Expr) -> Option<Expr> {
 }
 
 /// `a AND b OR a AND c` is `a AND (b OR c)`: `a` may be what tables are joined by.
-fn factored(left: &Expr, right: &Expr) -> Option<Expr> {
+pub fn factored(left: &Expr, right: &Expr) -> Option<Expr> {
     let (left, right) = (split_conjunction(left), split_conjunction(right));
     let shared: Vec<&Expr> =
         left.iter().copied().filter(|part| right.contains(part) && !part.is_volatile()).collect();

@@ -21,7 +21,6 @@ use datafusion::physical_plan::projection::ProjectionExec;
 
 use super::PlanStatistics;
 use crate::distributed::exchange::ExchangeExec;
-use crate::distributed::layout::Layout;
 use crate::distributed::scatter::ScatterExec;
 use crate::exec::batch_limits::LimitedExec;
 use crate::exec::coordinator_only::is_repeatable;
@@ -48,7 +47,6 @@ pub(crate) struct Estimate {
     /// The values of each column, without any filter.
     distinct: Vec<f64>,
     sample: Option<RecordBatch>,
-    pub(crate) layout: Option<Layout>,
 }
 
 impl Estimate {
@@ -136,13 +134,10 @@ impl<'a> Estimator<'a> {
 
     fn operator(&mut self, plan: &Plan) -> Option<Estimate> {
         if let Some(scatter) = plan.downcast_ref::<ScatterExec>() {
-            return Some(Estimate {
-                layout: scatter.layout().cloned(),
-                ..self.of(scatter.fragment())?
-            });
+            return self.of(scatter.fragment());
         }
         if let Some(exchange) = plan.downcast_ref::<ExchangeExec>() {
-            return Some(Estimate { layout: None, ..self.of(exchange.source()?.fragment())? });
+            return self.of(exchange.source()?.fragment());
         }
         if let Some(scan) = plan.downcast_ref::<ScanExec>() {
             return self.scan(scan);
@@ -157,7 +152,6 @@ impl<'a> Estimator<'a> {
         }
         let [input] = *plan.children() else { return None };
         let mut estimate = self.of(input)?;
-        estimate.layout = estimate.layout.and_then(|layout| layout.above(plan));
         if let Some(filter) = plan.downcast_ref::<FilterExec>() {
             split_conjunction(filter.predicate())
                 .into_iter()
@@ -186,7 +180,6 @@ impl<'a> Estimator<'a> {
                 unfiltered: groups,
                 distinct,
                 sample: None,
-                layout: None,
             };
         } else if plan.schema() != input.schema() {
             estimate.distinct.resize(plan.schema().fields().len(), estimate.unfiltered);
@@ -219,7 +212,6 @@ impl<'a> Estimator<'a> {
             unfiltered: rows,
             distinct,
             sample: batch_of(&schema, filled.collect(), sampled),
-            layout: None,
         })
     }
 
@@ -257,7 +249,7 @@ impl<'a> Estimator<'a> {
         };
         // A mark has two values.
         distinct.resize(distinct.len().max(width), 2.0);
-        Some(Estimate { rows, unfiltered, distinct, sample: None, layout: None })
+        Some(Estimate { rows, unfiltered, distinct, sample: None })
     }
 }
 

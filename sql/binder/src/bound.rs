@@ -130,9 +130,6 @@ pub struct BoundUpdate {
     /// The indexes of the visible columns that are assigned.
     pub assigned: Vec<usize>,
     pub returning: Option<BoundReturning>,
-    /// When there is no FROM and no subquery: the WHERE condition and the assignments over columns
-    /// `t.<i>`, for the point path.
-    pub simple: Option<SimpleChange>,
     pub checks: Vec<RowCheck>,
 }
 
@@ -144,7 +141,6 @@ pub struct BoundDelete {
     pub target: Oid,
     pub source: LogicalPlan,
     pub returning: Option<BoundReturning>,
-    pub simple: Option<SimpleChange>,
 }
 
 /// MERGE: the source gives the identity ([`ROW_IDENTITY`]) of the target's row (NULL without one),
@@ -201,33 +197,6 @@ pub struct BoundPart {
     pub statement: BoundStatement,
     /// Nothing reads its rows: it runs after the main statement.
     pub is_unread: bool,
-}
-
-/// A change of one table by a condition over its own columns.
-#[derive(Clone, Debug)]
-pub struct SimpleChange {
-    pub filter: Option<Expr>,
-    /// (index in the visible columns, new value); empty for DELETE.
-    pub assignments: Vec<(usize, Expr)>,
-    /// The rows are in partitions of the target.
-    pub in_partitions: bool,
-}
-
-/// `SELECT … FROM one table WHERE …` without aggregates, windows, subqueries, DISTINCT or grouping:
-/// what the point path may take. Columns are named `t.<i>`.
-#[derive(Clone, Debug)]
-pub struct SimpleSelect {
-    pub relation: Oid,
-    /// The rows are in partitions of the relation.
-    pub in_partitions: bool,
-    /// It has FOR UPDATE or the like, which [`Bound::locking`] describes.
-    pub is_locking: bool,
-    pub filter: Option<Expr>,
-    pub outputs: Vec<Expr>,
-    /// ORDER BY over columns of the table: (index in the visible columns, descending, nulls first).
-    pub order_by: Vec<(usize, bool, bool)>,
-    pub limit: Option<Expr>,
-    pub offset: Option<Expr>,
 }
 
 /// What happens to a row that another transaction has locked. Where a table has several clauses,
@@ -372,8 +341,6 @@ impl BoundStatement {
 pub enum BoundStatement {
     Query {
         query: BoundQuery,
-        /// Present when the statement has that simple shape.
-        simple: Option<Box<SimpleSelect>>,
     },
     Insert(Box<BoundInsert>),
     Update(Box<BoundUpdate>),

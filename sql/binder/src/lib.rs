@@ -12,7 +12,6 @@
 //! | `view` | views in FROM, and as targets of DML |
 //! | `dml` | INSERT, UPDATE, DELETE, MERGE |
 //! | `security` | privileges, row-level security, security barriers |
-//! | `point_path` | recognises single-table statements that need no plan |
 //! | [`pinning`] | makes the text of a stored definition independent of session settings |
 //! | [`deparse`] | prints stored definitions as PostgreSQL does |
 //!
@@ -45,7 +44,6 @@ pub mod error;
 pub mod expr;
 pub mod given_rows;
 pub mod pinning;
-mod point_path;
 mod query;
 pub mod schema;
 mod security;

@@ -121,7 +121,7 @@ const REFUSED: [&str; 7] = [
     "SELECT cardinality(array_agg(repeat(v, 10000))) FROM item",
     "SELECT cardinality(array_agg(repeat(v, 10000) ORDER BY id)) FROM item",
     "SELECT max(w), max(n) FROM (SELECT w, count(*) OVER () AS n FROM (SELECT repeat(v, 10000) AS \
-     w FROM item OFFSET 1) y) x",
+     w FROM item GROUP BY 1) y) x",
     "WITH RECURSIVE r (n, w) AS (SELECT id, repeat(v, 10000) FROM item UNION SELECT n + 1, w FROM \
      r WHERE n < 0) SELECT count(*) FROM r",
     "SELECT count(*) FROM (SELECT generate_series(1, 40000000 + id) FROM doc) x",

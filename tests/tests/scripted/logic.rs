@@ -39,6 +39,8 @@ use crate::{files, postgres};
 const WORKERS: [u32; 2] = [1, 3];
 /// The target whose database is dumped and restored after each file.
 const DUMPED: u32 = 3;
+/// The log target of a statement that gives its plan up. None in these files may.
+const FALLBACK: &str = "plan_fallback";
 /// The directory of what PostgreSQL does not have.
 const PARTITA_ONLY: &str = "partita/";
 
@@ -203,11 +205,22 @@ fn on_partita(
     run: impl FnOnce(&Address) -> Result<Vec<String>, String>,
 ) -> Result<Vec<String>, String> {
     let directory = tempfile::Builder::new().prefix("partita-tests-").tempdir().unwrap();
-    let mut partita = Partita::start(directory.path(), workers)?;
+    let filter = std::env::var("PARTITA_TEST_LOG").unwrap_or_else(|_| "warn".into());
+    let logged = format!("{filter},{FALLBACK}=debug");
+    let mut partita = Partita::start_with(
+        directory.path(),
+        &["--workers", &workers.to_string()],
+        &[("RUST_LOG", &logged)],
+    )?;
     let executor = forced_executor()
         .or((workers > 1).then_some("batch"))
         .filter(|_| !is_below(path, &[PARTITA_ONLY]));
-    let differences = run(&Address { executor, ..partita.address().clone() })?;
+    let mut differences = run(&Address { executor, ..partita.address().clone() })?;
+    let fallbacks =
+        std::fs::read_to_string(directory.path().join("log")).unwrap().matches(FALLBACK).count();
+    if fallbacks > 0 {
+        differences.push(format!("{fallbacks} statements have fallen back to scans"));
+    }
     let log = partita.process.log_end();
     if !partita.process.is_running() || log.contains("panicked at") {
         return Err(format!(

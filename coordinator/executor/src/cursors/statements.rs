@@ -89,7 +89,7 @@ async fn declare(
         session.settings.roles().refuse_restricted("create a cursor WITH HOLD")?;
     }
     let rows = match rows_of(session, prepared, &declare.statement, parameters).await {
-        // The first rows are computed ahead. A data exception in them belongs to FETCH.
+        // A cheap plan computes its first rows at once. A data exception belongs to FETCH.
         Err(error)
             if error.sqlstate.as_str().starts_with("22") && !prepared.bound.calls_routines =>
         {
@@ -182,7 +182,7 @@ pub async fn rows_of(
     let query = Arc::new(prepared.with_statement(statement.clone()));
     match execute_by_plan(session, &query, &query.bound.statement, parameters).await? {
         StatementResult::Rows { rows: Rows::Batches(rows), .. } => Ok(rows),
-        // A call of a user-defined function without FROM is evaluated without a plan.
+        // A lone call of a function that waits is evaluated without a plan.
         StatementResult::Rows { rows: Rows::Values(rows), .. } => {
             Ok(Box::pin(futures::stream::iter([batch_of(&result_columns(statement), &rows)])))
         }

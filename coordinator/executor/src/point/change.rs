@@ -16,6 +16,7 @@ use crate::point::expression::{ExecutionContext, PointExpression};
 use crate::point::key::PointKey;
 use crate::point::planner::Planner;
 use crate::point::row_lock::{Locked, RowLock};
+use crate::point::shape::Shape;
 use crate::point::{PointPlan, done};
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
@@ -32,13 +33,16 @@ pub struct PointChange {
 }
 
 impl Planner<'_> {
-    pub(super) fn update(&self, update: &BoundUpdate) -> Result<Option<PointPlan>, Report> {
-        let Some(simple) = &update.simple else { return Ok(None) };
+    pub(super) fn update(
+        &self,
+        update: &BoundUpdate,
+        shape: &Shape,
+    ) -> Result<Option<PointPlan>, Report> {
         let Some(target) = self.target(update.target)? else { return Ok(None) };
-        let Some(key) = self.key(&target, simple.filter.as_ref())? else { return Ok(None) };
+        let Some(key) = self.key(&target, shape.filter.as_ref())? else { return Ok(None) };
         let types = target.visible_types();
-        let mut assignments = Vec::with_capacity(simple.assignments.len());
-        for (at, expr) in &simple.assignments {
+        let mut assignments = Vec::with_capacity(shape.values.len());
+        for (at, expr) in update.assigned.iter().zip(&shape.values) {
             let planned =
                 PointExpression::plan(expr, &types, self.parameters, types[*at], self.settings)?;
             let Some(value) = planned else { return Ok(None) };
@@ -56,10 +60,13 @@ impl Planner<'_> {
         })))
     }
 
-    pub(super) fn delete(&self, delete: &BoundDelete) -> Result<Option<PointPlan>, Report> {
-        let Some(simple) = &delete.simple else { return Ok(None) };
+    pub(super) fn delete(
+        &self,
+        delete: &BoundDelete,
+        shape: &Shape,
+    ) -> Result<Option<PointPlan>, Report> {
         let Some(target) = self.target(delete.target)? else { return Ok(None) };
-        let Some(key) = self.key(&target, simple.filter.as_ref())? else { return Ok(None) };
+        let Some(key) = self.key(&target, shape.filter.as_ref())? else { return Ok(None) };
         let types = target.visible_types();
         let Ok(returning) = self.returning(delete.returning.as_ref(), &types)? else {
             return Ok(None);

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use binder::bound::{BoundLocking, BoundRowLock, LockPolicy, SimpleSelect};
+use binder::bound::{BoundLocking, BoundRowLock, LockPolicy};
 use common::datum::Datum;
 use common::error::Report;
 use rpc::worker_api::LockMode;
@@ -13,6 +13,7 @@ use crate::point::PointPlan;
 use crate::point::planner::Planner;
 use crate::point::row_lock::RowLock;
 use crate::point::select::PointSelect;
+use crate::point::shape::Shape;
 use crate::prepared::Prepared;
 use crate::result::{RowsTag, StatementResult};
 use crate::session::SessionState;
@@ -26,7 +27,7 @@ pub struct PointLockingSelect {
 impl Planner<'_> {
     pub(super) fn locking_select(
         &self,
-        select: &SimpleSelect,
+        select: &Shape,
         locking: &[BoundLocking],
     ) -> Result<Option<PointPlan>, Report> {
         let ([BoundLocking { locks, types, .. }], false) = (locking, select.in_partitions) else {

@@ -21,6 +21,7 @@ use schema::partition_routing::PartitionRouter;
 use crate::point::PointPlan;
 use crate::point::key::{equals_column, is_lossless};
 use crate::point::planner::Planner;
+use crate::point::shape::Shape;
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::SessionState;
@@ -28,6 +29,7 @@ use crate::session::SessionState;
 /// See the module.
 pub struct PointInPartition {
     bound: Bound,
+    shape: Shape,
     division: Arc<PartitionRouter>,
     /// Visible columns of the partitioned table, and the values that they must have.
     known: Vec<(usize, RowExpression)>,
@@ -35,36 +37,15 @@ pub struct PointInPartition {
     plans: Mutex<HashMap<Oid, Option<Arc<PointPlan>>>>,
 }
 
-/// The partitioned table that a simple statement names, and the condition.
-fn named(statement: &BoundStatement) -> Option<(Oid, Option<&Expr>)> {
-    match statement {
-        BoundStatement::Query { simple: Some(select), .. } if select.in_partitions => {
-            Some((select.relation, select.filter.as_ref()))
-        }
-        BoundStatement::Update(update) => update
-            .simple
-            .as_ref()
-            .filter(|simple| simple.in_partitions)
-            .map(|simple| (update.target, simple.filter.as_ref())),
-        BoundStatement::Delete(delete) => delete
-            .simple
-            .as_ref()
-            .filter(|simple| simple.in_partitions)
-            .map(|simple| (delete.target, simple.filter.as_ref())),
-        _ => None,
-    }
-}
-
-/// Whether a statement is one on a partitioned table that could be one on a partition.
-pub(crate) fn concerns(statement: &BoundStatement) -> bool {
-    named(statement).is_some()
-}
-
 impl PointInPartition {
     /// The template of a bound statement, if it has that shape.
-    pub fn plan(planner: &Planner<'_>, bound: &Bound) -> Result<Option<Self>, Report> {
-        let Some((table, Some(filter))) = named(&bound.statement) else { return Ok(None) };
-        let Some(table) = planner.view.state().table(table) else { return Ok(None) };
+    pub(super) fn plan(
+        planner: &Planner<'_>,
+        bound: &Bound,
+        shape: Shape,
+    ) -> Result<Option<Self>, Report> {
+        let Some(filter) = &shape.filter else { return Ok(None) };
+        let Some(table) = planner.view.state().table(shape.table) else { return Ok(None) };
         let Some(division) =
             planner.view.division(&table).filter(|_| table.primary_key().is_some())
         else {
@@ -95,6 +76,7 @@ impl PointInPartition {
             .all(|position| known.iter().any(|(at, _)| at == position));
         Ok(is_routed.then(|| Self {
             bound: bound.clone(),
+            shape,
             division,
             known,
             plans: Mutex::default(),
@@ -130,7 +112,7 @@ impl PointInPartition {
             return Ok(known.clone());
         }
         let state = prepared.view.state();
-        let named = named(&self.bound.statement).and_then(|(table, _)| state.table(table));
+        let named = state.table(self.shape.table);
         let names = |table: &catalog::objects::Table| -> Vec<String> {
             table.visible_columns().map(|column| column.name.clone()).collect()
         };
@@ -145,8 +127,11 @@ impl PointInPartition {
             parameters: &self.bound.parameters,
             partition: Some(partition),
         };
-        let plan =
-            if is_alike { planner.statement(&self.bound.statement)?.map(Arc::new) } else { None };
+        let plan = if is_alike {
+            planner.statement(&self.bound.statement, &self.shape)?.map(Arc::new)
+        } else {
+            None
+        };
         self.plans.lock().insert(partition, plan.clone());
         Ok(plan)
     }

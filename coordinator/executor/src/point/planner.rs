@@ -19,7 +19,7 @@ use crate::volatility::is_immutable;
 use crate::write::returning::Returning;
 
 /// Makes templates of statements.
-pub struct Planner<'a> {
+pub(super) struct Planner<'a> {
     pub view: &'a Arc<SchemaView>,
     pub settings: &'a SessionSettings,
     pub parameters: &'a [SqlType],

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use binder::bound::SimpleSelect;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
@@ -12,6 +11,7 @@ use schema::target_table::TargetTable;
 
 use crate::point::key::PointKey;
 use crate::point::planner::Planner;
+use crate::point::shape::Shape;
 use crate::prepared::Prepared;
 use crate::result::{Rows, RowsTag, StatementResult, StoredRows};
 use crate::session::SessionState;
@@ -32,13 +32,10 @@ pub(crate) enum Outputs {
 impl Planner<'_> {
     pub(super) fn select(
         &self,
-        select: &SimpleSelect,
+        select: &Shape,
         types: &[SqlType],
     ) -> Result<Option<PointSelect>, Report> {
-        if select.limit.is_some() || select.offset.is_some() {
-            return Ok(None);
-        }
-        let Some(target) = self.target(select.relation)? else { return Ok(None) };
+        let Some(target) = self.target(select.table)? else { return Ok(None) };
         let Some(key) = self.key(&target, select.filter.as_ref())? else { return Ok(None) };
         let outputs = self.outputs(&target, select, types)?;
         Ok(outputs.map(|outputs| PointSelect { key, outputs }))
@@ -46,15 +43,15 @@ impl Planner<'_> {
 
     /// What a query of these types shows; `None` when that depends on more than the row and the
     /// parameters.
-    pub(crate) fn outputs(
+    fn outputs(
         &self,
         target: &TargetTable,
-        select: &SimpleSelect,
+        select: &Shape,
         types: &[SqlType],
     ) -> Result<Option<Outputs>, Report> {
         let visible = target.visible_types();
-        let mut computed = Vec::with_capacity(select.outputs.len());
-        for (expr, ty) in select.outputs.iter().zip(types) {
+        let mut computed = Vec::with_capacity(select.values.len());
+        for (expr, ty) in select.values.iter().zip(types) {
             let Some(output) = self.compile(expr, &visible, *ty)? else { return Ok(None) };
             computed.push(output);
         }

@@ -1,12 +1,10 @@
-//! A plan's rows from the row executor ([`row_plan`]), unless the planner leaves all of it to the
-//! batch executor.
+//! One execution of a bound plan: chooses its plan ([`row_plan`]), and runs it.
 
 use std::sync::{Arc, OnceLock};
 
 use binder::bound::BoundStatement;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::Oid;
 use common::types::SqlType;
 use datafusion::common::DFSchemaRef;
 use datafusion::logical_expr::LogicalPlan;
@@ -16,7 +14,6 @@ use query::context::{Reader, StatementContext};
 use query::memory::Spool;
 use row_plan::{Arguments, Execution, Options, Output, Plan, Plans, Running, Stop, Surroundings};
 use rpc::worker_api::ReadAt;
-use schema::settings::planning::Executor;
 use telemetry::metrics::METRICS;
 use telemetry::tally;
 
@@ -49,18 +46,12 @@ pub(crate) enum Wanted {
     /// In whatever form costs least.
     Rows,
     Batches,
+    /// As batches, for a cursor: a costly plan starts only when they are asked for.
+    Deferred,
     /// As batches, with the plan as text.
     Analysis,
     /// Not at all: only the plan as text, with its estimates.
     Estimates,
-}
-
-/// What the row executor has made of a plan.
-pub(crate) enum Answer {
-    /// With the plan as text, if the session observes it.
-    Rows(Rows, Option<Vec<String>>),
-    /// The batch executor runs it, without these indexes.
-    Declined(Vec<Oid>),
 }
 
 /// One execution of a plan of a prepared statement.
@@ -76,18 +67,14 @@ pub(crate) struct ByRows<'a> {
 }
 
 impl<'a> ByRows<'a> {
-    /// `None` if the batch executor is forced.
     pub(crate) fn of(
         session: &SessionState,
         prepared: &'a Prepared,
         bound: &'a LogicalPlan,
         (types, parameters): (&'a [SqlType], &'a [Datum]),
         wanted: Wanted,
-    ) -> Option<Self> {
+    ) -> Self {
         let planning = session.settings.planning();
-        if planning.executor == Executor::Batch {
-            return None;
-        }
         let make = || {
             let is_result = matches!(&prepared.bound.statement, BoundStatement::Query { query, .. }
                 if Arc::ptr_eq(query.plan.schema(), bound.schema()));
@@ -97,7 +84,8 @@ impl<'a> ByRows<'a> {
                 uses_indexes: planning.index_scans,
                 uses_entries: planning.index_only_scans,
                 uses_hash_joins: planning.hash_joins,
-                uses_batches: planning.executor == Executor::Auto,
+                reorders_joins: planning.joins().reorders,
+                executor: planning.executor,
             };
             (
                 Arc::clone(bound.schema()),
@@ -118,7 +106,7 @@ impl<'a> ByRows<'a> {
             }
             entry.1
         });
-        Some(Self { plans, chosen: None, prepared, bound, types, parameters, wanted })
+        Self { plans, chosen: None, prepared, bound, types, parameters, wanted }
     }
 
     pub(crate) fn looks_rows_up(&self, session: &SessionState) -> bool {
@@ -132,6 +120,10 @@ impl<'a> ByRows<'a> {
             session: None,
             zone: session.settings.format().time_zone,
         }
+    }
+
+    fn defers(&self, plan: &Plan) -> bool {
+        self.wanted == Wanted::Deferred && plan.is_costly()
     }
 
     fn is_traced(&self, session: &SessionState) -> bool {
@@ -189,9 +181,9 @@ impl<'a> ByRows<'a> {
             batches: None,
         };
         let plan = self.choose(session, &execution).await?;
-        let mut outcome =
-            Err(if plan.needs_context() { Stop::NeedsContext } else { Stop::NeedsSnapshot });
-        if !plan.needs_context() && (read.at != ReadAt::Newest || !plan.needs_snapshot()) {
+        let needs_context = plan.needs_context() || self.defers(&plan);
+        let mut outcome = Err(if needs_context { Stop::NeedsContext } else { Stop::NeedsSnapshot });
+        if !needs_context && (read.at != ReadAt::Newest || !plan.needs_snapshot()) {
             outcome = self.attempt(session, &plan, &execution).await;
         }
         if matches!(outcome, Err(Stop::NeedsSnapshot)) {
@@ -241,63 +233,71 @@ impl<'a> ByRows<'a> {
     }
 
     /// Runs it in a statement's context. Many rows come as they are asked for, unless they need the
-    /// session.
+    /// session. Also returns the plan as text, if that is wanted.
     pub(crate) async fn run(
         mut self,
         session: &mut SessionState,
         context: &Arc<StatementContext>,
-    ) -> Result<Answer, Report> {
+    ) -> Result<(Rows, Option<Vec<String>>), Report> {
         crate::stale_map::require_indexes(&session.coordinator, self.prepared, &context.read)
             .await?;
-        let mut statement = InContext::new(
+        let statement = InContext::new(
             session,
             context,
             self.bound,
             self.arguments(session),
             self.plans.reads_session(),
         );
-        let plan = self.choose(session, &statement.execution()).await?;
-        statement.avoided = plan.avoided_indexes().to_vec();
         let execution = statement.execution();
-        let declined = |reason: Option<&str>| {
-            if let Some(reason) = reason {
-                METRICS.plan_fallbacks.inc();
-                tracing::debug!(reason, "a statement has no row plan");
-            }
-            Ok(Answer::Declined(plan.avoided_indexes().to_vec()))
-        };
-        let Some(mut running) = plan.start(&execution.reader, self.is_traced(session)) else {
-            return declined(plan.uncovered());
-        };
+        let mut plan = self.choose(session, &execution).await?;
         if self.wanted == Wanted::Estimates {
-            return Ok(Answer::Rows(
-                Rows::Batches(stream::empty().boxed()),
-                plan.explain(&execution).await?,
-            ));
+            let lines = plan.explain(&execution).await.map_err(Stop::report)?;
+            return Ok((Rows::Batches(stream::empty().boxed()), Some(lines)));
         }
+        let mut begun = self.begin(session, context, &plan, &execution).await;
+        if matches!(begun, Err(Stop::Unsuited)) {
+            METRICS.plan_fallbacks.inc();
+            tracing::debug!(target: "plan_fallback", "a statement is planned without lookups");
+            let (statistics, view) =
+                (&session.coordinator.planner.statistics, self.prepared.view.number());
+            plan = self.plans.without_lookups(
+                &execution,
+                Surroundings { statistics, view, is_explained: false },
+            )?;
+            begun = self.begin(session, context, &plan, &execution).await;
+        }
+        let (rows, running) = begun.map_err(Stop::report)?;
+        let lines = self.finish(session, &plan, &running, &execution);
+        if running.is_done() {
+            return Ok((rows, lines));
+        }
+        Ok((Rows::Batches(batches(rows)?.chain(statement.rest(plan, running)).boxed()), lines))
+    }
+
+    /// The first rows, or all. It is [`Stop::Unsuited`] only if it may begin again.
+    async fn begin(
+        &self,
+        session: &mut SessionState,
+        context: &StatementContext,
+        plan: &Plan,
+        execution: &Execution<'_>,
+    ) -> Result<(Rows, Running), Stop> {
+        let mut running =
+            plan.start(&execution.reader, self.is_traced(session)).ok_or(Stop::Unsuited)?;
         let rows = if plan.calls_routines()
             || self.wanted == Wanted::Analysis
             || session.observed_plan.is_some()
         {
-            whole(&mut SessionRoutines::new(session, context), &plan, &mut running, &execution)
-                .await
+            whole(&mut SessionRoutines { session, context }, plan, &mut running, execution).await
+        } else if self.defers(plan) {
+            Ok(Rows::Batches(stream::empty().boxed()))
         } else {
-            plan.first(&mut running, &execution, self.wanted == Wanted::Rows).await.map(rows_of)
+            plan.first(&mut running, execution, self.wanted == Wanted::Rows).await.map(rows_of)
         };
-        let rows = match rows {
-            Err(Stop::Unsuited) if !running.has_effects() => {
-                return declined(Some("a lookup that no key serves"));
-            }
-            rows => rows.map_err(Stop::report)?,
-        };
-        let lines = self.finish(session, &plan, &running, &execution);
-        if running.is_done() {
-            return Ok(Answer::Rows(rows, lines));
+        match rows {
+            Err(stop) if running.has_effects() => Err(stop.report().into()),
+            rows => Ok((rows?, running)),
         }
-        Ok(Answer::Rows(
-            Rows::Batches(batches(rows)?.chain(statement.rest(plan, running)).boxed()),
-            lines,
-        ))
     }
 }
 

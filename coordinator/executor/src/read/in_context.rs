@@ -6,19 +6,19 @@ use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::Oid;
+use common::sqlstate::SqlState;
 use common::types::SqlType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::logical_expr::LogicalPlan;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
-use query::context::StatementContext;
+use query::context::{JoinSettings, StatementContext};
+use query::planner::{Planner, has_keyed_join};
 use query::row_expression::execution_props;
-use row_plan::{Arguments, BatchExecutor, Execution, Plan, Running, Stop};
+use row_plan::{Arguments, BatchExecutor, Execution, Plan, Running, Started, Stop};
 use txn::coordinator::Coordinator;
 use types::format_settings::TimeZone;
 
-use crate::read::select::{avoiding, or_merging};
 use crate::result::stream::ResultStream;
 use crate::session::SessionState;
 
@@ -30,8 +30,6 @@ pub(super) struct InContext<'a> {
     parameters: Cow<'a, [Datum]>,
     settings: Option<Arc<ConfigOptions>>,
     zone: TimeZone,
-    /// The indexes that its subtrees do not read.
-    pub(super) avoided: Vec<Oid>,
 }
 
 impl<'a> InContext<'a> {
@@ -52,7 +50,6 @@ impl<'a> InContext<'a> {
             parameters: arguments.parameters.into(),
             settings: props.and_then(|props| props.config_options),
             zone: arguments.zone,
-            avoided: Vec::new(),
         }
     }
 
@@ -90,38 +87,36 @@ impl<'a> InContext<'a> {
         };
         stream::try_unfold(Box::new((owned, plan, running)), next).boxed()
     }
-
-    fn optimised(
-        &self,
-        plan: &LogicalPlan,
-    ) -> Result<(LogicalPlan, Arc<StatementContext>), Report> {
-        let (planner, context) =
-            (&self.coordinator.planner, avoiding(&self.context, self.avoided.clone()));
-        let mut plan = planner.optimise(plan, &context)?;
-        if !self.types.is_empty() && self.types.len() == self.parameters.len() {
-            plan = planner.bind_parameters(plan, &self.types, &self.parameters, &context)?;
-        }
-        Ok((plan, context))
-    }
 }
 
 impl BatchExecutor for InContext<'_> {
-    fn context(&self) -> &StatementContext {
+    fn context(&self) -> &Arc<StatementContext> {
         &self.context
     }
 
-    fn start(&self, plan: LogicalPlan) -> BoxFuture<'_, Result<ResultStream, Report>> {
-        Box::pin(async move {
-            let ((plan, context), planner) = (self.optimised(&plan)?, &self.coordinator.planner);
-            let batches = planner.execute(planner.physical(&plan, &context).await?, &context)?;
-            Ok(or_merging(batches, Arc::clone(&self.coordinator), plan, context))
-        })
+    fn planner(&self) -> &Planner {
+        &self.coordinator.planner
     }
 
-    fn explain<'a>(&'a self, plan: &'a LogicalPlan) -> BoxFuture<'a, Result<Vec<String>, Report>> {
+    /// If hash joins run out of memory before the first row, it begins again with merge joins.
+    fn start(&self, plan: LogicalPlan) -> BoxFuture<'_, Result<Started, Report>> {
         Box::pin(async move {
-            let (plan, context) = self.optimised(plan)?;
-            self.coordinator.planner.explain(&plan, &context).await
+            let (planner, mut context) = (self.planner(), Arc::clone(&self.context));
+            loop {
+                let operators = planner.physical(&plan, &context).await?;
+                let mut batches = planner.execute(Arc::clone(&operators), &context)?.fuse();
+                match batches.next().await {
+                    Some(Err(error))
+                        if error.sqlstate == SqlState::OUT_OF_MEMORY
+                            && !context.joins.merges
+                            && has_keyed_join(&plan) =>
+                    {
+                        Arc::make_mut(&mut context).joins =
+                            JoinSettings { merges: true, ..self.context.joins };
+                    }
+                    first => return Ok((operators, stream::iter(first).chain(batches).boxed())),
+                }
+            }
         })
     }
 }

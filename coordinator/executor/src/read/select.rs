@@ -1,5 +1,4 @@
-//! SELECT through a plan: by the row executor, or by the batch executor, with one snapshot,
-//! fragments at the owners, and the rest here.
+//! SELECT through a plan, and the context that the plans of a statement share.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -8,26 +7,21 @@ use binder::bound::BoundQuery;
 use binder::given_rows::fill_in;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid};
-use common::sqlstate::SqlState;
+use common::ids::CatalogVersion;
 use common::types::{Scalar, SqlType};
-use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
-use functions::effects::plan_has_part;
-use futures::{StreamExt, TryStreamExt, stream};
-use query::context::{JoinSettings, StatementContext};
-use query::planner::{has_keyed_join, is_cacheable};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use query::context::StatementContext;
 use rpc::worker_api::{ReadAt, Reading};
 use schema::schema_view::SchemaView;
-use txn::coordinator::Coordinator;
 use txn::snapshots::Snapshot;
 
 use crate::footprint::Footprint;
 use crate::prepared::Prepared;
-use crate::read::by_rows::{self, Answer, ByRows, Wanted};
+use crate::read::by_rows::{self, ByRows, Wanted};
 use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::routine_calls;
-use crate::session::{RunPlan, SessionState};
+use crate::session::SessionState;
 
 /// Runs a query; rows come as the client takes them.
 pub(crate) async fn execute(
@@ -42,24 +36,16 @@ pub(crate) async fn execute(
         rows,
         tag: RowsTag::Select,
     };
-    if prepared.bound.calls_routines
-        && let Some(row) =
-            Box::pin(routine_calls::expression::row(session, prepared, bound, parameters)).await?
-    {
-        return Ok(result(Rows::Values(vec![row])));
-    }
     if let Some(value) = asked(session, prepared, &bound.plan, parameters).await? {
         return Ok(result(Rows::Values(vec![vec![value]])));
     }
     let plan = with_transition_tables(session, &bound.plan)?;
     let mut by_rows =
         ByRows::of(session, prepared, &plan, (&prepared.bound.parameters, parameters), wanted);
-    if let Some(by_rows) = &mut by_rows
-        && let Some(rows) = by_rows.run_alone(session).await?
-    {
+    if let Some(rows) = by_rows.run_alone(session).await? {
         return Ok(result(rows));
     }
-    Ok(result(Box::pin(in_context(session, prepared, (bound, parameters), by_rows)).await?))
+    Ok(result(Box::pin(in_context(session, prepared, by_rows)).await?))
 }
 
 /// The value of a query that only calls a function that waits, with parameters as its arguments. A
@@ -99,8 +85,7 @@ async fn asked(
 async fn in_context(
     session: &mut SessionState,
     prepared: &Prepared,
-    (bound, parameters): (&BoundQuery, &[Datum]),
-    by_rows: Option<ByRows<'_>>,
+    by_rows: ByRows<'_>,
 ) -> Result<Rows, Report> {
     let context = match prepared.footprint() {
         Footprint::NoRows => context_at(
@@ -111,32 +96,10 @@ async fn in_context(
         ),
         Footprint::Reads | Footprint::Other => statement_context(session, &prepared.view).await?,
     };
-    let mut avoided = Vec::new();
-    if let Some(by_rows) = by_rows {
-        match by_rows.run(session, &context).await? {
-            Answer::Rows(rows, _) => return Ok(rows),
-            Answer::Declined(indexes) => avoided = indexes,
-        }
-    }
-    let context = avoiding(&context, avoided);
     if context.kept.is_some() && !context.read.may_follow {
         session.coordinator.require_routes(prepared.view.state().version()).await?;
     }
-    crate::stale_map::require_indexes(&session.coordinator, prepared, &context.read).await?;
-    let optimised = match prepared.optimised.get() {
-        Some(plan) => plan.clone(),
-        None => {
-            let plan = session.coordinator.planner.optimise(&bound.plan, &context)?;
-            if is_cacheable(&bound.plan) {
-                prepared.optimised.get_or_init(|| plan).clone()
-            } else {
-                plan
-            }
-        }
-    };
-    run_optimised(session, &context, prepared, optimised, (&prepared.bound.parameters, parameters))
-        .await
-        .map(Rows::Batches)
+    Ok(by_rows.run(session, &context).await?.0)
 }
 
 fn with_transition_tables<'p>(
@@ -148,18 +111,6 @@ fn with_transition_tables<'p>(
         Ok(Cow::Borrowed(plan))
     } else {
         fill_in(plan, tables).map(Cow::Owned).map_err(|error| query::errors::report(&error))
-    }
-}
-
-/// The context for a plan that shall not read some indexes.
-pub(crate) fn avoiding(
-    context: &Arc<StatementContext>,
-    avoided_indexes: Vec<Oid>,
-) -> Arc<StatementContext> {
-    if avoided_indexes.is_empty() {
-        Arc::clone(context)
-    } else {
-        Arc::new(StatementContext { avoided_indexes, ..StatementContext::clone(context) })
     }
 }
 
@@ -194,7 +145,7 @@ fn context_at(
         kept: snapshot.map(|snapshot| snapshot as _),
         freshness: session.settings.index_freshness(session.last_commit),
         lookup: Some(session.catalog_lookup(view)),
-        avoided_indexes: Vec::new(),
+
         joins: session.settings.planning().joins(),
     })
 }
@@ -233,94 +184,10 @@ pub(crate) async fn run_typed(
     (types, parameters): (&[SqlType], &[Datum]),
 ) -> Result<ResultStream, Report> {
     let filled = with_transition_tables(session, plan)?;
-    let answer = match ByRows::of(session, prepared, &filled, (types, parameters), Wanted::Batches)
-    {
-        Some(by_rows) => Box::pin(by_rows.run(session, context)).await?,
-        None => Answer::Declined(Vec::new()),
-    };
-    let context = match answer {
-        Answer::Rows(rows, lines) => {
-            if let Some(slot) = &session.observed_plan {
-                *slot.lock() = lines.map(RunPlan::Rows);
-            }
-            return by_rows::batches(rows);
-        }
-        Answer::Declined(avoided) => avoiding(context, avoided),
-    };
-    let optimised = session.coordinator.planner.optimise(plan, &context)?;
-    run_optimised(session, &context, prepared, optimised, (types, parameters)).await
-}
-
-async fn run_optimised(
-    session: &mut SessionState,
-    context: &Arc<StatementContext>,
-    prepared: &Prepared,
-    optimised: LogicalPlan,
-    (types, parameters): (&[SqlType], &[Datum]),
-) -> Result<ResultStream, Report> {
-    let coordinator = Arc::clone(&session.coordinator);
-    let planner = &coordinator.planner;
-    let optimised = with_transition_tables(session, &optimised)?.into_owned();
-    let plan = if types.is_empty() {
-        optimised
-    } else {
-        planner.bind_parameters(optimised, types, parameters, context)?
-    };
-    let physical = planner.physical(&plan, context).await?;
-    telemetry::tally::offer_plan(prepared.tally_id(), || query::explain::lines(&physical, false));
+    let by_rows = ByRows::of(session, prepared, &filled, (types, parameters), Wanted::Batches);
+    let (rows, lines) = Box::pin(by_rows.run(session, context)).await?;
     if let Some(slot) = &session.observed_plan {
-        *slot.lock() = Some(RunPlan::Batches(Arc::clone(&physical)));
+        *slot.lock() = lines;
     }
-    // The snapshot is kept as long as the stream is read.
-    let kept = Arc::clone(context);
-    let may_call = prepared.bound.calls_routines || session.state().routines().next().is_some();
-    let calls = if may_call { routine_calls::expected(session, &plan, context) } else { None };
-    let batches: ResultStream =
-        Box::pin(planner.execute(physical, context)?.inspect(move |_| _ = &kept));
-    match calls {
-        Some(calls) => routine_calls::serve(session, batches, calls).await,
-        None => Ok(or_merging(batches, Arc::clone(&coordinator), plan, Arc::clone(context))),
-    }
-}
-
-/// The rows of a plan with hash joins. If it runs out of memory before its first row, and has had
-/// no effect, it runs again with merge joins.
-pub(super) fn or_merging(
-    mut batches: ResultStream,
-    coordinator: Arc<Coordinator>,
-    plan: LogicalPlan,
-    context: Arc<StatementContext>,
-) -> ResultStream {
-    if context.joins.merges || !has_keyed_join(&plan) {
-        return batches;
-    }
-    let is_volatile = |part: &Expr| {
-        matches!(part, Expr::ScalarFunction(call)
-            if call.func.signature().volatility == Volatility::Volatile)
-    };
-    let chosen = async move {
-        match batches.next().await {
-            Some(Err(error))
-                if error.sqlstate == SqlState::OUT_OF_MEMORY
-                    && !plan_has_part(&plan, is_volatile) =>
-            {
-                drop(batches);
-                let context = Arc::new(StatementContext {
-                    joins: JoinSettings { merges: true, ..context.joins },
-                    ..StatementContext::clone(&context)
-                });
-                let physical = coordinator.planner.physical(&plan, &context).await?;
-                Ok::<_, Report>(
-                    coordinator
-                        .planner
-                        .execute(physical, &context)?
-                        .inspect(move |_| _ = &context)
-                        .boxed(),
-                )
-            }
-            None => Ok(stream::empty().boxed()),
-            first => Ok(stream::iter(first).chain(batches).boxed()),
-        }
-    };
-    stream::once(chosen).try_flatten().boxed()
+    by_rows::batches(rows)
 }

@@ -1,10 +1,9 @@
-//! Expressions with calls of user-defined functions in them, computed a piece at a time: a kernel
-//! could only wait for a function, and keep its thread.
+//! The expressions of PL/pgSQL and of triggers, without a plan. One that calls user-defined
+//! functions is computed a piece at a time.
 
 use std::borrow::Cow;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use binder::bound::{BoundQuery, BoundStatement};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
@@ -21,7 +20,6 @@ use parking_lot::Mutex;
 use query::row_expression::{RowExpression, execution_props, is_volatile};
 use schema::schema_view::SchemaView;
 
-use crate::prepared::Prepared;
 use crate::session::SessionState;
 
 /// The qualifier of what is computed before.
@@ -33,8 +31,6 @@ const CONDITIONS_MAX: usize = 64;
 /// The expressions that a prepared statement has compiled at their first use.
 #[derive(Default)]
 pub(crate) struct CompiledExpressions {
-    /// For [`row`].
-    row: OnceLock<Option<Vec<Expression>>>,
     conditions: Mutex<Vec<CompiledCondition>>,
 }
 
@@ -354,35 +350,4 @@ pub fn only_row(plan: &LogicalPlan) -> Option<&[Expr]> {
     let LogicalPlan::Projection(projection) = plan else { return None };
     let LogicalPlan::EmptyRelation(input) = &*projection.input else { return None };
     input.produce_one_row.then_some(projection.expr.as_slice())
-}
-
-/// The row of such a query when it calls functions; `None` when it takes a plan.
-pub async fn row(
-    session: &mut SessionState,
-    prepared: &Prepared,
-    query: &BoundQuery,
-    parameters: &[Datum],
-) -> Result<Option<Vec<Datum>>, Report> {
-    let Some(expressions) = only_row(&query.plan) else { return Ok(None) };
-    let types = &prepared.bound.parameters;
-    let is_own = matches!(&prepared.bound.statement, BoundStatement::Query { query: own, .. }
-        if std::ptr::eq(&own.plan, &query.plan));
-    let once = OnceLock::new();
-    let kept = if is_own { &prepared.expressions.row } else { &once };
-    if kept.get().is_none() {
-        let settings = session.expression_settings();
-        let parts = expressions
-            .iter()
-            .zip(&query.columns)
-            .map(|(expr, column)| Expression::new(expr, column.ty, types, &settings));
-        let parts = parts.collect::<Result<Option<Vec<_>>, Report>>()?;
-        kept.get_or_init(|| parts);
-    }
-    let Some(Some(parts)) = kept.get() else { return Ok(None) };
-    let parameters: Vec<_> = parameters.iter().map(Cow::Borrowed).collect();
-    let mut row = Vec::with_capacity(parts.len());
-    for part in parts {
-        row.push(part.compute(session, &prepared.view, types, &parameters).await?);
-    }
-    Ok(Some(row))
 }

@@ -17,7 +17,7 @@ use crate::execute::{self, Origin};
 use crate::explain::{formats, point_lines};
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
-use crate::session::{ObservedPlan, RunPlan, SessionState};
+use crate::session::{ObservedPlan, SessionState};
 
 /// Bytes of a statement's text, and of each line of its plan, that are logged.
 const TEXT_BYTES_MAX: usize = 16 << 10;
@@ -105,11 +105,8 @@ impl Entry {
     fn plan(&self) -> Vec<String> {
         let (point, bound) = (&self.prepared.point, &self.prepared.bound);
         let by_key = || point.as_ref().map(|point| point_lines(point, &bound.statement));
-        match self.observed.as_ref().and_then(|slot| slot.lock().take()) {
-            Some(RunPlan::Rows(lines)) => lines,
-            Some(RunPlan::Batches(plan)) => query::explain::lines(&plan, true),
-            None => self.offered.clone().or_else(by_key).unwrap_or_default(),
-        }
+        let observed = self.observed.as_ref().and_then(|slot| slot.lock().take());
+        observed.or_else(|| self.offered.clone()).or_else(by_key).unwrap_or_default()
     }
 
     fn log(&self, took: Duration, counts: RowCounts) {

@@ -4,7 +4,6 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use executor::routine_calls::Caller;
 use functions::context::SessionSettings;
 use schema::session_roles::SessionRoles;
 use schema::settings::Settings;
@@ -88,7 +87,7 @@ pub(super) fn shared_comment(system: &SystemContext, object: Oid, catalog: &str)
 
 /// The settings with what this statement and the functions that it calls have set.
 fn current(system: &SystemContext) -> Result<Settings, Report> {
-    let after_calls = system.caller.lock().as_ref().and_then(Caller::settings);
+    let after_calls = system.after_calls.lock().clone();
     let mut settings = after_calls.unwrap_or_else(|| system.parameters.clone());
     for SetByFunction { name, value, .. } in system.set_by_functions.lock().iter() {
         if SessionRoles::is_setting(name) {

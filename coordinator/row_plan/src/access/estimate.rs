@@ -6,7 +6,7 @@
 //! A test of a column (`restriction`) is estimated by the column's `distribution`, and any other
 //! condition by evaluating it over the table's sample.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -40,6 +40,8 @@ const UNKNOWN_TABLE_ROWS: f64 = 100_000.0;
 const UNKNOWN_COUNT: f64 = 20.0;
 /// A condition is evaluated over so many rows of a sample.
 const SAMPLED_ROWS: usize = 512;
+/// The conditions of one plan that are evaluated over samples.
+const SAMPLINGS_MAX: usize = 24;
 /// Beyond so many assumptions, none is added that concerns only the cost.
 const ASSUMPTIONS_MAX: usize = 16;
 
@@ -61,8 +63,8 @@ pub(crate) struct Basis {
     pub(crate) assumptions: Vec<Assumption>,
     /// The indexes that the execution could not read.
     pub(crate) unusable: Vec<(Arc<Table>, Arc<Index>)>,
-    /// The indexes that match too much of their tables for the batch executor to use them.
-    pub(crate) unselective: Vec<Oid>,
+    /// It has a constant that is too large to be kept.
+    pub(crate) has_large_constant: bool,
     /// It has looked up the children of a table, on which the bound statement does not depend.
     pub(crate) has_trees: bool,
     /// An estimate depends on values in a way that no assumption describes.
@@ -78,8 +80,8 @@ pub(crate) struct Estimator<'a> {
     /// The rows for each lookup that earlier executions have read, far more than estimated.
     pub(crate) observed: &'a [(ReadId, f64)],
     pub(crate) basis: RefCell<Basis>,
-    /// How many more conditions may be evaluated over samples.
-    pub(crate) samplings_left: Cell<usize>,
+    /// The conditions that were evaluated over samples, each with its table and its share.
+    pub(crate) sampled: RefCell<Vec<(Oid, Expr, f64)>>,
 }
 
 /// Whether an expression can be evaluated while planning, given its columns.
@@ -109,6 +111,14 @@ impl Estimator<'_> {
             SeenStatistics { table: Arc::clone(table), generation: tracked.generation(), tracked }
         });
         seen.tracked.current()
+    }
+
+    /// Repeats estimates whose assumptions are recorded already.
+    pub(crate) fn without_assumptions<T>(&self, estimate: impl FnOnce() -> T) -> T {
+        let recorded = std::mem::take(&mut self.basis.borrow_mut().assumptions);
+        let result = estimate();
+        self.basis.borrow_mut().assumptions = recorded;
+        result
     }
 
     fn compile(&self, value: &Expr) -> Result<Expression> {
@@ -262,7 +272,12 @@ impl Estimator<'_> {
             .map(|slot| item.position_of(&column(slot)))
             .collect::<Option<_>>()?;
         let statistics = self.statistics(&item.table).filter(|known| known.sample_rows() > 0)?;
-        self.samplings_left.set(self.samplings_left.get().checked_sub(1)?);
+        let mut sampled = self.sampled.borrow_mut();
+        let known =
+            sampled.iter().find(|(oid, other, _)| *oid == item.table.oid && other == condition);
+        if known.is_some() || sampled.len() >= SAMPLINGS_MAX {
+            return known.map(|(.., share)| *share);
+        }
         let all = statistics.sample_rows();
         // Steps of a prime do not follow a period in the data.
         let rows: UInt32Array =
@@ -286,7 +301,9 @@ impl Estimator<'_> {
         let holding = truths.ok()?.into_array(rows.len()).ok()?.as_boolean_opt()?.true_count();
         self.basis.borrow_mut().is_specific |= has_parameter(condition) || reads_session(condition);
         let one = 1.0 / rows.len() as f64;
-        Some(if holding == 0 { guess.min(one / 2.0) } else { holding as f64 * one })
+        let share = if holding == 0 { guess.min(one / 2.0) } else { holding as f64 * one };
+        sampled.push((item.table.oid, condition.clone(), share));
+        Some(share)
     }
 
     /// About how many values an expression over the columns of tables has.

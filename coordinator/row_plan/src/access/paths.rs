@@ -319,17 +319,6 @@ impl<'a> TablePaths<'a> {
         accesses.retain(|access| {
             !access.is_scan() || is_ordered(access) || (is_table(access) && !has_bounds)
         });
-        for access in accesses.iter().filter(|access| {
-            !access.is_correlated() && access.rows * cost::INDEX_ROW > cost::BATCH_SETUP
-        }) {
-            let is_unselective = access.cost > self.table_rows() * cost::BATCH_ROW;
-            let index = access.paths[0]
-                .structure
-                .index
-                .as_ref()
-                .filter(|_| is_unselective && !access.is_scan());
-            self.estimator.basis.borrow_mut().unselective.extend(index.map(|index| index.oid));
-        }
         accesses.sort_by(|left, right| left.cost.total_cmp(&right.cost));
         accesses
     }
@@ -357,15 +346,18 @@ impl<'a> TablePaths<'a> {
         let of_choice = |choice: &Vec<Vec<&'t Term>>| {
             choice.iter().map(|terms| bounds(structure, terms)).collect()
         };
-        let all =
-            std::iter::once(vec![bounds(structure, terms)]).chain(choices.iter().map(of_choice));
-        let counted = all.map(|alternatives: Vec<_>| {
-            (
-                alternatives.iter().map(|bounds| self.rows(structure, bounds)).sum::<f64>(),
-                alternatives,
-            )
+        let plain = bounds(structure, terms);
+        let (most, used) = (self.rows(structure, &plain), plain.all().count());
+        let counted = choices.iter().map(of_choice).map(|alternatives: Vec<Bounds<&Term>>| {
+            let rows: f64 = alternatives.iter().map(|bounds| self.rows(structure, bounds)).sum();
+            // Estimates overlap, but narrower ranges never have more rows.
+            let is_narrower = alternatives.iter().all(|bounds| bounds.all().count() > used);
+            (if is_narrower { rows.min(most.next_down()) } else { rows }, alternatives)
         });
-        let (rows, alternatives) = counted.min_by(|(left, _), (right, _)| left.total_cmp(right))?;
+        let (rows, alternatives) = [(most, vec![plain])]
+            .into_iter()
+            .chain(counted)
+            .min_by(|(left, _), (right, _)| left.total_cmp(right))?;
         if structure.searched.is_some() && alternatives.iter().any(Bounds::is_empty) {
             return None;
         }

@@ -155,7 +155,7 @@ fn over_slots(
         (Some(Some(slot)), _) => Ok(column(slot)),
         (Some(None), _) => not_covered("an index on a hidden column"),
         (None, Expr::Alias(alias)) => Ok(*alias.expr),
-        (None, other) => folded(other, props),
+        (None, other) => Ok(folded(other, props)),
     };
     let stored = match &props.config_options {
         _ if !computation.calls_routines => stored_expression::decode(&computation.code),
@@ -238,7 +238,7 @@ pub(crate) fn implication(
     let settled = |guards: Vec<Expr>| {
         let simplified = |guard: Expr| {
             guard
-                .transform_up(|part| folded(part, props).map(Transformed::yes))
+                .transform_up(|part| Ok(Transformed::yes(folded(part, props))))
                 .ok()
                 .map(|done| done.data)
         };

@@ -52,9 +52,9 @@ pub(crate) fn fit(value: &Datum, ty: SqlType) -> Option<Fit<'_>> {
             exactly(Datum::Numeric(Numeric::from_unscaled((*number).into(), 0)))
         }
         Datum::Numeric(number) if is_integer => numeric(number, ty)?,
-        Datum::Bytea(key) if is_integer => numeric(&query::explain::numeric_of_key(key)?, ty)?,
+        Datum::Bytea(key) if is_integer => numeric(&query::describe::numeric_of_key(key)?, ty)?,
         Datum::Bytea(key) if ty.scalar == Scalar::Numeric => {
-            exactly(Datum::Numeric(query::explain::numeric_of_key(key)?))
+            exactly(Datum::Numeric(query::describe::numeric_of_key(key)?))
         }
         Datum::Float8(number) if is_integer => double(*number, ty)?,
         Datum::Float8(number) if ty.scalar == Scalar::Float4 => real(*number),

@@ -4,7 +4,7 @@
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
 use functions::resolve::constant;
 use functions::{DescribedCall, described_call};
-use query::explain::{infix, is_transparent, literal, name, numeric_of_key};
+use query::describe::{infix, is_transparent, literal, name, numeric_of_key};
 use types::format_settings::FormatSettings;
 use types::format_settings::TimeZone;
 use types::value::text_output::to_text;

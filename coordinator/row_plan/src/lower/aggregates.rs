@@ -1,19 +1,17 @@
 //! Aggregates and DISTINCT. Grouping sets are a union of aggregates over the same rows.
 
-use std::sync::Arc;
-
 use arrow::datatypes::DataType;
 use datafusion::common::{DFSchemaRef, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, ExprSchemable, GroupingSet, LogicalPlan, SortExpr, lit,
+    Aggregate, Distinct, Expr, ExprSchemable, GroupingSet, SortExpr, lit,
 };
 
 use super::Lowering;
 use crate::access::structures::{extreme_key, structures};
-use crate::relation::{Item, Query, Relation};
-use crate::slots::{Slot, SlotName, SlotSet, column, columns, not_covered, substituted};
+use crate::relation::{Compound, Item, Query, Relation};
+use crate::slots::{Slot, SlotName, SlotSet, column, not_covered, substituted};
 
 impl Lowering<'_> {
     /// A slot for each value, of the type of a schema's column.
@@ -31,7 +29,7 @@ impl Lowering<'_> {
             .collect()
     }
 
-    pub(super) fn aggregate(&mut self, aggregate: &Aggregate, plan: &LogicalPlan) -> Result<Query> {
+    pub(super) fn aggregate(&mut self, aggregate: &Aggregate) -> Result<Query> {
         let input = self.query(&aggregate.input)?;
         if let [Expr::GroupingSet(sets)] = aggregate.group_expr.as_slice() {
             return self.grouping_sets(aggregate, sets, input);
@@ -40,20 +38,14 @@ impl Lowering<'_> {
             |this: &mut Self| this.exprs(aggregate.group_expr.iter().chain(&aggregate.aggr_expr));
         let (values, _) = self.within(aggregate.input.schema(), input.outputs, all)?;
         let (keys, calls) = values.split_at(aggregate.group_expr.len());
-        let mut query = self.grouped(input.relation, keys, calls)?;
-        if let Relation::Aggregate { input, keys, calls, subtree } = &mut query.relation {
-            if keys.is_empty()
-                && let Some(outputs) = self.extremes(input, calls)
-            {
-                return Ok(Query { relation: Relation::unit(), outputs });
-            }
-            *subtree = self.subtree(plan).filter(|_| keys.len() + calls.len() == values.len());
+        let query = self.grouped(input.relation, keys, calls)?;
+        if let Relation::Aggregate { input, keys, calls } = &query.relation
+            && keys.is_empty()
+            && let Some(outputs) = self.extremes(input, calls)
+        {
+            return Ok(Query { relation: Relation::unit(), outputs });
         }
         Ok(query)
-    }
-
-    fn subtree(&self, plan: &LogicalPlan) -> Option<Arc<LogicalPlan>> {
-        self.stands_alone(plan).then(|| Arc::new(plan.clone()))
     }
 
     /// The groups of one grouping set. Its outputs are the keys, and then the aggregates.
@@ -76,10 +68,7 @@ impl Lowering<'_> {
                 _ => return not_covered("this aggregate"),
             });
         }
-        Ok(Query {
-            relation: Relation::Aggregate { input: Box::new(input), keys, calls, subtree: None },
-            outputs,
-        })
+        Ok(Query { relation: Relation::Aggregate { input: Box::new(input), keys, calls }, outputs })
     }
 
     fn grouping_sets(
@@ -89,10 +78,6 @@ impl Lowering<'_> {
         input: Query,
     ) -> Result<Query> {
         let GroupingSet::GroupingSets(sets) = grouping else { return not_covered("this grouping") };
-        self.operators = self.operators.saturating_mul(sets.len());
-        if self.is_too_large() {
-            return not_covered("so many grouping sets");
-        }
         let written = grouping.distinct_expr();
         let all = |this: &mut Self| this.exprs(written.iter().copied().chain(&aggregate.aggr_expr));
         let (values, _) = self.within(aggregate.input.schema(), input.outputs, all)?;
@@ -122,8 +107,20 @@ impl Lowering<'_> {
             }
             branches.push(branch);
         }
-        let slots = self.slots_of(&aggregate.schema);
-        Ok(Query { outputs: columns(&slots), relation: Relation::Union { branches, slots } })
+        let keys = self.named(keys.to_vec(), &aggregate.schema);
+        let slot_of_key = |key: &Expr| Some(keys[written.iter().position(|one| *one == key)?].0);
+        let sets = sets.iter().map(|set| set.iter().filter_map(slot_of_key).collect()).collect();
+        let over_keys = |(written, call): (&Expr, &Expr)| match written.clone().unalias() {
+            Expr::AggregateFunction(mut own) if own.func.name() == "grouping" => {
+                own.params.args =
+                    own.params.args.iter().filter_map(slot_of_key).map(column).collect();
+                Expr::AggregateFunction(own)
+            }
+            _ => call.clone(),
+        };
+        let calls = aggregate.aggr_expr.iter().zip(calls).map(over_keys).collect();
+        let whole = Compound::GroupingSets { input: Box::new(rows.relation), keys, sets, calls };
+        Ok(Query::union(branches, self.slots_of(&aggregate.schema), Some(whole)))
     }
 
     /// `min` and `max` of indexed columns, each as the first row in an order.
@@ -162,7 +159,7 @@ impl Lowering<'_> {
         keys.into_iter().map(first).collect()
     }
 
-    pub(super) fn distinct(&mut self, distinct: &Distinct, whole: &LogicalPlan) -> Result<Query> {
+    pub(super) fn distinct(&mut self, distinct: &Distinct) -> Result<Query> {
         let Distinct::All(plan) = distinct else { return not_covered("DISTINCT ON") };
         let input = self.query(plan)?;
         if input.outputs.is_empty() {
@@ -175,7 +172,6 @@ impl Lowering<'_> {
                 input: Box::new(input.relation),
                 keys,
                 calls: Vec::new(),
-                subtree: self.subtree(whole),
             },
             outputs,
         })

@@ -4,6 +4,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
 use functions::effects::{fails_readily, has_part};
+use functions::tid;
 
 use super::Lowering;
 use crate::relation::{Block, Item, Query, Relation, Usage};
@@ -45,7 +46,7 @@ impl Lowering<'_> {
         }
         Ok(volatile.into_iter().fold(Relation::Join(block), |input, condition| Relation::Filter {
             input: Box::new(input),
-            condition,
+            condition: Box::new(condition),
         }))
     }
 
@@ -59,7 +60,7 @@ impl Lowering<'_> {
             Block { items: inner.items.clone(), conditions: Vec::new() },
             Block { items: inner.items, conditions: Vec::new() },
         );
-        let (mut keys, mut equalities) = (Vec::new(), Vec::new());
+        let (mut keys, mut equalities, mut ties) = (Vec::new(), Vec::new(), Vec::new());
         for condition in inner.conditions {
             match self.tie(&condition, &made) {
                 Some((own, outer)) => {
@@ -67,7 +68,12 @@ impl Lowering<'_> {
                     let slot = self.symbols.slots.add(ty, SlotName::Value(Box::new(own.clone())));
                     equalities.push(outer.clone().eq(column(slot)));
                     keys.push((slot, own.clone()));
+                    ties.push(condition.clone());
                 }
+                // Equal bytes of two `ctid`s imply their comparison as such.
+                None if tid::as_equality(&condition).is_some_and(|equal| {
+                    ties.contains(&equal.left.clone().eq(equal.right.clone()))
+                }) => {}
                 None => alone.conditions.push(condition.clone()),
             }
             self.symbols.restrict(&mut tied, condition)?;

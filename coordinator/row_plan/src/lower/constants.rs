@@ -8,9 +8,13 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, Operator, lit};
 use functions::effects::{has_part, is_null_call};
+use query::optimizer::simplify::factored;
 
 use super::Lowering;
 use crate::expression::{folded, held_value, is_foldable};
+
+/// A plan with a larger constant serves one execution.
+const KEPT_BYTES_MAX: usize = 1 << 20;
 
 impl Lowering<'_> {
     /// A part whose operands are simplified. A constant that fails stays as it is.
@@ -25,6 +29,12 @@ impl Lowering<'_> {
                 match (left, right) {
                     (left, right) if *left == deciding || *right == deciding => deciding,
                     (one, other) | (other, one) if *other == idle => *one,
+                    (left, right)
+                        if op == Operator::Or
+                            && let Some(both) = factored(&left, &right) =>
+                    {
+                        both
+                    }
                     (left, right) => Expr::BinaryExpr(BinaryExpr { left, op, right }),
                 }
             }
@@ -35,7 +45,10 @@ impl Lowering<'_> {
                 self.null_like(&part)?
             }
             other => {
-                let part = folded(other, self.props)?;
+                let part = folded(other, self.props);
+                if part.as_literal().is_some_and(|value| value.size() > KEPT_BYTES_MAX) {
+                    self.estimator.basis.borrow_mut().has_large_constant = true;
+                }
                 self.symbols.checks_constants |= is_foldable(&part);
                 part
             }

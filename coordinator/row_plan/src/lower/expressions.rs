@@ -10,15 +10,12 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::InSubquery;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, lit};
-use functions::effects::is_required_row;
+use functions::effects::{fails_readily, is_required_row};
 use functions::routines::as_call;
 
 use super::Lowering;
-use crate::relation::{Query, Relation, Subquery, Usage};
+use crate::relation::{Query, Relation, Subquery};
 use crate::slots::{Slot, SlotName, column, not_covered};
-
-/// Columns of columns may double an expression at each level.
-pub(super) const COPIED_MAX: usize = 50_000;
 
 impl Lowering<'_> {
     /// An expression over the innermost scope.
@@ -35,6 +32,7 @@ impl Lowering<'_> {
 
     /// A part whose operands are translated.
     fn part(&mut self, part: Expr) -> Result<Expr> {
+        self.symbols.has_failing_calls |= fails_readily(&part);
         match part {
             Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => self.value_of(&column),
             Expr::Alias(alias) => Ok(*alias.expr),
@@ -120,11 +118,7 @@ impl Lowering<'_> {
             self.copied += 1;
             Ok(TreeNodeRecursion::Continue)
         })?;
-        if self.copied > COPIED_MAX {
-            not_covered("so large an expression")
-        } else {
-            Ok(value.clone())
-        }
+        Ok(value.clone())
     }
 
     /// The slot for the value of a query.
@@ -134,10 +128,8 @@ impl Lowering<'_> {
     }
 
     fn subquery_at(&mut self, slot: Slot, query: Query) -> Expr {
-        let usage = Usage::of_query(&self.symbols, &query);
-        let needs = usage.needs();
-        let is_volatile = usage.is_volatile && !needs.is_empty();
-        self.symbols.subqueries.insert(slot, Subquery { query, needs, is_volatile });
+        let subquery = Subquery::new(query, &self.symbols);
+        self.symbols.subqueries.insert(slot, subquery);
         column(slot)
     }
 
@@ -152,9 +144,7 @@ impl Lowering<'_> {
         InSubquery { expr: value, subquery, negated }: InSubquery,
     ) -> Result<Expr> {
         let Query { relation, outputs } = self.repeatable(&subquery.subquery)?;
-        let ([element], false) = (outputs.as_slice(), self.symbols.is_volatile(&value)) else {
-            return not_covered("this IN");
-        };
+        let [element] = outputs.as_slice() else { return not_covered("IN of several columns") };
         let mut any = |condition: Option<Expr>| -> Result<Expr> {
             let mut block = relation.clone().into_block();
             condition

@@ -3,10 +3,13 @@
 
 use datafusion::common::{JoinType, NullEquality, ScalarValue};
 use datafusion::error::Result;
+use datafusion::functions_window::row_number::row_number_udwf;
+use datafusion::logical_expr::expr::WindowFunction;
+use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, Operator, binary_expr, lit};
 
-use super::{ITEMS_MAX, Lowering};
-use crate::relation::{Item, Query, Relation, Symbols, Usage};
+use super::Lowering;
+use crate::relation::{Compound, Item, Query, Relation, Symbols, Usage};
 use crate::slots::{columns, not_covered, slot_of};
 
 impl Lowering<'_> {
@@ -27,9 +30,6 @@ impl Lowering<'_> {
                 _ => this.repeatable(other),
             })?;
         let mut block = relation.into_block();
-        if block.items.len() >= ITEMS_MAX {
-            return not_covered("so wide a join");
-        }
         if join.join_type != JoinType::Inner {
             return self.outer_join(
                 join,
@@ -74,18 +74,24 @@ impl Lowering<'_> {
     }
 
     fn full_join(&mut self, join: &Join) -> Result<Query> {
-        // Each side is planned twice, so a chain of full joins doubles at each link.
-        let before = self.operators;
-        let (left, right) = (self.read_twice(&join.left)?, self.read_twice(&join.right)?);
-        self.operators += self.operators - before;
-        if self.is_too_large() || join.filter.iter().any(Expr::is_volatile) {
-            return not_covered("this full join");
-        }
-        let matched = self.outer_join(join, left.clone(), right.clone())?;
-        let partners =
-            self.on(join, left.relation, [left.outputs.as_slice(), &right.outputs].concat())?;
+        let (left, mut right) = (self.read_twice(&join.left)?, self.read_twice(&join.right)?);
+        let slots = self.slots_of(&join.schema);
+        let (conditions, _) =
+            self.within(&join.schema, columns(&slots), |this| this.exprs(&join.filter))?;
+        let conditions: Vec<Expr> =
+            conditions.into_iter().flat_map(split_conjunction_owned).collect();
+        let sides = Box::new([left.clone(), right.clone()]);
+        let (matched, partners) = if conditions.iter().any(|one| self.symbols.is_volatile(one)) {
+            self.matched_once(join, left, &mut right)?
+        } else {
+            let values = [left.outputs.as_slice(), &right.outputs].concat();
+            (
+                self.outer_join(join, left.clone(), right.clone())?,
+                self.on(join, left.relation, values)?.relation,
+            )
+        };
         let mut unmatched = right.relation.into_block();
-        unmatched.conditions.push(!self.exists(partners.relation));
+        unmatched.conditions.push(!self.exists(partners));
         let nulls = join
             .left
             .schema()
@@ -94,8 +100,35 @@ impl Lowering<'_> {
             .map(|field| ScalarValue::try_from(field.data_type()).map(lit));
         let outputs = nulls.chain(right.outputs.into_iter().map(Ok)).collect::<Result<_>>()?;
         let branches = vec![matched, Query { relation: Relation::Join(unmatched), outputs }];
-        let slots = self.slots_of(&join.schema);
-        Ok(Query { outputs: columns(&slots), relation: Relation::Union { branches, slots } })
+        Ok(Query::union(branches, slots, Some(Compound::FullJoin { sides, conditions })))
+    }
+
+    /// The left join of a full join whose condition is volatile, and the partners of a
+    /// right row in it. The right rows are numbered for that.
+    fn matched_once(
+        &mut self,
+        join: &Join,
+        left: Query,
+        right: &mut Query,
+    ) -> Result<(Query, Relation)> {
+        let number = self.slot_of_value(&lit(0_u64))?;
+        let relation = Relation::Window {
+            input: Box::new(right.relation.clone()),
+            partition: Vec::new(),
+            order: Vec::new(),
+            calls: vec![(number, WindowFunction::new(row_number_udwf(), Vec::new()))],
+        };
+        *right = self.materialized(Query {
+            relation,
+            outputs: [columns(&[number]), right.outputs.clone()].concat(),
+        })?;
+        let number = right.outputs.remove(0);
+        let mut matched = self.outer_join(join, left, right.clone())?;
+        matched.outputs.insert(0, number.clone());
+        let mut matched = self.materialized(matched)?;
+        let mut partners = matched.relation.clone().into_block();
+        partners.conditions.push(matched.outputs.remove(0).eq(number));
+        Ok((matched, Relation::Join(partners)))
     }
 
     /// Tables are read again, so that their indexes can serve. Anything else is computed once.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use arrow::datatypes::{DataType, FieldRef};
 use datafusion::catalog::cte_worktable::CteWorkTable;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchemaRef, JoinType, NullHandling};
@@ -11,9 +12,13 @@ use datafusion::logical_expr::{
     Expr, Limit, LogicalPlan, RecursiveQuery, Sort, SortExpr, Union, Unnest, Values, Window,
 };
 
-use super::Lowering;
-use crate::relation::{Item, Query, Relation, Usage};
-use crate::slots::{SlotName, column, columns, not_covered};
+use super::{Lowering, WorkTable};
+use crate::expression::has_awaited_call;
+use crate::relation::{Block, Item, Query, Relation, Usage};
+use crate::slots::{Slot, SlotName, SlotSet, column, columns, not_covered};
+
+/// The rows of VALUES whose cells get their steps together. Each step carries all earlier values.
+const STAGED_ROWS_MAX: usize = 16;
 
 impl Lowering<'_> {
     fn sort_keys(&mut self, keys: &[SortExpr]) -> Result<Vec<SortExpr>> {
@@ -27,9 +32,23 @@ impl Lowering<'_> {
     }
 
     pub(super) fn values(&mut self, values: &Values) -> Result<Query> {
-        let rows = values.values.iter().map(|row| self.exprs(row)).collect::<Result<_>>()?;
+        let rows: Vec<Vec<Expr>> =
+            values.values.iter().map(|row| self.exprs(row)).collect::<Result<_>>()?;
+        let has_steps = rows.len() > STAGED_ROWS_MAX
+            && rows
+                .iter()
+                .flatten()
+                .any(|cell| has_awaited_call(cell) || self.symbols.has_subquery(cell));
         let slots = self.slots_of(&values.schema);
-        Ok(Query { outputs: columns(&slots), relation: Relation::Values { rows, slots } })
+        let query = |rows| Query {
+            outputs: columns(&slots),
+            relation: Relation::Values { rows, slots: slots.clone() },
+        };
+        if !has_steps {
+            return Ok(query(rows));
+        }
+        let branches = rows.chunks(STAGED_ROWS_MAX).map(|some| query(some.to_vec())).collect();
+        Ok(Query::union(branches, self.slots_of(&values.schema), None))
     }
 
     pub(super) fn sort(&mut self, sort: &Sort) -> Result<Query> {
@@ -104,13 +123,18 @@ impl Lowering<'_> {
     }
 
     pub(super) fn union(&mut self, union: &Union) -> Result<Query> {
-        let branches = union
-            .inputs
-            .iter()
-            .map(|input| self.branch(input, &union.schema))
-            .collect::<Result<_>>()?;
-        let slots = self.slots_of(&union.schema);
-        Ok(Query { outputs: columns(&slots), relation: Relation::Union { branches, slots } })
+        let mut all = Vec::with_capacity(union.inputs.len());
+        for input in &union.inputs {
+            match self.branch(input, &union.schema)? {
+                Query { relation: Relation::Union { branches, slots, origin: None }, outputs }
+                    if outputs == columns(&slots) =>
+                {
+                    all.extend(branches)
+                }
+                branch => all.push(branch),
+            }
+        }
+        Ok(Query::union(all, self.slots_of(&union.schema), None))
     }
 
     pub(super) fn unnest(&mut self, unnest: &Unnest) -> Result<Query> {
@@ -141,13 +165,17 @@ impl Lowering<'_> {
     }
 
     pub(super) fn recursion(&mut self, recursion: &RecursiveQuery) -> Result<Query> {
-        if !is_linear(&recursion.recursive_term, &recursion.name) {
-            return not_covered("a recursive term that looks at several new rows at once");
-        }
         let schema = Arc::clone(recursion.static_term.schema());
         let start = Box::new(self.query(&recursion.static_term)?);
         let slots = self.slots_of(&schema);
-        self.work_tables.push((recursion.name.clone(), slots.clone()));
+        let list = |field: &FieldRef| {
+            let ty = DataType::new_list(field.data_type().clone(), true);
+            self.symbols.slots.add(ty, SlotName::Plain(query::describe::name(field.name())))
+        };
+        let lists: Option<Vec<Slot>> = (!is_linear(&recursion.recursive_term, &recursion.name))
+            .then(|| schema.fields().iter().map(list).collect());
+        let table = lists.clone().map_or_else(|| WorkTable::Row(slots.clone()), WorkTable::Lists);
+        self.work_tables.push((recursion.name.clone(), table));
         let step = Box::new(self.branch(&recursion.recursive_term, &schema)?);
         self.work_tables.pop();
         Ok(Query {
@@ -156,9 +184,25 @@ impl Lowering<'_> {
                 start,
                 step,
                 slots,
+                lists,
                 is_distinct: recursion.is_distinct,
             },
         })
+    }
+
+    pub(super) fn work_table(&mut self, name: &str, schema: &DFSchemaRef) -> Result<Query> {
+        let lists = match self.work_tables.iter().rfind(|(other, _)| other == name) {
+            Some((_, WorkTable::Row(slots))) => {
+                let outputs = columns(&slots[..schema.fields().len()]);
+                return Ok(Query { relation: Relation::unit(), outputs });
+            }
+            Some((_, WorkTable::Lists(lists))) => columns(lists),
+            None => return not_covered("a working table outside of its recursion"),
+        };
+        let (slots, mut block) = (self.slots_of(schema), Block::default());
+        let lists = slots.iter().copied().zip(lists).collect();
+        block.items.push(Item::Unnest { lists, keeps_empty: false, after: SlotSet::new() });
+        Ok(Query { relation: Relation::Join(block), outputs: columns(&slots) })
     }
 }
 

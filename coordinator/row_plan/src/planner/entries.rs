@@ -11,7 +11,7 @@ use crate::access::paths::{Requirements, TablePaths};
 use crate::access::probes::Probes;
 use crate::cost::Estimate;
 use crate::relation::{Block, Item, Relation, Usage};
-use crate::slots::SlotSet;
+use crate::slots::{Slot, SlotSet};
 
 /// Once so many stages are planned, a derived item gets only one plan.
 const ALTERNATIVES_STAGES_MAX: usize = 2_000;
@@ -176,17 +176,16 @@ impl<'a> Planner<'a> {
                     }
                     Source::Derived(candidates)
                 }
+                Item::Semi { .. } if self.stages >= ALTERNATIVES_STAGES_MAX => {
+                    Source::Derived(Vec::new())
+                }
                 Item::Semi { keys, .. } => Source::Derived(vec![self.candidate(
                     keys,
                     usage.needs(),
                     Requirements::default(),
                 )?]),
                 Item::Left(_) => Source::Dependent(1.0),
-                Item::Unnest { lists, .. } => {
-                    let elements =
-                        lists.iter().filter_map(|(_, list)| self.estimator.elements(list));
-                    Source::Dependent(elements.reduce(f64::max).unwrap_or(FEW_ROWS))
-                }
+                Item::Unnest { lists, .. } => Source::Dependent(self.elements(lists)),
             };
             let instead = conditions.exprs.iter().position(
                 |expr| matches!(item, Item::Semi { exists, .. } if std::ptr::eq(*expr, exists)),
@@ -201,6 +200,12 @@ impl<'a> Planner<'a> {
             });
         }
         Ok(entries)
+    }
+
+    /// About how many rows an unnesting makes of one.
+    pub(super) fn elements(&self, lists: &[(Slot, Expr)]) -> f64 {
+        let known = lists.iter().filter_map(|(_, list)| self.estimator.elements(list));
+        known.reduce(f64::max).unwrap_or(FEW_ROWS)
     }
 
     fn candidate(

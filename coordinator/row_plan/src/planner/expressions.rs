@@ -4,48 +4,34 @@
 //! Such a step runs only for the rows that reach it: in `CASE WHEN a THEN f(x) END`, `a` is
 //! computed first, and guards the call.
 
+use std::sync::Arc;
+
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
     BinaryExpr, Case, Expr, ExprSchemable, Operator, binary_expr, when,
 };
-use functions::domains::checks_by_routines;
 use functions::effects::{has_part, is_required_row, needs_guard};
 use functions::evaluation::call_order::RowCalls;
-use functions::routines::as_call;
 use query::optimizer::simplify::computed;
 
 use super::{PipelineBuilder, Planner};
 use crate::access::paths::Requirements;
 use crate::cost;
-use crate::expression::{Expression, held_value, is_foldable, may_widen};
-use crate::slots::{Slot, SlotName, column, not_covered, slot_of};
-use crate::steps::{FunctionCall, Step, Subquery};
-
-/// The steps for the cells of one VALUES list. Each carries the values of all before it.
-const CELL_STAGES_MAX: usize = 1_024;
+use crate::expression::{Expression, held_value, is_awaited, is_foldable, may_widen};
+use crate::slots::{Slot, SlotName, column, slot_of};
+use crate::steps::{Branch, FunctionCall, Step, Subquery};
 
 /// The condition under which a part of an expression is reached; `None`: always.
 type Guard<'e> = Option<&'e Expr>;
-
-fn is_awaited(part: &Expr) -> bool {
-    let Expr::ScalarFunction(call) = part else { return false };
-    call.func.as_async().is_some()
-        || as_call(part).is_some()
-        || functions::described_call(part).is_none() && checks_by_routines(part)
-}
-
-pub(super) fn has_awaited_call(expr: &Expr) -> bool {
-    has_part(expr, is_awaited)
-}
 
 fn narrowed(guard: Guard<'_>, condition: Expr) -> Expr {
     guard.into_iter().cloned().fold(condition, Expr::and)
 }
 
 impl Planner<'_> {
-    fn new_slot(&mut self, value: &Expr) -> Result<Slot> {
+    pub(super) fn new_slot(&mut self, value: &Expr) -> Result<Slot> {
         let ty = value.get_type(self.slots.as_ref())?;
         Ok(self.slots.to_mut().add(ty, SlotName::Value(Box::new(value.clone()))))
     }
@@ -123,7 +109,6 @@ impl Planner<'_> {
     ) -> Result<Vec<Vec<Expression>>> {
         let has_steps = rows.iter().flatten().any(|cell| self.needs_steps(line, cell));
         let mut cell = |cell: &Expr| match has_steps {
-            _ if line.stages.len() > CELL_STAGES_MAX => not_covered("so many calls in VALUES"),
             true => self.staged(line, cell.clone(), None).and_then(|staged| self.compile(&staged)),
             false => self.compile(cell),
         };
@@ -334,28 +319,32 @@ impl Planner<'_> {
         guard: Guard<'_>,
     ) -> Result<Slot> {
         let subquery = &self.symbols.subqueries[&name];
-        let is_correlated = !subquery.needs.is_empty();
-        let mut body = if is_correlated { line.within() } else { PipelineBuilder::alone() };
-        self.relation(&subquery.query.relation, &mut body, Requirements::default())?;
-        let value =
-            subquery.query.outputs.first().map(|value| self.value(&mut body, value)).transpose()?;
-        // EXISTS becomes a semi join.
-        body.resists_batches &= value.is_some();
-        if is_correlated {
-            line.charge_body(&body)
+        let planned = |this: &mut Self, mut body: PipelineBuilder| {
+            this.relation(&subquery.query.relation, &mut body, Requirements::default())?;
+            let outputs =
+                subquery.query.outputs.iter().take(1).map(|value| this.value(&mut body, value));
+            let outputs = outputs.collect::<Result<_>>()?;
+            Ok((Branch { body: body.stages, outputs }, body.estimate))
+        };
+        let query = if subquery.needs.is_empty() {
+            let (query, estimate) =
+                self.planned_once(name, |this| planned(this, PipelineBuilder::alone()))?;
+            line.estimate.add_once(estimate);
+            query
         } else {
-            line.estimate.add_once(body.estimate)
-        }
+            let (query, estimate) = planned(self, line.within())?;
+            line.estimate.add_for_each_row(estimate);
+            Arc::new(query)
+        };
         // Under a guard, not all rows get its value.
         let slot = if guard.is_some() { self.new_slot(&column(name))? } else { name };
         let step = Subquery {
             slot,
             name,
-            body: body.stages,
-            value,
+            query,
             guard: guard.map(|guard| self.compile(guard)).transpose()?,
             uses: Vec::new(),
-            is_volatile: subquery.is_volatile,
+            is_volatile: subquery.is_volatile(),
         };
         line.available.insert(slot);
         self.push(line, Step::Subquery(Box::new(step)));

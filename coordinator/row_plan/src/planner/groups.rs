@@ -53,7 +53,7 @@ impl Planner<'_> {
             };
             let keys = order.iter().map(key).collect::<Result<_>>()?;
             line.estimate.cost += cost::sort(line.estimate.rows);
-            line.estimate.batch += line.estimate.rows * cost::BATCH_ROW;
+
             line.stops_early &= presorted > 0;
             self.push(line, Step::Sort { keys, presorted });
         }
@@ -211,7 +211,7 @@ impl Planner<'_> {
         let step = self.window_step(line, keys.split_at(partitions), calls, lookahead)?;
         line.charge_rows(cost::GROUP * step.calls.len() as f64);
         line.available.extend(calls.iter().map(|(slot, _)| slot));
-        line.resists_batches = true;
+
         self.push(line, Step::Window(Box::new(step)));
         Ok(if passes_order { presorted } else { sorted })
     }

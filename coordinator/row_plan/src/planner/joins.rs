@@ -1,20 +1,22 @@
 //! The steps of a block: its items in the order that the search has found, and each condition as
 //! soon as it can be evaluated.
 
+use std::sync::Arc;
+
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use functions::effects::{fails_readily, has_part, needs_guard};
 
-use super::entries::{Entry, JoinKey, Source};
-use super::expressions::has_awaited_call;
+use super::entries::{JoinKey, Source};
 use super::search::{Move, Search, Way};
 use super::{PipelineBuilder, Planner};
-use crate::access::paths::{Requirements, TablePaths};
+use crate::access::paths::Requirements;
 use crate::cost;
-use crate::relation::{Block, Item, TableItem, Usage};
-use crate::slots::{SlotName, not_covered, slots_in};
-use crate::steps::{HashJoin, HashKey, Step};
+use crate::expression::has_awaited_call;
+use crate::relation::{Block, Item, Relation, TableItem, Usage};
+use crate::slots::not_covered;
+use crate::steps::{Branch, HashJoin, HashKey, Step};
 
 /// A block's pipeline while its items are added.
 struct JoinState<'a> {
@@ -41,6 +43,7 @@ impl Planner<'_> {
         line: &mut PipelineBuilder,
         wanted: Requirements<'_>,
     ) -> Result<usize> {
+        let block = &*self.symbols.correlated(block, &line.available)?;
         if let ([Item::Derived(relation)], []) =
             (block.items.as_slice(), block.conditions.as_slice())
             && (line.is_single || !Usage::of_relation(self.symbols, relation).needs().is_empty())
@@ -172,7 +175,7 @@ impl Planner<'_> {
         line.stops_early |= stops_early;
         let gives = entry.makes.iter().copied().collect();
         let hash = HashJoin {
-            body: body.stages,
+            rows: Arc::new(Branch { body: body.stages, outputs: Vec::new() }),
             keys,
             gives,
             shared: None,
@@ -185,7 +188,7 @@ impl Planner<'_> {
             body.estimate.rows * share,
             entry.makes.iter().copied(),
         );
-        line.estimate.batch += line.estimate.rows * cost::BATCH_ROW;
+
         Ok(())
     }
 
@@ -198,17 +201,11 @@ impl Planner<'_> {
         let entry = &joined.search.entries[next.entry];
         match (entry.item, &entry.source, &next.way) {
             (Item::Table(table), Source::Table(paths), Way::Access(access)) => {
-                if !access.is_unique || access.is_correlated() {
-                    line.estimate.batch +=
-                        self.batch_cost(entry, paths, joined, access.is_correlated());
-                }
                 access.exact.iter().for_each(|at| joined.holds[*at] = true);
                 let share = if access.stops_early { joined.share_read } else { 1.0 };
                 self.read(line, (table, paths), (access, share), &joined.search.conditions.exprs)?;
             }
-            (Item::Table(table), Source::Table(paths), _) => {
-                self.scan_in_batches(line, (entry, table, paths), joined)?
-            }
+            (Item::Table(table), ..) => self.scan_in_batches(line, table, joined)?,
             (Item::System(system), Source::System(probes), _) => {
                 self.system_read(line, system, probes, next.rows)?
             }
@@ -221,7 +218,6 @@ impl Planner<'_> {
                     next.rows,
                     slots,
                 );
-                line.estimate.batch += line.estimate.rows * cost::STEP_ROW;
             }
             (Item::Left(relation), ..) => {
                 let mut body = line.within();
@@ -239,65 +235,28 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// What a table costs in a statement that the batch executor runs whole. That one calls a
-    /// user-defined function for each row, even if its arguments are constant.
-    fn batch_cost(
-        &self,
-        entry: &Entry<'_>,
-        paths: &TablePaths<'_>,
-        joined: &JoinState<'_>,
-        is_joined: bool,
-    ) -> f64 {
-        let conditions = joined.search.conditions;
-        let is_call = |slot| {
-            self.symbols.subqueries.contains_key(&slot)
-                && !matches!(self.slots.name(slot), SlotName::Subquery)
-        };
-        let of_condition =
-            |expr: &Expr| match has_awaited_call(expr) || slots_in(expr).into_iter().any(is_call) {
-                true => cost::ROUTINE,
-                false => cost::FUNCTION * f64::from(needs_guard(expr)),
-            };
-        let own = conditions
-            .exprs
-            .iter()
-            .zip(&conditions.needs)
-            .filter(|(_, needs)| needs.is_subset(&entry.makes));
-        let filter = own.map(|(expr, _)| of_condition(expr)).fold(0.0, f64::max);
-        cost::BATCH_SCAN
-            + paths.scanned_rows() * (cost::BATCH_ROW * (1.0 + f64::from(is_joined)) + filter)
-    }
-
-    /// A scan at the workers, with the conditions that they can evaluate.
+    /// A scan at the workers, with the conditions that they can evaluate before any barrier.
     fn scan_in_batches(
         &mut self,
         line: &mut PipelineBuilder,
-        (entry, table, paths): (&Entry<'_>, &TableItem, &TablePaths<'_>),
+        table: &TableItem,
         joined: &mut JoinState<'_>,
     ) -> Result<()> {
-        let (conditions, known) = (joined.search.conditions, &line.available | &entry.makes);
-        let (mut pushed, mut rows) = (Vec::new(), paths.table_rows());
+        let (conditions, known) =
+            (joined.search.conditions, &line.available | &table.slots().collect());
+        let item = Item::Table(TableItem { barriers: Vec::new(), ..table.clone() });
+        let mut block = Block { items: vec![item], conditions: Vec::new() };
         for (at, expr) in conditions.exprs.iter().enumerate() {
-            let guards_subquery = self.symbols.has_subquery(expr)
-                && has_part(expr, |part| matches!(part, Expr::Case(_)));
-            let is_plain = !has_awaited_call(expr)
-                && !guards_subquery
-                && !self.symbols.has_correlated_subquery(expr);
-            if is_plain
-                && !joined.holds[at]
+            if !joined.holds[at]
                 && conditions.levels[at] == 0
                 && conditions.needs[at].is_subset(&known)
+                && !self.symbols.has_correlated_subquery(expr)
+                && self.suits_batches(expr, true)
             {
-                rows *= joined.take(at, f64::MAX);
-                pushed.push(Expr::clone(expr));
+                joined.holds[at] = true;
+                block.conditions.push(Expr::clone(expr));
             }
         }
-        let filter = cost::FUNCTION * f64::from(pushed.iter().any(needs_guard));
-        line.estimate.cost += cost::BATCH_SETUP
-            + cost::BATCH_SCAN
-            + paths.scanned_rows() * (cost::BATCH_ROW + filter)
-            + rows * cost::BATCH_OUTPUT_ROW;
-        line.estimate.batch += self.batch_cost(entry, paths, joined, false);
-        self.batch_scan(line, table, conjunction(pushed), rows)
+        self.subtree(&Relation::Join(block), line)
     }
 }

@@ -74,7 +74,7 @@ impl Planner<'_> {
             line.estimate.cost += cost::ROUND;
         }
         line.stops_early &= limit.fetch.is_none();
-        line.resists_batches = true;
+
         self.push(line, Step::Limit(Box::new(limit)));
     }
 }

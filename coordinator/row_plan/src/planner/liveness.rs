@@ -1,6 +1,8 @@
 //! Liveness analysis: which slots are used after each step. Reads decode no others, and values and
 //! subqueries that nobody uses are not computed.
 
+use std::sync::Arc;
+
 use super::Options;
 use crate::access::structures::is_lossless;
 use crate::expression::Expression;
@@ -54,7 +56,7 @@ fn step(step: &mut Step, live: &mut SlotSet, options: &Options) -> bool {
             return !values.is_empty();
         }
         Step::Batch(read) => {
-            remove(live, read.columns.iter().map(|(slot, _)| slot));
+            read.columns.retain(|(slot, _)| live.remove(slot));
             live.extend(&read.uses);
         }
         Step::Call(call) if live.remove(&call.slot) || call.is_volatile => {
@@ -89,7 +91,7 @@ fn step(step: &mut Step, live: &mut SlotSet, options: &Options) -> bool {
         Step::Append(append) => self::append(append, live, options),
         Step::Recursion(recursion) => {
             let mut uses = prune_branch(&mut recursion.step, options);
-            remove(&mut uses, &recursion.slots);
+            remove(&mut uses, recursion.slots.iter().chain(recursion.lists.iter().flatten()));
             remove(live, &recursion.slots);
             live.extend(prune_branch(&mut recursion.start, options).iter().chain(&uses));
             recursion.uses = uses.into_iter().collect();
@@ -110,9 +112,10 @@ fn subquery(subquery: &mut Subquery, live: &mut SlotSet, options: &Options) -> b
     if !live.remove(&subquery.slot) && !subquery.is_volatile {
         return false;
     }
-    let mut wanted = SlotSet::new();
-    add(&mut wanted, &subquery.value);
-    subquery.uses = prune(&mut subquery.body, wanted, options).into_iter().collect();
+    // A shared one was pruned when it was planned.
+    if let Some(query) = Arc::get_mut(&mut subquery.query) {
+        subquery.uses = prune_branch(query, options).into_iter().collect();
+    }
     live.extend(&subquery.uses);
     add(live, &subquery.guard);
     true
@@ -122,7 +125,9 @@ fn hash_join(hash: &mut HashJoin, live: &mut SlotSet, options: &Options) {
     // The others that share its rows may use other columns.
     hash.gives.retain(|slot| live.remove(slot) || hash.shared.is_some());
     let wanted = hash.gives.iter().copied().chain(hash.keys.iter().map(|key| key.inner));
-    prune(&mut hash.body, wanted.collect(), options);
+    if let Some(rows) = Arc::get_mut(&mut hash.rows) {
+        prune(&mut rows.body, wanted.collect(), options);
+    }
     add(live, hash.keys.iter().map(|key| &key.outer));
 }
 

@@ -1,23 +1,18 @@
-//! The steps that read a table by an access, a system relation by its probes, and the rows of the
-//! batch executor.
+//! The steps that read a table by an access, and a system relation by its probes.
 
 use std::sync::Arc;
 
-use common::row::{ROW_KEY, ROW_VERSION, ROW_XMIN};
-use datafusion::common::{Column, TableReference};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
-use query::access::table::PartitaTable;
+use datafusion::logical_expr::Expr;
 
 use super::{PipelineBuilder, Planner};
 use crate::access::paths::{Access, AccessPath, Bounds, TablePaths};
 use crate::access::probes::{Equality, Probes};
 use crate::access::terms::Term;
-use crate::cost::{self, Estimate};
+use crate::cost;
 use crate::operand::Operand;
 use crate::relation::{SystemItem, TableItem};
-use crate::slots::{Slot, column, slots_in};
-use crate::steps::{BatchRead, Path, Read, Step, SystemRead};
+use crate::steps::{Path, Read, Step, SystemRead};
 
 impl Planner<'_> {
     /// `share` of the access's rows are expected to be read.
@@ -74,65 +69,6 @@ impl Planner<'_> {
         Ok(())
     }
 
-    pub(super) fn batch_scan(
-        &mut self,
-        line: &mut PipelineBuilder,
-        item: &TableItem,
-        condition: Option<Expr>,
-        rows: f64,
-    ) -> Result<()> {
-        let name = TableReference::bare(item.table.name.as_str());
-        let scan =
-            TableScanBuilder::new(name.clone(), PartitaTable::source(&item.table)).build()?;
-        let names = item.positions.iter().map(|at| item.table.columns[*at].name.as_str()).chain([
-            ROW_KEY,
-            ROW_VERSION,
-            ROW_XMIN,
-        ]);
-        let columns = item
-            .slots()
-            .zip(names.map(|own| Expr::Column(Column::new(Some(name.clone()), own))))
-            .collect();
-        let outer = condition.iter().flat_map(slots_in).filter(|slot| !item.slots().contains(slot));
-        let uses = outer.map(|slot| self.slot(line, &column(slot))).collect::<Result<_>>()?;
-        let read = BatchRead {
-            plan: Arc::new(LogicalPlan::TableScan(scan)),
-            columns,
-            condition,
-            uses,
-            table: Some(item.clone()),
-        };
-        self.push_source(line, Step::Batch(Box::new(read)), rows, item.slots());
-        Ok(())
-    }
-
-    /// A part of the bound plan, with a slot for each of its columns.
-    pub(super) fn subtree(
-        &mut self,
-        line: &mut PipelineBuilder,
-        plan: &Arc<LogicalPlan>,
-        slots: &[Slot],
-        estimate: Estimate,
-    ) {
-        let columns = slots
-            .iter()
-            .copied()
-            .zip(plan.schema().columns().into_iter().map(Expr::Column))
-            .collect();
-        let read = BatchRead {
-            plan: Arc::clone(plan),
-            columns,
-            condition: None,
-            uses: Vec::new(),
-            table: None,
-        };
-        line.estimate.cost +=
-            cost::BATCH_SETUP + estimate.batch + estimate.rows * cost::BATCH_OUTPUT_ROW;
-        line.estimate.batch += estimate.batch;
-        line.stops_early = true;
-        self.push_source(line, Step::Batch(Box::new(read)), estimate.rows, slots.iter().copied());
-    }
-
     pub(super) fn system_read(
         &mut self,
         line: &mut PipelineBuilder,
@@ -155,8 +91,6 @@ impl Planner<'_> {
             read.probes.push(probe.equalities.iter().map(compiled).collect::<Result<_>>()?);
             read.conditions.push(probe.condition.clone());
         }
-        // The batch executor has all of the relation computed.
-        line.estimate.batch += cost::BATCH_SCAN + item.table.source.guess(None) * cost::GROUP;
         self.push_source(line, Step::System(Box::new(read)), rows, item.slots.clone());
         Ok(())
     }

@@ -6,6 +6,7 @@
 
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use functions::effects::needs_guard;
+use schema::settings::planning::Executor;
 
 use super::entries::{Conditions, Entry, Source};
 use super::{Options, UNKNOWN_SHARE};
@@ -148,7 +149,10 @@ impl<'t> Search<'t> {
     /// What may come next. An outer join takes no rows away, so it waits while there is anything
     /// else. There is no choice to be made among items of one row.
     fn moves(&self, sequence: &Sequence<'t>, mut ready: Vec<usize>) -> Vec<Move<'t>> {
-        ready.retain(|at| self.entries[*at].needs.is_subset(&sequence.available));
+        ready.retain(|at| match &self.entries[*at] {
+            Entry { source: Source::Derived(candidates), .. } if candidates.is_empty() => false,
+            entry => entry.needs.is_subset(&sequence.available),
+        });
         let is_left = |at: &usize| matches!(self.entries[*at].item, Item::Left(_));
         if ready.iter().all(is_left) {
             ready.truncate(1);
@@ -274,7 +278,8 @@ impl<'t> Search<'t> {
             }
         };
         let mut moves: Vec<Move<'t>> = accesses.into_iter().map(of_access).collect();
-        if is_large && self.options.uses_batches {
+        moves.retain(|_| self.options.executor != Executor::Batch);
+        if moves.is_empty() || is_large && self.options.executor == Executor::Auto {
             let cost =
                 cost::BATCH_SETUP + cost::BATCH_SCAN + paths.scanned_rows() * cost::BATCH_ROW;
             moves.push(Move {

@@ -16,10 +16,9 @@ use crate::access::paths::Requirements;
 use crate::access::restriction::Restriction;
 use crate::access::structures::is_lossless;
 use crate::access::terms::{Subjects, Term};
-use crate::cost;
-use crate::relation::{Block, Item, Query, Relation, TableItem, Usage};
-use crate::slots::{Slot, SlotName, SlotSet, column, not_covered, slots_in, substituted};
-use crate::steps::{Append, HashJoin, Pruning, Recursion, SortKey, Step};
+use crate::relation::{Block, Item, Query, Relation, Subquery, TableItem};
+use crate::slots::{Slot, SlotName, SlotSet, column, columns, not_covered, slots_in, substituted};
+use crate::steps::{Append, Branch, HashJoin, Pruning, Recursion, SortKey, Step};
 
 impl Planner<'_> {
     pub(super) fn union(
@@ -56,9 +55,9 @@ impl Planner<'_> {
             let outputs = self.values(&mut body, &outputs)?;
             line.estimate.add_for_each_row(body.estimate);
             line.stops_early |= body.stops_early;
-            line.resists_batches |= body.resists_batches;
+
             rows += body.estimate.rows;
-            append.branches.push(crate::steps::Branch { body: body.stages, outputs });
+            append.branches.push(Branch { body: body.stages, outputs });
         }
         self.push_source(line, Step::Append(Box::new(append)), rows, slots.iter().copied());
         Ok(order.len())
@@ -74,28 +73,35 @@ impl Planner<'_> {
         wanted: Requirements<'_>,
     ) -> Result<usize> {
         let terms = self.pruning_terms(item, conditions);
-        let (now, later): (Vec<_>, Vec<_>) = terms
-            .iter()
-            .map(|(position, term)| (*position, term))
-            .partition(|(_, term)| term.test.values().iter().all(is_of_parameters));
-        let members = self.estimator.members(&item.table, &now)?;
+        let later = terms.iter().filter(|(_, term)| !is_known(term)).map(|(at, term)| (*at, term));
+        let members = self.members(item, conditions)?;
         let restriction = |(position, term): (usize, &Term)| {
             Restriction::new(position, &[term], |value| self.value(line, value))
         };
-        let restrictions = later.into_iter().map(restriction).collect::<Result<_>>()?;
-        let queries: Vec<Query> = members
-            .iter()
-            .map(|member| member_query(item, member, conditions))
-            .collect::<Result<_>>()?;
+        let restrictions = later.map(restriction).collect::<Result<_>>()?;
+        let queries: Vec<Query> =
+            members.iter().map(|member| member_query(member, conditions)).collect();
         let (slots, mut body): (Vec<Slot>, _) =
             ((item.first..=item.oid_slot()).collect(), line.within());
         let sorted = self.union(&queries, &slots, &mut body, wanted)?;
         if let Some(Step::Append(append)) = body.stages.last_mut().map(|stage| &mut stage.step) {
-            let members = members.iter().map(|member| member.oid).collect();
+            let members = members.iter().map(|member| member.table.oid).collect();
             append.tree = Some(Pruning { table: Arc::clone(&item.table), members, restrictions });
         }
         self.apply(line, body, &slots.into_iter().collect(), false);
         Ok(sorted)
+    }
+
+    /// The tables of a tree that constants and parameters leave, each with the tree's slots.
+    pub(super) fn members(&self, item: &TableItem, conditions: &[Expr]) -> Result<Vec<TableItem>> {
+        let terms = self.pruning_terms(item, conditions);
+        let known: Vec<_> =
+            terms.iter().filter(|(_, term)| is_known(term)).map(|(at, term)| (*at, term)).collect();
+        self.estimator
+            .members(&item.table, &known)?
+            .iter()
+            .map(|one| member_item(item, one))
+            .collect()
     }
 
     /// The terms on columns that the table or one of its partitions is partitioned by, with their
@@ -126,63 +132,67 @@ impl Planner<'_> {
 
     pub(super) fn materialized(
         &mut self,
-        query: &Query,
+        rows: &Subquery,
         slots: &[Slot],
         line: &mut PipelineBuilder,
     ) -> Result<()> {
-        let queries = std::slice::from_ref(query);
-        if !Usage::of_query(self.symbols, query).needs().is_empty() {
+        let queries = std::slice::from_ref(&rows.query);
+        if !rows.needs.is_empty() {
             return self.union(queries, slots, line, Requirements::default()).map(drop);
         }
-        let mut body = PipelineBuilder::alone();
-        self.union(queries, slots, &mut body, Requirements::default())?;
-        line.estimate.add_once(body.estimate);
+        let (rows, estimate) = self.planned_once(slots[0], |this| {
+            let mut body = PipelineBuilder::alone();
+            this.union(queries, slots, &mut body, Requirements::default())?;
+            let outputs = this.values(&mut body, &columns(slots))?;
+            Ok((Branch { body: body.stages, outputs }, body.estimate))
+        })?;
+        line.estimate.add_once(estimate);
         let hash = HashJoin {
-            body: body.stages,
+            rows,
             keys: Vec::new(),
             gives: slots.to_vec(),
             shared: slots.first().copied(),
             is_repeatable: false,
             stops_early: false,
         };
-        self.push_source(
-            line,
-            Step::Hash(Box::new(hash)),
-            body.estimate.rows,
-            slots.iter().copied(),
-        );
+        self.push_source(line, Step::Hash(Box::new(hash)), estimate.rows, slots.iter().copied());
         Ok(())
     }
 
     pub(super) fn recursion(
         &mut self,
         [start, step]: [&Query; 2],
-        slots: &[Slot],
+        (slots, lists): (&[Slot], Option<&[Slot]>),
         is_distinct: bool,
         line: &mut PipelineBuilder,
     ) -> Result<()> {
-        let available: SlotSet = line.available.iter().chain(slots).copied().collect();
+        let available: SlotSet =
+            line.available.iter().chain(lists.unwrap_or(slots)).copied().collect();
         let (mut first, mut again) = (line.within(), PipelineBuilder::new(available, false));
         let recursion = Recursion {
             start: self.branch(start, &mut first, Requirements::default())?,
             step: self.branch(step, &mut again, Requirements::default())?,
             uses: Vec::new(),
             slots: slots.to_vec(),
+            lists: lists.map(<[_]>::to_vec),
             is_distinct,
         };
-        // It is taken to run for a few rounds, in each of which the batch executor starts again.
+        // It is taken to run for a few rounds.
         line.estimate = first.estimate;
         line.estimate.rows *= FEW_ROWS;
-        again.estimate.batch = FEW_ROWS * (cost::BATCH_SCAN + again.estimate.batch);
         line.estimate.add_for_each_row(again.estimate);
-        (line.stops_early, line.resists_batches) = (true, true);
+        line.stops_early = true;
         self.push_source(line, Step::Recursion(Box::new(recursion)), 1.0, slots.iter().copied());
         Ok(())
     }
 }
 
-/// The rows of one table of a tree, whose columns are found by their names.
-fn member_query(item: &TableItem, member: &Arc<Table>, conditions: &[Expr]) -> Result<Query> {
+fn is_known(term: &Term) -> bool {
+    term.test.values().iter().all(is_of_parameters)
+}
+
+/// One table of a tree, whose columns are found by their names.
+fn member_item(item: &TableItem, member: &Arc<Table>) -> Result<TableItem> {
     let position = |own: &usize| {
         let found =
             member.visible_columns().find(|column| column.name == item.table.columns[*own].name);
@@ -191,15 +201,14 @@ fn member_query(item: &TableItem, member: &Arc<Table>, conditions: &[Expr]) -> R
     let Some(positions) = item.positions.iter().map(position).collect() else {
         return not_covered("a child without the columns of its parent");
     };
-    let table =
-        TableItem { table: Arc::clone(member), first: item.first, positions, barriers: Vec::new() };
-    let outputs =
-        item.slots().map(column).chain([lit(ScalarValue::UInt32(Some(member.oid.0)))]).collect();
-    Ok(Query {
-        relation: Relation::Join(Block {
-            items: vec![Item::Table(table)],
-            conditions: conditions.to_vec(),
-        }),
-        outputs,
-    })
+    Ok(TableItem { table: Arc::clone(member), first: item.first, positions, barriers: Vec::new() })
+}
+
+fn member_query(member: &TableItem, conditions: &[Expr]) -> Query {
+    let oid = lit(ScalarValue::UInt32(Some(member.table.oid.0)));
+    let block = Block { items: vec![Item::Table(member.clone())], conditions: conditions.to_vec() };
+    Query {
+        relation: Relation::Join(block),
+        outputs: member.slots().map(column).chain([oid]).collect(),
+    }
 }

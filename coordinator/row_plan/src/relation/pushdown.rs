@@ -3,6 +3,8 @@
 //!
 //! No condition passes a limit, and only a leakproof one passes a security barrier.
 
+use std::borrow::Cow;
+
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
@@ -12,8 +14,30 @@ use super::{Block, Item, Query, Relation, Symbols, Usage};
 use crate::slots::{Slot, SlotSet, column, slot_of, slots_in, substituted};
 
 impl Symbols {
-    /// Adds a condition that is no conjunction.
+    /// Adds a condition that is no conjunction. One with outer references stays in the block, where
+    /// it may yet become that of a join.
     pub(crate) fn restrict(&self, block: &mut Block, condition: Expr) -> Result<()> {
+        self.place(block, condition, false)
+    }
+
+    /// A block that runs for each outer row, with its correlated conditions pushed down too.
+    pub(crate) fn correlated<'b>(
+        &self,
+        block: &'b Block,
+        outer: &SlotSet,
+    ) -> Result<Cow<'b, Block>> {
+        let is_correlated = |condition: &Expr| !self.needs(condition).is_disjoint(outer);
+        if !block.items.iter().any(|item| matches!(item, Item::Derived(_)))
+            || !block.conditions.iter().any(is_correlated)
+        {
+            return Ok(Cow::Borrowed(block));
+        }
+        let mut pushed = Block { items: block.items.clone(), conditions: Vec::new() };
+        block.conditions.iter().try_for_each(|one| self.place(&mut pushed, one.clone(), true))?;
+        Ok(Cow::Owned(pushed))
+    }
+
+    fn place(&self, block: &mut Block, condition: Expr, correlates: bool) -> Result<()> {
         if condition == lit(true) {
             return Ok(());
         }
@@ -30,7 +54,14 @@ impl Symbols {
         let is_named = |item: &&mut Item| !Usage::of_item(self, item).made.is_disjoint(&slots);
         let mut named: Vec<&mut Item> = block.items.iter_mut().filter(is_named).collect();
         let is_taken = match named.as_mut_slice() {
-            [Item::Derived(relation)] => self.push(relation, &condition)?,
+            [Item::Derived(relation)]
+                if correlates
+                    || self
+                        .needs(&condition)
+                        .is_subset(&Usage::of_relation(self, relation).made) =>
+            {
+                self.push(relation, &condition)?
+            }
             _ => false,
         };
         if !is_taken {
@@ -57,7 +88,7 @@ impl Symbols {
     pub(crate) fn push(&self, relation: &mut Relation, condition: &Expr) -> Result<bool> {
         let into = |input: &mut Relation, condition: Expr| {
             let mut block = std::mem::replace(input, Relation::unit()).into_block();
-            self.restrict(&mut block, condition)?;
+            self.place(&mut block, condition, true)?;
             *input = Relation::Join(block);
             Ok(true)
         };
@@ -79,11 +110,11 @@ impl Symbols {
             {
                 into(input, condition.clone())
             }
-            Relation::Aggregate { input, keys, calls, subtree } => {
+            Relation::Aggregate { input, keys, calls } => {
                 if keys.is_empty() || calls.iter().any(|(slot, _)| slots.contains(slot)) {
                     return Ok(false);
                 }
-                *subtree = None;
+
                 into(input, substituted(condition, keys)?)
             }
             Relation::Window { input, partition, .. } => {
@@ -97,7 +128,8 @@ impl Symbols {
                 conditions.push(condition.clone());
                 Ok(true)
             }
-            Relation::Union { branches, slots } => {
+            Relation::Union { branches, slots, origin } => {
+                origin.iter_mut().for_each(|origin| origin.conditions.push(condition.clone()));
                 for Query { mut relation, outputs } in std::mem::take(branches) {
                     let values: Vec<(Slot, Expr)> =
                         slots.iter().copied().zip(outputs.iter().cloned()).collect();

@@ -1,6 +1,7 @@
 //! The slots that a relation names and makes.
 
 use datafusion::logical_expr::Expr;
+use functions::effects::{fails_readily, has_part};
 
 use super::{Item, Query, Relation, Symbols};
 use crate::slots::{Slot, SlotSet, slots_in};
@@ -10,12 +11,21 @@ pub(crate) struct Usage<'a> {
     symbols: &'a Symbols,
     used: SlotSet,
     pub(crate) made: SlotSet,
+    /// Something in it has effects, or another value each time.
     pub(crate) is_volatile: bool,
+    /// Something in it fails for everyday values.
+    pub(crate) may_fail: bool,
 }
 
 impl<'a> Usage<'a> {
     fn new(symbols: &'a Symbols) -> Self {
-        Self { symbols, used: SlotSet::new(), made: SlotSet::new(), is_volatile: false }
+        Self {
+            symbols,
+            used: SlotSet::new(),
+            made: SlotSet::new(),
+            is_volatile: false,
+            may_fail: false,
+        }
     }
 
     pub(super) fn of_expr(symbols: &'a Symbols, expr: &Expr) -> Self {
@@ -49,9 +59,13 @@ impl<'a> Usage<'a> {
 
     fn expr(&mut self, expr: &Expr) {
         self.is_volatile |= self.symbols.is_volatile(expr);
+        self.may_fail |= self.symbols.has_failing_calls && has_part(expr, fails_readily);
         for slot in slots_in(expr) {
             match self.symbols.subqueries.get(&slot) {
-                Some(subquery) => self.used.extend(&subquery.needs),
+                Some(subquery) => {
+                    self.used.extend(&subquery.needs);
+                    self.may_fail |= subquery.may_fail && !subquery.needs.is_empty();
+                }
                 None => _ = self.used.insert(slot),
             }
         }
@@ -95,7 +109,7 @@ impl<'a> Usage<'a> {
                 self.relation(input);
                 self.values(values);
             }
-            Relation::Aggregate { input, keys, calls, .. } => {
+            Relation::Aggregate { input, keys, calls } => {
                 self.relation(input);
                 self.values(keys);
                 for (slot, call) in calls {
@@ -108,11 +122,7 @@ impl<'a> Usage<'a> {
                 self.exprs(keys.iter().map(|key| &key.expr));
             }
             Relation::Limit { input, .. } | Relation::Barrier { input } => self.relation(input),
-            Relation::Filter { input, condition } => {
-                self.relation(input);
-                self.expr(condition);
-            }
-            Relation::While { input, condition, .. } => {
+            Relation::Filter { input, condition } | Relation::While { input, condition, .. } => {
                 self.relation(input);
                 self.expr(condition);
             }
@@ -124,15 +134,17 @@ impl<'a> Usage<'a> {
                     self.exprs(call.params.args.iter().chain(call.params.filter.as_deref()));
                 }
             }
-            Relation::Materialized { query, slots } => {
-                self.query(query);
+            Relation::Materialized { rows, slots } => {
+                self.used.extend(&rows.needs);
+                self.is_volatile |= rows.has_effects;
+                self.may_fail |= rows.may_fail;
                 self.made.extend(slots);
             }
             Relation::Tree { item, conditions } => {
                 self.made.extend(item.first..=item.oid_slot());
                 self.exprs(conditions);
             }
-            Relation::Union { branches, slots } => {
+            Relation::Union { branches, slots, .. } => {
                 branches.iter().for_each(|branch| self.query(branch));
                 self.made.extend(slots);
             }
@@ -140,13 +152,13 @@ impl<'a> Usage<'a> {
                 self.exprs(rows.iter().flatten());
                 self.made.extend(slots);
             }
-            Relation::Given { slots, .. } | Relation::Batch { slots, .. } => {
+            Relation::Given { slots, .. } | Relation::Provided { slots, .. } => {
                 self.made.extend(slots)
             }
-            Relation::Recursion { start, step, slots, .. } => {
+            Relation::Recursion { start, step, slots, lists, .. } => {
                 self.query(start);
                 self.query(step);
-                self.made.extend(slots);
+                self.made.extend(slots.iter().chain(lists.iter().flatten()));
             }
         }
     }

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
 
-use arrow::array::ArrayRef;
+use arrow::array::{ArrayRef, ListArray};
+use arrow::buffer::OffsetBuffer;
+use arrow::datatypes::Field;
 use common::columns::cell;
 use common::ids::Oid;
 use query::access::table_tree::refuse_older_snapshot;
@@ -70,6 +72,18 @@ impl Recursing {
         self.held.resize(self.held.bytes)?;
         frame.select(unseen, |_| true)
     }
+}
+
+/// One row for each seed of a frame, with its values in a list for each column.
+fn as_lists(frame: &Frame, lists: &[Slot]) -> Frame {
+    let runs = || frame.origins.chunk_by(u32::eq);
+    let offsets = OffsetBuffer::from_lengths(runs().map(<[_]>::len));
+    let list = |(_, values): &(Slot, ArrayRef)| -> ArrayRef {
+        let element = Arc::new(Field::new_list_field(values.data_type().clone(), true));
+        Arc::new(ListArray::new(element, offsets.clone(), Arc::clone(values), None))
+    };
+    let columns = lists.iter().copied().zip(frame.columns.iter().map(list)).collect();
+    Frame { origins: runs().map(|run| run[0]).collect(), columns }
 }
 
 impl Run<'_> {
@@ -202,6 +216,8 @@ impl Run<'_> {
             let (branch, work) = match &state.new {
                 None => (&recursion.start, seeds.clone().into_seeds()),
                 Some(last) => {
+                    let packed = recursion.lists.as_ref().map(|lists| as_lists(last, lists));
+                    let last = packed.as_ref().unwrap_or(last);
                     let outer = self.seeds(&recursion.uses, Rows { frame: last, seeds })?.columns;
                     (
                         &recursion.step,

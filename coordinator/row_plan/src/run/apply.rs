@@ -101,34 +101,44 @@ impl Run<'_> {
         &mut self,
         subquery: &Subquery,
         rows: Rows<'_>,
-    ) -> Result<Frame, Stop> {
+    ) -> Result<Product, Stop> {
         let asking = self.guarded(subquery.guard.as_ref(), rows)?;
         let count = asking.frame.len();
-        let values = if count == 0 {
-            new_empty_array(self.plan.slots.ty(subquery.slot))
+        let (values, value_of) = if count == 0 {
+            (new_empty_array(self.plan.slots.ty(subquery.slot)), Vec::new())
         } else if subquery.uses.is_empty() && !subquery.is_volatile {
             if !self.shared.subqueries.contains_key(&subquery.name) {
                 let value = self.answers(subquery, Frame::unit(1)).await?;
                 self.shared.subqueries.insert(subquery.name, value);
             }
-            take(&self.shared.subqueries[&subquery.name], &vec![0; count].into())?
+            (Arc::clone(&self.shared.subqueries[&subquery.name]), vec![0; count])
         } else {
             let all = self.seeds(&subquery.uses, Rows { frame: &asking.frame, ..rows })?;
             let (seeds, seed_of) = match subquery.is_volatile || count < DISTINCT_ROWS_MIN {
                 true => (all, Frame::unit(count).origins),
                 false => distinct(&all)?,
             };
-            take(&self.answers(subquery, seeds).await?, &seed_of.into())?
+            (self.answers(subquery, seeds).await?, seed_of)
         };
-        asking.extended(rows.frame, subquery.slot, values)
+        // A wide value that many rows share is copied a frame at a time.
+        let mut product = Product::new(rows.frame.clone(), vec![(subquery.slot, values)]);
+        for row in 0..rows.frame.len() {
+            let asked =
+                asking.positions.as_ref().map_or(Ok(row), |all| all.binary_search(&position(row)));
+            match asked.map(|at| value_of[at] as usize) {
+                Ok(at) => product.pair(row, at..at + 1),
+                Err(_) => product.pair_with_nulls(row),
+            }
+        }
+        Ok(product)
     }
 
     /// The value of a subquery for each seed.
     async fn answers(&mut self, subquery: &Subquery, seeds: Frame) -> Result<ArrayRef, Stop> {
         let (mut row_of, mut cursor) = (vec![None; seeds.len()], Cursor::new(seeds, None));
         let (mut frames, mut count, mut held) = (Vec::new(), 0, Held::default());
-        while !cursor.is_done(&subquery.body)
-            && let Some(frame) = self.pull(&subquery.body, &mut cursor).await?
+        while !cursor.is_done(&subquery.query.body)
+            && let Some(frame) = self.pull(&subquery.query.body, &mut cursor).await?
         {
             for seed in &frame.origins {
                 if row_of[*seed as usize].replace(count).is_some() {
@@ -140,7 +150,7 @@ impl Run<'_> {
             held.grow(frame.bytes())?;
             frames.push(frame);
         }
-        let Some(value) = &subquery.value else {
+        let Some(value) = subquery.query.outputs.first() else {
             return Ok(Arc::new(
                 row_of.iter().map(|row| Some(row.is_some())).collect::<BooleanArray>(),
             ));

@@ -1,5 +1,6 @@
 //! Rows from the batch executor, and rows for it.
 
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
@@ -7,19 +8,21 @@ use datafusion::catalog::streaming::StreamingTable;
 use datafusion::common::ScalarValue;
 use datafusion::datasource::provider_as_source;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::{Filter, LogicalPlan, Projection, TableSource, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection, TableSource, lit};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
+use functions::effects::plan_has_part;
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use query::errors::raise;
+use query::planner::is_cacheable;
 use rpc::worker_api::BatchStream;
 
 use super::frame::{Frame, Rows};
 use super::product::Product;
-use super::{Run, Stop};
-use crate::slots::substituted;
-use crate::steps::{BatchRead, Stage};
+use super::{Execution, Run, Stop};
+use crate::slots::parameter_of;
+use crate::steps::{BatchRead, Stage, parameter_name};
 
 pub(super) struct BatchReading {
     input: Frame,
@@ -50,46 +53,64 @@ impl Run<'_> {
         let batches = match &mut state.batches {
             Some(batches) => batches,
             none => {
-                let plan = self.batch_plan(stage, read, Rows { frame: &outer, seeds })?;
-                self.shared.has_effects |= functions::effects::is_volatile_plan(&plan);
-                none.insert(self.batches()?.start(plan).await?)
+                let mut values = Vec::with_capacity(read.uses.len());
+                for slot in &read.uses {
+                    let column = self.column(*slot, Rows { frame: &outer, seeds })?;
+                    values.push(lit(ScalarValue::try_from_array(&column, 0)?));
+                }
+                let (operators, batches) =
+                    self.batches()?.start(bound_plan(read, values, self.execution)?).await?;
+                if let Some(trace) = &mut self.shared.trace {
+                    trace[stage.number].operators = Some(operators);
+                }
+                none.insert(batches)
             }
         };
         let Some(batch) = batches.try_next().await? else {
             (state.row, state.batches) = (state.row + 1, None);
             return Ok(Product::default());
         };
-        let slots = read.columns.iter().map(|(slot, _)| *slot).filter(|slot| stage.is_live(*slot));
+        let slots = read.columns.iter().map(|(slot, _)| *slot);
         Ok(Product::crossed(
             outer,
             slots.zip(batch.columns().iter().cloned()).collect(),
             batch.num_rows(),
         ))
     }
+}
 
-    /// The plan for one row, with the columns that are used.
-    fn batch_plan(
-        &mut self,
-        stage: &Stage,
-        read: &BatchRead,
-        row: Rows<'_>,
-    ) -> Result<LogicalPlan, Stop> {
-        let mut plan = Arc::clone(&read.plan);
-        if let Some(condition) = &read.condition {
-            let mut values = read.columns.clone();
-            for slot in &read.uses {
-                values
-                    .push((*slot, lit(ScalarValue::try_from_array(&self.column(*slot, row)?, 0)?)));
+/// A subtree as it runs: with the statement's parameters, and with these values for its `uses`.
+pub(crate) fn bound_plan(
+    read: &BatchRead,
+    values: Vec<Expr>,
+    execution: &Execution<'_>,
+) -> Result<LogicalPlan, Stop> {
+    let batches = execution.batches.ok_or(Stop::NeedsContext)?;
+    let (planner, context) = (batches.planner(), batches.context());
+    let plan = match read.optimised.get() {
+        Some(plan) => plan.clone(),
+        None => {
+            let outputs = read.columns.iter().map(|(_, column)| column.clone()).collect();
+            let used = Projection::try_new(outputs, Arc::clone(&read.plan))?;
+            let plan = planner.optimise(LogicalPlan::Projection(used), context)?;
+            if is_cacheable(&read.plan) {
+                read.optimised.get_or_init(|| plan).clone()
+            } else {
+                plan
             }
-            plan = Arc::new(LogicalPlan::Filter(Filter::try_new(
-                substituted(condition, &values)?,
-                plan,
-            )?));
         }
-        let used = read.columns.iter().filter(|(slot, _)| stage.is_live(*slot));
-        let outputs = used.map(|(slot, column)| column.clone().alias(format!("\u{1}slot{slot}")));
-        Ok(LogicalPlan::Projection(Projection::try_new(outputs.collect(), plan)?))
+    };
+    let mut values: HashMap<String, Expr> =
+        read.uses.iter().copied().map(parameter_name).zip(values).collect();
+    let mut parameters = BTreeSet::new();
+    plan_has_part(&plan, |part| {
+        parameters.extend(parameter_of(part));
+        false
+    });
+    for at in parameters {
+        values.insert(format!("${}", at + 1), lit(execution.arguments.scalar(at)?));
     }
+    Ok(planner.bind_parameters(plan, values, context)?)
 }
 
 /// A table that can be read once.

@@ -335,7 +335,7 @@ impl Run<'_> {
                     Step::Call(call) => {
                         Made::Frame(Box::pin(self.call_function(call, rows)).await?)
                     }
-                    Step::Subquery(subquery) => Made::Frame(self.subquery(subquery, rows).await?),
+                    Step::Subquery(subquery) => Made::Product(self.subquery(subquery, rows).await?),
                     Step::Hash(hash) => {
                         Made::Product(Box::pin(self.hash_join(stage, hash, rows, demand)).await?)
                     }

@@ -136,7 +136,7 @@ impl Run<'_> {
             only.map(|keys| keys.iter().map(|key| key.data()).collect());
         let (mut cursor, mut frames, mut held) =
             (Cursor::new(Frame::unit(1), None), Vec::new(), Held::default());
-        while let Some(mut frame) = self.pull(&hash.body, &mut cursor).await? {
+        while let Some(mut frame) = self.pull(&hash.rows.body, &mut cursor).await? {
             if let Some(only) = &only {
                 let keys = keys_of(hash, converter, &frame)?;
                 let wanted = (0..frame.len()).filter(|row| only.contains(keys.row(*row).data()));

@@ -13,6 +13,9 @@ use super::frame::{FRAME_ROWS, Frame, position, take};
 use crate::slots::Slot;
 use crate::steps::Stage;
 
+/// More consecutive rows than these are not copied.
+const SLICED_ROWS_MIN: usize = FRAME_ROWS / 2;
+
 #[derive(Default)]
 pub(super) struct Product {
     pub(super) outer: Frame,
@@ -74,6 +77,14 @@ impl Product {
             }
         }
         let mut frame = self.outer.select(outer, |_| true)?;
+        if !has_nulls
+            && inner.len() > SLICED_ROWS_MIN
+            && inner.windows(2).all(|two| two[0] + 1 == two[1])
+        {
+            let sliced = |column: &ArrayRef| column.slice(inner[0] as usize, inner.len());
+            frame.columns.extend(self.inner.iter().map(|(slot, column)| (*slot, sliced(column))));
+            return Ok(frame);
+        }
         let inner: UInt32Array = match has_nulls {
             true => inner.into_iter().map(|row| (row != u32::MAX).then_some(row)).collect(),
             false => inner.into(),

@@ -142,7 +142,7 @@ impl Run<'_> {
                 self.batches()?
                     .start(LogicalPlanBuilder::scan("sorted", source, None)?.sort(order)?.build()?)
             };
-            state.merged = Some((slots, started.await?));
+            state.merged = Some((slots, started.await?.1));
         }
         let Some((slots, batches)) = &mut state.merged else { return state.flush(keys) };
         let Some(batch) = batches.try_next().await? else {

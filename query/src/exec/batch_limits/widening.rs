@@ -25,7 +25,6 @@ use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 
 use super::Plan;
 use crate::errors::report;
-use crate::exec::call_order::CallsExec;
 use crate::exec::coordinator_only::is_bound_to_coordinator;
 use crate::memory;
 use crate::memory::batch_sizes::{column_bytes, fixed_width, taken, total_bytes};
@@ -43,9 +42,6 @@ const WIDE_CONSTANT_BYTES: usize = 256;
 
 /// The expressions that an operator computes over the rows of its only input.
 fn expressions(plan: &Plan) -> Vec<Expression> {
-    if let Some(calls) = plan.downcast_ref::<CallsExec>() {
-        return calls.outputs().iter().map(|output| Arc::clone(&output.expr)).collect();
-    }
     let mut found = Vec::new();
     let reads_rows = |mode| {
         matches!(

@@ -24,7 +24,6 @@ use crate::context::relation::{Output, Relation, filter};
 use crate::context::scope::{RowIdentity, Scope, ScopeTable, row_scope};
 use crate::dml::returning::from_scope;
 use crate::error::{BindError, Result};
-use crate::query::cursor::is_current_of;
 use crate::schema::{RelationInfo, RelationKind};
 use crate::view::updatable::{ViewChange, ViewTarget};
 
@@ -45,13 +44,6 @@ impl Target {
     /// What the statement sees of its target.
     fn shape(&self) -> &RelationInfo {
         self.view.as_ref().map_or(&self.info, |view| &view.shape)
-    }
-
-    /// Whether it is one table under its own name, be it a partitioned one.
-    fn is_plain(&self) -> bool {
-        self.view.is_none()
-            && self.info.kind == RelationKind::Table
-            && (self.info.tree.is_none() || self.info.is_declaratively_partitioned)
     }
 
     fn own_outputs(&self) -> impl Iterator<Item = Output> {
@@ -123,17 +115,6 @@ impl Binder<'_> {
             (update.returning.as_deref(), true),
             ctes,
         )?;
-        let simple =
-            if from.is_empty() && target.is_plain() && !is_current_of(update.selection.as_ref()) {
-                self.simple_change(
-                    &target.scope.tables[0],
-                    &target.info,
-                    update.selection.as_ref(),
-                    &update.assignments,
-                )?
-            } else {
-                None
-            };
         let assigned = assigned.into_iter().map(|(at, _)| at).collect();
         let returning = target.returning(self, returning)?;
         let checks =
@@ -143,7 +124,6 @@ impl Binder<'_> {
             source: source.plan,
             assigned,
             returning,
-            simple,
             checks,
         })
     }
@@ -166,19 +146,8 @@ impl Binder<'_> {
             (delete.returning.as_deref(), false),
             ctes,
         )?;
-        let simple =
-            if using.is_empty() && target.is_plain() && !is_current_of(delete.selection.as_ref()) {
-                self.simple_change(
-                    &target.scope.tables[0],
-                    &target.info,
-                    delete.selection.as_ref(),
-                    &[],
-                )?
-            } else {
-                None
-            };
         let returning = target.returning(self, returning)?;
-        Ok(BoundDelete { target: target.info.oid, source: source.plan, returning, simple })
+        Ok(BoundDelete { target: target.info.oid, source: source.plan, returning })
     }
 
     fn change_target(

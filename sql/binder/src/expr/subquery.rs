@@ -11,7 +11,7 @@ use common::sqlstate::SqlState;
 use common::types::Scalar;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit, when};
+use datafusion::logical_expr::{Expr, LogicalPlan, lit, when};
 use functions::resolve::{self, AggregateCall};
 use functions::tid;
 use functions::typed_expr::TypedExpr;
@@ -54,9 +54,7 @@ impl Binder<'_> {
     ) -> Result<TypedExpr> {
         let relation = self.subquery(query, env)?;
         let value = Self::one_column(&relation)?;
-        let hides_null = functions::effects::hides_null(&relation.plan);
-        let value = TypedExpr { expr: scalar(relation.plan), ..value };
-        Ok(if hides_null { resolve::possibly_null(value) } else { value })
+        Ok(TypedExpr { expr: scalar(relation.plan), ..value })
     }
 
     /// `(SELECT …)` as a row of so many values.
@@ -119,36 +117,7 @@ impl Binder<'_> {
         negated: bool,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        let mut relation = self.subquery(query, env)?;
-        // A join that marks rows names its mark after a column.
-        if relation.columns.is_empty() {
-            relation = self.only_column(relation.plan, TypedExpr::new(lit(true), Scalar::Bool))?;
-        }
-        if env.truth.get() != Truth::Value {
-            return Ok(exists(relation.plan, negated));
-        }
-        let some = self.some(relation.plan)?;
-        let expr = if negated { Expr::Not(Box::new(some)) } else { some };
-        Ok(TypedExpr::new(expr, Scalar::Bool))
-    }
-
-    /// Whether a plan has a row, as a value: by counting.
-    fn some(&self, plan: LogicalPlan) -> Result<Expr> {
-        let plan = if !is_correlated(&plan) {
-            LogicalPlanBuilder::from(plan).limit(0, Some(1))?.build()?
-        } else {
-            plan
-        };
-        Ok(self.count(plan)?.gt(lit(0i64)))
-    }
-
-    /// `(SELECT count(*) FROM …)`.
-    fn count(&self, plan: LogicalPlan) -> Result<Expr> {
-        let count = resolve::aggregate(
-            &self.cx(),
-            AggregateCall { star: true, ..AggregateCall::plain("count", Vec::new()) },
-        )?;
-        Ok(self.aggregated(plan, count)?.expr)
+        Ok(exists(self.subquery(query, env)?.plan, negated))
     }
 
     /// `x IN (SELECT …)`, also of a row.
@@ -308,7 +277,7 @@ impl Binder<'_> {
         }
         let found = match self.found_by_bounds(&left, sought, &relation)? {
             Some(found) => found,
-            None => self.some(filter(relation.plan.clone(), matches.clone())?)?,
+            None => has_row(filter(relation.plan.clone(), matches.clone())?),
         };
         let open = self.open(&left, relation, matches)?;
         let answer = when(found, lit(!negated))
@@ -346,13 +315,12 @@ impl Binder<'_> {
         let ([value], [column], false) =
             (left, relation.columns.as_slice(), is_correlated(&relation.plan))
         else {
-            return self.some(filter(relation.plan, matches.is_null())?);
+            return Ok(has_row(filter(relation.plan, matches.is_null())?));
         };
-        let nulls =
-            self.some(filter(relation.plan.clone(), column.value.expr.clone().is_null())?)?;
+        let nulls = has_row(filter(relation.plan.clone(), column.value.expr.clone().is_null())?);
         let value =
             resolve::settle_unknown(&self.cx(), resolve::refreshed(&self.cx(), value.clone()))?;
-        Ok(nulls.or(value.expr.is_null().and(self.some(relation.plan)?)))
+        Ok(nulls.or(value.expr.is_null().and(has_row(relation.plan))))
     }
 
     /// `x < ANY (…)` is `x < max(…)`; the like for the other orders. Only where the bound is the
@@ -464,4 +432,8 @@ fn exists(plan: LogicalPlan, negated: bool) -> TypedExpr {
 
 fn scalar(plan: LogicalPlan) -> Expr {
     Expr::ScalarSubquery(as_subquery(plan))
+}
+
+fn has_row(plan: LogicalPlan) -> Expr {
+    exists(plan, false).expr
 }

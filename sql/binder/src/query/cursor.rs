@@ -37,7 +37,7 @@ impl Binder<'_> {
         let bound = self.query_with_keys(&declare.query);
         self.with_row_keys.set(false);
         let (statement, keys) = match bound? {
-            Some((query, keys)) => (BoundStatement::Query { query, simple: None }, keys),
+            Some((query, keys)) => (BoundStatement::Query { query }, keys),
             None => (self.query_statement(&declare.query)?, Vec::new()),
         };
         if !only_reads(&statement) {
@@ -139,11 +139,6 @@ fn only_reads(statement: &BoundStatement) -> bool {
         }
         _ => false,
     }
-}
-
-/// Whether a condition is `CURRENT OF cursor`.
-pub(crate) fn is_current_of(condition: Option<&Tree>) -> bool {
-    condition.is_some_and(|condition| cursor_of(condition).is_some())
 }
 
 /// The cursor that a condition names.

@@ -73,14 +73,13 @@ impl Binder<'_> {
             | SetExpr::Delete(tree)
             | SetExpr::Merge(tree) => self.change(tree, ctes)?,
             _ => {
-                let simple = self.on_trial(|| self.simple_select(query))?.map(Box::new);
                 let relation = if has_several_plans(query) {
                     self.query_body(query, None, ctes)?
                 } else {
                     self.query(query, None, None)?
                 };
                 let columns = relation.output_columns();
-                BoundStatement::Query { query: BoundQuery { plan: relation.plan, columns }, simple }
+                BoundStatement::Query { query: BoundQuery { plan: relation.plan, columns } }
             }
         };
         let parts = self.parts.take();
@@ -269,10 +268,8 @@ impl Binder<'_> {
         let relation = self.in_own_form(self.settled(relation)?)?;
         let columns = relation.output_columns();
         let types = columns.iter().map(|c| c.ty).collect();
-        let statement = BoundStatement::Query {
-            query: BoundQuery { plan: relation.plan, columns },
-            simple: None,
-        };
+        let statement =
+            BoundStatement::Query { query: BoundQuery { plan: relation.plan, columns } };
         let rows = self.unique("part");
         self.parts.borrow_mut().push(BoundPart {
             rows: rows.clone(),

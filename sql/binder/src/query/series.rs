@@ -12,6 +12,7 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
 use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::stats::{Precision, Statistics};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
@@ -115,6 +116,11 @@ impl TableProvider for SeriesTable {
 
     fn table_type(&self) -> TableType {
         TableType::View
+    }
+
+    fn statistics(&self) -> Option<Statistics> {
+        let num_rows = Precision::Exact(usize::try_from(self.series.count).ok()?);
+        Some(Statistics { num_rows, ..Statistics::new_unknown(&self.schema) })
     }
 
     async fn scan(

@@ -80,3 +80,70 @@ fn ten_times_the_rows() {
 fn hashed_tables_on_three_workers() {
     check(20_000, 3);
 }
+
+/// A text for each number up to `count`, in place of its `#`; `^` is the number before.
+fn repeated(text: &str, count: usize, separator: &str) -> String {
+    let one = |n: usize| text.replace('#', &n.to_string()).replace('^', &(n - 1).to_string());
+    (1..=count).map(one).collect::<Vec<_>>().join(separator)
+}
+
+fn nested(text: &str, depth: usize, innermost: &str) -> String {
+    (0..depth).fold(innermost.to_owned(), |inner, _| text.replace('#', &inner))
+}
+
+/// Planning has no other planner to leave these to, and must not take exponential time.
+#[test]
+fn very_large_statements() {
+    let (postgres, directory) = (Postgres::start(), tempfile::tempdir().unwrap());
+    let partita = Partita::start(directory.path(), 1).unwrap();
+    let mut clients = [&postgres.create_database("large"), partita.address()]
+        .map(|address| Client::connect(address).unwrap());
+    for client in &mut clients {
+        rows(client, "SET jit = off");
+        rows(client, "CREATE TABLE t (a int PRIMARY KEY, b int)");
+        rows(client, "INSERT INTO t SELECT i, i % 3 FROM generate_series(1, 9) i");
+        rows(
+            client,
+            "CREATE FUNCTION f(int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN $1; END'",
+        );
+    }
+    let queries = [
+        repeated("SELECT a FROM t WHERE b = # % 3", 400, " UNION ALL "),
+        repeated("SELECT a + # FROM t", 100, " UNION "),
+        format!("SELECT t0.a FROM t t0 {}", repeated("JOIN t t# ON t#.a = t^.a", 70, " ")),
+        format!("SELECT t70.a FROM t t0 {}", repeated("LEFT JOIN t t# ON t#.a = t^.a", 70, " ")),
+        format!("SELECT t9.a FROM t t0 {}", repeated("FULL JOIN t t# ON t#.a = t^.b", 24, " ")),
+        format!("SELECT sum(a) FROM t GROUP BY CUBE ({})", repeated("a % #", 8, ", ")),
+        format!("VALUES {}", repeated("(f(#))", 1_500, ", ")),
+        nested("SELECT a + a AS a FROM (#) s", 18, "SELECT a FROM t"),
+        nested("SELECT a FROM t WHERE a IN (#)", 25, "SELECT b FROM t"),
+        nested("SELECT a FROM t WHERE a NOT IN (#)", 20, "SELECT b FROM t"),
+        nested("SELECT max(a) FROM t WHERE a <= (#)", 25, "SELECT 5"),
+        "SELECT length(repeat('x', 2000000) || a) FROM t".to_owned(),
+    ];
+    for query in queries {
+        let query = format!("SELECT count(*), sum(a)::int8 FROM ({query}) q (a)");
+        let wanted = rows(&mut clients[0], &query);
+        for executor in ["auto", "batch"] {
+            rows(&mut clients[1], &format!("SET partita.executor = {executor}"));
+            assert_eq!(rows(&mut clients[1], &query), wanted, "{executor}: {query}");
+        }
+    }
+    partita.stop();
+}
+
+/// The logic tests count these lines of the log, and expect none.
+#[test]
+fn an_older_snapshot_of_a_repartitioned_table_falls_back_to_scans() {
+    let (directory, logged) = (tempfile::tempdir().unwrap(), [("RUST_LOG", "plan_fallback=debug")]);
+    let partita = Partita::start_with(directory.path(), &[], &logged).unwrap();
+    let [mut reader, mut owner] = [(); 2].map(|()| Client::connect(partita.address()).unwrap());
+    rows(&mut owner, "CREATE TABLE t (a int PRIMARY KEY)");
+    rows(&mut owner, "CREATE TABLE other (a int)");
+    rows(&mut owner, "INSERT INTO t SELECT generate_series(1, 9)");
+    rows(&mut reader, "BEGIN ISOLATION LEVEL REPEATABLE READ");
+    rows(&mut reader, "SELECT * FROM other");
+    rows(&mut owner, "ALTER TABLE t PARTITION BY HASH (a) WITH (partitions = 2)");
+    assert_eq!(reader.value("SELECT sum(a) FROM t WHERE a < 4").unwrap().as_deref(), Some("6"));
+    assert_eq!(partita.process.log_end().matches("plan_fallback").count(), 1);
+}

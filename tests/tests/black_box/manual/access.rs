@@ -141,9 +141,10 @@ impl Fixture {
         fixture
     }
 
-    /// The owner makes a key hot, and repeats a statement that lacks an index.
+    /// The owner runs a slow statement, makes a key hot, and repeats one that lacks an index.
     fn load(&mut self) {
         self.client.execute("SET ROLE keeper").unwrap();
+        self.client.execute(&format!("SELECT pg_sleep(0.1) AS {SECRET}")).unwrap();
         for (column, count) in [("k", 200), ("w", 10)] {
             let sql = format!("SELECT v AS {SECRET} FROM ranged WHERE {column} = '{SECRET}'");
             (0..count).for_each(|_| drop(self.client.execute(&sql).unwrap()));

@@ -20,9 +20,10 @@ use datafusion::physical_expr::expressions::{
     Literal, NotExpr,
 };
 use datafusion::physical_expr::projection::ProjectionExpr;
-use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr, ScalarFunctionExpr};
 use functions::typed_expr::PLAN_NAME_SEPARATOR;
+
+use crate::exec::coordinator_only::UNKNOWN_VALUE;
 
 /// An expression.
 pub(super) fn text(expr: &Arc<dyn PhysicalExpr>) -> String {
@@ -89,9 +90,6 @@ pub(super) fn text(expr: &Arc<dyn PhysicalExpr>) -> String {
     }
     if let Some((plain, call)) = call_of(expr) {
         return function(plain, call);
-    }
-    if expr.downcast_ref::<ScalarSubqueryExpr>().is_some() {
-        return "(subquery)".to_owned();
     }
     name(&expr.to_string())
 }
@@ -179,31 +177,6 @@ pub fn name(of: &str) -> String {
     without_qualifiers(of).replace("__common_expr_", "common_")
 }
 
-/// A logical expression's text with constants in SQL's form.
-pub(super) fn logical(of: &str) -> String {
-    const TYPES: [&str; 8] =
-        ["Int16(", "Int32(", "Int64(", "Float64(", "Utf8(", "Boolean(", "outer_ref(", "Date32("];
-    let mut shown = without_qualifiers(of);
-    for ty in TYPES {
-        while let Some(start) = shown.find(ty) {
-            let inner = start + ty.len();
-            let Some(end) = shown[inner..].find(')').map(|at| at + inner) else { break };
-            let value = shown[inner..end].replace('"', "'");
-            shown.replace_range(start..=end, &value);
-        }
-    }
-    let mut plain = String::with_capacity(shown.len());
-    let mut is_unique_part = false;
-    for c in shown.chars() {
-        is_unique_part =
-            c == PLAN_NAME_SEPARATOR || (is_unique_part && (c.is_alphanumeric() || c == '_'));
-        if !is_unique_part {
-            plain.push(c);
-        }
-    }
-    plain
-}
-
 /// The text without the names that plans give to relations.
 fn without_qualifiers(of: &str) -> String {
     let mut shown = String::with_capacity(of.len());
@@ -228,7 +201,7 @@ fn without_qualifiers(of: &str) -> String {
 fn is_qualifier(word: &str) -> bool {
     let digits = word.trim_start_matches(|c: char| c.is_ascii_alphabetic());
     let letters = &word[..word.len() - digits.len()];
-    let is_ours = matches!(letters, "r" | "q" | "x" | "apply" | "rest")
+    let is_ours = matches!(letters, "r" | "q" | "x")
         && !digits.is_empty()
         && digits.bytes().all(|b| b.is_ascii_digit());
     is_ours || word.starts_with("__")
@@ -240,7 +213,7 @@ fn plain_function(unique: &str) -> &str {
 }
 
 fn is_operator(name: &str) -> bool {
-    !name.starts_with(|first: char| first.is_alphabetic() || first == '_')
+    !name.starts_with(|first: char| first.is_alphabetic() || matches!(first, '_' | UNKNOWN_VALUE))
 }
 
 /// The symbol of a call that is written between its operands.
@@ -299,6 +272,9 @@ fn call_of(expr: &Arc<dyn PhysicalExpr>) -> Option<(&str, &ScalarFunctionExpr)> 
 }
 
 fn function(plain: &str, call: &ScalarFunctionExpr) -> String {
+    if let Some(name) = call.name().strip_prefix(UNKNOWN_VALUE) {
+        return name.to_owned();
+    }
     let described = functions::described_types(call.fun());
     let argument = |(at, arg): (usize, &Arc<dyn PhysicalExpr>)| {
         let ty = described.and_then(|(types, _)| types.get(at).copied());

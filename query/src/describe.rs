@@ -1,9 +1,12 @@
-//! Plans as text, for EXPLAIN.
+//! Operators in words. EXPLAIN prints them as part of the plan that they belong to.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use arrow::datatypes::DataType;
 use datafusion::datasource::source::DataSourceExec;
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::error::DataFusionError;
+use datafusion::logical_expr::{ColumnarValue, Expr, Volatility, create_udf};
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::buffer::BufferExec;
@@ -23,34 +26,19 @@ use datafusion::physical_plan::{ExecutionPlan, Partitioning, displayable};
 use crate::access::paths::{Route, RouteKind};
 use crate::distributed::exchange::ExchangeExec;
 use crate::distributed::scatter::ScatterExec;
-use crate::exec::apply::ApplyExec;
 use crate::exec::batch_limits::LimitedExec;
-use crate::exec::call_order::CallsExec;
+use crate::exec::coordinator_only::UNKNOWN_VALUE;
 use crate::exec::gather::GatherExec;
-use crate::exec::index_lookup::IndexLookupExec;
 use crate::exec::scan::ScanExec;
-use crate::exec::system_rows;
 use crate::exec::yielding::{CheckpointExec, written_condition};
-use crate::optimizer::apply::ApplyKind;
 use crate::optimizer::equivalences::VaryingExec;
 use crate::statistics::PlanStatistics;
 use crate::statistics::estimates::Estimator;
 
 mod expressions;
 
-use expressions::{aggregate, logical, outputs, sort_keys, text, texts};
+use expressions::{aggregate, outputs, sort_keys, text, texts};
 pub use expressions::{infix, is_transparent, literal, name, numeric_of_key};
-
-/// The line that EXPLAIN begins with: the widest of the plan's routes.
-pub fn route_line(plan: &Arc<dyn ExecutionPlan>) -> String {
-    let mut routes = Vec::new();
-    collect(plan, &mut routes);
-    let widest = routes.into_iter().max_by_key(|r| (r.kind, r.read));
-    match widest {
-        None => "Route: none (no table is read)".to_owned(),
-        Some(route) => route_text(&route),
-    }
-}
 
 /// A route in EXPLAIN's words.
 pub fn route_text(route: &Route) -> String {
@@ -65,127 +53,81 @@ pub fn route_text(route: &Route) -> String {
     }
 }
 
-fn collect(plan: &Arc<dyn ExecutionPlan>, routes: &mut Vec<Route>) {
-    if let Some(scatter) = plan.downcast_ref::<ScatterExec>() {
-        routes.extend(scatter.routes().iter().map(|r| Route::clone(r)));
+/// Stands for a constant that only an execution knows, and is shown by this name.
+pub fn unknown_value(name: &str, ty: &DataType) -> Expr {
+    let unknown =
+        |_: &[ColumnarValue]| Err(DataFusionError::Internal("a shown plan is run".into()));
+    let name = format!("{UNKNOWN_VALUE}{name}");
+    create_udf(&name, Vec::new(), ty.clone(), Volatility::Stable, Arc::new(unknown))
+        .call(Vec::new())
+}
+
+/// An operator and those below it.
+pub struct Operator {
+    pub title: String,
+    pub rows: Option<usize>,
+    pub compute: Option<Duration>,
+    /// Of the scans that it sends to the workers.
+    pub routes: Vec<Route>,
+    pub inputs: Vec<Self>,
+}
+
+impl Operator {
+    /// With what it has measured.
+    pub fn measured(plan: &Arc<dyn ExecutionPlan>) -> Self {
+        Self::new(plan, &mut None, &mut Vec::new())
     }
-    for child in plan.children() {
-        collect(child, routes);
+
+    pub(crate) fn estimated(plan: &Arc<dyn ExecutionPlan>, statistics: &PlanStatistics) -> Self {
+        Self::new(plan, &mut Some(Estimator::new(statistics)), &mut Vec::new())
     }
-}
 
-/// The text that follows each operator.
-enum Counts<'a> {
-    None,
-    Measured,
-    Estimated(Estimator<'a>),
-}
-
-/// All lines of a plan; `analyzed`: with what its operators measured.
-pub fn lines(plan: &Arc<dyn ExecutionPlan>, analyzed: bool) -> Vec<String> {
-    lines_with(plan, if analyzed { Counts::Measured } else { Counts::None })
-}
-
-/// The same with the rows that its operators are expected to give.
-pub(crate) fn estimated_lines(
-    plan: &Arc<dyn ExecutionPlan>,
-    plan_statistics: &PlanStatistics,
-) -> Vec<String> {
-    lines_with(plan, Counts::Estimated(Estimator::new(plan_statistics)))
-}
-
-fn lines_with(plan: &Arc<dyn ExecutionPlan>, mut counts: Counts<'_>) -> Vec<String> {
-    let mut lines = vec![route_line(plan)];
-    write(plan, 0, &mut counts, &mut Vec::new(), &mut lines);
-    lines
-}
-
-/// Writes an operator and what is below it. `routes` are those of the scans to come, the next one
-/// last.
-fn write(
-    plan: &Arc<dyn ExecutionPlan>,
-    depth: usize,
-    counts: &mut Counts<'_>,
-    routes: &mut Vec<Arc<Route>>,
-    lines: &mut Vec<String>,
-) {
-    let only_picks = |projection: &ProjectionExec| {
-        projection.expr().iter().all(|output| output.expr.is::<Column>())
-    };
-    let is_hidden = depth > 0
-        && LimitedExec::operator_of(plan).downcast_ref().is_some_and(only_picks)
-        || plan.downcast_ref::<CooperativeExec>().is_some()
-        || plan.is::<CheckpointExec>()
-        || plan.downcast_ref::<BufferExec>().is_some()
-        || plan.downcast_ref::<VaryingExec>().is_some();
-    if let (true, [child]) = (is_hidden, plan.children().as_slice()) {
-        return write(child, depth, counts, routes, lines);
-    }
-    let shown = match plan.downcast_ref::<ScanExec>() {
-        Some(scan) => scan_text(scan, routes.pop().as_deref()),
-        None => operator(LimitedExec::operator_of(plan)),
-    };
-    let metrics = match (plan.metrics(), &mut *counts) {
-        (_, Counts::Estimated(estimator)) => estimator
-            .rows(plan)
-            .map(|rows| format!(" (rows={:.0})", rows.max(1.0)))
-            .unwrap_or_default(),
-        (Some(metrics), Counts::Measured) => {
-            let rows =
-                metrics.output_rows().map(|rows| format!(" rows={rows}")).unwrap_or_default();
-            let time = metrics
-                .elapsed_compute()
-                .map(|nanos| format!(" compute={:.3} ms", to_ms(nanos)))
-                .unwrap_or_default();
-            if rows.is_empty() && time.is_empty() { rows } else { format!(" (actual{rows}{time})") }
+    /// `scans` are the routes of the scans to come, the next one last.
+    fn new(
+        plan: &Arc<dyn ExecutionPlan>,
+        estimator: &mut Option<Estimator<'_>>,
+        scans: &mut Vec<Route>,
+    ) -> Self {
+        let only_picks = |projection: &ProjectionExec| {
+            projection.expr().iter().all(|output| output.expr.is::<Column>())
+        };
+        let is_hidden = LimitedExec::operator_of(plan).downcast_ref().is_some_and(only_picks)
+            || plan.is::<CooperativeExec>()
+            || plan.is::<CheckpointExec>()
+            || plan.is::<BufferExec>()
+            || plan.is::<VaryingExec>();
+        if let (true, [child]) = (is_hidden, plan.children().as_slice()) {
+            return Self::new(child, estimator, scans);
         }
-        _ => String::new(),
-    };
-    let arrow = if depth == 0 { "" } else { "->  " };
-    lines.push(format!("{}{arrow}{shown}{metrics}", "  ".repeat(depth)));
-    if let Some(scatter) = plan.downcast_ref::<ScatterExec>() {
-        let mut routes: Vec<Arc<Route>> = scatter.routes().iter().rev().cloned().collect();
-        write(scatter.measured_fragment(), depth + 1, counts, &mut routes, lines);
-    }
-    for child in plan
-        .children()
-        .into_iter()
-        .chain(plan.downcast_ref().and_then(ExchangeExec::source).map(ScatterExec::fragment))
-    {
-        write(child, depth + 1, counts, routes, lines);
-    }
-    if let Some(apply) = plan.downcast_ref::<ApplyExec>() {
-        write_dependent(apply.dependent(), depth + 1, lines);
-    }
-}
-
-/// Writes a dependent plan, which has no operators yet.
-fn write_dependent(plan: &LogicalPlan, depth: usize, lines: &mut Vec<String>) {
-    let shown = match plan {
-        LogicalPlan::TableScan(scan) => {
-            let filters =
-                scan.filters.iter().map(|f| logical(&f.to_string())).collect::<Vec<_>>().join(", ");
-            let condition = if filters.is_empty() {
-                String::new()
-            } else {
-                format!(", partitions by {filters}")
-            };
-            format!("Scan: {}{condition}", crate::access::table::name_of(scan))
+        let title = match plan.downcast_ref::<ScanExec>() {
+            Some(scan) => scan_text(scan, scans.pop().as_ref()),
+            None => operator(LimitedExec::operator_of(plan)),
+        };
+        let (rows, nanos) = match (&mut *estimator, plan.metrics()) {
+            (Some(estimator), _) => {
+                (estimator.rows(plan).map(|rows| rows.round().max(1.0) as usize), None)
+            }
+            (None, metrics) => {
+                metrics.map_or((None, None), |it| (it.output_rows(), it.elapsed_compute()))
+            }
+        };
+        let (mut routes, mut inputs) = (Vec::new(), Vec::new());
+        if let Some(scatter) = plan.downcast_ref::<ScatterExec>() {
+            routes.extend(scatter.routes().iter().rev().map(|route| Route::clone(route)));
+            inputs.push(Self::new(scatter.measured_fragment(), estimator, &mut routes.clone()));
         }
-        LogicalPlan::Projection(projection) => {
-            let exprs = projection
-                .expr
-                .iter()
-                .map(|e| logical(&e.clone().unalias().to_string()))
-                .collect::<Vec<_>>()
-                .join(", ");
-            format!("Project: {exprs}")
+        let exchanged =
+            plan.downcast_ref().and_then(ExchangeExec::source).map(ScatterExec::fragment);
+        inputs.extend(
+            plan.children().into_iter().chain(exchanged).map(|it| Self::new(it, estimator, scans)),
+        );
+        Self {
+            title,
+            rows,
+            compute: nanos.map(|nanos| Duration::from_nanos(nanos as u64)),
+            routes,
+            inputs,
         }
-        other => logical(&other.display().to_string()),
-    };
-    lines.push(format!("{}->  {shown}", "  ".repeat(depth)));
-    for input in plan.inputs() {
-        write_dependent(input, depth + 1, lines);
     }
 }
 
@@ -245,9 +187,6 @@ fn operator(plan: &Arc<dyn ExecutionPlan>) -> String {
     if let Some(limit) = plan.downcast_ref::<LocalLimitExec>() {
         return format!("Limit{}", first(Some(limit.fetch())));
     }
-    if let Some(lookup) = plan.downcast_ref::<IndexLookupExec>() {
-        return format!("IndexLookup: rows of {} by key", lookup.table_name());
-    }
     rarer_operator(plan)
 }
 
@@ -259,12 +198,8 @@ fn rarer_operator(plan: &Arc<dyn ExecutionPlan>) -> String {
             format!("Shuffle: by hash of {}", texts(exchange.keys()))
         };
     }
-    if let Some(source) = plan.downcast_ref::<DataSourceExec>() {
-        return system_rows::relation_of(source)
-            .map_or_else(|| "Rows in memory".to_owned(), |name| format!("Seq Scan on {name}"));
-    }
-    if let Some(calls) = plan.downcast_ref::<CallsExec>() {
-        return format!("Project, row by row: {}", outputs(calls.outputs()));
+    if plan.is::<DataSourceExec>() {
+        return "Rows in memory".to_owned();
     }
     if let Some(join) = join_text(plan) {
         return join;
@@ -285,18 +220,6 @@ fn rarer_operator(plan: &Arc<dyn ExecutionPlan>) -> String {
         return format!(
             "Window: {}",
             windows.iter().map(|w| name(w.name())).collect::<Vec<_>>().join(", ")
-        );
-    }
-    if let Some(apply) = plan.downcast_ref::<ApplyExec>() {
-        let kind = match apply.kind() {
-            ApplyKind::Value => "value",
-            ApplyKind::Exists => "exists",
-            ApplyKind::Inner => "inner",
-            ApplyKind::Left => "left",
-        };
-        return format!(
-            "Apply ({kind}): for each {}",
-            apply.outer_names().map(|n| name(&n)).collect::<Vec<_>>().join(", ")
         );
     }
     if plan.downcast_ref::<PlaceholderRowExec>().is_some() {
@@ -372,9 +295,4 @@ fn aggregate_text(node: &AggregateExec) -> String {
 
 fn first(fetch: Option<usize>) -> String {
     fetch.map(|count| format!(", first {count}")).unwrap_or_default()
-}
-
-#[allow(clippy::cast_precision_loss, reason = "a duration for people to read")]
-fn to_ms(nanos: usize) -> f64 {
-    nanos as f64 / 1e6
 }

@@ -1,0 +1,70 @@
+//! What the point path needs to know of a SELECT, UPDATE or DELETE, from the plan of its rows.
+
+use binder::bound::{Bound, BoundLocking, BoundStatement, ROW_IDENTITY};
+use catalog::state::CatalogState;
+use common::ids::Oid;
+use datafusion::datasource::MemTable;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use functions::effects::{has_part, is_required_row};
+use query::access::table::PartitaTable;
+use query::access::table_tree::TableTree;
+use row_plan::SingleTable;
+
+/// A statement on one table that looks at nothing but a row's visible columns, `t.<i>`.
+pub(super) struct Shape {
+    pub(super) table: Oid,
+    /// The rows are in partitions of the table.
+    pub(super) in_partitions: bool,
+    pub(super) filter: Option<Expr>,
+    /// The result's columns, or for UPDATE the values of its assigned columns.
+    pub(super) values: Vec<Expr>,
+}
+
+impl Shape {
+    pub(super) fn of(bound: &Bound, catalog: &CatalogState) -> Option<Self> {
+        let (plan, target) = match (&bound.statement, bound.locking.as_slice()) {
+            (BoundStatement::Query { query }, []) => (&query.plan, None),
+            (BoundStatement::Query { query }, [locking]) if returns_all(&query.plan, locking) => {
+                (&locking.plan, None)
+            }
+            (BoundStatement::Update(update), []) if update.checks.is_empty() => {
+                (&update.source, Some(update.target))
+            }
+            (BoundStatement::Delete(delete), []) => (&delete.source, Some(delete.target)),
+            _ => return None,
+        };
+        let SingleTable { provider, filter, outputs } = SingleTable::of(plan)?;
+        let tree = provider.downcast_ref().map(TableTree::oid);
+        let table = catalog.table(tree.or(provider.downcast_ref().map(PartitaTable::oid))?)?;
+        let width = table.visible_columns().count();
+        let values = match &bound.statement {
+            BoundStatement::Query { query } => outputs.get(..query.columns.len())?.to_vec(),
+            BoundStatement::Update(update) if outputs.len() == ROW_IDENTITY + 2 * width => update
+                .assigned
+                .iter()
+                .map(|at| outputs[ROW_IDENTITY + width + at].clone())
+                .collect(),
+            BoundStatement::Delete(_) if outputs.len() == ROW_IDENTITY + width => Vec::new(),
+            _ => return None,
+        };
+        let mut named = values.iter().chain(&filter).flat_map(Expr::column_refs);
+        let suits = named.all(|column| column.name.parse().is_ok_and(|at: usize| at < width))
+            && target.is_none_or(|target| target == table.oid)
+            && (tree.is_none() || table.is_declaratively_partitioned())
+            // A policy checks the new row in one of its values, which need not be assigned.
+            && !outputs.iter().any(|output| has_part(output, is_required_row));
+        suits.then(|| Self { table: table.oid, in_partitions: tree.is_some(), filter, values })
+    }
+}
+
+/// Whether a plan returns the rows of a locking query as they are.
+fn returns_all(plan: &LogicalPlan, locking: &BoundLocking) -> bool {
+    let BoundLocking { limit: None, offset: None, called_with: None, types, .. } = locking else {
+        return false;
+    };
+    SingleTable::of(plan).is_some_and(|own| {
+        own.provider.is::<MemTable>()
+            && own.filter.is_none()
+            && own.outputs.into_iter().eq((0..types.len()).map(SingleTable::column))
+    })
+}
