@@ -1,7 +1,10 @@
 """Schema changes and catalog queries in databases with many tables."""
 
+from collections import defaultdict
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
+from itertools import cycle, islice
 
 from harness.measure import Measure
 from harness.part import Bench, Kind, Part
@@ -96,9 +99,11 @@ def compare_changes(bench: Bench) -> None:
 
 def compare_queries(bench: Bench) -> None:
     tables = bench.scaled(1000, least=REPETITIONS)
-    descriptions = "".join(f"\\d t{tables - n}\n" for n in range(REPETITIONS))
+    numbers: defaultdict[Server, Iterator[int]] = defaultdict(lambda: cycle(range(tables, 0, -1)))
 
     def describe(server: Server, _seconds: float) -> Work:
+        """Each run takes other tables, whose queries no cache has seen."""
+        descriptions = "".join(f"\\d t{n}\n" for n in islice(numbers[server], REPETITIONS))
         return Work(REPETITIONS, seconds_of(lambda: server.sql(descriptions)))
 
     columns = Load(COLUMNS_QUERY, clients=1, variables={"tables": tables})

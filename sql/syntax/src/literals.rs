@@ -51,7 +51,7 @@ pub enum Which {
     /// All. There must be no clause in which a number is a position.
     All,
     /// Those that are by themselves the right side of a comparison, a bound of BETWEEN, or an
-    /// element of IN.
+    /// element of IN; and the quoted OIDs by which tools ask the catalogs about an object.
     Compared,
 }
 
@@ -100,6 +100,16 @@ impl LiteralContext {
     }
 }
 
+/// Whether a quoted number is cast to `regclass`, or is the only argument of a `pg_` function.
+fn is_oid(literal: &Literal, before: &str, after: &str) -> bool {
+    let function =
+        || before.strip_suffix('(')?.rsplit(|c: char| !c.is_alphanumeric() && c != '_').next();
+    let cast = after.strip_prefix("::").map(|ty| ty.trim_start_matches("pg_catalog."));
+    matches!(literal, Literal::Unknown(digits) if digits.parse::<u32>().is_ok())
+        && (cast.is_some_and(|ty| ty.starts_with("regclass"))
+            || after.starts_with(')') && function().is_some_and(|name| name.starts_with("pg_")))
+}
+
 /// Parameterises the literals of one statement; `None` when it has none, or is not of the simplest
 /// kind: SELECT, INSERT, UPDATE or DELETE without comments, parameters and escapes.
 pub fn parameterise(text: &str, which: Which) -> Option<Parameterised> {
@@ -118,8 +128,9 @@ pub fn parameterise(text: &str, which: Which) -> Option<Parameterised> {
         if which == Which::All && POSITIONAL.iter().any(|word| word.eq_ignore_ascii_case(token)) {
             return None;
         }
-        let is_compared =
-            literal.as_ref().is_some_and(|literal| context.compares(literal, &text[end..]));
+        let is_compared = literal.as_ref().is_some_and(|literal| {
+            context.compares(literal, &text[end..]) || is_oid(literal, &text[..at], &text[end..])
+        });
         match literal.filter(|_| is_compared || which == Which::All) {
             Some(literal) => {
                 parameterised.push(literal)?;
@@ -287,6 +298,15 @@ mod tests {
         assert!(
             parameterise("select a + 1 from t where b = 1", Which::All)
                 .is_some_and(|parameterised| !parameterised.are_compared)
+        );
+    }
+
+    #[test]
+    fn quoted_oids_count_as_compared() {
+        let text = "select pg_catalog.pg_a('12'), '12'::regclass, 't'::regclass, cidr('12')";
+        assert_eq!(
+            parameterise(text, Which::Compared).unwrap().template,
+            "select pg_catalog.pg_a($1), $2::regclass, 't'::regclass, cidr('12')"
         );
     }
 
