@@ -10,7 +10,7 @@ use tracing::Instrument;
 use crate::{interrupt, simulation};
 
 /// Threads that a process's runtime may have besides its workers. Each long computation and each
-/// kernel that waits for a user-defined function occupies one.
+/// kernel that waits for another node occupies one.
 pub const BLOCKING_THREADS_MAX: usize = 10_000;
 /// How long [`release_thread`] waits for another thread to take over.
 const RELEASE_WAIT: Duration = Duration::from_millis(2);

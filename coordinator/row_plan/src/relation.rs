@@ -265,7 +265,7 @@ pub(crate) struct SystemItem {
     pub(crate) slots: std::ops::Range<Slot>,
 }
 
-/// A query with its usage. In an expression: its one value, or without outputs whether it has a row.
+/// A query with its usage. In an expression: its one value, or else whether it has a row.
 #[derive(Debug)]
 pub(crate) struct Subquery {
     pub(crate) query: Query,
