@@ -39,9 +39,7 @@ impl Lowering<'_> {
                 }
             }
             Expr::Case(case) => self.simplified_case(case)?,
-            Expr::ScalarFunction(ref call)
-                if is_null_call(call) && !has_part(&part, is_foldable) =>
-            {
+            _ if has_null_operand(&part) && !has_part(&part, is_foldable) => {
                 self.null_like(&part)?
             }
             other => {
@@ -109,5 +107,17 @@ impl Lowering<'_> {
             return Ok(decided.data);
         }
         Ok(decided.data.transform_up(|part| self.simplified(part).map(Transformed::yes))?.data)
+    }
+}
+
+/// Whether a constant makes a call or a comparison NULL, so that no other operand is computed.
+fn has_null_operand(part: &Expr) -> bool {
+    use Operator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    match part {
+        Expr::ScalarFunction(call) => is_null_call(call),
+        Expr::BinaryExpr(BinaryExpr { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right }) => {
+            [left, right].iter().filter_map(|side| side.as_literal()).any(ScalarValue::is_null)
+        }
+        _ => false,
     }
 }
