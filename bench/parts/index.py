@@ -6,6 +6,7 @@ from parts import (
     bulk,
     hot_spots,
     interrupt,
+    loads,
     monitoring,
     plans,
     rebalancing,
@@ -20,6 +21,7 @@ from parts import (
 
 PARTS = [
     transactions.CORE,
+    transactions.SHOP,
     transactions.CLIENTS,
     sysbench.SYSBENCH,
     application.APPLICATION,
@@ -29,6 +31,7 @@ PARTS = [
     secondary_index.INDEXES,
     schema.CATALOG,
     bulk.BULK,
+    loads.LOADS,
     tpch.TPCH,
     tpch.OVERHEAD,
     schema.SCHEMA,

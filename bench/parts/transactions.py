@@ -12,7 +12,7 @@ from harness.pgbench import Load
 from harness.processes import Failure
 from harness.servers import Server, load
 from harness.summary import Work
-from workloads import simple, tpcc
+from workloads import shop, simple, tpcc
 
 WAREHOUSES = 2
 
@@ -54,6 +54,28 @@ def check_tpc_c(server: Server) -> None:
         raise Failure(f"{server.name} violates TPC-C's consistency conditions: {violations}")
 
 
+def shop_tables(bench: Bench, server: Server) -> None:
+    server.sql(shop.SCHEMA, customers=bench.scaled(shop.CUSTOMERS))
+
+
+def in_shop(name: str, script: str) -> Workload:
+    def run(bench: Bench, server: Server, seconds: float) -> Work:
+        variables = {"customers": bench.scaled(shop.CUSTOMERS)}
+        return Load(script, variables=variables).run(server, seconds)
+
+    return Workload(name, run, shop_tables)
+
+
+def queue_table(_: Bench, server: Server) -> None:
+    server.sql(shop.QUEUE_SCHEMA)
+
+
+def check_queue(server: Server) -> None:
+    waiting = int(server.sql("SELECT count(*) FROM jobs"))
+    if waiting != shop.WAITING_JOBS:
+        raise Failure(f"{server.name} has {waiting} jobs, though each client took one for its own")
+
+
 def sending(clients: Load) -> Callable[[Bench, Server, float], Work]:
     return lambda _, server, seconds: clients.run(server, seconds)
 
@@ -82,6 +104,11 @@ CORE_WORKLOADS = [
     updates("simple update", simple.simple_update()),
     updates("TPC-B", simple.tpc_b()),
     Workload("TPC-C", run_tpc_c, tpc_c_tables, check_tpc_c),
+]
+SHOP_WORKLOADS = [
+    in_shop("join of three tables, 20 rows", shop.JOIN),
+    in_shop("order in eight statements", shop.ORDER),
+    Workload("job queue", sending(Load(shop.QUEUE)), queue_table, check_queue),
 ]
 NUMBERED = "INSERT INTO numbered (note) VALUES "
 CLIENT_WORKLOADS = [
@@ -141,6 +168,13 @@ CORE = Part(
     Kind.VERSUS,
     [workload.name for workload in CORE_WORKLOADS],
     lambda bench: compare(bench, CORE_WORKLOADS, ONE_PROCESS),
+)
+SHOP = Part(
+    "shop",
+    "transactions with foreign keys and secondary indexes, and a job queue",
+    Kind.VERSUS,
+    [workload.name for workload in SHOP_WORKLOADS],
+    lambda bench: compare(bench, SHOP_WORKLOADS, ONE_PROCESS),
 )
 CLIENTS = Part(
     "clients",
