@@ -133,6 +133,11 @@ impl CatalogCache {
         self.state.load_full()
     }
 
+    /// The same for a short look, which touches no shared reference count.
+    pub fn peek(&self) -> impl std::ops::Deref<Target = Arc<CatalogState>> + use<> {
+        self.state.load()
+    }
+
     /// Where that state is in the catalog's history.
     pub fn position(&self) -> CatalogPosition {
         *self.position.lock()
@@ -188,7 +193,7 @@ async fn connect(api: &dyn CatalogApi) -> Result<(CatalogUpdate, UpdateStream), 
             Err(error) if error.sqlstate != MISMATCH => {
                 if logged != error.message {
                     tracing::warn!(%error, "waiting for the catalog");
-                    logged = error.message;
+                    logged = error.into_fields().message;
                 }
             }
             result => return result,

@@ -390,6 +390,11 @@ impl CatalogState {
         self.derived.bounds.get(&relation).cloned()
     }
 
+    /// The partition map and the bounds of a key space, borrowed.
+    pub fn routes(&self, relation: RelationId) -> Option<(&PartitionMap, &Bounds)> {
+        Some((self.contents.maps.get(&relation)?, self.derived.bounds.get(&relation)?))
+    }
+
     /// A partition of a relation's map.
     pub fn partition(&self, relation: RelationId, id: PartitionId) -> Option<&Partition> {
         self.contents

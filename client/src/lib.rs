@@ -148,7 +148,7 @@ where
         let key = values
             .map(|values| map.key.key(&values))
             .transpose()
-            .map_err(|error| Error::Key(error.report().message))?;
+            .map_err(|error| Error::Key(error.report().into_fields().message))?;
         Ok(key.and_then(|key| map.addresses.get(bounds.route(&key))?.clone()))
     }
 }

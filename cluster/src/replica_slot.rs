@@ -88,7 +88,7 @@ impl ReplicaSlot {
                 Err(error)
                     if error.sqlstate == SqlState::DATA_CORRUPTED && !sources.list().is_empty() =>
                 {
-                    *self.unreadable.lock() = Some(error.message);
+                    *self.unreadable.lock() = Some(error.message.clone());
                     let fetch = move |source| {
                         Fetched::for_closed(
                             store,

@@ -35,14 +35,13 @@ pub trait SqlError: std::error::Error {
     }
     /// The error with everything that a client may see.
     fn report(&self) -> Report {
-        Report {
-            detail: self.detail(),
-            hint: self.hint(),
-            context: self.context(),
-            retryable: self.retryable(),
-            kind: self.kind().map(Box::new),
-            ..Report::new(self.sqlstate(), self.to_string())
-        }
+        Report::new(self.sqlstate(), self.to_string()).with(|fields| {
+            fields.detail = self.detail();
+            fields.hint = self.hint();
+            fields.context = self.context();
+            fields.retryable = self.retryable();
+            fields.kind = self.kind().map(Box::new);
+        })
     }
 }
 
@@ -70,9 +69,35 @@ impl Severity {
     }
 }
 
-/// An error as PostgreSQL's ErrorResponse carries it.
+/// An error as PostgreSQL's ErrorResponse carries it. It is boxed because nearly every result and
+/// every future has room for one, and is copied at that size.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Report {
+#[serde(transparent)]
+pub struct Report(Box<ReportFields>);
+
+impl std::ops::Deref for Report {
+    type Target = ReportFields;
+
+    fn deref(&self) -> &ReportFields {
+        &self.0
+    }
+}
+
+impl std::ops::DerefMut for Report {
+    fn deref_mut(&mut self) -> &mut ReportFields {
+        &mut self.0
+    }
+}
+
+impl From<ReportFields> for Report {
+    fn from(fields: ReportFields) -> Self {
+        Self(Box::new(fields))
+    }
+}
+
+/// The contents of a [`Report`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ReportFields {
     pub sqlstate: SqlState,
     pub message: String,
     pub detail: Option<String>,
@@ -100,7 +125,7 @@ pub struct Report {
     pub kind: Option<Box<ErrorKind>>,
 }
 
-/// See [`Report::routine`].
+/// See [`ReportFields::routine`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Routine {
     /// A prepared statement must be prepared again.
@@ -121,8 +146,9 @@ impl Routine {
 
 impl Report {
     /// An error with a code and a message in PostgreSQL's wording.
+    #[cold]
     pub fn new(sqlstate: SqlState, message: impl Into<String>) -> Self {
-        Self {
+        Self(Box::new(ReportFields {
             sqlstate,
             message: message.into(),
             detail: None,
@@ -139,7 +165,19 @@ impl Report {
             severity: None,
             routine: None,
             kind: None,
-        }
+        }))
+    }
+
+    /// Takes it apart.
+    pub fn into_fields(self) -> ReportFields {
+        *self.0
+    }
+
+    /// The same with some fields changed.
+    #[must_use]
+    pub fn with(mut self, change: impl FnOnce(&mut ReportFields)) -> Self {
+        change(&mut self);
+        self
     }
 
     /// A feature that is not there: 0A000, `… is not supported`.

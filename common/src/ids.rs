@@ -131,3 +131,8 @@ impl Timestamp {
 
 /// The first object identifier that a user's object can have, as in PostgreSQL.
 pub const FIRST_USER_OID: Oid = Oid(16384);
+
+/// A map whose keys no client chooses, so that a cheap hash will do.
+pub type IdMap<K, V> = rustc_hash::FxHashMap<K, V>;
+/// A set of such keys.
+pub type IdSet<K> = rustc_hash::FxHashSet<K>;

@@ -15,6 +15,7 @@
 //! Two numerics are equal exactly when the forms without the last two bytes of a finite value are:
 //! see [`Numeric::sortable_prefix_len`].
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -86,20 +87,20 @@ impl Numeric {
         let Self::Finite(value) = self else {
             return matches!(self, Self::NaN).then_some(Self::UNSCALED_NAN);
         };
-        let (digits, from) = value.as_bigint_and_exponent();
+        let (digits, from) = value.as_bigint_and_scale();
         let to = i64::from(scale);
         let scaled = match u32::try_from((to - from).unsigned_abs()).ok()? {
             0 => digits,
-            up if to > from => digits * BigInt::from(10).pow(up),
+            up if to > from => Cow::Owned(&*digits * BigInt::from(10).pow(up)),
             down => {
                 let divisor = BigInt::from(10).pow(down);
-                if !(&digits % &divisor).is_zero() {
+                if !(&*digits % &divisor).is_zero() {
                     return None;
                 }
-                digits / divisor
+                Cow::Owned(&*digits / divisor)
             }
         };
-        i128::try_from(scaled).ok().filter(|unscaled| *unscaled != Self::UNSCALED_NAN)
+        i128::try_from(&*scaled).ok().filter(|unscaled| *unscaled != Self::UNSCALED_NAN)
     }
 
     /// Digits after the point that are printed; 0 for the special values.

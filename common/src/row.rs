@@ -269,6 +269,7 @@ pub struct RowReader<'a> {
 
 impl<'a> RowReader<'a> {
     /// Opens a stored row.
+    #[inline]
     pub fn new(row: &'a [u8]) -> Result<Self, RowError> {
         let (&[version, low, high], rest) =
             row.split_first_chunk::<3>().ok_or(RowError::Malformed("short header"))?;
@@ -280,6 +281,7 @@ impl<'a> RowReader<'a> {
     }
 
     /// So many columns without a header: their NULL bitmap and their values.
+    #[inline]
     pub(crate) fn of_columns(count: usize, bytes: &'a [u8]) -> Result<Self, RowError> {
         let (bitmap, rest) =
             bytes.split_at_checked(count.div_ceil(8)).ok_or(RowError::Malformed("short bitmap"))?;
@@ -357,6 +359,7 @@ impl<'a> RowReader<'a> {
         self.take_slice(len)
     }
 
+    #[inline]
     fn read(&mut self, ty: SqlType) -> Result<Field<'a>, RowError> {
         if ty.is_array {
             return Ok(Field::Array(self.take_bytes()?));
@@ -459,6 +462,7 @@ pub(crate) fn unscaled_from(bytes: &[u8]) -> Result<i128, RowError> {
 
 impl Field<'_> {
     /// The value on its own; `ty` is the type that the field was read with.
+    #[inline]
     pub fn to_datum(self, ty: SqlType) -> Result<Datum, RowError> {
         Ok(match self {
             Self::Null => Datum::Null,

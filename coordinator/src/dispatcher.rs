@@ -234,13 +234,11 @@ fn refreshed(session: &SessionState, prepared: &Arc<Prepared>) -> Result<Arc<Pre
     let without_origin = |column: &OutputColumn| OutputColumn { origin: None, ..column.clone() };
     if !fresh.columns().iter().map(without_origin).eq(prepared.columns().iter().map(without_origin))
     {
-        return Err(Report {
-            routine: Some(common::error::Routine::RevalidateCachedQuery),
-            ..Report::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "cached plan must not change result type",
-            )
-        });
+        return Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cached plan must not change result type",
+        )
+        .with(|fields| fields.routine = Some(common::error::Routine::RevalidateCachedQuery)));
     }
     Ok(fresh)
 }

@@ -390,8 +390,8 @@ pub(crate) fn fail<T>(sqlstate: SqlState, message: impl Into<String>) -> Result<
 pub(crate) fn from_report(report: Report) -> ValueError {
     ValueError::Other {
         sqlstate: report.sqlstate,
-        message: report.message,
-        detail: report.detail,
-        hint: report.hint,
+        message: report.message.clone(),
+        detail: report.detail.clone(),
+        hint: report.hint.clone(),
     }
 }

@@ -206,7 +206,7 @@ impl RowExpression {
             Source::Row(row, at) => &rows[row][at],
             Source::Parameter(at) => &parameters[at],
         };
-        self.evaluate_from(session, value).map_err(|error| *error)
+        self.evaluate_from(session, value)
     }
 
     /// The same for an expression over one row, which borrows each parameter by its index.
@@ -216,7 +216,7 @@ impl RowExpression {
         session: Option<&Arc<ConfigOptions>>,
         row: &'a [Datum],
         parameter: impl Fn(usize) -> &'a Datum,
-    ) -> Result<Datum, Box<Report>> {
+    ) -> Result<Datum, Report> {
         self.evaluate_from(session, |source| match source {
             Source::Row(_, at) => &row[at],
             Source::Parameter(at) => parameter(at),
@@ -228,18 +228,18 @@ impl RowExpression {
         &'a self,
         session: Option<&Arc<ConfigOptions>>,
         value: impl Fn(Source) -> &'a Datum,
-    ) -> Result<Datum, Box<Report>> {
+    ) -> Result<Datum, Report> {
         match &self.compiled {
             Compiled::Value(source) => Ok(copied(value(*source))),
             Compiled::Constant(constant) => Ok(copied(constant)),
             Compiled::Scalar { expr, config, .. } => expr
                 .evaluate(&|at| value(self.inputs[at].0), session.unwrap_or(config))
-                .map_err(|e| Box::new(crate::errors::report(&e))),
+                .map_err(|e| crate::errors::report(&e)),
             Compiled::Columnar(expr) => {
                 let columns = self.inputs.iter().map(|(source, ty)| column_of(value(*source), *ty));
                 let columns = columns.collect::<Result<Vec<_>, _>>().map_err(|e| e.report())?;
                 into_datum(expr.evaluate(columns, 1)?, self.ty)
-                    .map_err(|e| Box::new(crate::errors::report(&e)))
+                    .map_err(|e| crate::errors::report(&e))
             }
         }
     }

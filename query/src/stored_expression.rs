@@ -147,7 +147,7 @@ pub struct IndexedValues {
     is_unique: bool,
     nulls_distinct: bool,
     /// Why it cannot enforce uniqueness.
-    refusal: Option<Box<Report>>,
+    refusal: Option<Report>,
 }
 
 impl IndexedValues {
@@ -192,7 +192,7 @@ impl IndexedValues {
             classes: classes.map(|column| (column.ty(table), column.classes)).collect(),
             is_unique: index.unique,
             nulls_distinct: !index.nulls_not_distinct,
-            refusal: check_collator(index).err().filter(|_| index.unique).map(Box::new),
+            refusal: check_collator(index).err().filter(|_| index.unique),
         })
     }
 

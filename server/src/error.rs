@@ -50,7 +50,7 @@ pub(crate) enum ServerError {
     #[error("data directory {} is damaged: {faults} fault(s)", path.display())]
     Damaged { path: PathBuf, faults: usize },
     #[error("{what}: {}", in_one_line(.report))]
-    Part { what: String, report: Box<Report> },
+    Part { what: String, report: Report },
     #[error("{0} ended before it was told to")]
     EndedEarly(&'static str),
     #[error(transparent)]

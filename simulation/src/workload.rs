@@ -140,7 +140,7 @@ enum Step {
 /// The outcome of one statement of a transaction.
 enum StatementOutcome {
     Succeeded(Table),
-    Failed(Box<Report>),
+    Failed(Report),
     Broken,
 }
 

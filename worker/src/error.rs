@@ -152,12 +152,11 @@ impl SqlError for WorkerError {
     fn report(&self) -> Report {
         match self {
             Self::Remote(report) => report.clone(),
-            other => Report {
-                detail: other.detail(),
-                hint: other.hint(),
-                retryable: other.retryable(),
-                ..Report::new(other.sqlstate(), other.to_string())
-            },
+            other => Report::new(other.sqlstate(), other.to_string()).with(|fields| {
+                fields.detail = other.detail();
+                fields.hint = other.hint();
+                fields.retryable = other.retryable();
+            }),
         }
     }
 }

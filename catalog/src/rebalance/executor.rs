@@ -110,7 +110,7 @@ impl Executor {
             let change = match is_final
                 || failing_since.get_or_insert_with(Instant::now).elapsed() > FAILURE_LIMIT
             {
-                true => Some(failure(id, error.message)),
+                true => Some(failure(id, error.into_fields().message)),
                 false => self.service.state().handover_of(id).map(|_| PlanChange::Abort(id)),
             };
             if let Err(error) = self.change(id, |_| change) {
@@ -337,7 +337,7 @@ impl Executor {
         };
         if !worker.is_removed {
             if let Err(refused) = planning::require_spare_nodes(state, id) {
-                return self.change(plan, |_| Some(failure(plan, refused.message)));
+                return self.change(plan, |_| Some(failure(plan, refused.into_fields().message)));
             }
             self.service.remove_worker(id).await?;
         }

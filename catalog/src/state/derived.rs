@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use common::collations::{Collation, CollationDefinition};
+use common::ids::IdMap;
 use common::ids::{
     CatalogVersion, FIRST_USER_OID, GroupId, Oid, PartitionId, RelationId, Timestamp,
 };
@@ -22,7 +23,7 @@ use crate::state::terms::Term;
 pub(crate) struct Derived {
     pub(crate) bounds: OrdMap<RelationId, Arc<Bounds>>,
     /// The position of each partition in its map.
-    pub(crate) positions: OrdMap<RelationId, Arc<HashMap<PartitionId, usize>>>,
+    pub(crate) positions: OrdMap<RelationId, Arc<IdMap<PartitionId, usize>>>,
     /// How many partitions each group has.
     pub(crate) loads: OrdMap<GroupId, usize>,
     /// The newest arrival of a partition.

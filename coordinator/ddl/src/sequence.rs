@@ -39,9 +39,9 @@ pub(crate) async fn create(
                 format!("relation \"{name}\" already exists"),
             );
             if if_not_exists {
-                session
-                    .notices
-                    .push(Report { message: format!("{}, skipping", report.message), ..report });
+                session.notices.push(
+                    report.with(|report| report.message = format!("{}, skipping", report.message)),
+                );
                 return Ok(StatementResult::Command("CREATE SEQUENCE".into()));
             }
             return Err(report);

@@ -53,7 +53,7 @@ pub struct Binding {
     /// The role whose privileges it is bound with.
     pub role: Oid,
     /// Why that role may not run it.
-    pub denied: Option<Box<Report>>,
+    pub denied: Option<Report>,
     footprint: OnceLock<Footprint>,
     pub(crate) usage: Usage,
     pub(crate) expressions: CompiledExpressions,
@@ -89,9 +89,8 @@ impl Binding {
         let denied = privileges::refusal(view.state(), session.role(), &bound.accesses);
         let denied =
             denied.or_else(|| session.settings.restricted_view(view.state(), &bound.accesses));
-        let denied = denied
-            .or_else(|| privileges::refused_function(view.state(), session.role(), &bound))
-            .map(Box::new);
+        let denied =
+            denied.or_else(|| privileges::refused_function(view.state(), session.role(), &bound));
         Ok(Self {
             role: session.role(),
             denied,
@@ -141,8 +140,7 @@ impl Prepared {
                 .relations
                 .retain(|access| access.kind != binder::accesses::AccessKind::Insert);
             binding.denied =
-                privileges::refusal(self.view.state(), session.role(), &binding.bound.accesses)
-                    .map(Box::new);
+                privileges::refusal(self.view.state(), session.role(), &binding.bound.accesses);
         }
     }
 

@@ -34,7 +34,14 @@ pub(crate) fn redact(session: &SessionState, error: Report, is_assigned: IsAssig
         error.sqlstate == SqlState::WITH_CHECK_OPTION_VIOLATION && error.violation().is_some();
     let error = without_secrets(session, error, is_assigned);
     // A view's error does not name the table beneath it.
-    if is_of_view { Report { schema: None, table: None, ..error } } else { error }
+    if is_of_view {
+        error.with(|error| {
+            error.schema = None;
+            error.table = None;
+        })
+    } else {
+        error
+    }
 }
 
 fn without_secrets(session: &SessionState, error: Report, is_assigned: IsAssigned<'_>) -> Report {
@@ -46,7 +53,12 @@ fn without_secrets(session: &SessionState, error: Report, is_assigned: IsAssigne
     if state.is_superuser(role) {
         return error;
     }
-    let hidden = |detail| Report { detail, kind: None, ..error.clone() };
+    let hidden = |detail| {
+        error.clone().with(|fields| {
+            fields.detail = detail;
+            fields.kind = None;
+        })
+    };
     let schema = error.schema.as_deref().and_then(|name| state.schema_named(name));
     let oid = schema.and_then(|schema| state.relation_named(&schema.name, error.table.as_deref()?));
     let Some(table) = oid.and_then(|oid| state.table(oid)) else { return hidden(None) };

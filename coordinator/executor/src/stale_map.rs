@@ -99,7 +99,7 @@ pub(crate) async fn require_indexes(
     if indexes.any(|index| newest.is_dropped_at(index.storage, at)) {
         let stale =
             Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "partition map is stale");
-        return Err(Report { retryable: true, ..stale });
+        return Err(stale.with(|stale| stale.retryable = true));
     }
     Ok(())
 }

@@ -240,8 +240,8 @@ impl SystemContext {
                 format!("invalid type name \"{text}\""),
             ));
         }
-        let written =
-            syntax::parse::parse_type(text).map_err(|error| Report { position: None, ..error })?;
+        let written = syntax::parse::parse_type(text)
+            .map_err(|error| error.with(|error| error.position = None))?;
         match binder::expr::type_name::sql_type(&written, &self.settings)
             .map_err(|error| error.report())
         {

@@ -128,7 +128,7 @@ async fn salt(
         partitions,
         caller: Some(session.pid),
     };
-    runner.salt(change).await.map_err(|error| Report { retryable: false, ..error })
+    runner.salt(change).await.map_err(|error| error.with(|error| error.retryable = false))
 }
 
 async fn read_replica(

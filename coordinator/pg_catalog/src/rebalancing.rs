@@ -47,7 +47,7 @@ pub(crate) async fn call(
         _ => Err(Report::unsupported(format!("function partita.{name}()"))),
     };
     // The statement must not be run again from here on.
-    let draft = draft.map_err(|error| Report { retryable: false, ..error })?;
+    let draft = draft.map_err(|error| error.with(|error| error.retryable = false))?;
     system.connected.iter().for_each(|session| session.effects.note());
     let id = coordinator
         .submit_plan(

@@ -93,7 +93,7 @@ impl Interpreter<'_> {
             _ => self.element_type(target),
         };
         let assignment = Some((target, text));
-        let new = match self.simple(value, to, assignment).map_err(|error| *error)? {
+        let new = match self.simple(value, to, assignment)? {
             Some(new) => new,
             None => self.complex(value, assignment).await?,
         };

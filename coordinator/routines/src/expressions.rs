@@ -64,7 +64,7 @@ impl Interpreter<'_> {
         fragment: &Fragment,
         to: SqlType,
     ) -> Result<Datum, Report> {
-        match self.simple(fragment, Some(to), None).map_err(|error| *error)? {
+        match self.simple(fragment, Some(to), None)? {
             Some(value) => Ok(value),
             None => self.complex(fragment, None).await,
         }
@@ -73,7 +73,7 @@ impl Interpreter<'_> {
     /// Whether a condition holds: NULL does not.
     pub(super) async fn holds(&mut self, condition: &Fragment) -> Result<bool, Report> {
         let to = Some(Scalar::Bool.into());
-        let value = match self.simple(condition, to, None).map_err(|error| *error)? {
+        let value = match self.simple(condition, to, None)? {
             Some(value) => value,
             None => self.complex(condition, None).await?,
         };
@@ -86,7 +86,7 @@ impl Interpreter<'_> {
         fragment: &Fragment,
         to: Option<SqlType>,
     ) -> Result<(Datum, SqlType), Report> {
-        let value = match self.simple(fragment, to, None).map_err(|error| *error)? {
+        let value = match self.simple(fragment, to, None)? {
             Some(value) => value,
             None => self.complex(fragment, None).await?,
         };
@@ -99,7 +99,7 @@ impl Interpreter<'_> {
         fragment: &Fragment,
         to: Option<SqlType>,
         assignment: Assignment<'_>,
-    ) -> Result<Option<Datum>, Box<Report>> {
+    ) -> Result<Option<Datum>, Report> {
         let is_current = |(generation, bound): &(u64, Arc<Bound>)| {
             *generation == self.expressions.generation && bound.to == to && self.has_shapes(bound)
         };
@@ -175,7 +175,7 @@ impl Interpreter<'_> {
         fragment: &Fragment,
         to: Option<SqlType>,
         assignment: Assignment<'_>,
-    ) -> Result<(), Box<Report>> {
+    ) -> Result<(), Report> {
         self.session.take_over_settings();
         let known = self.instance.bound(fragment.id);
         let bound = match known.filter(|known| known.to == to && self.still_fits(known)) {
@@ -240,5 +240,5 @@ fn in_context(error: Report, fragment: &Fragment, assignment: Assignment<'_>) ->
     let before = text.strip_suffix(fragment.text.as_str()).unwrap_or_default().chars().count();
     let moved =
         |position: u32| (position + u32::try_from(before).unwrap_or(0)).saturating_sub(QUERY_WORD);
-    in_sql(Report { position: error.position.map(moved), ..error }, what, text)
+    in_sql(error.with(|error| error.position = error.position.map(moved)), what, text)
 }

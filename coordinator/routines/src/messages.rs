@@ -33,8 +33,8 @@ impl Interpreter<'_> {
             }
             Raised::Condition(code, name) => (Some(*code), None, Some(name.clone())),
         };
-        let mut report =
-            Report { routine: Some(Routine::Raise), ..Report::new(SqlState::RAISE_EXCEPTION, "") };
+        let mut report = Report::new(SqlState::RAISE_EXCEPTION, "")
+            .with(|fields| fields.routine = Some(Routine::Raise));
         let mut seen = Vec::new();
         for (option, value) in &raise.options {
             let given_before = match option {
@@ -96,11 +96,10 @@ impl Interpreter<'_> {
                 "too many messages in one statement",
             ));
         }
-        self.session.notices.push(Report {
-            severity,
-            context: Some(self.context_line(&format!("line {} at RAISE", self.line))),
-            ..report
-        });
+        self.session.notices.push(report.with(|report| {
+            report.severity = severity;
+            report.context = Some(self.context_line(&format!("line {} at RAISE", self.line)));
+        }));
         Ok(())
     }
 

@@ -123,12 +123,12 @@ pub enum Stop {
     TooLarge,
     /// A key or an index cannot serve these values, or a worker does not know the call.
     Unsuited,
-    Failed(Box<Report>),
+    Failed(Report),
 }
 
 impl From<Report> for Stop {
     fn from(report: Report) -> Self {
-        Self::Failed(Box::new(report))
+        Self::Failed(report)
     }
 }
 
@@ -154,7 +154,7 @@ impl Stop {
     /// The error of a statement that cannot begin again.
     pub fn report(self) -> Report {
         match self {
-            Self::Failed(report) => *report,
+            Self::Failed(report) => report,
             Self::Unsuited => Report::unsupported(
                 "a lookup of this value after a statement's first rows or effects",
             )

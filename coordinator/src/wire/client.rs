@@ -189,7 +189,7 @@ impl Client {
             self.put_notifications();
             self.connection.flush_soon();
         };
-        Err(ConnectionError::Fatal(Box::new(report)))
+        Err(ConnectionError::Fatal(report))
     }
 
     /// Sends what others have notified, and the session itself.
@@ -306,7 +306,7 @@ impl Client {
             .await
         {
             Ok(()) => return Ok(()),
-            Err(Failure::Statement(report)) => *report,
+            Err(Failure::Statement(report)) => report,
             // The next read finds that the connection has ended.
             Err(Failure::Connection(_)) => shut_down(),
         };

@@ -44,18 +44,18 @@ pub(super) enum ConnectionError {
     Io(#[from] io::Error),
     /// The error is sent to the client, and the connection ends.
     #[error("{0}")]
-    Fatal(Box<Report>),
+    Fatal(Report),
 }
 
 impl ConnectionError {
     pub(super) fn violation(message: impl Into<String>) -> Self {
-        Self::Fatal(Box::new(Report::new(SqlState::PROTOCOL_VIOLATION, message)))
+        Self::Fatal(Report::new(SqlState::PROTOCOL_VIOLATION, message))
     }
 }
 
 impl From<Report> for ConnectionError {
     fn from(report: Report) -> Self {
-        Self::Fatal(Box::new(report))
+        Self::Fatal(report)
     }
 }
 

@@ -175,7 +175,7 @@ impl Client {
             biased;
             message = self.connection.receive() => message?,
             () = self.session.connected.connection.cancelled() => {
-                    return Err(ConnectionError::Fatal(Box::new(shut_down())).into());
+                    return Err(ConnectionError::Fatal(shut_down()).into());
                 }
             () = cancelled.cancelled() => {
                 let text = "canceling statement due to user request";

@@ -36,14 +36,14 @@ const CANCEL_WAITS_TIME_MAX: Duration = Duration::from_millis(150);
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The statement failed; the connection goes on.
-    Statement(Box<Report>),
+    Statement(Report),
     /// The connection ends.
     Connection(ConnectionError),
 }
 
 impl From<Report> for Failure {
     fn from(report: Report) -> Self {
-        Self::Statement(Box::new(report))
+        Self::Statement(report)
     }
 }
 
@@ -296,7 +296,7 @@ impl Guard {
     fn failure(&self, report: Report) -> Failure {
         // Who ends a connection ends its statement too.
         if self.limits.end.is_cancelled() {
-            ConnectionError::Fatal(Box::new(shut_down())).into()
+            ConnectionError::Fatal(shut_down()).into()
         } else {
             report.into()
         }

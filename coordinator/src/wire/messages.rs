@@ -17,7 +17,7 @@ pub(super) enum Incoming {
     Message(PgWireFrontendMessage),
     /// One that is answered with an error, after which the session goes on.
     Refused {
-        report: Box<Report>,
+        report: Report,
         /// Whether ReadyForQuery follows at once; otherwise it follows the next Sync.
         stands_alone: bool,
     },
@@ -34,7 +34,7 @@ pub(super) fn decode(
     let kind = frame[0];
     if kind == b'F' {
         return Ok(Incoming::Refused {
-            report: Box::new(Report::unsupported("the fast-path FunctionCall message")),
+            report: Report::unsupported("the fast-path FunctionCall message"),
             stands_alone: true,
         });
     }
@@ -42,10 +42,7 @@ pub(super) fn decode(
     let mut frame = match in_utf8(frame, texts, encoding) {
         Ok(frame) => frame,
         Err(error) => {
-            return Ok(Incoming::Refused {
-                report: Box::new(error.into()),
-                stands_alone: kind == b'Q',
-            });
+            return Ok(Incoming::Refused { report: error.into(), stands_alone: kind == b'Q' });
         }
     };
     let decoded =

@@ -171,7 +171,7 @@ impl Connection {
             _ => answer
                 .report()
                 .filter(|report| report.sqlstate == REFUSED)
-                .map(|report| report.message),
+                .map(|report| report.into_fields().message),
         };
         if let Some(cause) = refusal {
             return Err(self.unanswered(peer, Unanswered::Refused(cause)));

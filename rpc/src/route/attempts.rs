@@ -203,7 +203,10 @@ fn in_doubt(error: Report) -> Report {
     if is_lost_answer(&error) {
         error
     } else {
-        Report { sqlstate: SqlState::CONNECTION_FAILURE, retryable: false, ..error }
+        error.with(|error| {
+            error.sqlstate = SqlState::CONNECTION_FAILURE;
+            error.retryable = false;
+        })
     }
 }
 

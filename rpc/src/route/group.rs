@@ -272,7 +272,7 @@ fn failover(leaders: &Leaders, failure: Failure) -> Report {
         || error.sqlstate == NOT_LEADER
         || error.sqlstate == SqlState::TRANSACTION_ROLLBACK;
     if is_failover && leaders.is_replicated() {
-        RpcError::Failover { group: leaders.group, cause: error.message }.into()
+        RpcError::Failover { group: leaders.group, cause: error.into_fields().message }.into()
     } else {
         error
     }

@@ -229,10 +229,12 @@ impl Leaders {
                 errors.sort();
                 let detail = (!errors.is_empty())
                     .then(|| format!("The last errors were: {}.", errors.join("; ")));
-                return Err(Report {
-                    detail,
-                    ..Report::from(RpcError::NoLeader { group: self.group, reached, replicas })
-                });
+                return Err(Report::from(RpcError::NoLeader {
+                    group: self.group,
+                    reached,
+                    replicas,
+                })
+                .with(|fields| fields.detail = detail));
             }
         }
     }
@@ -304,7 +306,7 @@ impl Leaders {
                     found.reached += usize::from(is_first && at < candidates.replicas().len());
                     self.add_addresses(&reply.catalog_addresses);
                 }
-                Err(error) => found.errors.extend(is_first.then_some(error.message)),
+                Err(error) => found.errors.extend(is_first.then_some(error.into_fields().message)),
             }
             replies.push(ask(at, sent + LEADER_POLL));
         }

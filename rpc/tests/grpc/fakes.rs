@@ -55,7 +55,7 @@ const POSITION: CatalogPosition = CatalogPosition { run: RunId(1), version: Cata
 
 /// An error with everything in it.
 pub(crate) fn failure() -> Report {
-    Report {
+    Report::from(common::error::ReportFields {
         routine: None,
         kind: None,
         sqlstate: SqlState::UNIQUE_VIOLATION,
@@ -72,7 +72,7 @@ pub(crate) fn failure() -> Report {
         context: Some("COPY t, line 3".to_owned()),
         retryable: true,
         severity: None,
-    }
+    })
 }
 
 /// A batch of two columns, with nulls.

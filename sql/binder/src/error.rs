@@ -12,7 +12,7 @@ pub type Result<T, E = BindError> = std::result::Result<T, E>;
 pub enum BindError {
     /// PostgreSQL's own error, ready to be reported.
     #[error("{0}")]
-    Refused(Box<Report>),
+    Refused(Report),
     /// Building the plan failed: a statement that passed every check of ours.
     #[error("{0}")]
     Plan(#[from] datafusion::error::DataFusionError),
@@ -62,7 +62,7 @@ impl BindError {
 
 impl From<Report> for BindError {
     fn from(report: Report) -> Self {
-        Self::Refused(Box::new(report))
+        Self::Refused(report)
     }
 }
 

@@ -78,7 +78,7 @@ pub fn parse(text: &str, signature: &Signature<'_>) -> Result<Program, Report> {
                 "compilation of PL/pgSQL function \"{}\" near line {}",
                 signature.name, parser.counted.1
             );
-            return Err(Report { context: Some(context), ..error });
+            return Err(error.with(|error| error.context = Some(context)));
         }
     };
     parser.accepts(";");

@@ -193,10 +193,9 @@ pub(crate) fn refuse_neighbours(tokens: &[TokenWithSpan], source: &str) -> Resul
                     n.starts_with(|c: char| c.is_ascii_digit()) && n.contains(char::is_alphabetic)
                 }) =>
             {
-                return Err(Report {
-                    message: format!("trailing junk after parameter at or near \"{name}\""),
-                    ..near(token, source)
-                });
+                return Err(near(token, source).with(|fields| {
+                    fields.message = format!("trailing junk after parameter at or near \"{name}\"")
+                }));
             }
             (_, Token::HexStringLiteral(_)) => {
                 let rest = &source[OffsetMap::new(source).offset(token.span.start)..];

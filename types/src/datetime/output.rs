@@ -8,12 +8,17 @@ use crate::datetime::zone;
 use crate::format_settings::{DateFormat, DateOrder, FormatSettings};
 
 /// Appends a number with at least `width` digits.
+#[inline]
 pub(crate) fn put_padded(value: i64, width: usize, out: &mut Vec<u8>) {
     if width == 2 && (0..100).contains(&value) {
         let value = value as u8;
         out.extend_from_slice(&[b'0' + value / 10, b'0' + value % 10]);
-        return;
+    } else {
+        put_padded_digits(value, width, out);
     }
+}
+
+fn put_padded_digits(value: i64, width: usize, out: &mut Vec<u8>) {
     let mut buffer = itoa::Buffer::new();
     let digits = buffer.format(value.unsigned_abs());
     if value < 0 {

@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use common::error::Report;
+use common::error::ReportFields;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{SCALARS, Scalar, SqlType};
@@ -32,6 +33,7 @@ thread_local! {
 }
 
 /// Does something with these names in scope, if there are any.
+#[inline]
 pub fn with<T>(names: Option<Arc<dyn ObjectNames>>, work: impl FnOnce() -> T) -> T {
     struct Before(Option<Arc<dyn ObjectNames>>);
     impl Drop for Before {
@@ -114,7 +116,8 @@ pub(crate) fn parse(text: &str, kind: Scalar) -> Result<u32, ValueError> {
         .with_borrow(Clone::clone)
         .ok_or_else(|| Report::unsupported(format!("looking up \"{text}\" in this place")));
     let found = names.and_then(|names| names.object_by_name(kind, text));
-    let found = found.map_err(|Report { sqlstate, message, detail, hint, .. }| {
+    let found = found.map_err(|report| {
+        let ReportFields { sqlstate, message, detail, hint, .. } = report.into_fields();
         ValueError::Other { sqlstate, message, detail, hint }
     })?;
     found.ok_or_else(|| undefined_object(text, kind))

@@ -284,7 +284,7 @@ fn end_buffered(
 fn certain(error: &StorageError) -> Report {
     let report = error.report();
     if report.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN {
-        Report { sqlstate: SqlState::IO_ERROR, ..report }
+        report.with(|report| report.sqlstate = SqlState::IO_ERROR)
     } else {
         report
     }

@@ -25,7 +25,8 @@ const RESOURCES: u32 = 1 << 31;
 /// The error that makes the executor undo a statement, bind it again and repeat it.
 pub(crate) fn outdated() -> Report {
     let message = "the schema kept changing while the statement ran";
-    Report { retryable: true, ..Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message) }
+    Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with(|fields| fields.retryable = true)
 }
 
 /// Locks the claims that a statement has added, and validates them.

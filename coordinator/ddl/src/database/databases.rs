@@ -373,7 +373,9 @@ async fn altered(
         DatabaseStatement::Comment { name, text } => match found(name) {
             Ok(database) => Database { comment: text.clone(), ..database },
             Err(missing) => {
-                session.notices.push(Report { severity: Some(Severity::Warning), ..missing });
+                session
+                    .notices
+                    .push(missing.with(|missing| missing.severity = Some(Severity::Warning)));
                 return Ok(None);
             }
         },

@@ -174,7 +174,9 @@ async fn create(
         if !if_not_exists {
             return Err(report);
         }
-        session.notices.push(Report { message: format!("{}, skipping", report.message), ..report });
+        session
+            .notices
+            .push(report.with(|report| report.message = format!("{}, skipping", report.message)));
         return Ok(Vec::new());
     }
     let extension = Extension::named(name).ok_or_else(|| {

@@ -43,9 +43,9 @@ pub(crate) async fn create_schema(
                 format!("schema \"{name}\" already exists"),
             );
             if if_not_exists {
-                session
-                    .notices
-                    .push(Report { message: format!("{}, skipping", report.message), ..report });
+                session.notices.push(
+                    report.with(|report| report.message = format!("{}, skipping", report.message)),
+                );
                 return Ok(StatementResult::Command("CREATE SCHEMA".into()));
             }
             return Err(report);

@@ -161,7 +161,7 @@ impl TableBuilder<'_> {
             Scalar::Bool.into(),
             self.settings,
         )
-        .map_err(|e| Report { position: None, ..e.report() })?;
+        .map_err(|e| e.report().with(|fields| fields.position = None))?;
         if !COMMUTATIVE.contains(&symbol) {
             let name = ty.plain_name();
             return Err(Report::new(

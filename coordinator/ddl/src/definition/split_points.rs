@@ -48,9 +48,9 @@ pub(crate) fn range_lowers(
     let mut lowers = vec![Bytes::new()];
     for split in splits {
         let position = split.first().and_then(|value| value.position);
-        let refused = |message: &str| Report {
-            position,
-            ..Report::new(SqlState::INVALID_TABLE_DEFINITION, message)
+        let refused = |message: &str| {
+            Report::new(SqlState::INVALID_TABLE_DEFINITION, message)
+                .with(|fields| fields.position = position)
         };
         if split.len() > key.columns.len() {
             return Err(refused("a split has more values than the key has columns"));
@@ -74,9 +74,10 @@ pub(crate) fn range_lowers(
                     SqlState::UNDEFINED_COLUMN => {
                         "cannot use column reference in partition bound expression".to_owned()
                     }
-                    _ => report.message,
+                    _ => report.message.clone(),
                 };
-                Report { position: value.position, ..Report::new(report.sqlstate, message) }
+                Report::new(report.sqlstate, message)
+                    .with(|fields| fields.position = value.position)
             })?);
         }
         let lower = Bytes::from(key.key(&values).map_err(|e| e.report())?);

@@ -28,7 +28,8 @@ fn invalid(message: String) -> Report {
 }
 
 fn invalid_value(name: &str, value: &str, cause: Report) -> Report {
-    invalid(format!("invalid value for option \"{name}\": {value}")).with_detail(cause.message)
+    invalid(format!("invalid value for option \"{name}\": {value}"))
+        .with_detail(cause.message.clone())
 }
 
 /// The statement's PARTITION BY clause, or the one that `partition_by` and `split_at` stand for.

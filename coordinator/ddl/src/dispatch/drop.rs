@@ -431,7 +431,7 @@ fn drop_index(
             not_found(context, name, ("index", "an"), if_exists, session).map_err(|error| {
                 match error.sqlstate {
                     SqlState::UNDEFINED_TABLE => {
-                        Report { sqlstate: SqlState::UNDEFINED_OBJECT, ..error }
+                        error.with(|error| error.sqlstate = SqlState::UNDEFINED_OBJECT)
                     }
                     _ => error,
                 }

@@ -75,7 +75,7 @@ pub(super) async fn drop_objects(
                 SqlState::DEPENDENT_OBJECTS_STILL_EXIST => {
                     let message =
                         "cannot drop desired object(s) because other objects depend on them";
-                    Report { message: message.to_owned(), ..error }
+                    error.with(|error| error.message = message.to_owned())
                 }
                 _ => error,
             })?;

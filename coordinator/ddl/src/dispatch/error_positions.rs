@@ -34,7 +34,7 @@ pub(super) fn located(report: Report, statement: &ParsedStatement) -> Report {
         _ => is_type_or_conversion(&outline, &report),
     };
     let at = if is_known { position(&outline, &report) } else { None };
-    Report { position: at.and_then(|at| outline.position(at)), ..report }
+    report.with(|report| report.position = at.and_then(|at| outline.position(at)))
 }
 
 /// The token that an error is about.

@@ -124,5 +124,5 @@ fn naming_column(report: Report, role: &str, column: &str, ty: SqlType) -> Repor
     let Some(ErrorKind::Unassignable { found }) = report.kind.as_deref() else { return report };
     let message =
         format!("column \"{column}\" is of type {ty} but {role} expression is of type {found}");
-    Report { message, ..report }
+    report.with(|report| report.message = message)
 }

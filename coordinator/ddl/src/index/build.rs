@@ -227,10 +227,8 @@ async fn not_unique(
 
 fn could_not_create(index: &str) -> Report {
     let message = format!("could not create unique index \"{index}\"");
-    Report {
-        constraint: Some(index.to_owned()),
-        ..Report::new(SqlState::UNIQUE_VIOLATION, message)
-    }
+    Report::new(SqlState::UNIQUE_VIOLATION, message)
+        .with(|fields| fields.constraint = Some(index.to_owned()))
 }
 
 /// The error of building an index, from that of the write that met a duplicate key.

@@ -150,9 +150,9 @@ async fn create_one(
                 format!("relation \"{name}\" already exists"),
             );
             if create.if_not_exists {
-                session
-                    .notices
-                    .push(Report { message: format!("{}, skipping", report.message), ..report });
+                session.notices.push(
+                    report.with(|report| report.message = format!("{}, skipping", report.message)),
+                );
                 return Ok(());
             }
             return Err(report);

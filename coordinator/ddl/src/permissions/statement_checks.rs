@@ -537,7 +537,7 @@ pub(crate) fn of_statement(
             let position = name.and_then(|name| {
                 syntax::position::position_of(name.span.start, prepared.statement.source())
             });
-            Report { position, ..error }
+            error.with(|error| error.position = position)
         }
         _ => error,
     })

@@ -166,7 +166,8 @@ fn of_relation(
             "sequence \"{}\" only supports USAGE, SELECT, and UPDATE privileges",
             target.name
         );
-        work.notices.push(Report { severity: Some(Severity::Warning), ..invalid(message) });
+        work.notices
+            .push(invalid(message).with(|fields| fields.severity = Some(Severity::Warning)));
         privileges = privileges.common(all);
     }
     let columns = columns_of(work, target, wanted, privileges)?;

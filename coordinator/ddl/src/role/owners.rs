@@ -158,7 +158,7 @@ fn change_relation(
             SqlState::WRONG_OBJECT_TYPE,
             format!("cannot change owner of index \"{bare}\""),
         );
-        let warning = Report { severity: Some(Severity::Warning), ..warning };
+        let warning = warning.with(|warning| warning.severity = Some(Severity::Warning));
         work.notices.push(warning.with_hint("Change the ownership of the index's table, instead."));
         return Ok(());
     }

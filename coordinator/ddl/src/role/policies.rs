@@ -159,7 +159,7 @@ fn fill(
         if is_public && names.len() > 1 {
             let warning =
                 Report::new(SqlState::WARNING, "ignoring specified roles other than PUBLIC");
-            let warning = Report { severity: Some(Severity::Warning), ..warning };
+            let warning = warning.with(|warning| warning.severity = Some(Severity::Warning));
             work.notices.push(warning.with_hint("All roles are members of the PUBLIC role."));
         }
         policy.roles = if is_public {
@@ -193,7 +193,10 @@ fn stored(work: &Work<'_>, table: &ObjectName, condition: &Expr) -> Result<ViewQ
             }
             _ => error.message.clone(),
         };
-        Report { position: None, message, ..error }
+        error.with(|error| {
+            error.position = None;
+            error.message = message;
+        })
     })?;
     let Syntax::Statement(tree) = &parsed.syntax else {
         return Err(Report::internal("a policy's condition is no query"));

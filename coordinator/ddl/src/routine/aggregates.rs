@@ -184,7 +184,7 @@ fn check_initial(context: &DdlContext, initial: &str, ty: SqlType) -> Result<(),
     let text = format!("CAST({} AS {})", quote_literal(initial), binder::pinning::type_name(ty));
     let bound = binder::bind_index_part(&text, &[], IndexPart::Expression, &context.settings);
     // Positions would refer to generated text.
-    bound.map(|_| ()).map_err(|error| Report { position: None, ..error.report() })
+    bound.map(|_| ()).map_err(|error| error.report().with(|fields| fields.position = None))
 }
 
 /// A support function of an aggregate, with its result type.

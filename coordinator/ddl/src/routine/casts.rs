@@ -85,7 +85,7 @@ pub(super) async fn changes(
                             type_as_written(&types.to)
                         )
                     }
-                    false => error.message,
+                    false => error.message.clone(),
                 };
                 session.notices.push(Report::new(
                     SqlState::SUCCESSFUL_COMPLETION,

@@ -61,7 +61,7 @@ pub(super) async fn changes(
                             SqlState::UNDEFINED_FUNCTION => {
                                 format!("operator {} does not exist", wanted.name)
                             }
-                            _ => error.message,
+                            _ => error.message.clone(),
                         };
                         session.notices.push(Report::new(
                             SqlState::SUCCESSFUL_COMPLETION,

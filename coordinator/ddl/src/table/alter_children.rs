@@ -59,7 +59,9 @@ pub(crate) async fn action(
             refuse_alone(session, oid, only, || {
                 "ALTER TABLE / DROP EXPRESSION must be applied to child tables too".to_owned()
             })
-            .map_err(|error| Report { sqlstate: SqlState::FEATURE_NOT_SUPPORTED, ..error })?;
+            .map_err(|error| {
+                error.with(|error| error.sqlstate = SqlState::FEATURE_NOT_SUPPORTED)
+            })?;
             if table
                 .column_named(&folded(column))
                 .is_some_and(|column| column.inheritance.is_inherited())

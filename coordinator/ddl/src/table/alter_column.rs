@@ -72,7 +72,7 @@ pub(super) async fn alter(
         AlterColumnOperation::SetDefault { value } => {
             redefine(session, table, |table, context| {
                 let at = column_index(table, name)?;
-                refuse_generated(table, at).map_err(|e| Report { hint: None, ..e })?;
+                refuse_generated(table, at).map_err(|e| e.with(|e| e.hint = None))?;
                 table.columns[at].default = column_default(value, &table.columns[at], context)?;
                 Ok(Vec::new())
             })

@@ -339,7 +339,7 @@ pub(super) async fn add_column(
                     folded(&tree.name),
                     table.name
                 );
-                Report { message, ..e }
+                e.with(|e| e.message = message)
             }
             _ => e,
         })?;

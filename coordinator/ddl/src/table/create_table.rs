@@ -179,7 +179,9 @@ fn skip_or_refuse_existing(
     let report =
         Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"));
     if if_not_exists {
-        session.notices.push(Report { message: format!("{}, skipping", report.message), ..report });
+        session
+            .notices
+            .push(report.with(|report| report.message = format!("{}, skipping", report.message)));
         return Ok(());
     }
     Err(report)

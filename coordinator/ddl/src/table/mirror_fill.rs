@@ -73,7 +73,7 @@ pub(super) async fn copy(session: &mut SessionState, table: &Table) -> Result<()
                 failures += 1;
                 tokio::time::sleep(ATTEMPT_PAUSE).await;
             }
-            Err(error) => return Err(Report { retryable: false, ..error }),
+            Err(error) => return Err(error.with(|error| error.retryable = false)),
         }
     }
     Ok(())

@@ -385,7 +385,11 @@ pub(super) async fn detach(
             );
             let checked = alter_foreign_key::validate_rows(session, child.oid, key).await;
             checked.map_err(|report| {
-                if is_violation(&report) { Report { message, ..report } } else { report }
+                if is_violation(&report) {
+                    report.with(|report| report.message = message)
+                } else {
+                    report
+                }
             })?;
         }
     }

@@ -170,7 +170,7 @@ fn add_check(
     let expression = condition.to_string();
     // Its positions do not refer to the statement.
     binder::bind_check(&expression, &[(VALUE.to_owned(), domain.base, None)], settings)
-        .map_err(|e| Report { position: None, ..e.report() })?;
+        .map_err(|e| e.report().with(|fields| fields.position = None))?;
     let value = [(VALUE.to_owned(), domain.base, None)];
     let meaning = |text: &str, settings: &SessionSettings| {
         binder::bind_check(text, &value, settings).ok().map(|bound| bound.expr)

@@ -81,11 +81,10 @@ pub(super) fn add_label(
         if !add.if_not_exists {
             return Err(report);
         }
-        session.notices.push(Report {
-            message: format!("{}, skipping", report.message),
-            sqlstate: SqlState::DUPLICATE_OBJECT,
-            ..report
-        });
+        session.notices.push(report.with(|report| {
+            report.message = format!("{}, skipping", report.message);
+            report.sqlstate = SqlState::DUPLICATE_OBJECT;
+        }));
         return Ok(false);
     }
     let position = |neighbor: &Ident| {

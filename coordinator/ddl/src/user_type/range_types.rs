@@ -178,7 +178,12 @@ fn subtype(
             Scalar::Float8.into(),
             &context.settings,
         );
-        call.map_err(|error| Report { position: None, hint: None, ..error.report() })?;
+        call.map_err(|error| {
+            error.report().with(|fields| {
+                fields.position = None;
+                fields.hint = None;
+            })
+        })?;
     }
     Ok((subtype, in_effect(collation, subtype, context.settings.types.default_collation)))
 }

@@ -204,7 +204,7 @@ fn updatable_columns(
         Ok(columns) => Ok(columns),
         Err(error) if named.is_some() => {
             let message = "WITH CHECK OPTION is supported only on automatically updatable views";
-            let why = error.report().detail.unwrap_or_default();
+            let why = error.report().detail.clone().unwrap_or_default();
             Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(why))
         }
         Err(_) => Ok(Vec::new()),

@@ -291,7 +291,7 @@ fn condition(
     let types: Vec<SqlType> = columns.iter().map(|(_, ty, _)| *ty).collect();
     let bound = binder::bind_copy_condition(&wanted.text, &columns, settings).map_err(|error| {
         let report = error.report();
-        Report { position: report.position.map(|at| at + wanted.position - 1), ..report }
+        report.with(|report| report.position = report.position.map(|at| at + wanted.position - 1))
     })?;
     RowExpression::compile_here(
         &bound.expr,

@@ -124,9 +124,10 @@ fn header(option: &CopyOption, read: &mut CopyOptions, is_from: bool) -> Result<
         (read.header, read.header_must_match) = (true, true);
         return Ok(());
     }
-    read.header = boolean(option).map_err(|report| Report {
-        message: format!("{} requires a Boolean value or \"match\"", option.name),
-        ..report
+    read.header = boolean(option).map_err(|report| {
+        report.with(|report| {
+            report.message = format!("{} requires a Boolean value or \"match\"", option.name)
+        })
     })?;
     Ok(())
 }

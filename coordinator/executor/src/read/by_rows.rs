@@ -195,7 +195,7 @@ impl<'a> ByRows<'a> {
         }
         self.chosen = Some(plan);
         match outcome {
-            Err(Stop::Failed(report)) => Err(*report),
+            Err(Stop::Failed(report)) => Err(report),
             other => Ok(other.ok()),
         }
     }

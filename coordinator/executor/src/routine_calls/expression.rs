@@ -139,16 +139,13 @@ impl Plain {
     ) -> Result<Datum, Report> {
         if let Some(ready) = &self.ready {
             let config = self.reads_session.then(|| session_config(session, view)).flatten();
-            return ready
-                .evaluate_borrowing(config.as_ref(), inputs, |at| &*parameters[at])
-                .map_err(|error| *error);
+            return ready.evaluate_borrowing(config.as_ref(), inputs, |at| &*parameters[at]);
         }
         let lookup: Arc<dyn CatalogLookup> = session.catalog_lookup(view);
         let settings = session.expression_settings();
         let rows: [(&str, &[SqlType]); 1] = [(INPUTS, &self.inputs)];
         RowExpression::compile_here(&self.expr, &rows, types, self.ty, &settings, lookup)?
             .evaluate_borrowing(None, inputs, |at| &*parameters[at])
-            .map_err(|error| *error)
     }
 }
 

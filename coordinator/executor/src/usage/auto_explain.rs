@@ -148,7 +148,7 @@ impl Entry {
             let is_warning = self.settings.level == Severity::Warning;
             let code = if is_warning { SqlState::WARNING } else { SqlState::SUCCESSFUL_COMPLETION };
             let notice = Report::new(code, message);
-            notices.push(Report { severity: Some(self.settings.level), ..notice });
+            notices.push(notice.with(|notice| notice.severity = Some(self.settings.level)));
         }
     }
 }

@@ -38,7 +38,7 @@ impl Coordinator {
                 Err(error) if is_transient(&error) && Instant::now() < deadline => {
                     tokio::time::sleep(RETRY_PAUSE).await
                 }
-                done => return done.map_err(|error| Report { retryable: false, ..error }),
+                done => return done.map_err(|error| error.with(|error| error.retryable = false)),
             }
         }
     }

@@ -340,9 +340,8 @@ impl Transaction {
             }
             PrepareOutcome::Forbidden
             | PrepareOutcome::Forgotten
-            | PrepareOutcome::Decided(Outcome::Aborted) => {
-                Err(Report { retryable: self.coordinator.runs_raft(group), ..not_committed(lost) })
-            }
+            | PrepareOutcome::Decided(Outcome::Aborted) => Err(not_committed(lost)
+                .with(|fields| fields.retryable = self.coordinator.runs_raft(group))),
         }
     }
 }

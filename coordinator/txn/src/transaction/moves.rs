@@ -70,9 +70,9 @@ impl Coordinator {
             return Ok(());
         }
         Box::pin(self.catch_up()).await?;
-        let stale = || Report {
-            retryable: true,
-            ..Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "partition map is stale")
+        let stale = || {
+            Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "partition map is stale")
+                .with(|fields| fields.retryable = true)
         };
         if self.cache.current().last_switch().0 > version { Err(stale()) } else { Ok(()) }
     }

@@ -148,7 +148,8 @@ impl Binder<'_> {
             if report.message == crate::context::scope::missing_from(&table).report().message {
                 let message =
                     format!("invalid reference to FROM-clause entry for table \"{table}\"");
-                return Report { message, ..report }
+                return report
+                    .with(|report| report.message = message)
                     .with_hint(format!("There is an entry for table \"{table}\", {REACH}"))
                     .into();
             }

@@ -79,11 +79,11 @@ pub fn named_type(name: &DataType, settings: &SessionSettings) -> Result<NamedTy
                     if report.sqlstate == SqlState::UNDEFINED_OBJECT
                         && !report.message.contains("[]") =>
                 {
-                    Report {
-                        message: report.message.replace("\" does not", "[]\" does not"),
-                        ..report
-                    }
-                    .into()
+                    report
+                        .with(|report| {
+                            report.message = report.message.replace("\" does not", "[]\" does not")
+                        })
+                        .into()
                 }
                 _ => error,
             }

@@ -62,7 +62,7 @@ pub(crate) fn refuse_name(token: &TokenWithSpan, source: &str) -> Result<(), Rep
 fn invalid_name(token: &TokenWithSpan, source: &str) -> Report {
     let report = Report::new(SqlState::INVALID_NAME, "invalid character in name")
         .with_detail("The characters U+0001, U+0002 and U+0003 are reserved in names.");
-    Report { position: position_of(token.span.start, source), ..report }
+    report.with(|report| report.position = position_of(token.span.start, source))
 }
 
 /// The token for a client's string.

@@ -18,7 +18,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result
             let text = decoded(&text, escape).map_err(|(report, chars)| {
                 match position_of(span.start, source) {
                     Some(begins) => report.at(begins + 3 + chars),
-                    None => *report,
+                    None => report,
                 }
             })?;
             let token = if is_name {
@@ -71,7 +71,7 @@ fn escape_clause(
     }
     let refused = |what: &str, token: &TokenWithSpan| {
         let report = near(token, source);
-        Report { message: report.message.replacen("syntax error", what, 1), ..report }
+        report.with(|report| report.message = report.message.replacen("syntax error", what, 1))
     };
     let Some(at) = significant.next() else {
         return Err(refused(
@@ -93,13 +93,12 @@ fn escape_clause(
 }
 
 /// The text, or an error with the number of characters that precede it.
-fn decoded(text: &str, escape: char) -> Result<String, (Box<Report>, u32)> {
+fn decoded(text: &str, escape: char) -> Result<String, (Report, u32)> {
     let position = |rest: &str| {
         u32::try_from(text[..text.len() - rest.len()].chars().count()).unwrap_or(u32::MAX)
     };
-    let refused = |what: &str, rest: &str| {
-        (Box::new(Report::new(SqlState::SYNTAX_ERROR, what)), position(rest))
-    };
+    let refused =
+        |what: &str, rest: &str| (Report::new(SqlState::SYNTAX_ERROR, what), position(rest));
     let pair = |rest: &str| refused("invalid Unicode surrogate pair", rest);
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
     let mut high: Option<u32> = None;
@@ -120,7 +119,7 @@ fn decoded(text: &str, escape: char) -> Result<String, (Box<Report>, u32)> {
         let Some(code) = hex.and_then(|hex| u32::from_str_radix(hex, 16).ok()) else {
             let (report, at) = refused("invalid Unicode escape", begun);
             let hint = "Unicode escapes must be \\XXXX or \\+XXXXXX.";
-            return Err((Box::new(report.with_hint(hint)), at));
+            return Err((report.with_hint(hint), at));
         };
         rest = &digits[length..];
         let code = match (high.take(), code) {

@@ -237,7 +237,7 @@ fn columns(cursor: &mut Cursor<'_>) -> Result<Vec<String>, Report> {
 
 /// The error of an option that is refused, where it stands.
 pub fn refused(option: &CopyOption, sqlstate: SqlState, message: impl Into<String>) -> Report {
-    Report { position: option.position, ..Report::new(sqlstate, message) }
+    Report::new(sqlstate, message).with(|fields| fields.position = option.position)
 }
 
 #[cfg(test)]
