@@ -21,6 +21,7 @@ use redb::{
     WriteTransaction,
 };
 
+use self::resident::Resident;
 use crate::column_cache::{Blocks, ColumnCache, Survivors};
 use crate::error::StorageError;
 use crate::transactions::{Outcome, TransactionTable};
@@ -29,7 +30,10 @@ use crate::version::{KeyBuffer, VersionKey};
 mod copy;
 mod files;
 pub(crate) mod header;
+mod leaves;
+mod pace;
 mod page_file;
+pub(crate) mod resident;
 mod run;
 mod unwind;
 
@@ -69,6 +73,7 @@ pub(crate) struct Base {
     columns: Arc<ColumnCache>,
     /// Those of the newest state; none while that changes.
     blocks: Mutex<Arc<Blocks>>,
+    pub(crate) resident: Arc<Resident>,
 }
 
 /// One opening of a file by redb.
@@ -97,6 +102,9 @@ pub(crate) struct BaseView {
     last_tagged_commit: OnceLock<Timestamp>,
     /// What scans have made columns of.
     pub(crate) blocks: Arc<Blocks>,
+    resident: Arc<Resident>,
+    /// See [`resident`].
+    generation: u64,
     _instance: Arc<Instance>,
 }
 
@@ -123,7 +131,8 @@ pub(crate) struct BaseState {
 pub(crate) type Metadata = Vec<(Vec<u8>, Vec<u8>)>;
 
 impl Base {
-    fn new(shard: ShardId, instance: Instance, columns: &Arc<ColumnCache>) -> Self {
+    fn new(shard: ShardId, instance: Instance, files: &BaseFiles) -> Self {
+        let columns = &files.columns;
         let (path, blocks) =
             (Arc::clone(&instance.file.path), Mutex::new(Arc::new(Blocks::new(columns))));
         Self {
@@ -133,16 +142,18 @@ impl Base {
             superseded: Vec::new(),
             columns: Arc::clone(columns),
             blocks,
+            resident: Resident::new(&files.leaves),
         }
     }
 
     /// Goes on with another opening of the same file. A commit that had failed may be part of it,
-    /// so no columns are kept.
+    /// so no columns or leaves are kept.
     fn supersede(&mut self, instance: Instance) {
         self.superseded.retain(|instance| instance.strong_count() > 0);
         self.superseded
             .push(Arc::downgrade(&std::mem::replace(&mut self.instance, Arc::new(instance))));
         drop(self.take_blocks());
+        self.resident = Resident::new(&self.resident.budget);
     }
 
     /// Fails if the file must be reopened before it can be written.
@@ -218,6 +229,8 @@ impl Base {
                 tagged,
                 last_tagged_commit,
                 blocks,
+                resident: Arc::clone(&self.resident),
+                generation: self.resident.generation(),
                 _instance: Arc::clone(&self.instance),
             })
         })
@@ -226,6 +239,7 @@ impl Base {
     /// Begins a change of the rows: the columns that may outlive it. Until [`Self::keep_blocks`],
     /// new views begin without any.
     pub(crate) fn take_blocks(&self) -> Survivors {
+        self.resident.begin_generation();
         std::mem::replace(&mut *self.blocks.lock(), Arc::new(Blocks::new(&self.columns)))
             .survivors()
     }

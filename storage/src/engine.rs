@@ -76,6 +76,8 @@ pub struct EngineStats {
     pub base_bytes: u64,
     /// Memory of the columns that scans left.
     pub column_bytes: u64,
+    /// Memory of the leaves that reads left.
+    pub leaf_bytes: u64,
     /// Frames appended since the engine was opened.
     pub appends: u64,
     /// Syncs of the log since the engine was opened.
@@ -234,7 +236,7 @@ impl Engine {
         let shared = &*self.shared;
         let _syncing = shared.syncing.lock();
         let mut writer = self.usable(shared.append.lock())?;
-        let ends = writer.write(frames, demand)?;
+        let ends = writer.write(frames, demand, false)?;
         let sync = writer.begin_sync();
         drop(writer);
         let synced = sync.run();
@@ -243,6 +245,9 @@ impl Engine {
         }
         let mut writer = shared.append.lock();
         writer.end_sync(&sync, synced)?;
+        if !shared.wants_checkpoint() {
+            shared.bases.pace.note_commit();
+        }
         shared.syncs.fetch_add(1, Ordering::Relaxed);
         self.apply(writer, frames, &ends)
     }
@@ -251,7 +256,7 @@ impl Engine {
     /// crash may take.
     pub fn append_buffered(&self, frames: &[Frame]) -> Result<LogPosition, StorageError> {
         let demand = self.admit(frames)?;
-        self.append_by(self.shared.append.lock(), frames, demand)
+        self.append_by(self.shared.append.lock(), frames, demand, false)
     }
 
     /// As [`Self::append_buffered`] for frames that are short, if that does not have to wait:
@@ -267,7 +272,7 @@ impl Engine {
             return Ok(None);
         }
         let Some(writer) = shared.append.try_lock_for(SHORT_WAIT) else { return Ok(None) };
-        self.append_by(writer, frames, demand).map(Some)
+        self.append_by(writer, frames, demand, are_intents(frames)).map(Some)
     }
 
     fn append_by(
@@ -275,9 +280,10 @@ impl Engine {
         writer: MutexGuard<'_, LogWriter>,
         frames: &[Frame],
         demand: Demand,
+        may_hold: bool,
     ) -> Result<LogPosition, StorageError> {
         let appended = self.usable(writer).and_then(|mut writer| {
-            let ends = writer.write(frames, demand)?;
+            let ends = writer.write(frames, demand, may_hold)?;
             self.apply(writer, frames, &ends)
         });
         self.shared.request_work(has_drop(frames));
@@ -338,7 +344,7 @@ impl Engine {
     pub fn view(&self, shard: ShardId) -> View {
         let layers = match self.shared.shards.get(shard.0 as usize) {
             Some(shard) => shard.layers.load_full(),
-            None => Arc::new(Layers::empty(0)),
+            None => Arc::default(),
         };
         View { layers, transactions: Arc::clone(&self.shared.transactions) }
     }
@@ -501,6 +507,7 @@ impl Engine {
             memtable_bytes: memtable_bytes as u64,
             base_bytes: shared.base_bytes(),
             column_bytes: shared.bases.columns.bytes() as u64,
+            leaf_bytes: shared.bases.leaves.bytes() as u64,
             appends: shared.appends.load(Ordering::Relaxed),
             syncs: shared.syncs.load(Ordering::Relaxed),
         }
@@ -515,6 +522,11 @@ impl Shared {
             .filter_map(|path| self.disk.open(&path).and_then(|file| file.len()).ok())
             .sum()
     }
+}
+
+/// Whether frames have only writes of open transactions, which nobody needs before their end.
+fn are_intents(frames: &[Frame]) -> bool {
+    frames.iter().flatten().all(|(_, record)| matches!(record, Record::Provisional { .. }))
 }
 
 fn has_drop(frames: &[Frame]) -> bool {

@@ -15,6 +15,7 @@
 //! noted in the table `stale`, and visited again ([`sweep`]) once the oldest snapshot has passed
 //! it. The new rows of a large transaction are the exception: see [`loads`].
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::ops::Bound;
 
@@ -63,7 +64,8 @@ pub(crate) fn flush(
     publish: Publish<'_>,
 ) -> Result<(), StorageError> {
     let need = rules.admit(memtable)?;
-    let mut rows = memtable.rows().peekable();
+    let contents = memtable.contents();
+    let mut rows = contents.versions().peekable();
     loop {
         rules.provide(need)?;
         let limits = rules.limits();
@@ -71,24 +73,22 @@ pub(crate) fn flush(
         let transaction = base.begin()?;
         let mut blocks = base.take_blocks();
         let mut merge = Merge::new(base, &view, &transaction, rules, &mut blocks)?;
-        let mut fresh: Vec<Version> = Vec::new();
+        let mut fresh: Vec<Version<'_>> = Vec::new();
         let (mut taken, mut bytes) = (0, 0);
-        while let Some(row) = rows.next() {
-            let row = row.key();
-            let content = row.content();
+        while let Some((relation, row)) = rows.next() {
+            let content = row.content;
             fresh.push(Version {
-                written: row.at(),
+                written: row.written,
                 tag: content.tag,
-                value: content.value.map(<[u8]>::to_vec),
+                value: content.value.map(Cow::Borrowed),
                 stored: false,
             });
-            let ends = rows.peek().is_none_or(|next| {
-                (next.key().relation(), next.key().key()) != (row.relation(), row.key())
-            });
+            let ends =
+                rows.peek().is_none_or(|(other, next)| (*other, next.key) != (relation, row.key));
             taken += 1;
-            bytes += row.key().len() + content.value.map_or(0, <[u8]>::len);
+            bytes += row.key.len() + content.value.map_or(0, <[u8]>::len);
             if ends {
-                merge.key(row.relation(), row.key(), &mut fresh)?;
+                merge.key(relation, row.key, &mut fresh)?;
                 if taken >= limits.rows || bytes >= limits.bytes {
                     break;
                 }
@@ -146,6 +146,7 @@ pub(crate) fn drop_ranges(
         while let Some((dropped, rest)) = drops.split_first().filter(|_| removal.rows_left > 0) {
             removal.remove(&mut versions, dropped).map_err(StorageError::base(&base.path))?;
             blocks.touch_range(dropped.relation, &dropped.lo, dropped.hi.as_deref());
+            base.resident.invalidate(dropped.relation, &dropped.lo, dropped.hi.as_deref());
             if removal.rows_left > 0 {
                 drops = rest;
             }
@@ -154,6 +155,7 @@ pub(crate) fn drop_ranges(
         if removal.bytes == 0 {
             transaction.abort().map_err(StorageError::base(&base.path))?;
             base.keep_blocks(blocks);
+            publish(base.view()?);
             return Ok(());
         }
         store_tags(base, &transaction, &removal.tags)?;
@@ -273,10 +275,10 @@ fn store_tags(
 
 /// One version of the current key.
 #[derive(Debug)]
-struct Version {
+struct Version<'a> {
     written: Timestamp,
     tag: Option<TransactionId>,
-    value: Option<Vec<u8>>,
+    value: Option<Cow<'a, [u8]>>,
     /// From the base; otherwise from the memtable.
     stored: bool,
 }
@@ -289,7 +291,7 @@ enum Fate {
 }
 
 impl Rules<'_> {
-    fn fate(&self, version: &Version) -> Fate {
+    fn fate(&self, version: &Version<'_>) -> Fate {
         self.fate_of(version.written, version.tag)
     }
 

@@ -51,8 +51,8 @@
 //! | [`view`] | reads and scans at a snapshot |
 //! | `dead_ranges` | runs of deleted rows that scans remember and skip |
 //! | [`record`], `codec`, `log` | log records, their encoding, and the segment files |
-//! | `memtable`, `key_filter`, `transactions`, `version` | versions and transaction states in memory; the format of a version |
-//! | `base`, `flush` | the redb files, and the flush of a memtable into them |
+//! | `memtable`, `tree`, `transactions`, `version` | versions and transaction states in memory; the format of a version |
+//! | `base`, `flush` | the redb files and their resident leaves; the flush of a memtable into them |
 //! | [`columns`], `column_cache` | rows as Arrow columns, and the bounded cache of them; only rows are stored on disk |
 //! | `directory`, `checkpoint_file`, `sync_marker` | the directory's identity and the files `FORMAT`, `CHECKPOINT` and `SYNCED` |
 //! | `snapshot` | a consistent copy of a running engine as a stream of chunks, and a new directory from one |
@@ -78,7 +78,6 @@ mod column_cache;
 mod dead_ranges;
 mod directory;
 mod flush;
-mod key_filter;
 mod log;
 mod memtable;
 mod migration;
@@ -86,6 +85,7 @@ mod snapshot;
 mod space;
 mod sync_marker;
 mod transactions;
+mod tree;
 mod version;
 
 pub use check::check;

@@ -11,6 +11,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use common::ids::IdMap;
 use common::ids::{GroupId, LogPosition, Timestamp, TransactionId};
 use parking_lot::RwLock;
 
@@ -134,10 +135,10 @@ impl State {
 /// All transactions that a caller may still ask for.
 #[derive(Debug)]
 pub(crate) struct TransactionTable {
-    shards: [RwLock<HashMap<TransactionId, Entry>>; SHARDS],
+    shards: [RwLock<IdMap<TransactionId, Entry>>; SHARDS],
     /// Outcomes of prepared transactions that the log does not have yet; only readers know of them.
     /// Locked after a shard.
-    assumed: RwLock<HashMap<TransactionId, Outcome>>,
+    assumed: RwLock<IdMap<TransactionId, Outcome>>,
 }
 
 impl TransactionTable {
@@ -145,7 +146,7 @@ impl TransactionTable {
         Self { shards: std::array::from_fn(|_| RwLock::default()), assumed: RwLock::default() }
     }
 
-    fn shard(&self, id: TransactionId) -> &RwLock<HashMap<TransactionId, Entry>> {
+    fn shard(&self, id: TransactionId) -> &RwLock<IdMap<TransactionId, Entry>> {
         // Ids are timestamps: their low bits alone may all be equal.
         &self.shards[(id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 59) as usize % SHARDS]
     }

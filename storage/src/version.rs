@@ -7,7 +7,7 @@
 //! string: the timestamp of the short key would be compared with the rest of the long one. Escaping
 //! would make that safe, but it costs a pass over each key at each read and one more byte for each
 //! zero (integer keys are mostly zeros). Both ordered structures take a comparison of our own, so
-//! none is needed: the memtable compares the three fields, and the base's key type [`VersionKey`]
+//! none is needed: a tree in memory compares the fields, and the base's key type [`VersionKey`]
 //! compares everything before the last 8 bytes first and the last 8 bytes (the complement of the
 //! timestamp, big-endian) then. Keys are stored raw on disk and in memory, and a scan lends them to
 //! its visitor without decoding.
@@ -150,6 +150,7 @@ pub(crate) struct Content<'a> {
 
 impl<'a> Content<'a> {
     /// Appends the encoded content.
+    #[inline]
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match self.tag {
             None => out.push(if self.value.is_some() { ROW } else { DELETION }),
@@ -167,6 +168,7 @@ impl<'a> Content<'a> {
     }
 
     /// Reads a content; `None` when the bytes are none.
+    #[inline]
     pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let (&kind, rest) = bytes.split_first()?;
         match kind {

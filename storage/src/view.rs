@@ -1,31 +1,33 @@
-//! Reading a shard: point gets here, scans in [`scan`], scans of columns in [`columns`].
+//! Reading a shard: one key in `get`, ranges in `scan`, and ranges as columns in `columns`.
 //!
 //! A shard's state is three layers: the active memtable, the one that a checkpoint is flushing (if
-//! any), and the base. A reader finds a key's versions in all of them. Nearly always a newer
-//! layer's version is newer; when an older layer may have a newer one (rows copied with their old
-//! timestamps), the newest timestamps of the layers show that, and it is asked too.
+//! any), and the base. `stream` reads the leaves of one layer, and `merge` joins the layers.
 
-use std::ops::{Bound, ControlFlow};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::{OwnWrites, RelationId, Timestamp, TransactionId};
-use redb::ReadableTable;
 
 use crate::base::{BaseView, guarded};
 use crate::columns::RowLayout;
 use crate::error::StorageError;
 use crate::memtable::Memtable;
 use crate::transactions::{Outcome, TransactionTable, Undone};
-use crate::version::{Content, KeyBuffer, VersionKey};
+use crate::tree::{Position, Seek};
+use crate::version::compare_keys;
 
 mod changes;
 mod columns;
+mod get;
+mod merge;
 mod scan;
 mod skip;
+mod stream;
 mod versions;
 
 pub use columns::{ColumnVisitor, Piece, Progress};
+pub use get::Gap;
 pub use versions::History;
 
 /// What a point get finds.
@@ -41,22 +43,6 @@ pub enum ReadOutcome {
     Undecided(TransactionId),
 }
 
-/// Between which keys the base has nothing, as the last search has found: who looks for many keys
-/// in their order, at one view and snapshot, finds most of those that are missing without a search.
-#[derive(Debug, Default)]
-pub struct Gap {
-    /// Relation and key that were looked for, and those of the next version; `None`: there is none.
-    ends: Option<(KeyBuffer, Option<KeyBuffer>)>,
-}
-
-impl Gap {
-    fn has(&self, position: &[u8]) -> bool {
-        self.ends.as_ref().is_some_and(|(from, to)| {
-            **from <= *position && to.as_ref().is_none_or(|to| *position < **to)
-        })
-    }
-}
-
 /// Which keys a scan visits: `lo..hi`, or to the relation's end without `hi`.
 #[derive(Clone, Copy, Debug)]
 pub struct ScanRange<'a> {
@@ -70,6 +56,20 @@ pub struct ScanRange<'a> {
 impl<'a> ScanRange<'a> {
     fn is_empty(&self) -> bool {
         self.hi.is_some_and(|hi| hi <= self.lo)
+    }
+
+    #[inline]
+    fn ends_after(&self, key: &[u8]) -> bool {
+        self.hi.is_none_or(|hi| compare_keys(key, hi).is_lt())
+    }
+
+    /// Where a scan of it begins.
+    fn start(&self) -> Seek<'a> {
+        if self.reverse {
+            Seek::Before(self.hi.map(Position::of))
+        } else {
+            Seek::At(Position::of(self.lo))
+        }
     }
 
     /// What is left from `position` on, or in reverse below it.
@@ -97,7 +97,7 @@ pub enum ScanEnd {
 }
 
 /// The layers of a shard's state, newest first.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Layers {
     pub(crate) active: Arc<Memtable>,
     pub(crate) frozen: Option<Arc<Memtable>>,
@@ -105,8 +105,8 @@ pub(crate) struct Layers {
 }
 
 impl Layers {
-    pub(crate) fn empty(memtable_bytes_max: usize) -> Self {
-        Self { active: Arc::new(Memtable::new(memtable_bytes_max)), frozen: None, base: None }
+    pub(crate) fn memtables(&self) -> impl Iterator<Item = &Memtable> {
+        std::iter::once(&*self.active).chain(self.frozen.as_deref())
     }
 }
 
@@ -178,35 +178,6 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The deciding version of a key in one layer.
-struct Found {
-    written: Timestamp,
-    outcome: ReadOutcome,
-}
-
-impl Found {
-    fn new(written: Timestamp, visibility: Visibility, content: Content<'_>) -> Option<Self> {
-        let outcome = match (visibility, content.value) {
-            (Visibility::Skip, _) => return None,
-            (Visibility::Undecided(transaction), _) => ReadOutcome::Undecided(transaction),
-            (Visibility::Visible(_), None) => ReadOutcome::Missing,
-            (Visibility::Visible(version), Some(value)) => {
-                ReadOutcome::Row { version, value: Bytes::copy_from_slice(value) }
-            }
-        };
-        Some(Self { written, outcome })
-    }
-
-    fn newer(left: Option<Self>, right: Option<Self>) -> Option<Self> {
-        match (left, right) {
-            (Some(left), Some(right)) => {
-                Some(if right.written > left.written { right } else { left })
-            }
-            (left, right) => left.or(right),
-        }
-    }
-}
-
 impl View {
     /// The row of a key at snapshot `at`, with the reader's own writes.
     pub fn get(
@@ -216,7 +187,7 @@ impl View {
         at: Timestamp,
         own: Option<OwnWrites>,
     ) -> Result<ReadOutcome, StorageError> {
-        self.get_in_order(relation, key, (at, own), &mut Gap::default())
+        get::get(&self.layers, relation, key, &mut Reader::new(&self.transactions, at, own), None)
     }
 
     /// As [`Self::get`], for one of many keys; `gap` is handed from call to call.
@@ -227,28 +198,13 @@ impl View {
         (at, own): (Timestamp, Option<OwnWrites>),
         gap: &mut Gap,
     ) -> Result<ReadOutcome, StorageError> {
-        let mut reader = Reader::new(&self.transactions, at, own);
-        let layers = &*self.layers;
-        let base_newest = layers.base.as_ref().map_or(Timestamp::MIN, |base| base.newest);
-        let frozen_newest = layers.frozen.as_ref().map_or(Timestamp::MIN, |frozen| frozen.newest());
-        // Drops are read before rows: a row written after the drop is then not hidden by it.
-        let mut hidden = layers.active.hides(relation, key);
-        let mut found = get_in_memory(&layers.active, relation, key, &mut reader);
-        if let Some(frozen) = layers.frozen.as_ref().filter(|_| !hidden) {
-            if found.as_ref().is_none_or(|found| found.written <= frozen_newest) {
-                found = Found::newer(found, get_in_memory(frozen, relation, key, &mut reader));
-            }
-            hidden = frozen.hides(relation, key);
-        }
-        if let Some(base) = layers.base.as_ref().filter(|_| !hidden)
-            && found.as_ref().is_none_or(|found| found.written <= base_newest)
-        {
-            found = Found::newer(
-                found,
-                guarded(|| get_in_base(base, relation, key, &mut reader, gap))?,
-            );
-        }
-        Ok(found.map_or(ReadOutcome::Missing, |found| found.outcome))
+        get::get(
+            &self.layers,
+            relation,
+            key,
+            &mut Reader::new(&self.transactions, at, own),
+            Some(gap),
+        )
     }
 
     /// Calls `visit` with key, version and value of each row of the range that is visible as for
@@ -262,7 +218,7 @@ impl View {
         visit: &mut Visitor<'_>,
     ) -> Result<ScanEnd, StorageError> {
         let reader = Reader::new(&self.transactions, at, own);
-        guarded(|| scan::scan(&self.layers, range, reader, visit))
+        scan::scan(&self.layers, range, reader, visit)
     }
 
     /// As [`Self::scan`], forward, with columns where the base has (or now gets) them and rows
@@ -303,91 +259,10 @@ impl View {
     /// Whether anything of a relation may be stored, visible or not: deleted rows count, and so
     /// does a page that cannot be read.
     pub fn may_have_versions(&self, relation: RelationId) -> bool {
-        let in_memory = |memtable: &Memtable| {
-            memtable
-                .seek(relation, &[], Timestamp::MAX)
-                .is_some_and(|held| held.key().relation() == relation)
-        };
+        let all = ScanRange { relation, lo: &[], hi: None, reverse: false };
         let in_base = |base: &BaseView| !matches!(base.bytes_in(relation, &[], None, 1), Ok(0));
         let layers = &*self.layers;
-        in_memory(&layers.active)
-            || layers.frozen.as_deref().is_some_and(in_memory)
+        !merge::Merge::of_memory(layers, all).is_ok_and(|merge| merge.is_empty())
             || layers.base.as_deref().is_some_and(in_base)
     }
-}
-
-fn get_in_memory(
-    memtable: &Memtable,
-    relation: RelationId,
-    key: &[u8],
-    reader: &mut Reader<'_>,
-) -> Option<Found> {
-    if !memtable.may_have(relation, key) {
-        return None;
-    }
-    let mut next = memtable.seek(relation, key, reader.from);
-    while let Some(entry) = next {
-        let row = entry.key();
-        if row.relation() != relation || row.key() != key {
-            return None;
-        }
-        let content = row.content();
-        let found = Found::new(row.at(), reader.judge(row.at(), content.tag), content);
-        if found.is_some() {
-            return found;
-        }
-        next = entry.next();
-    }
-    None
-}
-
-fn get_in_base(
-    base: &BaseView,
-    relation: RelationId,
-    key: &[u8],
-    reader: &mut Reader<'_>,
-    gap: &mut Gap,
-) -> Result<Option<Found>, StorageError> {
-    let position = VersionKey::encode(relation, key, reader.from);
-    if gap.has(VersionKey::without_timestamp(&position)) {
-        return Ok(None);
-    }
-    let mut is_first = true;
-    let mut cursor = base
-        .versions
-        .lower_bound(Bound::Included(&*position))
-        .map_err(StorageError::base(&base.path))?;
-    while let Some((encoded, content)) = cursor.next().map_err(StorageError::base(&base.path))? {
-        let encoded = encoded.value();
-        if VersionKey::relation(encoded) != relation || VersionKey::key(encoded) != key {
-            if is_first {
-                let buffer = |position: &[u8]| {
-                    KeyBuffer::from_slice(VersionKey::without_timestamp(position))
-                };
-                gap.ends = Some((buffer(&position), Some(buffer(encoded))));
-            }
-            return Ok(None);
-        }
-        is_first = false;
-        let written = VersionKey::timestamp(encoded);
-        let content = content_of(base, content.value())?;
-        let found = Found::new(written, reader.judge(written, content.tag), content);
-        if found.is_some() {
-            return Ok(found);
-        }
-    }
-    if is_first {
-        gap.ends = Some((KeyBuffer::from_slice(VersionKey::without_timestamp(&position)), None));
-    }
-    Ok(None)
-}
-
-/// The content of a base version.
-fn content_of<'a>(base: &BaseView, bytes: &'a [u8]) -> Result<Content<'a>, StorageError> {
-    Content::decode(bytes).ok_or_else(|| corrupt_base(base))
-}
-
-#[cold]
-fn corrupt_base(base: &BaseView) -> StorageError {
-    StorageError::malformed(&base.path, "a version with unknown content")
 }

@@ -7,7 +7,9 @@ use common::ids::ShardId;
 use redb::Builder;
 
 use super::header::{self, Owner};
+use super::pace::Pace;
 use super::page_file::{Backend, PAGE, PageFile};
+use super::resident::Budget;
 use super::{Base, Instance};
 use crate::column_cache::ColumnCache;
 use crate::directory;
@@ -26,6 +28,8 @@ pub(crate) struct BaseFiles {
     pub(crate) id: u64,
     /// The page cache of each base.
     pub(crate) page_bytes: usize,
+    pub(crate) leaves: Arc<Budget>,
+    pub(crate) pace: Arc<Pace>,
     /// The columns of all bases.
     pub(crate) columns: Arc<ColumnCache>,
     /// See [`crate::Engine::damage`].
@@ -44,6 +48,8 @@ impl BaseFiles {
             directory,
             id,
             page_bytes: INSPECTION_CACHE_BYTES,
+            leaves: Budget::new(0),
+            pace: Arc::default(),
             columns,
             damage: Arc::default(),
         }
@@ -93,7 +99,7 @@ impl BaseFiles {
         // An earlier process may have left its last commit only in the system's cache.
         file.sync();
         let verify = file.may_have_lost_header();
-        Ok(Base::new(shard, self.instance(file, self.page_bytes, verify)?, &self.columns))
+        Ok(Base::new(shard, self.instance(file, self.page_bytes, verify)?, self))
     }
 
     /// Opens the file of a base again, as of its last durable commit. It needs no descriptor.
@@ -117,7 +123,7 @@ impl BaseFiles {
             None => PageFile::open_plain(self.file(shard)?, self.path(shard), self.owner(shard))?,
         };
         file.detach();
-        Ok(Base::new(shard, self.instance(file, INSPECTION_CACHE_BYTES, true)?, &self.columns))
+        Ok(Base::new(shard, self.instance(file, INSPECTION_CACHE_BYTES, true)?, self))
     }
 
     /// Returns the disk space of the pages that the last commit does not use. The base was just
@@ -144,8 +150,7 @@ impl BaseFiles {
         let sequence = old.map_or(0, |old| old.instance.file.sequence());
         let write = || {
             let file = PageFile::create(file, Arc::clone(&path), self.owner(shard), sequence);
-            let base =
-                Base::new(shard, self.instance(file, self.page_bytes, false)?, &self.columns);
+            let base = Base::new(shard, self.instance(file, self.page_bytes, false)?, self);
             fill(&base)?;
             self.disk.rename(&new, &path).map_err(StorageError::io("rename", &new))?;
             Ok(base)
@@ -186,7 +191,7 @@ impl BaseFiles {
         cache_bytes: usize,
         verify: bool,
     ) -> Result<Instance, StorageError> {
-        let file = Arc::new(file);
+        let file = Arc::new(file.paced(Arc::clone(&self.pace)));
         let mut builder = Builder::new();
         builder.set_cache_size(cache_bytes).set_check_integrity_on_open(verify);
         let database = builder

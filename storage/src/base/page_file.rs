@@ -37,6 +37,7 @@ use parking_lot::{Mutex, RwLock};
 use redb::StorageBackend;
 
 use super::header::{self, Header, Owner, REDB_HEADER};
+use super::pace::Pace;
 use super::unwind;
 use crate::disk::DiskFile;
 use crate::error::StorageError;
@@ -48,7 +49,7 @@ const CHECKSUM_BYTES: usize = 4;
 const STRIPE: u64 = PAGE / CHECKSUM_BYTES as u64;
 
 /// Pages are synced in portions of this size, because the syncs of commits wait behind a large one.
-const DIRTY_BYTES_MAX: u64 = 1 << 20;
+const DIRTY_BYTES_MAX: u64 = 512 << 10;
 
 /// A base file, as redb sees it.
 #[derive(Debug)]
@@ -64,6 +65,7 @@ pub(super) struct PageFile {
     state: RwLock<State>,
     /// Which pages were read, if the caller wants to know.
     visited: Option<Mutex<Vec<bool>>>,
+    pace: Arc<Pace>,
 }
 
 /// Lengths of the real file.
@@ -188,6 +190,7 @@ impl PageFile {
             writing,
             state: RwLock::new(state),
             visited: None,
+            pace: Arc::default(),
         }
     }
 
@@ -195,6 +198,10 @@ impl PageFile {
     pub(super) fn traced(self) -> Self {
         let pages = self.state.read().header.len / PAGE;
         Self { visited: Some(Mutex::new(vec![false; pages as usize])), ..self }
+    }
+
+    pub(super) fn paced(self, pace: Arc<Pace>) -> Self {
+        Self { pace, ..self }
     }
 
     pub(super) fn sequence(&self) -> u64 {
@@ -416,6 +423,7 @@ impl PageFile {
             if extents.dirty >= DIRTY_BYTES_MAX {
                 self.file.sync_data()?;
                 extents.dirty = 0;
+                self.pace.pause(std::thread::sleep);
             }
         }
         Ok(())

@@ -21,7 +21,6 @@ use crate::checkpoint_file::CheckpointState;
 use crate::engine::{Shard, Shared};
 use crate::error::StorageError;
 use crate::flush::{self, Rules};
-use crate::memtable::Memtable;
 use crate::view::Layers;
 
 /// So many decisions are remembered even if nothing needs them any more, for those who ask late.
@@ -121,7 +120,7 @@ impl Shared {
                     .as_ref()
                     .inspect(|frozen| frozen.absorb(&layers.active))
                     .unwrap_or(&layers.active);
-                let active = Arc::new(Memtable::new(self.memtable_bytes_max));
+                let active = Arc::default();
                 let next =
                     Layers { active, frozen: Some(Arc::clone(frozen)), base: layers.base.clone() };
                 drop(layers);

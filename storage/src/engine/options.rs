@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use super::background::MEMTABLES_HELD;
 use crate::disk::{Disk, RealDisk};
-use crate::key_filter::KeyFilter;
 
 /// The part of a memory budget at which memtables are flushed; they take [`MEMTABLES_HELD`] times
 /// that at most.
 const MEMTABLE_PART: usize = 9;
 /// The part of a memory budget that is for columns.
 const COLUMN_PART: usize = 5;
+/// The part of a base's cache that is for redb's pages. The rest is for resident leaves.
+const PAGE_PART: usize = 3;
 
 /// How to open an engine.
 #[derive(Clone, Debug)]
@@ -24,7 +25,7 @@ pub struct EngineOptions {
     pub segment_bytes: u64,
     /// All memtables together may be this large before a checkpoint begins.
     pub memtable_bytes_max: usize,
-    /// The page cache of each shard's base file.
+    /// The cache of each shard's base. The bases share the part of it that is for leaves.
     pub base_cache_bytes: usize,
     /// All columns that scans leave in memory.
     pub column_cache_bytes: usize,
@@ -69,10 +70,18 @@ impl EngineOptions {
             + self.page_caches() * self.base_cache_bytes
     }
 
-    /// Rows, and the key filters of each shard's active and frozen memtable.
     fn memtable_memory(&self) -> usize {
         MEMTABLES_HELD * self.memtable_bytes_max
-            + 2 * self.shards as usize * KeyFilter::bytes(self.memtable_bytes_max)
+    }
+
+    /// redb's cache of each base.
+    pub(super) fn page_bytes(&self) -> usize {
+        self.base_cache_bytes / PAGE_PART
+    }
+
+    /// The resident leaves of all bases.
+    pub(super) fn leaf_bytes(&self) -> usize {
+        self.page_caches() * (self.base_cache_bytes - self.page_bytes())
     }
 
     /// One for each base, and one for a base that is being rewritten.

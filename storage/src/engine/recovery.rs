@@ -9,6 +9,7 @@ use bytes::Bytes;
 use common::ids::{LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 use parking_lot::{Condvar, Mutex, RwLock};
 
+use crate::base::resident::Budget;
 use crate::base::{BaseFiles, BaseView, guarded};
 use crate::check::check_not_ahead;
 use crate::checkpoint_file::CheckpointState;
@@ -61,7 +62,8 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
         &common::spare_memory::SPARE,
     );
     let bases = BaseFiles {
-        page_bytes: options.base_cache_bytes,
+        page_bytes: options.page_bytes(),
+        leaves: Budget::new(options.leaf_bytes()),
         columns,
         ..BaseFiles::offline(Arc::clone(&disk), &directory, identity.id)
     };
@@ -126,11 +128,7 @@ fn open_bases(
     bases: &BaseFiles,
     state: &CheckpointState,
 ) -> Result<Opened, StorageError> {
-    let memtable_bytes_max = options.memtable_bytes_max;
-    let empty = |_| Shard {
-        layers: ArcSwap::from_pointee(Layers::empty(memtable_bytes_max)),
-        metadata: RwLock::default(),
-    };
+    let empty = |_| Shard { layers: ArcSwap::default(), metadata: RwLock::default() };
     let mut opened = Opened {
         checkpointer: Checkpointer::default(),
         shards: (0..options.shards).map(empty).collect(),
@@ -155,11 +153,8 @@ fn open_bases(
             .into_iter()
             .map(|(key, value)| (Bytes::from(key), Bytes::from(value)))
             .collect();
-        let layers = Layers {
-            active: Arc::new(Memtable::new(memtable_bytes_max)),
-            frozen: None,
-            base: Some(Arc::new(base.view()?)),
-        };
+        let layers =
+            Layers { active: Arc::default(), frozen: None, base: Some(Arc::new(base.view()?)) };
         shard.layers = ArcSwap::from_pointee(layers);
         opened.checkpointer.bases.insert(id, base);
     }
@@ -224,14 +219,12 @@ pub(super) fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, St
     for (number, shard) in shared.shards.iter().enumerate() {
         let id = ShardId(u32::try_from(number).expect("there are u32 shards"));
         let layers = shard.layers.load_full();
-        for held in
-            layers.frozen.iter().chain([&layers.active]).flat_map(|memtable| memtable.rows())
-        {
-            let row = held.key();
-            if let Some((undone, keys)) = row.content().tag.and_then(|tag| prepared.get_mut(&tag))
-                && undone.span_of(row.at()).is_none()
+        let contents: Vec<_> = layers.memtables().map(Memtable::contents).collect();
+        for (relation, row) in contents.iter().flat_map(|contents| contents.versions()) {
+            if let Some((undone, keys)) = row.content.tag.and_then(|tag| prepared.get_mut(&tag))
+                && undone.span_of(row.written).is_none()
             {
-                keys.insert((id, row.relation(), Bytes::copy_from_slice(row.key())));
+                keys.insert((id, relation, Bytes::copy_from_slice(row.key)));
             }
         }
         if let Some(view) = &layers.base

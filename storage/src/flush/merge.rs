@@ -64,11 +64,14 @@ impl<'a> Merge<'a> {
         &mut self,
         relation: RelationId,
         key: &[u8],
-        fresh: &mut Vec<Version>,
+        fresh: &mut Vec<Version<'_>>,
     ) -> Result<(), StorageError> {
         // After a failed write, everything else that the transaction writes would stay in memory.
         self.base.check()?;
         guarded(|| self.stored.versions_of(relation, key, fresh))?;
+        key.clone_into(&mut self.buffer);
+        self.buffer.push(0);
+        self.base.resident.invalidate(relation, key, Some(&self.buffer));
         // What else changes is in no block: versions that no snapshot needs, and those that are not
         // decided. Losing its tag changes no row.
         if fresh.iter().any(|version| !version.stored) {
@@ -118,8 +121,8 @@ impl<'a> Merge<'a> {
     }
 
     /// The newest committed version at or below the oldest snapshot: no snapshot sees older ones.
-    fn floor(&self, versions: &[Version]) -> Option<Floor> {
-        let is_floor = |version: &Version| {
+    fn floor(&self, versions: &[Version<'_>]) -> Option<Floor> {
+        let is_floor = |version: &Version<'_>| {
             let fate = self.rules.fate(version);
             matches!(fate, Fate::Committed(at) if at <= self.rules.oldest)
         };
@@ -138,7 +141,7 @@ impl<'a> Merge<'a> {
         &mut self,
         relation: RelationId,
         key: &[u8],
-        version: &Version,
+        version: &Version<'_>,
         target: Option<(Timestamp, Option<TransactionId>)>,
         overwritten: bool,
     ) -> Result<(), StorageError> {
@@ -152,8 +155,9 @@ impl<'a> Merge<'a> {
                 let position = VersionKey::encode(relation, key, version.written);
                 self.versions.remove(&*position).map_err(StorageError::base(path))?;
                 if target.is_none() {
-                    self.removed +=
-                        (position.len() + version.value.as_ref().map_or(0, Vec::len)) as u64;
+                    self.removed += (position.len()
+                        + version.value.as_ref().map_or(0, |value| value.len()))
+                        as u64;
                 }
             }
             if stays && version.tag.is_none() {
@@ -267,7 +271,7 @@ impl Stored<'_> {
         &mut self,
         relation: RelationId,
         key: &[u8],
-        out: &mut Vec<Version>,
+        out: &mut Vec<Version<'_>>,
     ) -> Result<(), StorageError> {
         if self.empty {
             return Ok(());
@@ -285,7 +289,7 @@ impl Stored<'_> {
             out.push(Version {
                 written,
                 tag: content.tag,
-                value: content.value.map(<[u8]>::to_vec),
+                value: content.value.map(|value| value.to_vec().into()),
                 stored: true,
             });
             self.step()?;

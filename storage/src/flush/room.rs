@@ -85,23 +85,20 @@ impl Rules<'_> {
 
     /// About how much the base grows by a memtable.
     fn stored_size(&self, memtable: &Memtable) -> u64 {
-        let mut bytes = 0;
+        let (mut bytes, contents) = (0, memtable.contents());
         // The last version that hides all older ones of its key from every snapshot.
-        let mut floor: Option<crate::memtable::Held<'_>> = None;
-        for held in memtable.rows() {
-            let row = held.key();
-            if floor.as_ref().is_some_and(|floor| {
-                (floor.key().relation(), floor.key().key()) == (row.relation(), row.key())
-            }) {
+        let mut floor: Option<(common::ids::RelationId, &[u8])> = None;
+        for (relation, row) in contents.versions() {
+            if floor == Some((relation, row.key)) {
                 continue;
             }
-            let content = row.content();
-            let size = content.value.map(|value| row.key().len() + value.len() + VERSION_OVERHEAD);
-            match self.fate_of(row.at(), content.tag) {
+            let content = row.content;
+            let size = content.value.map(|value| row.key.len() + value.len() + VERSION_OVERHEAD);
+            match self.fate_of(row.written, content.tag) {
                 Fate::Aborted => {}
                 Fate::Committed(at) if at <= self.oldest => {
                     bytes += size.unwrap_or(0);
-                    floor = Some(held);
+                    floor = Some((relation, row.key));
                 }
                 Fate::Committed(_) | Fate::Undecided => bytes += size.unwrap_or(DELETION_BYTES),
             }

@@ -4,6 +4,9 @@
 //! length to make durable, and a full disk is noticed before any frame of an append is in the file.
 //! Some zeros are always left over, for the frames that end transactions and drop tables.
 //!
+//! Short frames of open transactions are held back in memory, and written with the next frame of
+//! another kind. So a small transaction costs one write, however many statements it has.
+//!
 //! An append that fails leaves no frame: what it may have written is overwritten with zeros. If
 //! that fails too, or a sync does, the error is [`StorageError::InDoubt`] and the writer is
 //! poisoned, since the operating system may have lost any unsynced byte.
@@ -28,6 +31,8 @@ const GROWTH_MAX: u64 = 4 << 20;
 const AVAILABLE_PART: u64 = 16;
 /// A larger buffer is not kept for the next append.
 const BUFFER_BYTES_MAX: usize = 4 << 20;
+/// So much is held back at most.
+const HELD_BYTES_MAX: usize = 64 << 10;
 /// An append finds no more than this unsynced: what a provisional write may lose.
 const MAX_UNSYNCED: u64 = 64 << 20;
 /// The frames of one append together; with [`MAX_UNSYNCED`] it keeps the header's 32-bit distance
@@ -47,6 +52,7 @@ pub(crate) struct LogWriter {
     /// Up to this position the last segment's file exists.
     allocated: u64,
     end: u64,
+    /// The frames before `end` that are held back.
     buffer: Vec<u8>,
     poisoned: Option<String>,
 }
@@ -129,10 +135,11 @@ impl LogWriter {
         &mut self,
         frames: &[Frame],
         demand: Demand,
+        may_hold: bool,
     ) -> Result<Vec<LogPosition>, StorageError> {
         self.check()?;
         if frames.is_empty() {
-            return Ok(Vec::new());
+            return self.write_held().map(|()| Vec::new());
         }
         let bound = size_bound(frames)?;
         self.files.assert_invariant(
@@ -146,29 +153,42 @@ impl LogWriter {
             self.roll()?;
         }
         self.enter_next()?;
-        let mut buffer = std::mem::take(&mut self.buffer);
-        buffer.clear();
+        let held = self.buffer.len();
+        let start = self.end - held as u64;
         let mut ends = Vec::with_capacity(frames.len());
         for frame in frames {
+            let position = LogPosition(start + self.buffer.len() as u64);
             codec::encode_frame(
                 frame,
-                LogPosition(self.end + buffer.len() as u64),
+                position,
                 self.files.end(),
                 self.files.seal,
-                &mut buffer,
+                &mut self.buffer,
             );
-            ends.push(LogPosition(self.end + buffer.len() as u64));
+            ends.push(LogPosition(start + self.buffer.len() as u64));
         }
-        let written = self.make_room(buffer.len() as u64, demand).and_then(|()| self.put(&buffer));
-        if buffer.capacity() <= BUFFER_BYTES_MAX {
-            self.buffer = buffer;
+        let added = (self.buffer.len() - held) as u64;
+        let mut written = self.make_room(added, demand);
+        if written.is_ok() && !(may_hold && self.buffer.len() <= HELD_BYTES_MAX) {
+            written = self.put(start);
         }
+        match written {
+            Ok(()) => self.end += added,
+            Err(_) => self.buffer.truncate(held),
+        }
+        self.buffer.shrink_to(BUFFER_BYTES_MAX);
         written.map(|()| ends)
+    }
+
+    /// Writes the frames that are held back. After a failure they still are.
+    fn write_held(&mut self) -> Result<(), StorageError> {
+        self.check()?;
+        if self.buffer.is_empty() { Ok(()) } else { self.put(self.end - self.buffer.len() as u64) }
     }
 
     /// Makes everything written durable.
     pub(crate) fn sync(&mut self) -> Result<(), StorageError> {
-        self.check()?;
+        self.write_held()?;
         let sync = self.begin_sync();
         sync.run().inspect_err(|error| self.poisoned = Some(error.to_string()))?;
         self.files.durable.fetch_max(sync.end, Ordering::AcqRel);
@@ -178,6 +198,7 @@ impl LogWriter {
     /// Begins to make everything written durable; [`Self::end_sync`] gets the result. Writing goes
     /// on meanwhile.
     pub(crate) fn begin_sync(&self) -> Sync {
+        self.files.assert_invariant(self.buffer.is_empty(), "no frame is held back from a sync");
         let is_needed = self.files.end().0 < self.end;
         Sync {
             segment: is_needed.then(|| Arc::clone(&self.segment)),
@@ -255,15 +276,15 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Writes encoded frames at the end.
-    fn put(&mut self, bytes: &[u8]) -> Result<(), StorageError> {
-        let (segment, len) = (&self.segment, bytes.len() as u64);
+    /// Writes the buffer, which begins at that position, and empties it.
+    fn put(&mut self, start: u64) -> Result<(), StorageError> {
+        let (segment, len) = (&self.segment, self.buffer.len() as u64);
         self.files.assert_invariant(
-            segment.first <= self.end && self.end + len <= self.allocated,
+            segment.first <= start && start + len <= self.allocated,
             "frames are written only into the allocated part of the last segment",
         );
-        let offset = self.end - segment.first;
-        if let Err(error) = segment.file.write_at(bytes, offset) {
+        let offset = start - segment.first;
+        if let Err(error) = segment.file.write_at(&self.buffer, offset) {
             let error = StorageError::io("write", &segment.path)(error);
             let is_void = segment
                 .file
@@ -272,7 +293,7 @@ impl LogWriter {
                 .is_ok();
             return Err(if is_void { error } else { self.in_doubt(error) });
         }
-        self.end += len;
+        self.buffer.clear();
         telemetry::metrics::METRICS.log_bytes.inc_by(len);
         Ok(())
     }
@@ -371,7 +392,7 @@ mod tests {
             engine.append(&[Frame::new()]).unwrap();
             let mut writer = engine.shared.append.lock();
             writer.end -= 1;
-            writer.write(&[Frame::new()], Demand::Control).unwrap();
+            writer.write(&[Frame::new()], Demand::Control, false).unwrap();
         });
     }
 

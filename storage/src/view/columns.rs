@@ -20,13 +20,15 @@ use common::ids::{OwnWrites, RelationId, Timestamp};
 use common::row::RowError;
 use redb::AccessGuard;
 
-use super::scan::{self, Patience, Version, forward, memory_streams};
-use super::{Layers, Reader, ScanEnd, ScanRange, View, Visibility, content_of};
+use super::merge::Merge;
+use super::scan;
+use super::{Layers, Reader, ScanEnd, ScanRange, View, Visibility};
 use crate::base::{self, BaseView};
 use crate::column_cache::{Contents, Found};
 use crate::columns::{RowColumns, RowLayout};
 use crate::error::StorageError;
 use crate::transactions::TransactionTable;
+use crate::tree::Version;
 use crate::version::{VersionKey, successor};
 
 /// Stored bytes of a block, roughly.
@@ -155,15 +157,10 @@ impl ColumnScan<'_> {
             return step;
         }
         let dropped = |memtable: &crate::memtable::Memtable| {
-            memtable.drops().iter().any(|dropped| dropped.relation == self.relation)
+            memtable.read(self.relation, |changes| changes.hidden.is_some()) == Some(true)
         };
         let base = match &view.layers.base {
-            Some(base)
-                if !dropped(&view.layers.active)
-                    && !view.layers.frozen.as_deref().is_some_and(dropped) =>
-            {
-                base
-            }
+            Some(base) if !view.layers.memtables().any(dropped) => base,
             _ => return self.rows(position, usize::MAX, visit),
         };
         let narrow = base.blocks.block_rows() / NARROW_PART;
@@ -337,8 +334,8 @@ impl ColumnScan<'_> {
         let range =
             ScanRange { relation: self.relation, lo: position, hi: end.key(), reverse: false };
         let layers: &Layers = &self.view.layers;
-        let (streams, _) = memory_streams(layers, &range)?;
-        if streams.is_empty() {
+        let mut merge = Merge::of_memory(layers, range)?;
+        if merge.is_empty() {
             let rows = to - from;
             let whole = rows == contents.rows();
             return Ok(Some((
@@ -351,13 +348,13 @@ impl ColumnScan<'_> {
             )));
         }
         let mut overlay = Overlay::new(contents, self.layout, from);
-        // The overlay needs every deletion.
-        let (mut reader, mut patience) = (self.reader(), Patience::new(usize::MAX));
-        let ended = forward(streams, &range, &mut reader, &mut patience, &mut |version, at, _| {
-            overlay.take(version, at)
-        })?;
-        if ended != ScanEnd::Done {
-            return overlay.failure.map_or(Ok(None), |error| Err(malformed(layers, &error)));
+        let mut reader = self.reader();
+        while merge.next_key()? {
+            if scan::decide(&mut merge, &mut reader, |version, at| overlay.take(&version, at))?
+                .is_some()
+            {
+                return overlay.failure.map_or(Ok(None), |error| Err(malformed(layers, &error)));
+            }
         }
         overlay.finish(&columns, to).map(Some).map_err(|error| malformed(layers, &error))
     }
@@ -395,21 +392,21 @@ impl<'a> Overlay<'a> {
     /// Takes what the memtables say of a key; they come in order.
     fn take(&mut self, version: &Version<'_>, at: Timestamp) -> ControlFlow<()> {
         self.decided += 1;
-        self.bytes += version.value().map_or(0, <[u8]>::len);
+        self.bytes += version.content.value.map_or(0, <[u8]>::len);
         if self.decided > OVERLAY_ROWS_MAX
             || self.bytes > BLOCK_BYTES
-            || version.written() <= self.contents.newest
+            || version.written <= self.contents.newest
         {
             return ControlFlow::Break(());
         }
-        let position = self.contents.row_at(version.key());
+        let position = self.contents.row_at(version.key);
         self.order.extend((self.next..position).map(|row| (0, row)));
         let is_there =
-            position < self.contents.rows() && self.contents.keys.value(position) == version.key();
+            position < self.contents.rows() && self.contents.keys.value(position) == version.key;
         self.next = position + usize::from(is_there);
-        if let Some(value) = version.value() {
+        if let Some(value) = version.content.value {
             self.order.push((1, self.fresh.rows()));
-            if let Err(error) = self.fresh.append(version.key(), at, value) {
+            if let Err(error) = self.fresh.append(version.key, at, value) {
                 self.failure = Some(error);
                 return ControlFlow::Break(());
             }
@@ -478,7 +475,7 @@ fn read(
         let key = VersionKey::key(encoded.value());
         let is_older =
             pending.as_ref().is_some_and(|(pending, ..)| VersionKey::key(pending.value()) == key);
-        let tag = content_of(base, content.value())?.tag;
+        let tag = base.content(content.value())?.tag;
         let Visibility::Visible(version) = judge.judge(VersionKey::timestamp(encoded.value()), tag)
         else {
             end = Some(Until::Key(Box::from(key)));
@@ -528,7 +525,7 @@ struct Reading<'a> {
 impl Reading<'_> {
     /// Takes the newest version of a key.
     fn take(&mut self, (encoded, content, version): &Held) -> Result<(), StorageError> {
-        let (encoded, content) = (encoded.value(), content_of(self.base, content.value())?);
+        let (encoded, content) = (encoded.value(), self.base.content(content.value())?);
         let (key, version) = (VersionKey::key(encoded), *version);
         self.newest = self.newest.max(version);
         if let Some(value) = content.value {

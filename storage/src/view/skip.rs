@@ -6,12 +6,12 @@
 
 use common::ids::{Timestamp, TransactionId};
 
-use super::scan::{Version, first, streams, tag_of};
+use super::merge::Merge;
 use super::{Layers, Reader, ScanRange};
 use crate::dead_ranges::DeadRange;
 use crate::error::StorageError;
 use crate::transactions::{Entry, State};
-use crate::version::successor;
+use crate::tree::Version;
 
 /// Fewer keys than this are cheaper to pass than to skip.
 pub(super) const RUN_KEYS_MIN: usize = 16;
@@ -106,30 +106,17 @@ struct Run<'a> {
 impl Run<'_> {
     /// Reads up to the first key that is not dead. Returns whether all are dead.
     fn pass(&mut self, range: &ScanRange<'_>) -> Result<bool, StorageError> {
-        if range.is_empty() {
-            return Ok(true);
-        }
-        let mut streams = streams(self.layers, range)?;
-        let mut current: Option<(Version<'_>, Verdict)> = None;
-        while let Some(index) = first(&streams, range.reverse) {
-            let base = streams[index].base_view();
-            let Some(version) = streams[index].next(range)? else { break };
-            let mut verdict = self.verdict(&version, tag_of(&version, base)?);
-            if let Some((previous, so_far)) = &current {
-                if previous.key() == version.key() {
-                    let (newer, older) =
-                        if range.reverse { (verdict, *so_far) } else { (*so_far, verdict) };
-                    verdict = if newer == Verdict::Void { older } else { newer };
-                } else if !self.pass_key(previous.key(), *so_far, range.reverse) {
-                    return Ok(false);
-                }
-            }
-            if verdict == Verdict::Alive && !range.reverse {
+        let mut merge = Merge::of(self.layers, *range)?;
+        while merge.next_key()? {
+            let deciding = |version: Version<'_>| {
+                Some(self.verdict(version)).filter(|verdict| *verdict != Verdict::Void)
+            };
+            let verdict = merge.find(Timestamp::MAX, deciding)?.unwrap_or(Verdict::Void);
+            if !self.pass_key(merge.key(), verdict, range.reverse) {
                 return Ok(false);
             }
-            current = Some((version, verdict));
         }
-        Ok(current.is_none_or(|(last, verdict)| self.pass_key(last.key(), verdict, range.reverse)))
+        Ok(true)
     }
 
     fn pass_key(&mut self, key: &[u8], verdict: Verdict, reverse: bool) -> bool {
@@ -138,14 +125,15 @@ impl Run<'_> {
             Verdict::Deleted(at) if at <= self.reader.at => self.since = self.since.max(at),
             Verdict::Deleted(_) | Verdict::Alive => return false,
         }
-        self.skipped.position = if reverse { key.to_vec() } else { successor(key) };
+        key.clone_into(&mut self.skipped.position);
+        self.skipped.position.extend((!reverse).then_some(0));
         self.skipped.keys += 1;
         true
     }
 
-    fn verdict(&mut self, version: &Version<'_>, tag: Option<TransactionId>) -> Verdict {
-        let written = version.written();
-        let committed = |at| version.value().map_or(Verdict::Deleted(at), |_| Verdict::Alive);
+    fn verdict(&mut self, version: Version<'_>) -> Verdict {
+        let (written, tag) = (version.written, version.content.tag);
+        let committed = |at| version.content.value.map_or(Verdict::Deleted(at), |_| Verdict::Alive);
         let Some(transaction) = tag else { return committed(written) };
         if self.last.as_ref().is_none_or(|(last, _)| *last != transaction) {
             self.last = Some((transaction, self.reader.transactions.entry(transaction)));
@@ -174,7 +162,7 @@ mod tests {
     #[test]
     fn a_scan_saves_later_ones_from_reading_deleted_rows() {
         for (reverse, start) in [(false, [0, 0]), (true, [0xff, 0xff])] {
-            let (layers, transactions) = (Layers::empty(0), TransactionTable::new());
+            let (layers, transactions) = (Layers::default(), TransactionTable::new());
             let relation = RelationId(1);
             let deletion = |key: u16| Change {
                 relation,

@@ -6,9 +6,8 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use common::ids::{Timestamp, TransactionId};
 
-use super::scan::{first, streams, tag_of};
+use super::merge::Merge;
 use super::{Outcome, ScanRange, View};
-use crate::base::guarded;
 use crate::error::StorageError;
 use crate::record::TransactionState;
 
@@ -31,38 +30,31 @@ impl View {
         since: Timestamp,
         visit: &mut dyn FnMut(History) -> ControlFlow<()>,
     ) -> Result<bool, StorageError> {
-        if range.hi.is_some_and(|hi| hi <= range.lo) {
-            return Ok(true);
-        }
-        let range = ScanRange { reverse: false, ..range };
-        guarded(|| {
-            let mut streams = streams(&self.layers, &range)?;
-            let mut open: Option<History> = None;
-            while let Some(index) = first(&streams, false) {
-                let base = streams[index].base_view();
-                let Some(version) = streams[index].next(&range)? else { break };
-                if open
-                    .take_if(|history| *history.key != *version.key())
-                    .is_some_and(|history| visit(history).is_break())
-                {
-                    return Ok(false);
-                }
-                if version.written() >= since {
-                    let history = open.get_or_insert_with(|| History {
-                        key: Bytes::copy_from_slice(version.key()),
-                        ..History::default()
-                    });
-                    self.add_version(
-                        history,
-                        version.written(),
-                        tag_of(&version, base)?,
-                        version.value(),
-                    );
-                }
+        let mut merge = Merge::of(&self.layers, ScanRange { reverse: false, ..range })?;
+        let mut open: Option<History> = None;
+        while merge.next_key()? {
+            if open.take().is_some_and(|history| visit(history).is_break()) {
+                return Ok(false);
             }
-            _ = open.map(visit);
-            Ok(true)
-        })
+            merge.find(Timestamp::MAX, |version| {
+                if version.written < since {
+                    return Some(());
+                }
+                let history = open.get_or_insert_with(|| History {
+                    key: Bytes::copy_from_slice(version.key),
+                    ..History::default()
+                });
+                self.add_version(
+                    history,
+                    version.written,
+                    version.content.tag,
+                    version.content.value,
+                );
+                None
+            })?;
+        }
+        _ = open.map(visit);
+        Ok(true)
     }
 
     fn add_version(

@@ -1,0 +1,235 @@
+//! The leaves of a base that stay in memory, so that a read need not go through redb.
+//!
+//! All views of an open base share them. Each change of the base begins a new *generation*, and
+//! removes the leaves that it touches before it commits. Only a view of the current generation adds
+//! leaves. So a leaf is right for every view of its own generation or a later one.
+//!
+//! The bases of an engine share one budget. Beyond it, a clock evicts leaves of the base that has
+//! the most.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::{Arc, Weak};
+
+use common::ids::RelationId;
+use parking_lot::{Mutex, RwLock};
+
+use crate::tree::{Fence, Leaf, Position, Seek, Tree};
+
+/// Once the budget is used up, one in so many misses loads a leaf: loading costs several reads, and
+/// most keys of a table that does not fit are not read again before their leaf is evicted.
+const MISSES_PER_LOAD: u64 = 16;
+/// The budget counts as used up when less than this part of it is left.
+const SLACK_PART: usize = 32;
+/// The allocator rounds a size up by about this part.
+const ROUNDING_PART: usize = 8;
+/// The clock passes so many leaves for one that it evicts, at most.
+const PASSED_MAX: usize = 64;
+
+/// The memory for the resident leaves of all bases of an engine.
+#[derive(Debug, Default)]
+pub(crate) struct Budget {
+    bytes_max: usize,
+    bytes: AtomicUsize,
+    misses: AtomicU64,
+    /// Held while leaves are evicted. Locked before any base's leaves.
+    bases: Mutex<Vec<Weak<Resident>>>,
+}
+
+impl Budget {
+    pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
+        Arc::new(Self { bytes_max, ..Self::default() })
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
+    /// Whether a miss should load a leaf.
+    fn admits(&self) -> bool {
+        self.bytes() + self.bytes_max / SLACK_PART < self.bytes_max
+            || (self.bytes_max > 0
+                && self.misses.fetch_add(1, Relaxed).is_multiple_of(MISSES_PER_LOAD))
+    }
+
+    fn evict(&self) {
+        while self.bytes() > self.bytes_max {
+            let bases = self.bases.lock();
+            let largest =
+                bases.iter().filter_map(Weak::upgrade).max_by_key(|base| base.state.read().bytes);
+            if largest.and_then(|base| base.evict_one()).is_none() {
+                return;
+            }
+        }
+    }
+}
+
+/// The resident leaves of one base.
+#[derive(Debug)]
+pub(crate) struct Resident {
+    pub(super) budget: Arc<Budget>,
+    state: RwLock<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// None is empty.
+    trees: BTreeMap<RelationId, Tree>,
+    generation: u64,
+    bytes: usize,
+    /// Where the clock goes on.
+    hand: Option<(RelationId, Fence)>,
+}
+
+/// A range of positions without a leaf.
+#[derive(Debug)]
+pub(super) struct Vacancy {
+    pub(super) lo: Fence,
+    pub(super) hi: Option<Fence>,
+}
+
+fn size_of_leaf(leaf: &Leaf) -> usize {
+    let fences = 2 * leaf.lo.key.len() + leaf.hi.as_ref().map_or(0, |hi| hi.key.len());
+    let bytes = 2 * size_of::<Leaf>() + leaf.versions.allocated() + fences;
+    bytes + bytes / ROUNDING_PART
+}
+
+impl State {
+    /// The vacancy around the place that is sought; `None` if a leaf is there.
+    fn vacancy(&self, relation: RelationId, seek: Seek<'_>) -> Option<Vacancy> {
+        let mut vacancy = Vacancy { lo: Fence::start(), hi: None };
+        for leaf in self.trees.get(&relation).into_iter().flat_map(|tree| tree.leaves_from(seek)) {
+            match seek {
+                _ if leaf.rank(seek).is_some() => return None,
+                Seek::At(position) | Seek::Before(Some(position))
+                    if position <= leaf.lo.position() =>
+                {
+                    vacancy.hi = Some(leaf.lo.clone());
+                    break;
+                }
+                Seek::At(_) | Seek::Before(_) => vacancy.lo = leaf.hi.clone()?,
+            }
+        }
+        Some(vacancy)
+    }
+
+    /// Whether a leaf has positions in `lo..hi`.
+    fn overlaps(&self, relation: RelationId, lo: Position<'_>, hi: Option<Position<'_>>) -> bool {
+        let last = self.trees.get(&relation).and_then(|tree| tree.leaf(Seek::Before(hi)));
+        last.is_some_and(|leaf| leaf.ends_after(lo) && hi.is_none_or(|hi| leaf.lo.position() < hi))
+    }
+}
+
+impl Resident {
+    pub(super) fn new(budget: &Arc<Budget>) -> Arc<Self> {
+        let resident = Arc::new(Self { budget: Arc::clone(budget), state: RwLock::default() });
+        let mut bases = budget.bases.lock();
+        bases.retain(|base| base.strong_count() > 0);
+        bases.push(Arc::downgrade(&resident));
+        resident
+    }
+
+    pub(super) fn generation(&self) -> u64 {
+        self.state.read().generation
+    }
+
+    /// The views so far add no more leaves.
+    pub(super) fn begin_generation(&self) {
+        self.state.write().generation += 1;
+    }
+
+    /// Looks at the leaf with the place that is sought, and at [its rank](Leaf::rank) there.
+    #[inline]
+    pub(super) fn read<T>(
+        &self,
+        relation: RelationId,
+        seek: Seek<'_>,
+        generation: u64,
+        look: impl FnOnce(&Arc<Leaf>, usize) -> T,
+    ) -> Option<T> {
+        let state = self.state.read();
+        let leaf =
+            state.trees.get(&relation)?.leaf(seek).filter(|leaf| leaf.generation <= generation)?;
+        let rank = leaf.rank(seek)?;
+        if !leaf.is_used.load(Relaxed) {
+            leaf.is_used.store(true, Relaxed);
+        }
+        Some(look(leaf, rank))
+    }
+
+    /// After a miss: the bounds of a leaf, if one should be loaded.
+    pub(super) fn admit(
+        &self,
+        relation: RelationId,
+        seek: Seek<'_>,
+        generation: u64,
+    ) -> Option<Vacancy> {
+        let state = self.state.read();
+        (state.generation == generation && self.budget.admits())
+            .then(|| state.vacancy(relation, seek))?
+    }
+
+    /// Keeps a leaf, unless the base has changed since it was read or another reader was first.
+    pub(super) fn add(&self, relation: RelationId, leaf: &Arc<Leaf>) {
+        let mut state = self.state.write();
+        if state.generation != leaf.generation
+            || state.overlaps(relation, leaf.lo.position(), leaf.hi.as_ref().map(Fence::position))
+        {
+            return;
+        }
+        state.trees.entry(relation).or_default().add_leaf(Arc::clone(leaf));
+        state.bytes += size_of_leaf(leaf);
+        self.budget.bytes.fetch_add(size_of_leaf(leaf), Relaxed);
+        drop(state);
+        self.budget.evict();
+    }
+
+    /// Removes the leaves with keys in `lo..hi`, whose versions are about to change.
+    pub(crate) fn invalidate(&self, relation: RelationId, lo: &[u8], hi: Option<&[u8]>) {
+        let (lo, hi) = (Position::of(lo), hi.map(Position::of));
+        while self.state.read().overlaps(relation, lo, hi) {
+            self.remove(&mut self.state.write(), relation, Seek::Before(hi));
+        }
+    }
+
+    fn remove(&self, state: &mut State, relation: RelationId, seek: Seek<'_>) -> Option<()> {
+        let tree = state.trees.get_mut(&relation)?;
+        let bytes = size_of_leaf(&*tree.remove_leaf(seek)?);
+        if tree.is_empty() {
+            state.trees.remove(&relation);
+        }
+        state.bytes -= bytes;
+        self.budget.bytes.fetch_sub(bytes, Relaxed);
+        Some(())
+    }
+
+    fn evict_one(&self) -> Option<()> {
+        let state = &mut *self.state.write();
+        let (from, hand) = state.hand.take().unwrap_or((RelationId(0), Fence::start()));
+        let start = Position::of(&[]);
+        let ahead = state
+            .trees
+            .range(from..)
+            .map(|tree| (tree, if *tree.0 == from { hand.position() } else { start }));
+        let twice = state.trees.iter().chain(&state.trees).map(|tree| (tree, start));
+        let leaves = ahead.chain(twice).flat_map(|((relation, tree), from)| {
+            let leaves =
+                tree.leaves_from(Seek::At(from)).skip_while(move |leaf| leaf.lo.position() < from);
+            leaves.map(|leaf| (*relation, leaf))
+        });
+        let (_, (relation, leaf)) = leaves.enumerate().find(|(passed, (_, leaf))| {
+            !leaf.is_used.swap(false, Relaxed) || *passed == PASSED_MAX
+        })?;
+        let lo = leaf.lo.clone();
+        self.remove(state, relation, Seek::At(lo.position()))?;
+        state.hand = Some((relation, lo));
+        Some(())
+    }
+}
+
+impl Drop for Resident {
+    fn drop(&mut self) {
+        self.budget.bytes.fetch_sub(self.state.get_mut().bytes, Relaxed);
+    }
+}
