@@ -4,7 +4,7 @@ import contextlib
 import os
 import shutil
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from harness.installation import postgres_program
@@ -36,9 +36,10 @@ class Postgres(Server):
     def ports(self) -> list[int]:
         return [self._postmasters[0][1]]
 
-    def add(self, data: Path) -> None:
+    def add(self, data: Path, settings: Sequence[str] = ()) -> None:
         port = free_port()
         command = [*AS_OWNER, str(postgres_program("postgres")), "-D", str(data), *SETTINGS]
+        command += settings
         process = self._stack.enter_context(background(*command, "-p", port, stop=signal.SIGQUIT))
         wait_until(
             "PostgreSQL", lambda: "ready to accept" in process.output() or not process.is_running()
@@ -49,7 +50,7 @@ class Postgres(Server):
 
 
 @contextlib.contextmanager
-def start(standbys: int = 0) -> Iterator[Postgres]:
+def start(standbys: int = 0, settings: Sequence[str] = ()) -> Iterator[Postgres]:
     """With standbys, each commit waits until one of them has it on disk."""
     with temporary_folder() as folder, contextlib.ExitStack() as stack:
         if IS_ROOT:
@@ -57,7 +58,7 @@ def start(standbys: int = 0) -> Iterator[Postgres]:
         server = Postgres(stack)
         options = "-A trust -U postgres --locale=C.UTF-8 --encoding=UTF8 --no-sync".split()
         run(*AS_OWNER, postgres_program("initdb"), "-D", folder / "primary", *options)
-        server.add(folder / "primary")
+        server.add(folder / "primary", settings)
         for number in range(standbys):
             data = folder / f"standby{number}"
             options = f"-p {server.port} -R --checkpoint=fast -C -S {data.name}".split()
