@@ -108,6 +108,12 @@ pub fn encode_row(types: &[SqlType], values: &[Datum], out: &mut Vec<u8>) -> Res
     encode_values(types.iter().copied(), values, out)
 }
 
+/// As [`encode_row`] for a row of one `bytea`, such as most index entries.
+pub fn encode_bytea_row(bytes: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(&[VERSION, 1, 0, 0]);
+    put_bytes(bytes, out);
+}
+
 /// Appends the NULL bitmap and the values that are not NULL.
 pub(crate) fn encode_values(
     types: impl Iterator<Item = SqlType>,

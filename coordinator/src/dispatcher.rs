@@ -5,6 +5,7 @@
 //! and hands it to the executor. The executor runs queries and DML itself, and returns all others
 //! through [`StatementRunner`].
 
+use std::borrow::Cow;
 use std::future::ready;
 use std::sync::Arc;
 
@@ -149,7 +150,7 @@ pub(crate) async fn execute(
     if lacks_lease && needs_schema_lease(session, &current, kind) {
         Box::pin(session.coordinator.renew_schema_lease()).await?;
         session.renew_roles();
-        current = refreshed(session, &current)?;
+        current = Cow::Owned(refreshed(session, &current)?.into_owned());
     }
     if session.temporary_schema.is_some()
         && let Some(written) = current.bound.statement.written_tables()
@@ -167,7 +168,7 @@ pub(crate) async fn execute(
     };
     match result {
         Ok(result) if is_alone && !result.goes_on() => {
-            transaction_control::end_implicit(session, true).await?;
+            Box::pin(transaction_control::end_implicit(session, true)).await?;
             Ok(result)
         }
         Ok(result) => {
@@ -212,8 +213,7 @@ async fn run(
     origin: Origin,
 ) -> Result<StatementResult, Report> {
     if kind.queries() {
-        let coordinator = Arc::clone(&session.coordinator);
-        session.transaction.begin_query(&coordinator).await?;
+        session.transaction.begin_query(&session.coordinator).await?;
     }
     if session.settings.auto_explain().min_duration.is_some() {
         return Box::pin(auto_explain::execute(session, prepared, parameters, origin)).await;
@@ -223,12 +223,15 @@ async fn run(
 
 /// The statement as the newest catalog version understands it: bound again when the schema has
 /// changed since.
-fn refreshed(session: &SessionState, prepared: &Arc<Prepared>) -> Result<Arc<Prepared>, Report> {
+fn refreshed<'a>(
+    session: &SessionState,
+    prepared: &'a Arc<Prepared>,
+) -> Result<Cow<'a, Arc<Prepared>>, Report> {
     if prepared.is_current(session) {
-        return Ok(Arc::clone(prepared));
+        return Ok(Cow::Borrowed(prepared));
     }
     let declared =
-        session.current_types(&prepared.bound.parameters).into_iter().map(Some).collect();
+        session.current_types(&prepared.bound.parameters).iter().copied().map(Some).collect();
     let fresh = session.prepare(&prepared.statement, declared)?;
     // Where a column comes from may change.
     let without_origin = |column: &OutputColumn| OutputColumn { origin: None, ..column.clone() };
@@ -240,5 +243,6 @@ fn refreshed(session: &SessionState, prepared: &Arc<Prepared>) -> Result<Arc<Pre
         )
         .with(|fields| fields.routine = Some(common::error::Routine::RevalidateCachedQuery)));
     }
-    Ok(fresh)
+    session.prepared.renew(prepared, &fresh);
+    Ok(Cow::Owned(fresh))
 }

@@ -53,9 +53,6 @@ pub(crate) async fn execute(
     tree: &Statement,
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
-    if let Some(result) = transaction_control::execute(session, prepared, tree).await? {
-        return Ok(result);
-    }
     if let Some(result) = Box::pin(ddl::execute(session, prepared, tree, parameters)).await? {
         return Ok(result);
     }

@@ -3,8 +3,9 @@
 //! - [`startup`]: from a new [`socket`] to an authenticated client, or to an answered cancel
 //!   request. [`tls`], [`policy`], [`authentication`], [`scram`] and [`throttle`] are its parts;
 //!   [`admission`] then opens the session.
-//! - [`connection`]: bytes in, bytes out, whole messages. pgwire gives the messages their form; the
-//!   loop is ours, because a statement runs while its connection is watched (for a client that
+//! - [`connection`]: bytes in, bytes out, whole messages. pgwire gives the messages their form,
+//!   but for those in [`frames`]. The loop is ours,
+//!   because a statement runs while its connection is watched (for a client that
 //!   goes, a cancel, a time limit), and rows go out as they come. [`messages`] and
 //!   [`executor::transcoder`] convert texts from and to the client's encoding.
 //! - [`client`]: the loop: one message after the other. [`simple`], [`extended`]: the two ways of
@@ -24,6 +25,7 @@ mod client;
 mod connection;
 mod copy;
 mod extended;
+mod frames;
 mod guard;
 mod messages;
 mod policy;

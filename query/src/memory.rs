@@ -12,6 +12,8 @@ mod spill;
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock};
 
 use arc_swap::ArcSwap;
@@ -146,35 +148,72 @@ pub(crate) fn task(config: SessionConfig, runtime: Arc<RuntimeEnv>) -> TaskConte
 /// A part of the budget, which is given back when this is dropped. Its requests are no interruption
 /// points: the caller may be changing shared state.
 #[derive(Debug)]
-pub struct Reservation(MemoryReservation);
+pub struct Reservation {
+    purpose: &'static str,
+    can_spill: bool,
+    /// Its first bytes, up to [`UNRESERVED_BYTES_MAX`].
+    unreserved: AtomicUsize,
+    reserved: OnceLock<MemoryReservation>,
+}
+
+/// A smaller reservation stays out of the pool, whose lock all statements share.
+const UNRESERVED_BYTES_MAX: usize = 8 << 10;
 
 impl Reservation {
     /// For data that has to stay in memory. `purpose` names it in the error.
     pub fn new(purpose: &'static str) -> Self {
-        Self(MemoryConsumer::new(purpose).register(&BUDGET.load().runtime.memory_pool))
+        Self {
+            purpose,
+            can_spill: false,
+            unreserved: AtomicUsize::new(0),
+            reserved: OnceLock::new(),
+        }
     }
 
     /// For data that goes to a file when it is refused, which happens before the budget is used up.
     pub fn spillable(purpose: &'static str) -> Self {
-        Self(
-            MemoryConsumer::new(purpose)
-                .with_can_spill(true)
-                .register(&BUDGET.load().runtime.memory_pool),
-        )
+        Self { can_spill: true, ..Self::new(purpose) }
+    }
+
+    fn size(&self) -> usize {
+        self.reserved.get().map_or(0, MemoryReservation::size) + self.unreserved.load(Relaxed)
     }
 
     /// Takes more, or fails with 53200.
     pub fn grow(&self, bytes: usize) -> Result<(), Report> {
-        uninterrupted(|| self.0.try_grow(bytes)).map_err(|e| report(&e))
+        let grown =
+            |size: usize| size.checked_add(bytes).filter(|size| *size <= UNRESERVED_BYTES_MAX);
+        if self.reserved.get().is_none()
+            && self.unreserved.fetch_update(Relaxed, Relaxed, grown).is_ok()
+        {
+            return Ok(());
+        }
+        let reserved = self.reserved.get_or_init(|| {
+            MemoryConsumer::new(self.purpose)
+                .with_can_spill(self.can_spill)
+                .register(&BUDGET.load().runtime.memory_pool)
+        });
+        uninterrupted(|| reserved.try_grow(bytes)).map_err(|e| report(&e))
     }
 
     /// Takes or gives back the difference to `bytes`, or fails with 53200.
     pub fn resize(&self, bytes: usize) -> Result<(), Report> {
-        uninterrupted(|| self.0.try_resize(bytes)).map_err(|e| report(&e))
+        let size = self.size();
+        if bytes > size {
+            return self.grow(bytes - size);
+        }
+        self.shrink(size - bytes);
+        Ok(())
     }
 
     /// Gives some back.
     pub fn shrink(&self, bytes: usize) {
-        self.0.shrink(bytes.min(self.0.size()));
+        let mut rest = bytes;
+        if let Some(reserved) = self.reserved.get() {
+            let given = bytes.min(reserved.size());
+            reserved.shrink(given);
+            rest -= given;
+        }
+        _ = self.unreserved.fetch_update(Relaxed, Relaxed, |size| Some(size.saturating_sub(rest)));
     }
 }

@@ -12,6 +12,7 @@ use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
+use common::types::Scalar;
 use common::types::SqlType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -26,6 +27,20 @@ use functions::large_values::{column_of, copied, into_datum};
 
 /// The qualifier of parameters among the columns of the one-row batch.
 const PARAMETERS: &str = "$";
+
+/// With a date or a time as their result, these read only the clock and the settings.
+const CLOCK_FUNCTIONS: [&str; 10] = [
+    "now",
+    "current_timestamp",
+    "transaction_timestamp",
+    "statement_timestamp",
+    "localtimestamp",
+    "current_date",
+    "cast_by_settings",
+    "assign_by_settings",
+    "+",
+    "-",
+];
 
 /// Where a value comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -293,6 +308,30 @@ pub fn is_volatile(expr: &Expr) -> Result<bool, Report> {
     })
     .map_err(|e| crate::errors::report(&e))?;
     Ok(found)
+}
+
+/// Whether an expression may need more of its session than the clock and the settings.
+pub fn reads_catalog(expr: &Expr) -> bool {
+    let is_temporal = |ty: SqlType| {
+        matches!(
+            ty.scalar,
+            Scalar::Timestamp
+                | Scalar::Timestamptz
+                | Scalar::Date
+                | Scalar::Time
+                | Scalar::Interval
+        ) && ty.alias.is_none()
+    };
+    let may = |part: &Expr| {
+        let Expr::ScalarFunction(call) = part else { return Ok(false) };
+        let is_of_clock = functions::described_call(part)
+            .is_some_and(|call| is_temporal(call.result) && CLOCK_FUNCTIONS.contains(&call.name));
+        Ok(crate::direct::needs_session(&call.func)
+            && !(is_of_clock
+                && call.func.signature().volatility
+                    == datafusion::logical_expr::Volatility::Stable))
+    };
+    expr.exists(may).unwrap_or(true)
 }
 
 /// What functions find when they are compiled: the settings, and the catalog for an expression that

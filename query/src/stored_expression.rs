@@ -241,6 +241,15 @@ impl IndexedValues {
         self.sources.iter().map(|source| source.value(stored)).collect()
     }
 
+    /// The positions of the columns, if each row has an entry whose values are just theirs.
+    pub fn plain_columns(&self) -> Option<Vec<usize>> {
+        let column =
+            |source: &Source| if let Source::Stored(at) = source { Some(*at) } else { None };
+        let is_plain =
+            self.classes.is_empty() && self.predicate.is_none() && self.refusal.is_none();
+        is_plain.then(|| self.sources.iter().map(column).collect())?
+    }
+
     /// Whether no other row may have these values.
     pub fn are_unique(&self, values: &[Datum]) -> bool {
         self.is_unique && !(self.nulls_distinct && values.iter().any(Datum::is_null))

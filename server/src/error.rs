@@ -65,7 +65,7 @@ pub(crate) enum ServerError {
 impl ServerError {
     /// For a part's own error.
     pub(crate) fn part(what: impl Into<String>) -> impl FnOnce(Report) -> Self {
-        move |report| Self::Part { what: what.into(), report: Box::new(report) }
+        move |report| Self::Part { what: what.into(), report }
     }
 }
 

@@ -4,16 +4,14 @@
 
 use std::sync::Arc;
 
-use common::columns;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
-use common::row::decode_row;
+use common::error::Report;
 use common::sqlstate::SqlState;
 use coordinator::dispatcher::Dispatcher;
 use coordinator::session::Session;
-use executor::result::{Rows, StatementResult};
+use executor::result::RowReader;
+use executor::result::StatementResult;
 use executor::transaction_control::end_implicit;
-use futures::StreamExt;
 use rpc::error::RpcError;
 use schema::settings::Settings;
 use tokio::sync::{mpsc, oneshot};
@@ -142,28 +140,9 @@ async fn table(result: StatementResult) -> Result<Table, Report> {
         }
         StatementResult::Empty => return Ok(Vec::new()),
     };
-    let mut table = Vec::new();
-    match rows {
-        Rows::Stored(stored) => {
-            for row in &stored.rows {
-                let values = decode_row(&stored.types, &stored.missing, row)
-                    .map_err(|error| error.report())?;
-                table.push(stored.outputs.iter().map(|at| shown(&values[*at])).collect());
-            }
-        }
-        Rows::Values(rows) => table.extend(rows.iter().map(|row| row.iter().map(shown).collect())),
-        Rows::Batches(mut batches) => {
-            while let Some(batch) = batches.next().await {
-                let batch = batch?;
-                for row in 0..batch.num_rows() {
-                    let cells = batch.columns().iter().zip(columns.iter());
-                    let cells = cells.map(|(array, column)| {
-                        columns::cell(array, row, column.ty).map(|cell| shown(&cell))
-                    });
-                    table.push(cells.collect::<Result<_, _>>().map_err(|error| error.report())?);
-                }
-            }
-        }
+    let (mut table, mut rows) = (Vec::new(), RowReader::new(rows, &columns)?);
+    while let Some(row) = rows.next().await? {
+        table.push(row.iter().map(shown).collect());
     }
     Ok(table)
 }

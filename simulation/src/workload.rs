@@ -434,7 +434,7 @@ impl Client {
         trace.note("client", [self.number, 0, 0], || format!("{} {text}", self.number));
         let next = match connection.run(text).await {
             Some(Ok(table)) => StatementOutcome::Succeeded(table),
-            Some(Err(error)) => StatementOutcome::Failed(Box::new(error)),
+            Some(Err(error)) => StatementOutcome::Failed(error),
             None => StatementOutcome::Broken,
         };
         trace.note("client gets", [self.number, 0, 0], || match &next {

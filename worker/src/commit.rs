@@ -47,6 +47,9 @@ const BATCH_MAX: usize = 1_024;
 /// Stamped batches that wait for the log.
 const BATCHES_MAX: usize = 64;
 
+/// So many jobs in a row that come alone show that nobody else is committing.
+const QUIET_JOBS: usize = 64;
+
 /// Stands in a frame where the job's timestamp comes in.
 pub(crate) const STAMP: Timestamp = Timestamp::MAX;
 
@@ -62,7 +65,7 @@ pub(crate) struct Job {
     /// Whether the answer waits for the sync.
     durable: bool,
     /// Released when it is applied.
-    held: Option<(Held, Writing)>,
+    held: Option<Box<(Held, Writing)>>,
     /// The transaction that it commits or prepares.
     participant: Option<Arc<Participant>>,
     then: Option<Completion>,
@@ -100,7 +103,7 @@ impl Job {
     /// With locks to release.
     #[must_use]
     pub(crate) fn holding(mut self, held: Held, writing: Writing) -> Self {
-        self.held = Some((held, writing));
+        self.held = Some(Box::new((held, writing)));
         self
     }
 
@@ -184,6 +187,8 @@ pub(crate) struct Pipeline {
     appender: Arc<Appender>,
     /// Durable jobs whose senders wait.
     waiting: AtomicUsize,
+    /// How many jobs must still come alone before the pipeline counts as quiet.
+    until_quiet: AtomicUsize,
 }
 
 impl Pipeline {
@@ -231,6 +236,7 @@ impl Pipeline {
             stamper,
             appender,
             waiting: AtomicUsize::new(0),
+            until_quiet: AtomicUsize::new(0),
         })
     }
 
@@ -244,7 +250,8 @@ impl Pipeline {
         job.answer = Some(answer);
         let is_alone = self.waiting.fetch_add(1, Ordering::AcqRel) == 0;
         let _waits = WaitGuard(&self.waiting);
-        if is_alone && self.log.is_none() && common::tasks::may_block_here() {
+
+        if self.is_quiet(is_alone) && self.log.is_none() && common::tasks::may_block_here() {
             // There is nobody to share the sync with.
             if let Some(batch) = self.stamper.stamp(&mut vec![job]).await {
                 common::tasks::block_here(|| self.appender.write(vec![batch]));
@@ -253,6 +260,18 @@ impl Pipeline {
             self.queue.send(job).await.map_err(|_| WorkerError::ShutDown)?;
         }
         answered.await.map_err(|_| WorkerError::ShutDown)?
+    }
+
+    /// Notes how a job has come, and returns whether it and those before it came alone. Under load,
+    /// a sender that blocks would make the runtime change threads for its other tasks.
+    fn is_quiet(&self, is_alone: bool) -> bool {
+        let left = if is_alone {
+            self.until_quiet.load(Ordering::Relaxed).saturating_sub(1)
+        } else {
+            QUIET_JOBS
+        };
+        self.until_quiet.store(left, Ordering::Relaxed);
+        left == 0
     }
 
     /// Appends without a sync, in the caller's thread unless that would keep it for long. Nobody
@@ -267,7 +286,9 @@ impl Pipeline {
         match self.appender.write_at_once(job, at) {
             Ok(result) => result,
             // The job goes along, so that its end comes after the append whoever waits for it.
-            Err(job) => self.blocking(move |appender| appender.write_buffered(*job, at)).await,
+            Err(job) => {
+                Box::pin(self.blocking(move |appender| appender.write_buffered(*job, at))).await
+            }
         }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::client::CatalogCache;
-use catalog::objects::{IndexScope, PartitionMap};
+use catalog::objects::IndexScope;
 use catalog::state::CatalogState;
 use common::clock::Clock;
 use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId, ShardId, Timestamp};
@@ -26,6 +26,7 @@ use crate::maintenance::activity::Activity;
 use crate::read::reference_copies::ReferenceCopies;
 use crate::sizes::Sizes;
 use crate::txn::participants::Participants;
+use crate::txn::targets::Targets;
 use crate::txn::validator::Validator;
 
 /// How long a request with a newer catalog version waits for the catalog.
@@ -49,6 +50,7 @@ pub(crate) struct Core {
     pub(crate) advisory: Advisory,
     pub(crate) validator: Arc<Validator>,
     pub(crate) sizes: Sizes,
+    pub(crate) targets: Targets,
     /// What this worker's log feeds.
     pub(crate) feeds: Feeds,
     /// How far the indexes are that others feed here.
@@ -72,8 +74,16 @@ impl Core {
         if state.version() >= version {
             Ok(state)
         } else {
-            Ok(self.cache.wait_for(version, CATALOG_WAIT).await?)
+            Ok(Box::pin(self.cache.wait_for(version, CATALOG_WAIT)).await?)
         }
+    }
+
+    /// Waits until the newest state is at `version` at least.
+    pub(crate) async fn await_version(&self, version: CatalogVersion) -> Result<()> {
+        if self.cache.peek().version() < version {
+            self.state(version).await?;
+        }
+        Ok(())
     }
 
     /// Lets a reader into a partition.
@@ -86,8 +96,8 @@ impl Core {
         self.enter_to_read(relation, context).await?;
         self.pass_gates(|gate| gate.is_complete && gate.seal.partitions.contains(&partition.id))
             .await?;
-        let state = self.state(context.catalog_version).await?;
-        self.check_read(&state, relation, partition, context)
+        self.await_version(context.catalog_version).await?;
+        self.check_read(&self.cache.peek(), relation, partition, context)
     }
 
     /// Whether the partition is this worker's, or was so at the reader's snapshot.
@@ -151,8 +161,11 @@ impl Core {
         if at < self.fence.cleaned() {
             return Err(WorkerError::SnapshotTooOld);
         }
-        let state = self.cache.current();
-        if let Some(map) = map_of(&state, relation) {
+        let state = self.cache.peek();
+        if let Some((map, _)) = state
+            .routes(relation)
+            .or_else(|| state.routes(self.targets.table_of(&state, relation)?))
+        {
             return if map.origin_at(at).is_some() {
                 Err(WorkerError::Repartitioned)
             } else {
@@ -167,7 +180,7 @@ impl Core {
     /// The same for a local index. Writers stop maintaining it when it is dropped, so a later
     /// snapshot needs another plan.
     pub(crate) fn refuse_removed_index(&self, index: RelationId, at: Timestamp) -> Result<()> {
-        if self.cache.current().is_dropped_at(index, at) {
+        if self.cache.peek().is_dropped_at(index, at) {
             return Err(WorkerError::StaleMap);
         }
         self.refuse_removed(index, at)
@@ -263,13 +276,6 @@ pub(crate) struct OwnedPartition {
     pub(crate) id: PartitionId,
     pub(crate) shard: ShardId,
     pub(crate) range: partition::range::KeyRange,
-}
-
-/// How a key space is partitioned: by its own map, or, for a local index, by its table's.
-pub(crate) fn map_of(state: &CatalogState, relation: RelationId) -> Option<Arc<PartitionMap>> {
-    state
-        .partition_map(relation)
-        .or_else(|| state.partition_map(state.table_of_storage(relation)?.storage))
 }
 
 /// Whether the key space is a local index's, so that its keys begin with a partition.

@@ -147,6 +147,8 @@ struct Announced {
 pub(crate) struct LockTable {
     shards: Vec<Mutex<Shard>>,
     hasher: RandomState,
+    /// Random, so that no client can choose keys that collide.
+    seed: u64,
     /// Never locked together with a shard.
     waits: Mutex<HashMap<WaitTicket, Wait>>,
     /// An owner has begun to wait.
@@ -166,6 +168,7 @@ impl LockTable {
         Arc::new(Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             hasher: RandomState::new(),
+            seed: RandomState::new().hash_one(0),
             waits: Mutex::default(),
             waiting: Notify::new(),
             announced: Mutex::default(),
@@ -191,7 +194,15 @@ impl LockTable {
     }
 
     fn id(&self, key: &LockKey) -> LockId {
-        LockId(self.hasher.hash_one(key))
+        match key {
+            LockKey::Row { relation, key } => self.row_id(*relation, key),
+            LockKey::Table(_) | LockKey::Advisory(_) => LockId(self.hasher.hash_one(key)),
+        }
+    }
+
+    fn row_id(&self, relation: RelationId, key: &[u8]) -> LockId {
+        let hash = xxhash_rust::xxh3::xxh3_64_with_seed;
+        LockId(hash(key, hash(&relation.0.to_le_bytes(), self.seed)))
     }
 
     fn shard(&self, id: LockId) -> &Mutex<Shard> {

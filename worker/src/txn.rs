@@ -9,6 +9,7 @@
 //! State:
 //! - [`participants`]: the open transactions, with their phases and locks.
 //! - [`plan`]: the changes that one write request amounts to.
+//! - [`targets`]: what writers need of the catalog, kept for each of its states.
 //! - [`explicit_locks`]: the locks that a prepare saves because its writes do not imply them.
 //! - [`validator`]: the read and write sets of serializable transactions that are committing.
 //!
@@ -29,6 +30,7 @@ pub(crate) mod protocol;
 pub(crate) mod recovery;
 mod resolution;
 pub(crate) mod row_locks;
+pub(crate) mod targets;
 pub(crate) mod validation;
 pub(crate) mod validator;
 pub(crate) mod writes;

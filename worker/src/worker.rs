@@ -127,6 +127,7 @@ impl Worker {
         let core = Arc::new(Core {
             id,
             shards: engine.shards(),
+            targets: Default::default(),
             feeds: Feeds::new(engine.segment_bytes()),
             fence: Fence::new(Stored::load(&engine)?),
             copies: Default::default(),

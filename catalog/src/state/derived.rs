@@ -1,7 +1,7 @@
 //! What a catalog state computes from its contents. The next state updates it from the difference
 //! of the contents.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::collations::{Collation, CollationDefinition};

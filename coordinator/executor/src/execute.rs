@@ -6,8 +6,8 @@
 //! 4. ends its own block, and redacts the error.
 //!
 //! Utility statements go back to the dispatcher, through `StatementRunner`. A future is as large as
-//! its largest branch, and is copied at each level, so the branches that a short read does not take
-//! are boxed.
+//! its largest branch, and boxing one copies it. So the branches of short statements are awaited in
+//! place, and all others are boxed.
 
 use std::sync::Arc;
 
@@ -120,7 +120,16 @@ impl Running {
     ) -> Result<StatementResult, Report> {
         session.statement.row_events.clear();
         session.statement.found_keys.clear();
-        let written = triggers::before_statement(session, &self.prepared.bound.statement).await?;
+        let written = match self.prepared.has_triggers {
+            true => {
+                Box::pin(triggers::before_statement(session, &self.prepared.bound.statement))
+                    .await?
+            }
+            false => {
+                session.statement.assigned.clear();
+                Vec::new()
+            }
+        };
         let result =
             execute_once(session, &self.prepared, &self.parameters, Origin::Nested).await?;
         end_statement(session, &written).await?;
@@ -146,7 +155,7 @@ impl Routed for Running {
 
     async fn attempt(&mut self, session: &mut SessionState) -> Result<StatementResult, Report> {
         if self.block.is_some() {
-            return Box::pin(self.attempt_in_block(session)).await;
+            return self.attempt_in_block(session).await;
         }
         let result = execute_once(session, &self.prepared, &self.parameters, self.origin).await?;
         begun(result).await
@@ -180,6 +189,9 @@ pub(crate) async fn end_statement(
     written: &[Written],
 ) -> Result<(), Report> {
     let rounds = foreign_keys::check::finish_statement(session, written).await?;
+    if rounds.iter().all(triggers::Round::is_empty) {
+        return Ok(());
+    }
     Box::pin(triggers::after_statement(session, rounds)).await
 }
 
@@ -266,6 +278,11 @@ pub(crate) async fn execute_bound(
     {
         return select::execute(session, prepared, query, parameters, Wanted::Rows).await;
     }
+    if let BoundStatement::Utility(tree) = &prepared.bound.statement
+        && let Some(result) = transaction_control::execute(session, prepared, tree).await?
+    {
+        return Ok(result);
+    }
     Box::pin(execute_by_plan(session, prepared, &prepared.bound.statement, parameters)).await
 }
 
@@ -285,7 +302,7 @@ pub(crate) async fn execute_by_plan(
     }
     match statement {
         BoundStatement::Query { query: bound, .. } => {
-            select::execute(session, prepared, bound, parameters, Wanted::Deferred).await
+            Box::pin(select::execute(session, prepared, bound, parameters, Wanted::Deferred)).await
         }
         // The rows of several tables collide.
         BoundStatement::Insert(bound)
@@ -298,10 +315,10 @@ pub(crate) async fn execute_by_plan(
             Box::pin(insert::execute(session, prepared, bound, parameters)).await
         }
         BoundStatement::Update(bound) => {
-            update_delete::update(session, prepared, bound, parameters).await
+            Box::pin(update_delete::update(session, prepared, bound, parameters)).await
         }
         BoundStatement::Delete(bound) => {
-            update_delete::delete(session, prepared, bound, parameters).await
+            Box::pin(update_delete::delete(session, prepared, bound, parameters)).await
         }
         BoundStatement::Merge(_) => {
             Box::pin(modifying_ctes::execute(session, prepared, &[], statement, parameters)).await

@@ -11,3 +11,4 @@ pub(crate) mod called_locking;
 pub(crate) mod for_update;
 pub mod lock_rows;
 pub mod lock_table;
+pub(crate) mod locked_value;

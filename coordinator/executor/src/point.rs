@@ -53,6 +53,8 @@ use crate::prepared::Prepared;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
 
+pub(crate) use self::key::is_lossless;
+
 /// A statement that touches one row by its key.
 pub enum PointPlan {
     Select(PointSelect),
@@ -95,11 +97,9 @@ impl PointPlan {
     ) -> Result<Option<StatementResult>, Report> {
         match self {
             Self::Select(select) => select.execute(session, prepared, parameters).await,
-            Self::LockingSelect(select) => {
-                Box::pin(select.execute(session, prepared, parameters)).await
-            }
-            Self::Insert(insert) => Box::pin(insert.execute(session, prepared, parameters)).await,
-            Self::Change(change) => Box::pin(change.execute(session, prepared, parameters)).await,
+            Self::LockingSelect(select) => select.execute(session, prepared, parameters).await,
+            Self::Insert(insert) => insert.execute(session, prepared, parameters).await,
+            Self::Change(change) => change.execute(session, prepared, parameters).await,
             Self::InPartition(statement) => {
                 Box::pin(statement.execute(session, prepared, parameters)).await
             }

@@ -20,6 +20,7 @@ use syntax::parse::ParsedStatement;
 
 use crate::constraints::foreign_keys;
 use crate::footprint::Footprint;
+use crate::locks::locked_value;
 use crate::point::PointPlan;
 use crate::read::by_rows::{ByRows, RowPlanCache, Wanted};
 use crate::routine_calls::expression::CompiledExpressions;
@@ -47,9 +48,12 @@ pub struct Binding {
     pub statement: ParsedStatement,
     pub bound: Bound,
     pub point: Option<PointPlan>,
+    /// See [`locked_value`].
+    pub(crate) around_locked_value: Option<Arc<Self>>,
     pub(crate) row_plans: Arc<RowPlanCache>,
     /// Whether it writes tables that have foreign keys or triggers, or are referenced.
     pub has_consequences: bool,
+    pub(crate) has_triggers: bool,
     /// The role whose privileges it is bound with.
     pub role: Oid,
     /// Why that role may not run it.
@@ -91,10 +95,12 @@ impl Binding {
             denied.or_else(|| session.settings.restricted_view(view.state(), &bound.accesses));
         let denied =
             denied.or_else(|| privileges::refused_function(view.state(), session.role(), &bound));
-        Ok(Self {
+        let mut binding = Self {
+            around_locked_value: None,
             role: session.role(),
             denied,
             has_consequences,
+            has_triggers,
             statement: statement.clone(),
             bound,
             point,
@@ -104,8 +110,36 @@ impl Binding {
             expressions: CompiledExpressions::default(),
             columns,
             settings_key: Arc::clone(session.settings.binding_key()),
-            temporary_schema: settings.temporary_schema,
-        })
+            temporary_schema: settings.temporary_schema.clone(),
+        };
+        if let Some(around) = locked_value::around(&binding.bound) {
+            let point =
+                if has_triggers { None } else { PointPlan::plan(&around, view, &settings)? };
+            binding.around_locked_value =
+                Some(Arc::new(Self { point, ..binding.derived(around, Arc::default()) }));
+        }
+        Ok(binding)
+    }
+
+    /// Another form of the same statement.
+    fn derived(&self, bound: Bound, row_plans: Arc<RowPlanCache>) -> Self {
+        Self {
+            around_locked_value: None,
+            statement: self.statement.clone(),
+            bound,
+            point: None,
+            row_plans,
+            has_consequences: self.has_consequences,
+            has_triggers: self.has_triggers,
+            role: self.role,
+            denied: None,
+            footprint: OnceLock::from(Footprint::Other),
+            usage: Usage::default(),
+            expressions: CompiledExpressions::default(),
+            columns: Arc::clone(&self.columns),
+            settings_key: Arc::clone(&self.settings_key),
+            temporary_schema: self.temporary_schema.clone(),
+        }
     }
 }
 
@@ -156,22 +190,14 @@ impl Prepared {
     }
 
     fn derived(&self, statement: BoundStatement, row_plans: Arc<RowPlanCache>) -> Self {
-        let bound = Bound { statement, locking: Vec::new(), ..self.bound.clone() };
-        let binding = Binding {
-            statement: self.statement.clone(),
-            bound,
-            point: None,
-            row_plans,
-            has_consequences: self.has_consequences,
-            role: self.role,
-            denied: None,
-            footprint: OnceLock::from(Footprint::Other),
-            usage: Usage::default(),
-            expressions: CompiledExpressions::default(),
-            columns: Arc::clone(&self.columns),
-            settings_key: Arc::clone(&self.settings_key),
-            temporary_schema: self.temporary_schema.clone(),
+        let bound = Bound {
+            statement,
+            locking: Vec::new(),
+            parameters: self.bound.parameters.clone(),
+            accesses: self.bound.accesses.clone(),
+            ..self.bound
         };
+        let binding = self.binding.derived(bound, row_plans);
         Self { view: Arc::clone(&self.view), binding: Arc::new(binding) }
     }
 

@@ -9,6 +9,7 @@ pub mod stream;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use arrow::array::RecordBatch;
 use binder::bound::OutputColumn;
 use bytes::Bytes;
 use common::datum::Datum;
@@ -26,8 +27,23 @@ pub enum Rows {
     Stored(StoredRows),
     /// Values: small results that are computed a row at a time.
     Values(Vec<Vec<Datum>>),
+    /// All rows in one batch.
+    Batch(RecordBatch),
     /// Batches as they come.
     Batches(ResultStream),
+}
+
+impl Rows {
+    /// The same with a single batch as a stream.
+    #[must_use]
+    pub fn streamed(self) -> Self {
+        match self {
+            Self::Batch(batch) => Self::Batches(
+                futures::stream::iter((batch.num_rows() > 0).then_some(Ok(batch))).boxed(),
+            ),
+            other => other,
+        }
+    }
 }
 
 /// Stored rows and which of their columns the result shows.
@@ -62,9 +78,14 @@ pub struct RowReader {
 impl RowReader {
     /// Of rows with these columns.
     pub fn new(rows: Rows, columns: &[OutputColumn]) -> Result<Self, Report> {
-        let types = columns.iter().map(|column| column.ty).collect();
+        let types: Vec<SqlType> = columns.iter().map(|column| column.ty).collect();
         let (read, rest) = match rows {
             Rows::Values(rows) => (rows.into(), None),
+            Rows::Batch(batch) => {
+                let mut rows = Vec::new();
+                batch_rows(&batch, &types, &mut rows)?;
+                (rows.into(), None)
+            }
             Rows::Batches(rest) => (VecDeque::new(), Some(rest)),
             Rows::Stored(stored) => (stored.values()?, None),
         };
@@ -119,7 +140,7 @@ impl StatementResult {
     pub fn goes_on(&self) -> bool {
         match self {
             Self::Rows { rows: Rows::Batches(_), .. } | Self::CopyIn(_) | Self::CopyOut(_) => true,
-            Self::Rows { rows: Rows::Stored(_) | Rows::Values(_), .. }
+            Self::Rows { rows: Rows::Stored(_) | Rows::Values(_) | Rows::Batch(_), .. }
             | Self::Command(_)
             | Self::Empty => false,
         }

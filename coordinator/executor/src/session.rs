@@ -13,17 +13,21 @@ pub mod statement_state;
 pub mod temporary_tables;
 mod transaction;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::{Oid, Timestamp};
 use common::types::SqlType;
+use datafusion::config::ConfigOptions;
 use functions::context::CatalogLookup;
 use parking_lot::Mutex;
 use schema::schema_view::SchemaView;
 use schema::settings::Settings;
 use schema::settings::scope::{SetByFunction, SettingsScope};
+use schema::target_table::TargetTable;
+use schema::target_tree::TargetTree;
 use syntax::parse::ParsedStatement;
 use txn::advisory_locks::SessionLocks;
 use txn::coordinator::{ConnectedSession, Coordinator};
@@ -98,6 +102,8 @@ pub struct SessionState {
     pub entered: Vec<definer::Entered>,
     pub calls: CallStack,
     pub hosts: Hosts,
+    /// See [`Self::clock_options`].
+    clock_options: Mutex<Option<Arc<ConfigOptions>>>,
 }
 
 impl SessionState {
@@ -136,6 +142,7 @@ impl SessionState {
             temporary_work: false,
             entered: Vec::new(),
             calls: CallStack::default(),
+            clock_options: Mutex::default(),
             hosts,
         }
     }
@@ -193,14 +200,34 @@ impl SessionState {
     }
 
     /// Types as the newest catalog version has them: an enum may have got labels, a row columns.
-    pub fn current_types(&self, types: &[SqlType]) -> Vec<SqlType> {
+    pub fn current_types<'a>(&self, types: &'a [SqlType]) -> Cow<'a, [SqlType]> {
+        let is_made = |ty: &SqlType| ty.scalar.is_made() || ty.alias.is_some();
+        if !types.iter().any(is_made) {
+            return types.into();
+        }
         let view = self.view();
         let current = |ty: &SqlType| {
-            let is_made = ty.scalar.is_made() || ty.alias.is_some();
             let newest =
-                if is_made { view.state().user_types().value_type(ty.oid()) } else { None };
+                if is_made(ty) { view.state().user_types().value_type(ty.oid()) } else { None };
             newest.map_or(*ty, |newest| SqlType { typmod: ty.typmod, ..newest })
         };
         types.iter().map(current).collect()
+    }
+
+    /// A table as statements write it.
+    pub fn target_table(
+        &self,
+        view: &SchemaView,
+        oid: Oid,
+    ) -> Result<Option<Arc<TargetTable>>, Report> {
+        view.known_target(oid).map_or_else(
+            || view.target_table(oid, &self.expression_settings()),
+            |known| Ok(Some(known)),
+        )
+    }
+
+    /// The same with the tables that inherit from it.
+    pub fn target_tree(&self, view: &SchemaView, oid: Oid) -> Result<Arc<TargetTree>, Report> {
+        view.known_tree(oid).map_or_else(|| view.target_tree(oid, &self.expression_settings()), Ok)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::CatalogVersion;
 use common::sqlstate::SqlState;
@@ -82,10 +83,14 @@ pub(crate) async fn require_indexes(
     read: &Reading,
 ) -> Result<(), Report> {
     let (ReadAt::Snapshot(at), false) = (read.at, read.may_follow) else { return Ok(()) };
-    let (planned, mut newest) = (prepared.view.state(), coordinator.cache.current());
-    if newest.schema_version() <= planned.version() && !newest.has_index_changes() {
+    let planned = prepared.view.state();
+    let is_unchanged = |newest: &CatalogState| {
+        newest.schema_version() <= planned.version() && !newest.has_index_changes()
+    };
+    if is_unchanged(&coordinator.cache.peek()) {
         return Ok(());
     }
+    let mut newest = coordinator.cache.current();
     let mut tables = Vec::new();
     for access in &prepared.bound.accesses.relations {
         tables.extend(planned.table(access.relation));

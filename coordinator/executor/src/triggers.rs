@@ -18,7 +18,7 @@
 pub(crate) mod before_row;
 pub mod firing;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use binder::bound::{BoundStatement, ConflictAction, MergeAction};
@@ -26,6 +26,7 @@ use catalog::objects::View;
 use catalog::objects::triggers::Trigger;
 use common::datum::Datum;
 use common::error::Report;
+use common::ids::IdMap;
 use common::ids::Oid;
 use functions::context::SessionSettings;
 use schema::schema_view::SchemaView;
@@ -126,6 +127,11 @@ pub(crate) struct Round {
 }
 
 impl Round {
+    /// Whether no trigger fires for it.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.written.is_empty() && self.events.is_empty()
+    }
+
     /// The first one.
     pub(crate) fn of_statement(session: &SessionState, written: &[Written]) -> Self {
         let assigned = session.statement.assigned.clone();
@@ -396,15 +402,15 @@ pub(crate) fn after_row_events(
     session: &SessionState,
     events: &[RowEvent],
 ) -> Result<Vec<RowEvent>, Report> {
-    let (view, settings) = (session.view(), session.expression_settings());
-    let mut fires: HashMap<Oid, bool> = HashMap::new();
+    let view = session.view();
+    let mut fires: IdMap<Oid, bool> = IdMap::default();
     let mut out = Vec::new();
     for event in events {
         let known = fires.get(&event.table).copied();
         let fires_here = match known {
             Some(known) => known,
-            None => view
-                .target_table(event.table, &settings)?
+            None => session
+                .target_table(&view, event.table)?
                 .is_some_and(|target| target.fires_after_rows()),
         };
         fires.insert(event.table, fires_here);
@@ -467,13 +473,13 @@ async fn check_keys(session: &mut SessionState, checks: KeyChecks) -> Result<(),
 
 /// Keeps the rows that triggers read as tables, with those of tables that inherit.
 fn keep_changed(session: &mut SessionState, events: &[RowEvent]) -> Result<(), Report> {
-    let (view, settings) = (session.view(), session.expression_settings());
+    let view = session.view();
     let mut follows_move = false;
     for event in events {
         // An UPDATE that moves a row to another partition deletes and inserts it.
         let is_move = event.moved_to.is_some() || (follows_move && event.old.is_none());
         follows_move = event.moved_to.is_some();
-        let Some(target) = view.target_table(event.table, &settings)? else { continue };
+        let Some(target) = session.target_table(&view, event.table)? else { continue };
         let own = Some(Arc::clone(&target.table))
             .filter(|table| table.triggers.iter().any(Trigger::has_transition_tables));
         for table in own.into_iter().chain(watchers(view.state(), &target.table)) {

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::OnceLock;
 
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
@@ -26,6 +27,7 @@ use query::memory::batch_sizes::fixed_width;
 use query::optimizer::short_circuit;
 use query::optimizer::simplify::computed;
 
+use crate::scalar::ScalarForm;
 use crate::slots::{Slot, Slots, parameter_of, slot_of, slots_in};
 
 /// An expression over slots and parameters.
@@ -51,7 +53,10 @@ pub(crate) struct Computed {
     direct: Option<Direct>,
     /// Of the slots.
     schema: SchemaRef,
-    parameters: Vec<usize>,
+    pub(crate) parameters: Vec<usize>,
+    pub(crate) config: Option<Arc<ConfigOptions>>,
+    /// As an [`Operand`](crate::operand::Operand) without slots, from its first evaluation on.
+    pub(crate) as_operand: OnceLock<Option<ScalarForm>>,
     pub(crate) reads_session: bool,
     /// How many of its calls are volatile.
     pub(crate) volatile_calls: usize,
@@ -129,7 +134,17 @@ impl Computed {
         let physical =
             create_physical_expr(&expr, &columns, props, &PhysicalPlanningContext::default())?;
         let direct = Direct::of(physical.as_ref(), columns.inner(), props);
-        Ok(Self { physical, direct, schema, parameters, reads_session, volatile_calls, may_widen })
+        Ok(Self {
+            physical,
+            direct,
+            schema,
+            parameters,
+            reads_session,
+            config: props.config_options.clone(),
+            as_operand: OnceLock::new(),
+            volatile_calls,
+            may_widen,
+        })
     }
 
     /// Its value for some rows of the columns of its slots.

@@ -29,6 +29,7 @@ mod operand;
 mod planner;
 mod relation;
 mod run;
+mod scalar;
 mod single_table;
 mod slots;
 mod steps;
@@ -36,6 +37,6 @@ mod variants;
 
 pub use operand::Arguments;
 pub use planner::Options;
-pub use run::{BatchExecutor, Execution, Output, Routines, Running, Started, Stop};
+pub use run::{BatchExecutor, Execution, FewRows, Output, Routines, Running, Started, Stop};
 pub use single_table::SingleTable;
 pub use variants::{Plan, Plans, Surroundings};

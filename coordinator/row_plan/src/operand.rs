@@ -17,6 +17,7 @@ use query::errors::raise;
 use types::format_settings::TimeZone;
 
 use crate::expression::{Expression, Kind};
+use crate::scalar::ScalarForm;
 use crate::slots::parameter_of;
 
 /// What expressions read in one execution, besides rows.
@@ -85,9 +86,17 @@ impl Operand {
         match self {
             Self::Constant(value) => Ok(Cow::Borrowed(value)),
             Self::Parameter(at) => Ok(Cow::Borrowed(arguments.parameter(*at)?.0)),
-            Self::Computed(Expression { kind: Kind::Computed(computed), slots, .. }, ty)
-                if slots.is_empty() =>
-            {
+            Self::Computed(
+                whole @ Expression { kind: Kind::Computed(computed), slots, .. },
+                ty,
+            ) if slots.is_empty() => {
+                let compile =
+                    || ScalarForm::compile((whole, computed), *ty, arguments.types, |_| None);
+                let scalar = computed.as_operand.get_or_init(compile).as_ref();
+                if let Some(value) = scalar.and_then(|it| it.evaluate(arguments, |_| &Datum::Null))
+                {
+                    return Ok(Cow::Owned(value));
+                }
                 let value = computed.evaluate(
                     &[],
                     0..1,

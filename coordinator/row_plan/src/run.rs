@@ -11,6 +11,7 @@
 //! | `system`, `sources`, `batches` | system relations; VALUES, given rows and lists; the batch executor |
 //! | `apply`, `hash`, `append` | subqueries and nested loops; hash joins; unions and recursion |
 //! | `sort`, `aggregate`, `window`, `limit` | the steps that look at the rows of a seed together |
+//! | `few` | a first attempt over single values, for plans of few rows |
 //! | `calls` | functions that must be awaited |
 
 mod aggregate;
@@ -22,6 +23,8 @@ mod cursor;
 mod decode;
 mod evaluate;
 mod fetch;
+pub(crate) mod few;
+mod few_rows;
 mod frame;
 mod hash;
 mod limit;
@@ -58,6 +61,7 @@ use rpc::worker_api::BatchStream;
 
 pub(crate) use self::batches::bound_plan;
 use self::cursor::Cursor;
+pub use self::few_rows::FewRows;
 use self::frame::{FRAME_ROWS, Frame, Rows};
 pub(crate) use self::read::OVERRUN_FACTOR;
 use crate::access::estimate::ReadId;
@@ -103,6 +107,7 @@ pub struct Execution<'a> {
 /// The rows of a plan.
 pub enum Output {
     Batch(RecordBatch),
+    Few(FewRows),
     /// Stored rows of these types, and the positions of the result's columns in them.
     Stored {
         types: Arc<[SqlType]>,
@@ -202,7 +207,8 @@ pub(crate) struct Shared {
 
 /// An execution of a plan.
 pub struct Running {
-    root: Cursor,
+    /// `None` before the first frame.
+    root: Option<Box<Cursor>>,
     is_done: bool,
     pub(crate) shared: Shared,
 }
@@ -218,11 +224,7 @@ struct Run<'a> {
 impl Running {
     pub(crate) fn new(plan: &RowPlan, is_traced: bool) -> Self {
         let trace = is_traced.then(|| vec![StageTrace::default(); plan.stages]);
-        Self {
-            root: Cursor::new(Frame::unit(1), None),
-            is_done: false,
-            shared: Shared { trace, ..Shared::default() },
-        }
+        Self { root: None, is_done: false, shared: Shared { trace, ..Shared::default() } }
     }
 
     /// Whether all rows have been returned.
@@ -263,12 +265,13 @@ impl Running {
         routines: Option<&'a mut (dyn Routines + 'a)>,
     ) -> Result<RecordBatch, Stop> {
         let mut run = Run { plan, execution, routines, shared: &mut self.shared };
+        let root = self.root.get_or_insert_with(|| Box::new(Cursor::new(Frame::unit(1), None)));
         let (mut batches, mut count, mut bytes) = (Vec::new(), 0, 0);
         while count < FRAME_ROWS && (count == 0 || bytes < batch_bytes()) && !self.is_done {
-            let frame = run.pull(&plan.root.body, &mut self.root).await?;
-            self.is_done = self.root.is_done(&plan.root.body);
+            let frame = run.pull(&plan.root.body, root).await?;
+            self.is_done = root.is_done(&plan.root.body);
             let Some(frame) = frame else { break };
-            let rows = Rows { frame: &frame, seeds: &self.root.seeds };
+            let rows = Rows { frame: &frame, seeds: &root.seeds };
             let columns = plan
                 .root
                 .outputs

@@ -18,6 +18,7 @@ use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::window::WindowExpr;
 
 use crate::access::estimate::ReadId;
+use crate::access::paths::Sorted;
 use crate::access::paths::{Bounds, Order};
 use crate::access::probes::Equality;
 use crate::access::restriction::Restriction;
@@ -367,4 +368,22 @@ pub(crate) struct Recursion {
     pub(crate) lists: Option<Vec<Slot>>,
     /// The second half of the columns identifies equal rows.
     pub(crate) is_distinct: bool,
+}
+
+/// Whether the first rows of a pipeline come from the first rows of its source.
+pub(crate) fn may_probe(stages: &[Stage]) -> bool {
+    let source = stages.iter().enumerate().find_map(|(at, stage)| match &stage.step {
+        Step::Read(read) if read.stops_early => Some((at, read.order)),
+        Step::Hash(hash) if hash.stops_early => Some((at, Default::default())),
+        _ => None,
+    });
+    source.is_some_and(|(at, order)| {
+        stages[at + 1..].iter().all(|stage| match &stage.step {
+            Step::Sort { presorted, .. } => {
+                order.sorted == Sorted::Partly && *presorted == order.keys
+            }
+            Step::Aggregate { .. } | Step::Window(_) => false,
+            _ => true,
+        })
+    })
 }

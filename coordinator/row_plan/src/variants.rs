@@ -32,11 +32,14 @@ use crate::access::estimate::{Basis, Estimator, ReadId};
 use crate::expression::is_awaited;
 use crate::operand::Arguments;
 use crate::planner::{Options, plan};
+use crate::run::few::FewPlan;
 use crate::run::{Execution, OVERRUN_FACTOR, Output, Routines, Running, Stop};
 use crate::steps::{RowPlan, Step};
 use crate::{cost, explain};
 
 const VARIANTS_MAX: usize = 8;
+/// After an attempt with few rows was given up, the next is made so many executions later.
+const EXECUTIONS_IN_FRAMES: u64 = 32;
 /// How long a plan with scans waits for pending statistics, and EXPLAIN for new ones.
 const STATISTICS_WAIT: Duration = Duration::from_millis(250);
 const EXPLAIN_WAIT: Duration = Duration::from_secs(2);
@@ -64,6 +67,9 @@ pub struct Surroundings<'a> {
 /// One variant.
 pub struct Plan {
     steps: RowPlan,
+    few: Option<FewPlan>,
+    /// So many executions run in frames, because an attempt with few rows was given up.
+    in_frames: AtomicU64,
     basis: Basis,
     view: (CatalogVersion, u64),
     is_costly: bool,
@@ -247,7 +253,10 @@ impl Plan {
             }
             _ => {}
         });
+        let may_be_few = options.executor == Executor::Auto && !needs_context;
         Ok(Self {
+            few: may_be_few.then(|| FewPlan::compile(&steps, estimator.arguments.types)).flatten(),
+            in_frames: AtomicU64::new(0),
             steps,
             view: (estimator.catalog.version(), view),
             observed: estimator.observed.to_vec(),
@@ -318,8 +327,11 @@ impl Plan {
         execution: &Execution<'_>,
         may_store: bool,
     ) -> Result<Output, Stop> {
-        let stored =
-            if may_store { running.stored(&self.steps, execution).await.transpose() } else { None };
+        let stored = match may_store && self.steps.stored.is_some() {
+            true => running.stored(&self.steps, execution).await,
+            false => self.few(running, execution).await,
+        }
+        .transpose();
         let mut output = match stored {
             Some(output) => output,
             None => running.next(&self.steps, execution, None).await.map(Output::Batch),
@@ -333,6 +345,22 @@ impl Plan {
             _ => {}
         }
         output
+    }
+
+    async fn few(
+        &self,
+        running: &mut Running,
+        execution: &Execution<'_>,
+    ) -> Result<Option<Output>, Stop> {
+        let is_due = |_: &&FewPlan| {
+            self.in_frames.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_err()
+        };
+        let Some(few) = self.few.as_ref().filter(is_due) else { return Ok(None) };
+        let rows = running.few((&self.steps, few), execution).await?;
+        if rows.is_none() {
+            self.in_frames.store(EXECUTIONS_IN_FRAMES, Relaxed);
+        }
+        Ok(rows.map(Output::Few))
     }
 
     /// The next rows, until [`Running::is_done`].

@@ -14,6 +14,7 @@ use catalog::objects::roles::BOOTSTRAP;
 use catalog::objects::{Enforcement, Generated, Sequence, Table, View, ViewQuery};
 use catalog::state::CatalogState;
 use common::error::Report;
+use common::ids::IdMap;
 use common::ids::{FIRST_USER_OID, Oid};
 use common::user_types::{Lookup, LookupLog};
 use datafusion::datasource::empty::EmptyTable;
@@ -59,10 +60,10 @@ pub struct SchemaView {
     number: u64,
     relations: Mutex<HashMap<Oid, Arc<RelationInfo>>>,
     system: Mutex<HashMap<(String, String), Arc<RelationInfo>>>,
-    targets: Mutex<HashMap<Oid, Arc<TargetTable>>>,
+    targets: Mutex<IdMap<Oid, Arc<TargetTable>>>,
     /// Those with [`MANY_REFERENCES`], shared with earlier and later views.
     kept_targets: Arc<Mutex<HashMap<Oid, KeptTarget>>>,
-    trees: Mutex<HashMap<Oid, Arc<TargetTree>>>,
+    trees: Mutex<IdMap<Oid, Arc<TargetTree>>>,
     divisions: Mutex<HashMap<Oid, Option<Arc<PartitionRouter>>>>,
     routines: OnceLock<Arc<Routines>>,
     /// By role, the schemas that it may not look into.
@@ -161,8 +162,8 @@ impl SchemaView {
         oid: Oid,
         settings: &SessionSettings,
     ) -> Result<Option<Arc<TargetTable>>, Report> {
-        if let Some(found) = self.targets.lock().get(&oid) {
-            return Ok(Some(Arc::clone(found)));
+        if let Some(found) = self.known_target(oid) {
+            return Ok(Some(found));
         }
         let Some(table) = self.state.table(oid) else { return Ok(None) };
         let kept = self.kept_targets.lock().get(&oid).cloned();
@@ -194,12 +195,22 @@ impl SchemaView {
         oid: Oid,
         settings: &SessionSettings,
     ) -> Result<Arc<TargetTree>, Report> {
-        if let Some(found) = self.trees.lock().get(&oid) {
-            return Ok(Arc::clone(found));
+        if let Some(found) = self.known_tree(oid) {
+            return Ok(found);
         }
         let tree = Arc::new(TargetTree::new(self, oid, settings)?);
         self.trees.lock().insert(oid, Arc::clone(&tree));
         Ok(tree)
+    }
+
+    /// What [`Self::target_table`] has returned before.
+    pub fn known_target(&self, oid: Oid) -> Option<Arc<TargetTable>> {
+        self.targets.lock().get(&oid).cloned()
+    }
+
+    /// What [`Self::target_tree`] has returned before.
+    pub fn known_tree(&self, oid: Oid) -> Option<Arc<TargetTree>> {
+        self.trees.lock().get(&oid).cloned()
     }
 
     /// How the rows of a table are routed to partitions; `None` when it holds them itself.

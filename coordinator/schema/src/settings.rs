@@ -25,6 +25,8 @@ use catalog::objects::roles::FIRST_USER_OID;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use common::user_types::UserTypes;
+use functions::routines::Routines;
 
 use binder::accesses::Accesses;
 pub use common::SERVER_VERSION;
@@ -178,6 +180,7 @@ impl Settings {
         backend_pid: i32,
         transaction_micros: i64,
         statement_micros: i64,
+        (types, routines): (&Arc<UserTypes>, &Arc<Routines>),
     ) -> SessionSettings {
         SessionSettings {
             stamp: None,
@@ -196,8 +199,8 @@ impl Settings {
             trigger_depth: 0,
             null_equals: self.null_equals,
             search: self.search.clone(),
-            types: Arc::default(),
-            routines: Arc::default(),
+            types: Arc::clone(types),
+            routines: Arc::clone(routines),
             new_labels: Arc::default(),
             around: None,
         }

@@ -5,6 +5,7 @@
 //! A *visible row* has one value for each column that `*` shows; a *stored row* has one for each
 //! column that the table ever had, plus the hidden row id of a table without a primary key.
 
+use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -256,6 +257,9 @@ impl TargetTable {
 
     /// The stored row of a visible one; `row_id` fills the hidden column.
     pub fn stored(&self, visible: Vec<Datum>, row_id: Option<i64>) -> Vec<Datum> {
+        if visible.len() == self.row_types.len() {
+            return visible;
+        }
         let mut stored = vec![Datum::Null; self.row_types.len()];
         for (value, &at) in visible.into_iter().zip(self.visible.iter()) {
             stored[at] = value;
@@ -271,9 +275,39 @@ impl TargetTable {
         self.visible.iter().map(|&at| stored[at].clone()).collect()
     }
 
+    /// The same, borrowed unless a hidden column lies between the visible ones.
+    pub fn visible_in<'a>(&self, stored: &'a [Datum]) -> Cow<'a, [Datum]> {
+        if self.is_dense() {
+            stored[..self.visible.len()].into()
+        } else {
+            self.visible_of(stored).into()
+        }
+    }
+
+    /// Whether the visible columns are the first ones.
+    fn is_dense(&self) -> bool {
+        self.visible.last().is_none_or(|last| last + 1 == self.visible.len())
+    }
+
+    /// A stored row with new values of its visible columns.
+    pub fn changed(&self, old: &[Datum], mut visible: Vec<Datum>) -> Vec<Datum> {
+        if self.is_dense() {
+            visible.extend_from_slice(&old[visible.len()..]);
+            return visible;
+        }
+        let mut stored = old.to_vec();
+        visible.into_iter().zip(self.visible.iter()).for_each(|(value, &at)| stored[at] = value);
+        stored
+    }
+
     /// The encoded key of a stored row.
     pub fn key(&self, stored: &[Datum]) -> Result<Bytes, Report> {
-        let values: Vec<Datum> = self.key_positions.iter().map(|&at| stored[at].clone()).collect();
+        let values: Cow<'_, [Datum]> = match &self.key_positions[..] {
+            all @ [first, ..] if all.iter().copied().eq(*first..first + all.len()) => {
+                stored[*first..][..all.len()].into()
+            }
+            all => all.iter().map(|&at| stored[at].clone()).collect(),
+        };
         let mut key = Vec::with_capacity(32);
         self.table.partitioning.key.encode(&values, &mut key).map_err(|e| e.report())?;
         Ok(key.into())
@@ -281,7 +315,12 @@ impl TargetTable {
 
     /// The bytes of a stored row.
     pub fn encode(&self, stored: &[Datum], stamp: Option<u32>) -> Result<Bytes, Report> {
-        let mut out = Vec::with_capacity(64);
+        let size = |value: &Datum| match value {
+            Datum::Text(text) => text.len() + 3,
+            Datum::Bytea(bytes) => bytes.len() + 3,
+            _ => 8,
+        };
+        let mut out = Vec::with_capacity(8 + stored.iter().map(size).sum::<usize>());
         row::encode_row(&self.row_types, stored, &mut out).map_err(|e| e.report())?;
         if let Some(xmin) = stamp {
             row::stamp(&mut out, xmin);

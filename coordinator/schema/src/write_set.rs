@@ -1,13 +1,11 @@
 //! The rows that a statement writes, sorted by the group and partition that own them.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use catalog::objects::PartitionMap;
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::{GroupId, Oid, PartitionId, RelationId};
+use common::ids::{GroupId, Oid, RelationId};
 use partition::bounds::Bounds;
 use query::memory::Reservation;
 use rpc::worker_api::{PartitionRef, PartitionWrites, Precondition, RowWrite};
@@ -38,7 +36,8 @@ impl<'a> Destination<'a> {
 /// Writes by group, and within a group by relation and partition.
 #[derive(Debug, Default)]
 pub struct WriteSet {
-    by_group: BTreeMap<GroupId, BTreeMap<(RelationId, PartitionId), PartitionWrites>>,
+    /// Both lists are sorted, and no inner one is empty.
+    by_group: Vec<(GroupId, Vec<PartitionWrites>)>,
     /// The relations that are written with [`Self::add_copy`].
     copied: Vec<RelationId>,
     bytes: usize,
@@ -64,21 +63,29 @@ impl WriteSet {
         let write = RowWrite { key, row, precondition };
         self.bytes += bytes_of(&write);
         self.rows += 1;
-        self.by_group
-            .entry(group)
-            .or_default()
-            .entry((to.relation, partition.id))
-            .or_insert_with(|| {
+        let at =
+            self.by_group.binary_search_by_key(&group, |(group, _)| *group).unwrap_or_else(|at| {
+                self.by_group.insert(at, (group, Vec::new()));
+                at
+            });
+        let parts = &mut self.by_group[at].1;
+        match parts.binary_search_by_key(&(to.relation, partition.id), |part| {
+            (part.relation, part.partition.id)
+        }) {
+            Ok(at) => parts[at].writes.push(write),
+            Err(at) => {
                 telemetry::tally::touch([partition.id.0]);
-                PartitionWrites {
-                    relation: to.relation,
-                    partition,
-                    writes: Vec::new(),
-                    constraint: to.constraint,
-                }
-            })
-            .writes
-            .push(write);
+                parts.insert(
+                    at,
+                    PartitionWrites {
+                        relation: to.relation,
+                        partition,
+                        writes: vec![write],
+                        constraint: to.constraint,
+                    },
+                );
+            }
+        }
     }
 
     /// Adds a change to a mirror. Of these the removals are made first, so a key that passes from
@@ -93,8 +100,8 @@ impl WriteSet {
     fn order_copies(&mut self) {
         let parts = self
             .by_group
-            .values_mut()
-            .flat_map(BTreeMap::values_mut)
+            .iter_mut()
+            .flat_map(|(_, parts)| parts)
             .filter(|part| self.copied.contains(&part.relation));
         parts.for_each(|part| part.writes.sort_by_key(|write| write.row.is_some()));
     }
@@ -104,14 +111,12 @@ impl WriteSet {
     /// refused.
     pub fn reroute(&mut self, state: &CatalogState) {
         let mut moved = Vec::new();
-        for parts in self.by_group.values_mut() {
+        for (_, parts) in &mut self.by_group {
             moved.extend(
-                parts
-                    .extract_if(.., |_, part| has_moved(state, part.relation, part.partition))
-                    .map(|(_, part)| part),
+                parts.extract_if(.., |part| has_moved(state, part.relation, part.partition)),
             );
         }
-        self.by_group.retain(|_, parts| !parts.is_empty());
+        self.by_group.retain(|(_, parts)| !parts.is_empty());
         for PartitionWrites { relation, writes, constraint, .. } in moved {
             let Some((map, bounds)) = state.partition_map(relation).zip(state.bounds(relation))
             else {
@@ -132,7 +137,7 @@ impl WriteSet {
     /// The partitions that it writes.
     pub fn partitions(&self) -> impl Iterator<Item = (GroupId, RelationId, PartitionRef)> + '_ {
         self.by_group.iter().flat_map(|(group, parts)| {
-            parts.values().map(|part| (*group, part.relation, part.partition))
+            parts.iter().map(|part| (*group, part.relation, part.partition))
         })
     }
 
@@ -177,7 +182,8 @@ impl WriteSet {
         self.order_copies();
         let mut piece = Self::default();
         for (group, parts) in &mut self.by_group {
-            for (id, part) in parts.iter_mut() {
+            let mut taken = Vec::new();
+            for part in parts.iter_mut() {
                 let mut count = 0;
                 while count < part.writes.len() && piece.bytes < REQUEST_BYTES_MAX {
                     piece.bytes += bytes_of(&part.writes[count]);
@@ -185,17 +191,14 @@ impl WriteSet {
                 }
                 if count > 0 {
                     let writes = part.writes.drain(..count).collect();
-                    piece
-                        .by_group
-                        .entry(*group)
-                        .or_default()
-                        .insert(*id, PartitionWrites { writes, ..*part });
+                    taken.push(PartitionWrites { writes, ..*part });
                     piece.rows += count;
                 }
             }
-            parts.retain(|_, part| !part.writes.is_empty());
+            parts.retain(|part| !part.writes.is_empty());
+            piece.by_group.extend((!taken.is_empty()).then_some((*group, taken)));
         }
-        self.by_group.retain(|_, parts| !parts.is_empty());
+        self.by_group.retain(|(_, parts)| !parts.is_empty());
         self.bytes -= piece.bytes;
         self.rows -= piece.rows;
         if self.is_empty() {
@@ -216,7 +219,7 @@ impl WriteSet {
 
     /// The groups that own the rows.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> + '_ {
-        self.by_group.keys().copied()
+        self.by_group.iter().map(|(group, _)| *group)
     }
 
     /// Takes everything out, as requests carry it: many rows in the order of their keys, so that
@@ -226,16 +229,15 @@ impl WriteSet {
         self.bytes = 0;
         self.rows = 0;
         self.memory = None;
-        let in_order = |mut part: PartitionWrites| {
-            if part.writes.len() >= SORTED_FROM {
-                part.writes.sort_by(|a, b| a.key.cmp(&b.key));
-            }
-            part
-        };
-        let by_group = std::mem::take(&mut self.by_group).into_iter();
-        by_group
-            .map(|(group, parts)| (group, parts.into_values().map(in_order).collect()))
-            .collect()
+        for part in self
+            .by_group
+            .iter_mut()
+            .flat_map(|(_, parts)| parts)
+            .filter(|part| part.writes.len() >= SORTED_FROM)
+        {
+            part.writes.sort_by(|a, b| a.key.cmp(&b.key));
+        }
+        std::mem::take(&mut self.by_group)
     }
 }
 

@@ -1,33 +1,35 @@
 //! The message loop of one client: receives and handles one message at a time.
 
-use std::collections::HashMap;
 use std::io;
-use std::sync::Arc;
+use std::pin::{Pin, pin};
 
 use common::error::Report;
 use common::ids::CatalogVersion;
 use common::sqlstate::SqlState;
 use executor::transaction_control::end_implicit;
-use pgwire::messages::response::{
-    CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus,
-};
+use pgwire::messages::response::{EmptyQueryResponse, ReadyForQuery, TransactionStatus};
 use pgwire::messages::startup::{BackendKeyData, SecretKey};
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use rpc::coordinator_api::ActivityState;
 use schema::settings::Revision;
+use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use crate::session::Session;
 use crate::wire::connection::{Connection, ConnectionError, is_wanted};
 use crate::wire::extended::SYNC;
+use crate::wire::frames::{Bind, Describe, Execute};
+use crate::wire::guard::caught;
 use crate::wire::guard::{Failure, Guard, shut_down, without_panic};
 use crate::wire::messages::Incoming;
-use crate::wire::portal::Portal;
+use crate::wire::portal::Portals;
 
 /// A client and its connection.
 pub(super) struct Client {
     pub(super) connection: Connection,
     pub(super) session: Session,
-    pub(super) portals: HashMap<String, Portal>,
+    pub(super) portals: Portals,
+    /// The limits of the last statement, for the next one.
+    pub(super) spare_guard: Option<Guard>,
     /// The portal whose error has failed the open block. It has gone, but keeps its name.
     pub(super) failed_portal: Option<String>,
     /// The values of reported settings that the client last received.
@@ -50,7 +52,8 @@ impl Client {
         let mut client = Self {
             connection,
             session,
-            portals: HashMap::new(),
+            portals: Portals::default(),
+            spare_guard: None,
             failed_portal: None,
             reported: Vec::new(),
             routes: None,
@@ -68,8 +71,9 @@ impl Client {
     }
 
     /// The limits of a statement that begins now.
-    pub(super) fn guard(&self) -> Guard {
-        Guard::new(&self.session, false).watching(&self.connection)
+    pub(super) fn guard(&mut self) -> Guard {
+        let renewed = self.spare_guard.take().and_then(|guard| guard.renewed(&self.session));
+        renewed.unwrap_or_else(|| Guard::new(&self.session, false)).watching(&self.connection)
     }
 
     /// Serves the client until it goes or has to go.
@@ -82,40 +86,70 @@ impl Client {
     }
 
     async fn serve(&mut self) -> Result<(), ConnectionError> {
+        let mut ended = pin!(self.session.connected.connection.clone().cancelled_owned());
+        // Whether nothing has run or waited since the session was last brought up to date.
+        let mut is_current = false;
         loop {
-            let Some(message) = self.next_message().await? else { return Ok(()) };
-            if self.session.coordinator.has_lost_schema_lease() {
-                Box::pin(self.session.coordinator.try_schema_lease()).await;
+            if !is_current && self.has_to_go() {
+                return Err(shut_down().into());
             }
-            self.session.take_over_settings();
-            self.session.renew_roles();
-            self.session.asked_micros = Some(self.session.asked_at());
-            match message {
-                Incoming::Message(PgWireFrontendMessage::Terminate(_)) => return Ok(()),
-                Incoming::Message(PgWireFrontendMessage::Sync(_)) => self.sync().await?,
-                _ if self.skipping => {}
-                Incoming::Message(PgWireFrontendMessage::Query(query)) => {
-                    self.simple_query(&query.query).await?
+            let mut message = self.connection.received()?;
+            if message.is_none() {
+                (message, is_current) = (self.next_message(ended.as_mut()).await?, false);
+            }
+            let Some(message) = message else { return Ok(()) };
+            if !is_current {
+                if self.session.coordinator.has_lost_schema_lease() {
+                    Box::pin(self.session.coordinator.try_schema_lease()).await;
                 }
-                Incoming::Message(message) => {
-                    let result = without_panic(self.extended(message)).await;
-                    self.or_skip(result)?;
-                    // A client that sends a long pipeline stops when it sees the error.
-                    if self.skipping && !self.connection.next_is(SYNC) {
-                        self.connection.flush().await?;
+                self.session.take_over_settings();
+                self.session.renew_roles();
+                self.session.asked_micros = Some(self.session.asked_at());
+            }
+            is_current = matches!(message, Incoming::Bind(_) | Incoming::Describe(_));
+            let result = match message {
+                Incoming::Message(message)
+                    if matches!(*message, PgWireFrontendMessage::Terminate(_)) =>
+                {
+                    return Ok(());
+                }
+                Incoming::Sync => Ok(self.sync().await?),
+                _ if self.skipping => continue,
+                Incoming::Bind(frame) => caught(|| Ok(self.bind(&Bind::read(&frame)?)?)),
+                Incoming::Describe(frame) => caught(|| Ok(self.describe(Describe::read(&frame)?)?)),
+                Incoming::Execute(frame) => {
+                    without_panic(pin!(self.execute(Execute::read(&frame)?))).await
+                }
+                Incoming::Message(message) => match &*message {
+                    PgWireFrontendMessage::Query(query) => {
+                        Ok(self.simple_query(&query.query).await?)
                     }
-                }
+                    _ => without_panic(pin!(self.extended(*message))).await,
+                },
                 Incoming::Refused { report, stands_alone } => {
                     self.or_skip(Err(Failure::Statement(report)))?;
                     if stands_alone {
                         self.sync().await?;
                     }
+                    continue;
                 }
+            };
+            self.or_skip(result)?;
+            // A client that sends a long pipeline stops when it sees the error.
+            if self.skipping && !self.connection.next_is(SYNC) {
+                self.connection.flush().await?;
             }
         }
     }
 
-    /// Carries out a message of the extended protocol.
+    /// Messages that have arrived already do not outlive the session; only a Sync that acknowledges
+    /// finished work does.
+    fn has_to_go(&self) -> bool {
+        (self.session.transaction.is_begun() || !self.connection.next_is(SYNC))
+            && self.session.connected.connection.is_cancelled()
+    }
+
+    /// Carries out one of the rarer messages of the extended protocol.
     async fn extended(&mut self, message: PgWireFrontendMessage) -> Result<(), Failure> {
         match message {
             PgWireFrontendMessage::Parse(parse) => {
@@ -128,11 +162,7 @@ impl Client {
                     parsed => parsed?,
                 }
             }
-            PgWireFrontendMessage::Bind(bind) => self.bind(bind)?,
-            PgWireFrontendMessage::Describe(describe) => {
-                self.describe(describe.target_type, describe.name.as_deref().unwrap_or_default())?
-            }
-            PgWireFrontendMessage::Execute(execute) => self.execute(execute).await?,
+
             PgWireFrontendMessage::Close(close) => {
                 self.close(close.target_type, close.name.as_deref().unwrap_or_default())?
             }
@@ -142,6 +172,9 @@ impl Client {
             | PgWireFrontendMessage::CopyDone(_)
             | PgWireFrontendMessage::CopyFail(_) => {}
             PgWireFrontendMessage::Query(_)
+            | PgWireFrontendMessage::Bind(_)
+            | PgWireFrontendMessage::Describe(_)
+            | PgWireFrontendMessage::Execute(_)
             | PgWireFrontendMessage::Sync(_)
             | PgWireFrontendMessage::Terminate(_)
             | PgWireFrontendMessage::SslNegotiation(_)
@@ -156,14 +189,10 @@ impl Client {
     }
 
     /// The next message, unless the client is idle for too long or its connection is ended.
-    async fn next_message(&mut self) -> Result<Option<Incoming>, ConnectionError> {
-        // Messages that have arrived already do not outlive the session; only a Sync that
-        // acknowledges finished work does.
-        if self.session.connected.connection.is_cancelled()
-            && (self.session.transaction.is_begun() || !self.connection.next_is(SYNC))
-        {
-            return Err(shut_down().into());
-        }
+    async fn next_message(
+        &mut self,
+        mut ended: Pin<&mut WaitForCancellationFutureOwned>,
+    ) -> Result<Option<Incoming>, ConnectionError> {
         let timeouts = self.session.settings.timeouts();
         let in_block = self.session.transaction.is_explicit();
         let limit = if in_block { timeouts.idle_in_transaction } else { timeouts.idle };
@@ -176,14 +205,13 @@ impl Client {
         tokio::pin!(too_long);
         let listens =
             self.session.notifications.has_listened() && !self.session.transaction.is_begun();
-        let (coordinator, pid) =
-            (Arc::clone(&self.session.coordinator), self.session.connected.pid);
+        let pid = self.session.connected.pid;
         let report = loop {
             tokio::select! {
                 biased;
                 message = self.connection.receive() => return message,
-                () = self.session.connected.connection.cancelled() => break shut_down(),
-                () = coordinator.notifications.coming(pid), if listens => {}
+                () = &mut ended => break shut_down(),
+                () = self.session.coordinator.notifications.coming(pid), if listens => {}
                 () = &mut too_long => break idle_timeout(in_block),
             }
             self.put_notifications();
@@ -288,7 +316,7 @@ impl Client {
         if status == TransactionStatus::Idle {
             self.put_notifications();
         }
-        self.connection.put(&PgWireBackendMessage::ReadyForQuery(ReadyForQuery::new(status)));
+        self.connection.put_raw(b'Z', |out| out.push(status as u8));
         self.connection.flush_soon();
         Ok(())
     }
@@ -302,7 +330,7 @@ impl Client {
         let report = match self
             .guard()
             .writing(true)
-            .run(&mut self.connection, end_implicit(&mut self.session, true))
+            .run(&mut self.connection, Box::pin(end_implicit(&mut self.session, true)))
             .await
         {
             Ok(()) => return Ok(()),
@@ -316,10 +344,9 @@ impl Client {
 
     /// Sends the notices that statements have left.
     pub(super) fn put_notices(&mut self) {
-        let warnings = self.session.locks.take_warnings();
-        self.session.notices.extend(warnings);
-        let plans = std::mem::take(&mut *self.session.plan_notices.lock());
-        self.session.notices.extend(plans);
+        let session = &mut *self.session;
+        session.notices.append(&mut session.locks.take_warnings());
+        session.notices.append(&mut session.plan_notices.lock());
         if self.session.notices.is_empty() {
             return;
         }
@@ -333,13 +360,28 @@ impl Client {
 
     /// Reports the end of a statement. An encoding that it has set holds from the next message on.
     pub(super) fn complete(&mut self, tag: Option<String>) {
-        self.rows = tag.as_ref().and_then(|tag| tag.rsplit(' ').next()?.parse().ok()).unwrap_or(0);
+        let count = tag
+            .as_ref()
+            .and_then(|tag| tag[tag.bytes().rposition(|byte| byte == b' ')? + 1..].parse().ok());
+        self.before_tag(count.unwrap_or(0));
+        match tag {
+            Some(tag) => self.connection.put_tag(&tag, None),
+            None => self
+                .connection
+                .put(&PgWireBackendMessage::EmptyQueryResponse(EmptyQueryResponse::new())),
+        }
+    }
+
+    /// The same for a statement whose tag counts the rows that were sent.
+    pub(super) fn complete_rows(&mut self, verb: &str, rows: u64) {
+        self.before_tag(rows);
+        self.connection.put_tag(verb, Some(rows));
+    }
+
+    fn before_tag(&mut self, rows: u64) {
+        self.rows = rows;
         self.connection.set_encoding(self.session.settings.client_encoding());
         self.put_notices();
-        self.connection.put(&match tag {
-            Some(tag) => PgWireBackendMessage::CommandComplete(CommandComplete::new(tag)),
-            None => PgWireBackendMessage::EmptyQueryResponse(EmptyQueryResponse::new()),
-        });
     }
 
     /// Reports changed settings to the client and applies them to the socket, whatever changed

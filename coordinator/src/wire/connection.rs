@@ -48,6 +48,10 @@ pub(super) enum ConnectionError {
 }
 
 impl ConnectionError {
+    pub(super) fn malformed() -> Self {
+        Self::violation("invalid message format")
+    }
+
     pub(super) fn violation(message: impl Into<String>) -> Self {
         Self::Fatal(Report::new(SqlState::PROTOCOL_VIOLATION, message))
     }
@@ -179,8 +183,8 @@ impl Connection {
     /// before it waits. May be dropped and called again.
     pub(super) async fn receive(&mut self) -> Result<Option<Incoming>, ConnectionError> {
         loop {
-            if let Some(frame) = self.next_frame()? {
-                return decode(frame, &self.decoding, self.encoding).map(Some);
+            if let Some(message) = self.received()? {
+                return Ok(Some(message));
             }
             if self.flush_due {
                 self.flush().await?;
@@ -193,6 +197,12 @@ impl Connection {
                 };
             }
         }
+    }
+
+    /// The next message, if it has arrived.
+    #[inline]
+    pub(super) fn received(&mut self) -> Result<Option<Incoming>, ConnectionError> {
+        self.next_frame()?.map(|frame| decode(frame, &self.decoding, self.encoding)).transpose()
     }
 
     /// The first packet of a connection, which has no kind: its bytes after the length.
@@ -291,6 +301,18 @@ impl Connection {
             Ok(()) => self.output.extend_from_slice(&self.scratch),
             Err(error) => tracing::error!(%error, "a message could not be encoded"),
         }
+    }
+
+    /// Adds a CommandComplete: a tag, and after it a count of rows.
+    pub(super) fn put_tag(&mut self, tag: &str, rows: Option<u64>) {
+        self.put_raw(b'C', |out| {
+            out.extend_from_slice(tag.as_bytes());
+            if let Some(rows) = rows {
+                out.push(b' ');
+                out.extend_from_slice(itoa::Buffer::new().format(rows).as_bytes());
+            }
+            out.push(0);
+        });
     }
 
     /// Adds an error. As in PostgreSQL, one that the client's encoding cannot express becomes the

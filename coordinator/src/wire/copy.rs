@@ -16,6 +16,7 @@ use executor::result::stream::ResultStream;
 use executor::session::SessionState;
 use futures::StreamExt;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
+use pgwire::messages::extendedquery;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use types::copy::{CopyFormat, CopyOptions, CopyWriter};
@@ -115,20 +116,20 @@ impl Client {
         let guard = Guard::new(&self.session, true);
         loop {
             match self.next_of_copy().await? {
-                PgWireFrontendMessage::CopyData(data) => {
+                Some(PgWireFrontendMessage::CopyData(data)) => {
                     guard
                         .run(&mut self.connection, copy.push(&mut self.session, &data.data))
                         .await?;
                 }
-                PgWireFrontendMessage::CopyDone(_) => break,
-                PgWireFrontendMessage::CopyFail(failure) => {
+                Some(PgWireFrontendMessage::CopyDone(_)) => break,
+                Some(PgWireFrontendMessage::CopyFail(failure)) => {
                     return Err(Report::new(
                         SqlState::QUERY_CANCELED,
                         format!("COPY from stdin failed: {}", failure.message),
                     )
                     .into());
                 }
-                PgWireFrontendMessage::Flush(_) | PgWireFrontendMessage::Sync(_) => {}
+                Some(PgWireFrontendMessage::Flush(_) | PgWireFrontendMessage::Sync(_)) => {}
                 _ => {
                     return Err(ConnectionError::violation(
                         "unexpected message type during COPY from stdin",
@@ -166,7 +167,8 @@ impl Client {
         Ok(())
     }
 
-    async fn next_of_copy(&mut self) -> Result<PgWireFrontendMessage, Failure> {
+    /// `None` for a message that runs a statement.
+    async fn next_of_copy(&mut self) -> Result<Option<PgWireFrontendMessage>, Failure> {
         let cancelled = {
             let token = self.session.connected.statement.lock();
             token.clone()
@@ -183,7 +185,9 @@ impl Client {
             }
         };
         match message.ok_or_else(|| std::io::Error::from(std::io::ErrorKind::UnexpectedEof))? {
-            Incoming::Message(message) => Ok(message),
+            Incoming::Message(message) => Ok(Some(*message)),
+            Incoming::Sync => Ok(Some(PgWireFrontendMessage::Sync(extendedquery::Sync::new()))),
+            Incoming::Bind(_) | Incoming::Describe(_) | Incoming::Execute(_) => Ok(None),
             Incoming::Refused { report, .. } => Err(Failure::Statement(report)),
         }
     }

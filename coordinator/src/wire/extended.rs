@@ -3,22 +3,20 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use common::user_types::UserTypes;
+use executor::cursors::Cursor;
 use executor::cursors::duplicate;
 use executor::prepared::Prepared;
 use executor::session::prepared_statements::{PREPARED_MAX, PreparedStatement};
 use executor::transcoder::Transcoder;
 use pgwire::messages::PgWireBackendMessage;
-use pgwire::messages::data::{NoData, ParameterDescription};
-use pgwire::messages::extendedquery::{
-    Bind, BindComplete, CloseComplete, Execute, Parse, ParseComplete,
-};
+use pgwire::messages::data::ParameterDescription;
+use pgwire::messages::extendedquery::{CloseComplete, Parse, ParseComplete};
 use schema::target_table::check_parameters;
 use syntax::parse::ParsedStatement;
 use types::error::ValueError;
@@ -27,6 +25,7 @@ use types::value::{binary, text_input};
 
 use crate::utility;
 use crate::wire::client::Client;
+use crate::wire::frames::{Bind, Describe, Execute};
 use crate::wire::guard::Failure;
 use crate::wire::portal::{Formats, Portal, describe};
 use crate::wire::retry::Request;
@@ -89,6 +88,11 @@ impl Client {
         Ok(())
     }
 
+    /// The cursor that a message means by a portal. None has an empty name.
+    fn cursor(&self, name: &str) -> Option<Arc<Cursor>> {
+        if name.is_empty() { None } else { self.session.cursors.get(name) }
+    }
+
     fn statement(&self, name: &str) -> Result<Arc<Prepared>, Report> {
         self.session.prepared.get(name).ok_or_else(|| {
             let message = match name {
@@ -99,22 +103,22 @@ impl Client {
         })
     }
 
-    pub(super) fn bind(&mut self, bind: Bind) -> Result<(), Report> {
-        let prepared = self.statement(bind.statement_name.as_deref().unwrap_or_default())?;
+    pub(super) fn bind(&mut self, bind: &Bind<'_>) -> Result<(), Report> {
+        let prepared = self.statement(bind.statement)?;
         self.session.refuse_in_failed_block(&prepared.statement)?;
-        let portal = bind.portal_name.unwrap_or_default();
+        let portal = bind.portal;
         if !portal.is_empty()
-            && (self.portals.contains_key(&portal) || self.session.cursors.get(&portal).is_some())
+            && (self.portals.contains_key(portal) || self.session.cursors.get(portal).is_some())
         {
-            return Err(duplicate(&portal));
+            return Err(duplicate(portal));
         }
         if self.portals.len() >= PORTALS_MAX {
             return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many open portals"));
         }
         let violation = |message: String| Report::new(SqlState::PROTOCOL_VIOLATION, message);
-        let formats = Formats::new(bind.parameter_format_codes)?;
+        let formats = Formats::new(bind.parameter_formats)?;
         let (given, types) =
-            (bind.parameters.len(), self.session.current_types(&prepared.bound.parameters));
+            (bind.parameter_count, self.session.current_types(&prepared.bound.parameters));
         if formats.len() > 1 && formats.len() != given {
             return Err(violation(format!(
                 "bind message has {} parameter formats but {given} parameters",
@@ -122,14 +126,14 @@ impl Client {
             )));
         }
         if given != types.len() {
-            let name = bind.statement_name.unwrap_or_default();
+            let name = bind.statement;
             let needed = types.len();
             return Err(violation(format!(
                 "bind message supplies {given} parameters, but prepared statement \"{name}\" \
                  requires {needed}"
             )));
         }
-        let result_formats = Formats::new(bind.result_column_format_codes)?;
+        let result_formats = Formats::new(bind.result_formats)?;
         let columns = prepared.columns().len();
         if result_formats.len() > 1 && result_formats.len() != columns {
             return Err(violation(format!(
@@ -138,19 +142,21 @@ impl Client {
             )));
         }
         let mut values = Vec::with_capacity(given);
-        for (at, (bytes, ty)) in bind.parameters.iter().zip(&types).enumerate() {
-            values.push(self.parameter(at, bytes.as_ref(), *ty, formats.is_binary(at))?);
+        for (at, (bytes, ty)) in bind.parameters().zip(types.iter()).enumerate() {
+            values.push(self.parameter(at, bytes, *ty, formats.is_binary(at))?);
         }
         check_parameters(&types, &values, || self.session.expression_settings())?;
+        drop(types);
+
         self.portals.insert(portal, Portal::new(prepared, values, result_formats));
-        self.connection.put(&PgWireBackendMessage::BindComplete(BindComplete::new()));
+        self.connection.put_raw(b'2', |_| ());
         Ok(())
     }
 
     fn parameter(
         &self,
         at: usize,
-        bytes: Option<&Bytes>,
+        bytes: Option<&[u8]>,
         ty: SqlType,
         is_binary: bool,
     ) -> Result<Datum, Report> {
@@ -180,18 +186,19 @@ impl Client {
         object_names::with(names, || text_input::parse(text, ty, &self.session.input_format()))
     }
 
-    pub(super) fn describe(&mut self, kind: u8, name: &str) -> Result<(), Report> {
+    pub(super) fn describe(&mut self, Describe { kind, name }: Describe<'_>) -> Result<(), Report> {
+        let statement;
         let (prepared, formats) = match kind {
             b'S' => {
-                let prepared = self.statement(name)?;
-                let types = prepared.bound.parameters.iter().map(|ty| ty.oid().0).collect();
+                statement = self.statement(name)?;
+                let types = statement.bound.parameters.iter().map(|ty| ty.oid().0).collect();
                 self.connection.put(&PgWireBackendMessage::ParameterDescription(
                     ParameterDescription::new(types),
                 ));
-                (prepared, Formats::default())
+                (&statement, &Formats::default())
             }
             b'P' => {
-                if let Some(cursor) = self.session.cursors.get(name) {
+                if let Some(cursor) = self.cursor(name) {
                     return describe(
                         &mut self.connection,
                         &cursor.columns,
@@ -199,7 +206,7 @@ impl Client {
                     );
                 }
                 let portal = self.portals.get(name).ok_or_else(|| no_portal(name))?;
-                (Arc::clone(&portal.prepared), portal.formats.clone())
+                (&portal.prepared, &portal.formats)
             }
             other => {
                 return Err(Report::new(
@@ -208,31 +215,32 @@ impl Client {
                 ));
             }
         };
-        let columns = utility::described_columns(&self.session, &prepared);
+        let columns = utility::described_columns(&self.session, prepared);
         if columns.is_empty() && !prepared.returns_rows() {
-            self.connection.put(&PgWireBackendMessage::NoData(NoData::new()));
+            self.connection.put_raw(b'n', |_| ());
         } else {
-            describe(&mut self.connection, &columns, &formats)?;
+            describe(&mut self.connection, &columns, formats)?;
         }
         Ok(())
     }
 
-    pub(super) async fn execute(&mut self, execute: Execute) -> Result<(), Failure> {
-        let name = execute.name.unwrap_or_default();
-        let max_rows = u64::try_from(execute.max_rows).unwrap_or(0);
-        if let Some(cursor) = self.session.cursors.get(&name) {
-            return self.run_cursor(&cursor, max_rows).await;
+    pub(super) async fn execute(
+        &mut self,
+        Execute { portal: name, max_rows }: Execute<'_>,
+    ) -> Result<(), Failure> {
+        if let Some(cursor) = self.cursor(name) {
+            return Box::pin(self.run_cursor(&cursor, max_rows)).await;
         }
-        if self.failed_portal.as_ref() == Some(&name) && !self.portals.contains_key(&name) {
+        if self.failed_portal.as_deref() == Some(name) && !self.portals.contains_key(name) {
             self.session.refuse_if_failed()?;
         }
-        let mut portal = self.portals.remove(&name).ok_or_else(|| no_portal(&name))?;
+        let mut portal = self.portals.remove(name).ok_or_else(|| no_portal(name))?;
         let request = Request::Extended { max_rows, is_last: self.connection.next_is(SYNC) };
-        let result = Box::pin(self.answer(&mut portal, request, None)).await;
+        let result = self.answer(&mut portal, request, None).await;
         if result.is_ok() {
             self.portals.insert(name, portal);
         } else if self.session.transaction.is_explicit() {
-            self.failed_portal = Some(name);
+            self.failed_portal = Some(name.to_owned());
         }
         result
     }

@@ -7,6 +7,8 @@
 use std::future::{Future, poll_fn};
 use std::io;
 use std::panic::AssertUnwindSafe;
+use std::panic::catch_unwind;
+use std::pin::Pin;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
@@ -16,7 +18,6 @@ use common::error::Report;
 use common::interrupt::{self, Interrupted, Signal};
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -160,6 +161,18 @@ impl Guard {
             session: session.connected.pid,
             steps: Mutex::default(),
         }
+    }
+
+    /// As [`Self::new`], without allocating. `None` if it was cancelled, or is still in use.
+    pub(super) fn renewed(mut self, session: &SessionState) -> Option<Self> {
+        let limits =
+            Arc::get_mut(&mut self.limits).filter(|limits| !limits.cancel.is_cancelled())?;
+        limits.deadline = session.settings.timeouts().statement.map(|limit| Instant::now() + limit);
+        if let Some(hangup) = limits.hangup.get_mut() {
+            hangup.renew();
+        }
+        limits.phase.reset();
+        Some(Self { writes: false, steps: Mutex::default(), ..self })
     }
 
     /// The same limits, for one attempt at the statement.
@@ -310,10 +323,14 @@ fn timed_out() -> Report {
 /// Runs a statement, or a part of one. A panic, which is a fault of ours, is its failure, and not
 /// the end of the connection.
 pub(super) async fn without_panic(
-    work: impl Future<Output = Result<(), Failure>>,
+    mut work: Pin<&mut impl Future<Output = Result<(), Failure>>>,
 ) -> Result<(), Failure> {
-    let result = AssertUnwindSafe(work).catch_unwind().await;
-    result.unwrap_or_else(|_| {
+    poll_fn(|context| caught(|| Ok(work.as_mut().poll(context)))?).await
+}
+
+/// The same for a part that does not wait.
+pub(super) fn caught<T>(work: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
         Err(Report::new(SqlState::INTERNAL_ERROR, "internal error: the server's log tells more")
             .into())
     })

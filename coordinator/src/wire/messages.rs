@@ -12,9 +12,18 @@ use types::text::utf8::read_text;
 
 use crate::wire::connection::{ConnectionError, HEADER_BYTES};
 
+/// In a longer message, finding the texts costs less than looking at all bytes.
+const SHORT_BYTES: usize = 256;
+
 /// A whole message from the client.
 pub(super) enum Incoming {
-    Message(PgWireFrontendMessage),
+    /// Their frames: see [`super::frames`].
+    Bind(BytesMut),
+    Describe(BytesMut),
+    Execute(BytesMut),
+    Sync,
+    /// Any other.
+    Message(Box<PgWireFrontendMessage>),
     /// One that is answered with an error, after which the session goes on.
     Refused {
         report: Report,
@@ -30,7 +39,7 @@ pub(super) fn decode(
     context: &DecodeContext,
     encoding: Charset,
 ) -> Result<Incoming, ConnectionError> {
-    let malformed = || ConnectionError::violation("invalid message format");
+    let malformed = ConnectionError::malformed;
     let kind = frame[0];
     if kind == b'F' {
         return Ok(Incoming::Refused {
@@ -38,19 +47,33 @@ pub(super) fn decode(
             stands_alone: true,
         });
     }
-    let texts = texts(&frame).ok_or_else(malformed)?;
-    let mut frame = match in_utf8(frame, texts, encoding) {
+    let is_plain =
+        matches!(kind, b'B' | b'D' | b'E') && frame.len() <= SHORT_BYTES && frame.is_ascii();
+    let converted = if is_plain {
+        Ok(frame)
+    } else {
+        let texts = texts(&frame).ok_or_else(malformed)?;
+        in_utf8(frame, texts, encoding)
+    };
+    let mut frame = match converted {
         Ok(frame) => frame,
         Err(error) => {
             return Ok(Incoming::Refused { report: error.into(), stands_alone: kind == b'Q' });
         }
     };
+    match kind {
+        b'B' => return Ok(Incoming::Bind(frame)),
+        b'D' => return Ok(Incoming::Describe(frame)),
+        b'E' => return Ok(Incoming::Execute(frame)),
+        b'S' => return Ok(Incoming::Sync),
+        _ => {}
+    }
     let decoded =
         catch_unwind(AssertUnwindSafe(|| PgWireFrontendMessage::decode(&mut frame, context)));
     decoded
         .map_err(|_| malformed())?
         .map_err(|_| malformed())?
-        .map(Incoming::Message)
+        .map(|message| Incoming::Message(Box::new(message)))
         .ok_or_else(malformed)
 }
 

@@ -1,9 +1,11 @@
 //! A portal: a statement with its parameters' values, and its result as far as it was sent.
 
+use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 
 use binder::bound::{BoundStatement, OutputColumn};
-use bytes::BufMut;
+
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -26,7 +28,11 @@ pub(super) struct Formats(Vec<i16>);
 
 impl Formats {
     /// 22023 for a code that is neither text (0) nor binary (1).
-    pub(super) fn new(codes: Vec<i16>) -> Result<Self, Report> {
+    pub(super) fn new(codes: &[[u8; 2]]) -> Result<Self, Report> {
+        if matches!(codes, [] | [[0, 0]]) {
+            return Ok(Self::default());
+        }
+        let codes: Vec<i16> = codes.iter().copied().map(i16::from_be_bytes).collect();
         match codes.iter().find(|code| !matches!(code, 0 | 1)) {
             Some(code) => Err(Report::new(
                 SqlState::INVALID_PARAMETER_VALUE,
@@ -107,6 +113,44 @@ impl Portal {
     }
 }
 
+/// A client's portals by name. Nearly all statements use the unnamed one.
+#[derive(Default)]
+pub(super) struct Portals {
+    unnamed: Option<Portal>,
+    named: HashMap<String, Portal>,
+}
+
+impl Portals {
+    pub(super) fn len(&self) -> usize {
+        self.named.len() + usize::from(self.unnamed.is_some())
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&Portal> {
+        if name.is_empty() { self.unnamed.as_ref() } else { self.named.get(name) }
+    }
+
+    pub(super) fn contains_key(&self, name: &str) -> bool {
+        self.get(name).is_some()
+    }
+
+    pub(super) fn insert(&mut self, name: &str, portal: Portal) {
+        if name.is_empty() {
+            self.unnamed = Some(portal);
+        } else {
+            self.named.insert(name.to_owned(), portal);
+        }
+    }
+
+    pub(super) fn remove(&mut self, name: &str) -> Option<Portal> {
+        if name.is_empty() { self.unnamed.take() } else { self.named.remove(name) }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.unnamed = None;
+        self.named.clear();
+    }
+}
+
 /// Whether a statement may change something that outlives it.
 fn writes(prepared: &Prepared) -> bool {
     let reads = matches!(
@@ -124,17 +168,21 @@ pub(super) fn describe(
 ) -> Result<(), Report> {
     let encoding = connection.encoding();
     connection.try_put_raw(b'T', |out| {
-        out.put_u16(u16::try_from(columns.len()).unwrap_or(u16::MAX));
+        out.extend_from_slice(&u16::to_be_bytes(u16::try_from(columns.len()).unwrap_or(u16::MAX)));
         for (at, column) in columns.iter().enumerate() {
             let (table, attnum) = column.origin.map_or((0, 0), |(oid, attnum)| (oid.0, attnum));
             encoding.encode(column.name.as_bytes(), out)?;
-            out.put_u8(0);
-            out.put_u32(table);
-            out.put_i16(attnum);
-            out.put_u32(column.ty.reported_oid().0);
-            out.put_i16(if column.ty.is_array { -1 } else { column.ty.scalar.width() });
-            out.put_i32(column.ty.reported_typmod());
-            out.put_i16(i16::from(formats.is_binary(at)));
+            out.push(0);
+            out.extend_from_slice(&u32::to_be_bytes(table));
+            out.extend_from_slice(&i16::to_be_bytes(attnum));
+            out.extend_from_slice(&u32::to_be_bytes(column.ty.reported_oid().0));
+            out.extend_from_slice(&i16::to_be_bytes(if column.ty.is_array {
+                -1
+            } else {
+                column.ty.scalar.width()
+            }));
+            out.extend_from_slice(&i32::to_be_bytes(column.ty.reported_typmod()));
+            out.extend_from_slice(&i16::to_be_bytes(i16::from(formats.is_binary(at))));
         }
         Ok(())
     })
@@ -167,9 +215,9 @@ impl Client {
             began,
             now,
         );
-        // It is large, and moved more than once.
-        let work = Box::pin(self.session.execute(&portal.prepared, parameters));
-        let result = guard.run(&mut self.connection, work).await?;
+        let result = guard
+            .run(&mut self.connection, pin!(self.session.execute(&portal.prepared, parameters)))
+            .await?;
         portal.guard = Some(guard);
         portal.state = State::Started(Box::new(result));
         Ok(())
@@ -274,6 +322,7 @@ impl Client {
                     (Box::new(RowCursor::new(rows, columns, &portal.formats, &self.session)), tag)
                 }
                 StatementResult::Command(tag) => {
+                    self.spare_guard = portal.guard.take();
                     self.complete(Some(tag));
                     return Ok(());
                 }
@@ -282,7 +331,7 @@ impl Client {
                     return Ok(());
                 }
                 StatementResult::CopyIn(copy) => return Box::pin(self.copy_in(*copy)).await,
-                StatementResult::CopyOut(copy) => return self.copy_out(copy).await,
+                StatementResult::CopyOut(copy) => return Box::pin(self.copy_out(copy)).await,
             },
             State::Rows { cursor, tag } => (cursor, tag),
             State::Done { was_query: true } => {
@@ -311,12 +360,12 @@ impl Client {
             return Ok(());
         }
         portal.state = State::Done { was_query: tag == RowsTag::Select };
-        let tag = match tag {
-            RowsTag::Select => format!("SELECT {sent}"),
-            RowsTag::Verb(verb) => format!("{verb} {sent}"),
-            RowsTag::Fixed(tag) => tag,
-        };
-        self.complete(Some(tag));
+        self.spare_guard = Some(guard);
+        match tag {
+            RowsTag::Select => self.complete_rows("SELECT", sent),
+            RowsTag::Verb(verb) => self.complete_rows(verb, sent),
+            RowsTag::Fixed(tag) => self.complete(Some(tag)),
+        }
         Ok(())
     }
 }

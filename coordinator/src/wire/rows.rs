@@ -26,9 +26,17 @@ use crate::wire::portal::Formats;
 const NULL_LENGTH: [u8; 4] = (-1_i32).to_be_bytes();
 
 enum Source {
-    Stored { rows: StoredRows, next: usize },
+    Stored {
+        rows: StoredRows,
+        next: usize,
+    },
     Values(std::vec::IntoIter<Vec<Datum>>),
-    Batches { stream: ResultStream, batch: Option<RecordBatch>, next: usize },
+    /// Without a stream, the batch is the last.
+    Batches {
+        stream: Option<ResultStream>,
+        batch: Option<RecordBatch>,
+        next: usize,
+    },
 }
 
 /// How each value is written.
@@ -59,7 +67,8 @@ impl RowCursor {
         let source = match rows {
             Rows::Stored(rows) => Source::Stored { rows, next: 0 },
             Rows::Values(rows) => Source::Values(rows.into_iter()),
-            Rows::Batches(stream) => Source::Batches { stream, batch: None, next: 0 },
+            Rows::Batches(stream) => Source::Batches { stream: Some(stream), batch: None, next: 0 },
+            Rows::Batch(batch) => Source::Batches { stream: None, batch: Some(batch), next: 0 },
         };
         let binary = (0..columns.len()).map(|at| formats.is_binary(at)).collect();
         Self {
@@ -73,7 +82,10 @@ impl RowCursor {
     pub(super) fn into_batches(self) -> Option<(ResultStream, u64)> {
         let Source::Batches { stream, batch, next } = self.source else { return None };
         let rest = batch.map(|batch| Ok(batch.slice(next, batch.num_rows() - next)));
-        Some((Box::pin(futures::stream::iter(rest).chain(stream)), self.sent))
+        Some((
+            Box::pin(futures::stream::iter(rest).chain(futures::stream::iter(stream).flatten())),
+            self.sent,
+        ))
     }
 
     /// Sends at most `limit` rows; answers how many, and whether there may be more.
@@ -99,6 +111,7 @@ impl RowCursor {
                 }
                 Source::Batches { stream, batch, next } => {
                     let Some(current) = batch else {
+                        let Some(stream) = stream else { return Ok((sent, false)) };
                         let arrived = guard
                             .run(connection, async { stream.next().await.transpose() })
                             .await?;
@@ -119,7 +132,9 @@ impl RowCursor {
                     }
                 }
             }
-            guard.flush_if_much(connection).await?;
+            if connection.pending() >= FLUSH_BYTES {
+                guard.flush_if_much(connection).await?;
+            }
         }
         let more = match &self.source {
             Source::Stored { rows, next } => *next < rows.rows.len(),
@@ -217,29 +232,34 @@ impl ValueWriter {
         from: usize,
         rows: usize,
     ) -> Result<usize, Report> {
-        let mut bytes = 0;
-        for done in 0..rows {
+        let nulls: smallvec::SmallVec<[_; 16]> =
+            batch.columns().iter().map(|array| array.nulls()).collect();
+        for row in from..from + rows {
             self.put_row(connection, |out| {
-                let start = out.len();
-                for (column, array) in batch.columns().iter().enumerate() {
-                    self.cell(array, from + done, column, out)?;
+                for (column, (array, nulls)) in batch.columns().iter().zip(&nulls).enumerate() {
+                    if nulls.is_some_and(|nulls| nulls.is_null(row)) {
+                        out.extend_from_slice(&NULL_LENGTH);
+                    } else {
+                        Self::with_length(out, |out| self.write_cell(array, row, column, out))?;
+                    }
                 }
-                bytes += out.len() - start;
                 Ok(())
             })?;
-            if bytes >= FLUSH_BYTES {
-                return Ok(done + 1);
+            if connection.pending() >= FLUSH_BYTES {
+                return Ok(row + 1 - from);
             }
         }
         Ok(rows)
     }
 
-    fn with_length(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+    #[inline]
+    fn with_length<T>(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         let start = out.len();
         out.extend_from_slice(&[0; 4]);
-        write(out);
+        let written = write(out);
         let length = u32::try_from(out.len() - start - 4).unwrap_or(u32::MAX);
         out[start..start + 4].copy_from_slice(&length.to_be_bytes());
+        written
     }
 
     fn field(&self, field: &Field<'_>, column: usize, out: &mut Vec<u8>) {
@@ -258,7 +278,7 @@ impl ValueWriter {
     }
 
     fn with_names(&self, write: impl FnOnce()) {
-        object_names::with(self.names.clone(), write);
+        if self.names.is_some() { object_names::with(self.names.clone(), write) } else { write() }
     }
 
     fn datum(&self, value: &Datum, column: usize, out: &mut Vec<u8>) {
@@ -269,27 +289,20 @@ impl ValueWriter {
     }
 
     fn write_datum(&self, value: &Datum, column: usize, out: &mut Vec<u8>) {
+        let ty = self.types[column];
+        // An integer is printed much faster than a decimal of any size.
+        if let Datum::Numeric(number) = value
+            && let Some((_, scale)) = ty.numeric_precision_scale().filter(|_| ty.is_decimal128())
+            && let Some(unscaled) =
+                i8::try_from(scale).ok().and_then(|scale| number.to_unscaled(scale))
+        {
+            return self.write_field(&Field::Unscaled(unscaled), ty, column, out);
+        }
         if self.binary[column] {
             binary::write(value, self.types[column], out);
         } else {
             self.with_names(|| text_output::write(value, self.types[column], &self.settings, out));
         }
-    }
-
-    fn cell(
-        &self,
-        array: &ArrayRef,
-        row: usize,
-        column: usize,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Report> {
-        if array.is_null(row) {
-            out.extend_from_slice(&NULL_LENGTH);
-            return Ok(());
-        }
-        let mut result = Ok(());
-        Self::with_length(out, |out| result = self.write_cell(array, row, column, out));
-        result
     }
 
     /// Appends the form of a value that is not NULL, without its length.

@@ -1,5 +1,6 @@
 //! The simple protocol: a text of statements, run one after the other, rows as text.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use common::datum::Datum;
@@ -21,7 +22,8 @@ impl Client {
     pub(super) async fn simple_query(&mut self, text: &str) -> Result<(), ConnectionError> {
         self.session.prepared.remove("");
         self.portals.remove("");
-        let succeeded = match without_panic(Box::pin(self.run_statements(text))).await {
+        let result = without_panic(pin!(self.run_statements(text))).await;
+        let succeeded = match result {
             Ok(()) => true,
             Err(Failure::Connection(error)) => return Err(error),
             Err(Failure::Statement(report)) => {

@@ -43,6 +43,11 @@ pub(super) struct Hangup {
 }
 
 impl Hangup {
+    /// For the next statement.
+    pub(super) fn renew(&mut self) {
+        self.first_seen.take();
+    }
+
     /// Does not block, and reads nothing.
     pub(super) fn has_happened(&self) -> bool {
         let Some(stream) = self.stream.upgrade() else { return true };

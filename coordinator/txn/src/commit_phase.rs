@@ -19,9 +19,14 @@ impl CommitPhase {
         self.0.load(Ordering::Acquire)
     }
 
+    /// For the next statement, or step.
+    pub fn reset(&self) {
+        self.0.store(false, Ordering::Release);
+    }
+
     /// A step of a statement, whose commit is noted here.
     pub fn watch<F: Future>(&self, work: F) -> impl Future<Output = F::Output> {
-        self.0.store(false, Ordering::Release);
+        self.reset();
         PHASE.scope(self.clone(), work)
     }
 }

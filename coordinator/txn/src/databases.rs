@@ -42,7 +42,7 @@ impl OpenDatabase {
     /// The newest state of the database, with everything that is computed once for each version of
     /// the catalog.
     pub fn view(&self, coordinator: &Coordinator) -> Arc<SchemaView> {
-        let version = coordinator.cache.current().version();
+        let version = coordinator.cache.peek().version();
         let fresh = match self.view.load_full() {
             Some(view) if view.state().version() == version => return view,
             Some(view) => {

@@ -427,7 +427,7 @@ struct Writing {
 impl Writing {
     async fn send(self) -> Result<Option<Refusal>, Report> {
         let (written, reads) = (&self.written, &self.reads);
-        let calls = self.requests.into_iter().map(|(group, known, request)| {
+        let mut calls = self.requests.into_iter().map(|(group, known, request)| {
             let leader = self.coordinator.leader(group);
             async move {
                 let sent = request.partitions.clone();
@@ -449,6 +449,11 @@ impl Writing {
                 }
             }
         });
+        if calls.len() == 1
+            && let Some(only) = calls.next()
+        {
+            return only.await;
+        }
         first_refusal(join_all(calls).await)
     }
 }

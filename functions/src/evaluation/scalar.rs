@@ -29,13 +29,21 @@ use datafusion::logical_expr::Expr;
 use crate::large_values::copied;
 
 /// A compiled expression.
-pub struct ScalarExpression(nodes::Node);
+pub struct ScalarExpression {
+    root: nodes::Node,
+    calls_kernels: bool,
+}
 
 impl ScalarExpression {
     /// Compiles an expression of type `ty` over `inputs`. `None` if it needs columns: it computes
     /// with lists, waits, or is very deep.
     pub fn compile(expr: &Expr, ty: SqlType, inputs: &[(Column, SqlType)]) -> Option<Self> {
-        compile::compile(expr, ty, inputs).map(Self)
+        compile::compile(expr, ty, inputs)
+    }
+
+    /// Whether it calls a function through columns of one row, which costs as much as many rows.
+    pub fn calls_kernels(&self) -> bool {
+        self.calls_kernels
     }
 
     /// The value for the inputs, which are asked for by position. Functions read the settings and
@@ -46,7 +54,7 @@ impl ScalarExpression {
         input: &dyn Fn(usize) -> &'a Datum,
         config: &Arc<ConfigOptions>,
     ) -> Result<Datum, Box<DataFusionError>> {
-        Ok(match self.0.value(&nodes::Inputs { input, config })? {
+        Ok(match self.root.value(&nodes::Inputs { input, config })? {
             Cow::Owned(value) => value,
             Cow::Borrowed(value) => copied(value),
         })

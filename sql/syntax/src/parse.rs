@@ -346,7 +346,7 @@ mod tests {
     fn refused(text: &str) -> (String, Option<u32>) {
         let report = parse_statements(text).unwrap_err();
         assert_eq!(report.sqlstate, SqlState::SYNTAX_ERROR);
-        (report.message, report.position)
+        (report.message.clone(), report.position)
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub(super) struct Doubt {
     pub(super) relations: BTreeSet<RelationId>,
     /// The locks of a statement that commits by itself; those of a transaction stay with its
     /// participant.
-    pub(super) _held: Option<(Held, Writing)>,
+    pub(super) _held: Option<Box<(Held, Writing)>>,
 }
 
 /// All of them: no more than were on their way when the log failed.

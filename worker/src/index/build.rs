@@ -1,5 +1,5 @@
-//! Builds a new local index over the rows that are there. Writers that know the index maintain it
-//! meanwhile.
+//! Builds a new index over the rows that are there: a local one, or a synchronous global one that
+//! lies in this group with all of its table. Writers that know the index maintain it meanwhile.
 //!
 //! Many rows are read without locks, and their entries are sorted (`sorted_run`): written in order,
 //! each page of the index is written once for each run.
@@ -15,6 +15,7 @@
 //! before that may see older versions of rows that the index never had: as in PostgreSQL, such a
 //! snapshot must not be read through it.
 
+mod global;
 mod sorted_run;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::objects::IndexScope;
+use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, Oid, RelationId, ShardId, Timestamp, TransactionId};
 use futures::{StreamExt, stream};
 use rpc::locks::LockMode;
@@ -34,6 +36,7 @@ use self::sorted_run::{Collector, SortedRun};
 use crate::commit::{Job, STAMP};
 use crate::core::{Core, OwnedPartition};
 use crate::error::{Result, WorkerError};
+use crate::index::entries::PARTITION_PREFIX;
 use crate::index::entries::{Entry, EntryMaker, stored_key, table_key};
 use crate::locks::writers::{Watch, Writing};
 use crate::locks::{Held, LockKey};
@@ -64,6 +67,10 @@ struct Build {
     /// locks could then mean waiting for that transaction itself.
     has_writers: bool,
     is_unique: bool,
+    /// For a global index: the state whose partitions its entries go to.
+    global: Option<Arc<CatalogState>>,
+    /// The partitions whose entries are sorted together, in order: for a local index, one.
+    sources: Arc<[OwnedPartition]>,
 }
 
 /// The first rows of a range.
@@ -102,10 +109,14 @@ impl Core {
         let state = self.state(version).await?;
         let index = state.index(oid).ok_or(WorkerError::UnknownIndex(oid))?;
         let table = state.table(index.table).ok_or(WorkerError::UnknownIndex(oid))?;
-        if !matches!(index.scope, IndexScope::Local) {
-            return Err(
-                common::error::Report::unsupported("building a global index at a worker").into()
-            );
+        let global = (index.scope != IndexScope::Local).then(|| Arc::clone(&state));
+        let is_here = |relation| {
+            state
+                .routes(relation)
+                .is_some_and(|(map, _)| map.partitions.iter().all(|it| it.group == self.id))
+        };
+        if global.is_some() && !(is_here(table.storage) && is_here(index.storage)) {
+            return Err(WorkerError::StaleMap);
         }
         let has_writers = state.creator_of(index.storage).is_none();
         if has_writers {
@@ -120,9 +131,16 @@ impl Core {
             table: table.storage,
             has_writers,
             is_unique: index.unique,
+            global,
+            sources: self.owned(&state, table.storage).into(),
         };
-        let partitions = stream::iter(self.owned(&state, table.storage))
-            .map(|partition| build.clone().partition(partition));
+        let together = if build.global.is_some() { build.sources.len() } else { 1 };
+        let builds: Vec<_> = build
+            .sources
+            .chunks(together)
+            .map(|sources| Build { sources: sources.into(), ..build.clone() })
+            .collect();
+        let partitions = stream::iter(builds).map(Build::run);
         let (mut partitions, mut rows) = (partitions.buffer_unordered(PARTITIONS_AT_ONCE), 0);
         while let Some(built) = partitions.next().await {
             match built? {
@@ -136,19 +154,17 @@ impl Core {
 }
 
 impl Build {
-    async fn partition(self, partition: OwnedPartition) -> Result<Built> {
-        let (mut from, mut rows) = (Some(partition.range.lo.clone()), 0);
+    async fn run(self) -> Result<Built> {
+        let (mut from, mut rows) = (Some(self.sources[0].range.lo.clone()), 0);
         while let Some(lo) = from {
-            let (watch, build, own) =
-                (self.core.writers.watch(self.table), self.clone(), partition.clone());
-            let scanned = read(false, move || build.scan(&own, &lo)).await?;
+            let (watch, build) = (self.core.writers.watch(self.table), self.clone());
+            let scanned = read(false, move || build.scan(lo)).await?;
             let mut later = BTreeSet::new();
-            if let Some(duplicate) =
-                self.write(&partition, Source::Run(scanned.run, watch), &mut later).await?
+            if let Some(duplicate) = self.write(Source::Run(scanned.run, watch), &mut later).await?
             {
                 return Ok(Err(duplicate));
             }
-            if let Some(duplicate) = self.locked_rows(&partition, later).await? {
+            if let Some(duplicate) = self.locked_rows(later).await? {
                 return Ok(Err(duplicate));
             }
             if let Some(transaction) = scanned.undecided {
@@ -161,51 +177,59 @@ impl Build {
 
     /// Reads the rows from a key on, until a run is full. A row that is inserted meanwhile has a
     /// writer that knows the index. Blocks.
-    fn scan(&self, partition: &OwnedPartition, lo: &Bytes) -> Result<Scanned> {
-        let range = ScanRange {
-            relation: self.table,
-            lo,
-            hi: partition.range.hi.as_deref(),
-            reverse: false,
-        };
-        let (mut collector, mut rows, mut last, mut made) =
-            (Collector::new(), 0, Vec::new(), Ok(()));
-        let end = self.core.engine.view(partition.shard).scan(
-            range,
-            Timestamp::MAX,
-            None,
-            &mut |key, version, row| {
+    fn scan(&self, lo: Bytes) -> Result<Scanned> {
+        let mut collector =
+            Collector::new(if self.global.is_some() { 0 } else { PARTITION_PREFIX });
+        let (mut rows, mut next, mut end) = (0, Some(lo), ScanEnd::Done);
+        while let Some(lo) = next.take_if(|_| end == ScanEnd::Done) {
+            let (partition, mut last, mut made) = (self.source_of(&lo), None::<Vec<u8>>, Ok(()));
+            let range = ScanRange {
+                relation: self.table,
+                lo: &lo,
+                hi: partition.range.hi.as_deref(),
+                reverse: false,
+            };
+            let mut visit = |key: &[u8], version, row: &[u8]| {
                 if rows >= RUN_ROWS || !collector.has_room() {
                     return ControlFlow::Break(());
                 }
-                made = self
-                    .maker
-                    .entries(partition.id, key, row)
-                    .map(|all| all.iter().for_each(|entry| collector.add(version, entry)));
+                made = collector.add_row(&self.maker, partition.id, (key, version, row));
                 rows += 1;
-                key.clone_into(&mut last);
+                key.clone_into(last.get_or_insert_default());
                 if made.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            },
-        )?;
-        made?;
-        let next = (end != ScanEnd::Done).then(|| if rows > 0 { after(&last) } else { lo.clone() });
+            };
+            end = self.core.engine.view(partition.shard).scan(
+                range,
+                Timestamp::MAX,
+                None,
+                &mut visit,
+            )?;
+            made?;
+            next = match end {
+                ScanEnd::Done => partition.range.hi.clone().filter(|_| self.global.is_some()),
+                ScanEnd::Stopped | ScanEnd::Undecided(_) => {
+                    Some(last.map_or(lo, |last| after(&last)))
+                }
+            };
+        }
         let undecided =
             if let ScanEnd::Undecided(transaction) = end { Some(transaction) } else { None };
         Ok(Scanned { rows, run: collector.sorted(), next, undecided })
     }
 
-    async fn locked_rows(
-        &self,
-        partition: &OwnedPartition,
-        mut later: BTreeSet<Bytes>,
-    ) -> Result<Option<WriteOutcome>> {
+    /// The partition of a row.
+    fn source_of(&self, key: &[u8]) -> &OwnedPartition {
+        &self.sources[self.sources[1..].partition_point(|partition| *partition.range.lo <= *key)]
+    }
+
+    async fn locked_rows(&self, mut later: BTreeSet<Bytes>) -> Result<Option<WriteOutcome>> {
         for _ in 0..LOCKED_ATTEMPTS {
             if later.is_empty() {
                 return Ok(None);
             }
             tokio::time::sleep(LOCKED_PAUSE).await;
             let keys = std::mem::take(&mut later).into_iter().collect();
-            if let Some(duplicate) = self.write(partition, Source::Rows(keys), &mut later).await? {
+            if let Some(duplicate) = self.write(Source::Rows(keys), &mut later).await? {
                 return Ok(Some(duplicate));
             }
         }
@@ -216,28 +240,28 @@ impl Build {
     /// added to `later`.
     async fn write(
         &self,
-        partition: &OwnedPartition,
+
         mut source: Source,
         later: &mut BTreeSet<Bytes>,
     ) -> Result<Option<WriteOutcome>> {
-        let (core, shard) = (&self.core, partition.shard);
+        let core = &self.core;
         loop {
             let mut held = Held::for_statement(&core.locks, 0);
             let watch = if let Source::Run(_, watch) = &source { Some(watch) } else { None };
             let (writing, is_alone) =
                 core.writers.enter_to_index(&core.cache, self.table, held.owner(), watch);
-            let (build, partition) = (self.clone(), partition.clone());
+            let build = self.clone();
             let take = move || {
-                Ok((
-                    build.chunk(&partition, &mut source, (!is_alone).then_some(&mut held))?,
-                    source,
-                    held,
-                ))
+                Ok((build.chunk(&mut source, (!is_alone).then_some(&mut held))?, source, held))
             };
             let (chunk, rest, held) = read(false, take).await?;
             core.refuse_removed(self.table, Timestamp::MAX)?;
             later.extend(chunk.later);
-            if let Some(duplicate) = self.put(shard, chunk.entries, held, writing).await? {
+            let duplicate = match &self.global {
+                Some(state) => self.put_global(state, chunk.entries, held, writing).await?,
+                None => self.put(self.sources[0].shard, chunk.entries, held, writing).await?,
+            };
+            if let Some(duplicate) = duplicate {
                 return Ok(Some(duplicate));
             }
             source = match rest {
@@ -250,12 +274,7 @@ impl Build {
 
     /// Takes a chunk of a source, in the order of its keys. Without `held`, nobody can be in the
     /// way. Blocks.
-    fn chunk(
-        &self,
-        partition: &OwnedPartition,
-        source: &mut Source,
-        held: Option<&mut Held>,
-    ) -> Result<Chunk> {
+    fn chunk(&self, source: &mut Source, held: Option<&mut Held>) -> Result<Chunk> {
         let mut chunk = Chunk::default();
         let Some(held) = held else {
             if let Source::Run(run, _) = source {
@@ -275,7 +294,7 @@ impl Build {
                 {
                     let before = chunk.entries.len();
                     if !self.has_writers || is_free(self.table, &key) {
-                        self.read_again(partition, key, None, &mut chunk)?;
+                        self.read_again(key, None, &mut chunk)?;
                     } else {
                         chunk.later.push(key);
                     }
@@ -294,7 +313,7 @@ impl Build {
                 for (version, entry) in run.take(CHUNK_ROWS, CHUNK_BYTES) {
                     let key = entry.value.slice_ref(stored_key(&entry.value)?);
                     if is_free(self.table, &key) {
-                        self.read_again(partition, key, Some((version, entry)), &mut chunk)?;
+                        self.read_again(key, Some((version, entry)), &mut chunk)?;
                     } else {
                         chunk.later.push(key);
                     }
@@ -314,11 +333,12 @@ impl Build {
     /// it has not changed.
     fn read_again(
         &self,
-        partition: &OwnedPartition,
+
         key: Bytes,
         known: Option<(Timestamp, Entry)>,
         chunk: &mut Chunk,
     ) -> Result<()> {
+        let partition = self.source_of(&key);
         match (
             self.core.engine.view(partition.shard).get(self.table, &key, Timestamp::MAX, None)?,
             known,
@@ -347,46 +367,16 @@ impl Build {
     async fn put(
         &self,
         shard: ShardId,
-        entries: Vec<(Timestamp, Entry)>,
+        mut entries: Vec<(Timestamp, Entry)>,
         held: Held,
         writing: Writing,
     ) -> Result<Option<WriteOutcome>> {
-        let (Some((_, first)), Some((_, last))) = (entries.first(), entries.last()) else {
-            return Ok(None);
+        let may_meet_others = match self.check_unique(shard, &mut entries).await? {
+            Ok(may) => may,
+            Err(duplicate) => return Ok(Some(duplicate)),
         };
-        let range = ScanRange {
-            relation: self.maker.storage,
-            lo: &first.key,
-            hi: Some(&after(&last.key)),
-            reverse: false,
-        };
-        // Mostly nothing was ever written among these keys.
-        let may_meet_others = self.is_unique
-            && self.core.engine.view(shard).has_changed(range, Timestamp::MIN, TransactionId(0))?;
         let (mut records, mut unique) = (BTreeMap::<Timestamp, Vec<Change>>::new(), Vec::new());
-        let mut before: Option<Entry> = None;
         for (version, entry) in entries {
-            if entry.unique {
-                let existing =
-                    match before.replace(entry.clone()).filter(|before| before.key == entry.key) {
-                        Some(before) => Some(before.value),
-                        None if may_meet_others => {
-                            self.newest(shard, self.maker.storage, &entry.key).await?
-                        }
-                        None => None,
-                    };
-                match existing.map(|value| table_key(&value)).transpose()? {
-                    Some(existing) if existing == stored_key(&entry.value)? => continue,
-                    Some(existing) => {
-                        return Ok(Some(WriteOutcome::Duplicate {
-                            at: (0, 0),
-                            constraint: Some(self.maker.oid),
-                            existing,
-                        }));
-                    }
-                    None => {}
-                }
-            }
             let change = Change {
                 relation: self.maker.storage,
                 key: entry.key,
@@ -421,6 +411,54 @@ impl Build {
             self.core.pipeline.submit(Job::stamped(frame).holding(held, writing)).await?;
         }
         Ok(None)
+    }
+
+    /// Finds a duplicate among sorted entries and those of a shard, and leaves out those that are
+    /// there already. Otherwise returns whether the shard has had any among their keys.
+    async fn check_unique(
+        &self,
+        shard: ShardId,
+        entries: &mut Vec<(Timestamp, Entry)>,
+    ) -> Result<std::result::Result<bool, WriteOutcome>> {
+        let (Some((_, first)), Some((_, last)), true) =
+            (entries.first(), entries.last(), self.is_unique)
+        else {
+            return Ok(Ok(false));
+        };
+        let range = ScanRange {
+            relation: self.maker.storage,
+            lo: &first.key,
+            hi: Some(&after(&last.key)),
+            reverse: false,
+        };
+        // Mostly nothing was ever written among these keys.
+        let may_meet_others =
+            self.core.engine.view(shard).has_changed(range, Timestamp::MIN, TransactionId(0))?;
+        let mut is_new = Vec::with_capacity(entries.len());
+        for (at, (_, entry)) in entries.iter().enumerate() {
+            let existing = match entries[..at].last().filter(|(_, before)| before.key == entry.key)
+            {
+                _ if !entry.unique => None,
+                Some((_, before)) => Some(before.value.clone()),
+                None if may_meet_others => {
+                    self.newest(shard, self.maker.storage, &entry.key).await?
+                }
+                None => None,
+            };
+            is_new.push(existing.is_none());
+            if let Some(existing) = existing.map(|value| table_key(&value)).transpose()?
+                && existing != stored_key(&entry.value)?
+            {
+                return Ok(Err(WriteOutcome::Duplicate {
+                    at: (0, 0),
+                    constraint: Some(self.maker.oid),
+                    existing,
+                }));
+            }
+        }
+        let mut is_new = is_new.into_iter();
+        entries.retain(|_| is_new.next() == Some(true));
+        Ok(Ok(may_meet_others))
     }
 
     async fn newest(

@@ -5,11 +5,13 @@ use catalog::objects::{Index, IndexScope, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::{Oid, PartitionId, RelationId, TransactionId};
+use common::row::encode_bytea_row;
 use common::row::{Field as StoredField, RowError, RowReader, encode_row, width_of};
 use common::types::{Scalar, SqlType};
 use partition::key::KeySchema;
 use query::inverted::{SearchedColumn, is_inverted, searched_columns, tokens};
 use query::stored_expression::IndexedValues;
+use smallvec::SmallVec;
 
 use crate::error::{Result, WorkerError};
 
@@ -47,6 +49,8 @@ pub(crate) struct EntryMaker {
     indexed: IndexedValues,
     /// Of an inverted index: those of its columns that have tokens.
     searched: Option<Vec<SearchedColumn>>,
+    /// The positions of the indexed columns, if an entry has their values and nothing else.
+    plain: Option<Vec<usize>>,
     /// Positions in the stored row.
     include: Vec<usize>,
     value_types: Vec<SqlType>,
@@ -136,6 +140,7 @@ impl EntryMaker {
             is_of_mirror,
             key,
             local,
+            plain: indexed.plain_columns().filter(|_| searched.is_none() && include.is_empty()),
             indexed,
             searched,
             include,
@@ -153,11 +158,87 @@ impl EntryMaker {
         table_key: &[u8],
         row: &[u8],
     ) -> Result<Option<Entry>> {
+        if self.is_plain() {
+            let mut bytes = Vec::with_capacity(
+                PARTITION_PREFIX + 12 * self.key.columns.len() + 2 * table_key.len() + 5,
+            );
+            let (key_len, unique) = self.write_plain(partition, table_key, row, &mut bytes)?;
+            let mut value = Bytes::from(bytes);
+            return Ok(Some(Entry { key: value.split_to(key_len), value, unique }));
+        }
         let values = self.read(row)?;
         if !self.indexed.covers(&values)? {
             return Ok(None);
         }
         self.entry_of(partition, table_key, &values, &self.indexed.of(&values)?).map(Some)
+    }
+
+    /// Whether [`Self::write_plain`] can make its entries.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.plain.is_some()
+    }
+
+    /// Appends a row's entry, key and value, without copies in between. Returns the length of the
+    /// key, and whether it is unique.
+    pub(crate) fn write_plain(
+        &self,
+        partition: PartitionId,
+        table_key: &[u8],
+        row: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(usize, bool)> {
+        let (start, mut indexed) = (out.len(), SmallVec::<[Datum; 3]>::new());
+        for &position in self.plain.iter().flatten() {
+            let mut reader = RowReader::new(row)?;
+            self.read[..position]
+                .iter()
+                .try_for_each(|(_, width)| reader.next_bytes(*width).map(drop))?;
+            indexed.push(self.next_value(&mut reader, position)?);
+        }
+        let unique = self.write_key(partition, table_key, &indexed, out)?;
+        let key_len = out.len() - start;
+        encode_bytea_row(table_key, out);
+        Ok((key_len, unique))
+    }
+
+    /// Returns whether the key is unique.
+    fn write_key(
+        &self,
+        partition: PartitionId,
+        table_key: &[u8],
+        indexed: &[Datum],
+        out: &mut Vec<u8>,
+    ) -> Result<bool> {
+        let unique = self.indexed.are_unique(indexed);
+        if self.local {
+            out.extend_from_slice(&partition_prefix(partition));
+        }
+        self.key.encode(indexed, out)?;
+        if !unique {
+            out.extend_from_slice(table_key);
+        }
+        Ok(unique)
+    }
+
+    #[inline]
+    fn next_value(&self, reader: &mut RowReader<'_>, position: usize) -> Result<Datum> {
+        let ty = self.row_types[position];
+        Ok(match reader.next_field(ty)? {
+            Some(field) => field.to_datum(ty)?,
+            None => self.missing.get(position).cloned().unwrap_or(Datum::Null),
+        })
+    }
+
+    /// Whether two rows are equal in the columns that their entries are made of.
+    pub(crate) fn reads_the_same(&self, one: &[u8], other: &[u8]) -> Result<bool> {
+        let (mut one, mut other) = (RowReader::new(one)?, RowReader::new(other)?);
+        for &(is_read, width) in &self.read {
+            let values = (one.next_bytes(width)?, other.next_bytes(width)?);
+            if is_read && values.0 != values.1 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     pub(crate) fn is_inverted(&self) -> bool {
@@ -191,23 +272,20 @@ impl EntryMaker {
         values: &[Datum],
         indexed: &[Datum],
     ) -> Result<Entry> {
-        let unique = self.indexed.are_unique(indexed);
-        let mut key = Vec::with_capacity(PARTITION_PREFIX + 12 * indexed.len() + table_key.len());
-        if self.local {
-            key.extend_from_slice(&partition_prefix(partition));
-        }
-        self.key.encode(indexed, &mut key)?;
-        if !unique {
-            key.extend_from_slice(table_key);
-        }
+        let mut key = Vec::with_capacity(
+            PARTITION_PREFIX + 10 * (indexed.len() + self.value_types.len()) + 2 * table_key.len(),
+        );
+        let unique = self.write_key(partition, table_key, indexed, &mut key)?;
         let included = self.include.iter().map(|&position| values[position].clone());
-        let fields: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::copy_from_slice(table_key)))
-            .chain(included)
-            .chain(self.indexed.kept(values)?)
-            .collect();
-        let mut value = Vec::with_capacity(table_key.len() + 8 * fields.len());
-        encode_row(&self.value_types, &fields, &mut value)?;
-        Ok(Entry { key: key.into(), value: value.into(), unique })
+        let fields: SmallVec<[Datum; 2]> =
+            std::iter::once(Datum::Bytea(Bytes::copy_from_slice(table_key)))
+                .chain(included)
+                .chain(self.indexed.kept(values)?)
+                .collect();
+        let key_len = key.len();
+        encode_row(&self.value_types, &fields, &mut key)?;
+        let mut value = Bytes::from(key);
+        Ok(Entry { key: value.split_to(key_len), value, unique })
     }
 
     /// The values of the row's first columns; those that nobody wants are NULL.
@@ -219,11 +297,7 @@ impl EntryMaker {
                 reader.next_bytes(width)?;
                 continue;
             }
-            let ty = self.row_types[position];
-            *value = match reader.next_field(ty)? {
-                Some(field) => field.to_datum(ty)?,
-                None => self.missing.get(position).cloned().unwrap_or(Datum::Null),
-            };
+            *value = self.next_value(&mut reader, position)?;
         }
         Ok(values)
     }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::ids::RelationId;
 use rpc::locks::{EndOfWait, LockMode, LockWait, ModeSet, WaitLimit};
+use smallvec::SmallVec;
 
 use super::entry::Request;
 use super::shard::LockId;
@@ -15,7 +17,7 @@ use crate::error::{Result, WorkerError};
 pub(crate) struct Held {
     table: Arc<LockTable>,
     owner: Owner,
-    ids: Vec<LockId>,
+    ids: SmallVec<[LockId; 4]>,
     /// Locks of which the owner wanted more than it had, and what it had.
     raised: Vec<(LockId, ModeSet)>,
     /// For each stage of a transaction that has taken some: how many of both there were before.
@@ -28,7 +30,7 @@ impl Held {
         Self {
             table: Arc::clone(table),
             owner,
-            ids: Vec::new(),
+            ids: SmallVec::new(),
             raised: Vec::new(),
             stages: Vec::new(),
         }
@@ -54,7 +56,20 @@ impl Held {
 
     /// Takes a lock if nobody is in the way; returns whether it could.
     pub(crate) fn take_free(&mut self, key: &LockKey, mode: LockMode) -> bool {
-        let id = self.table.id(key);
+        self.take_id(self.table.id(key), mode)
+    }
+
+    /// The same for a row.
+    pub(crate) fn take_free_row(
+        &mut self,
+        relation: RelationId,
+        key: &[u8],
+        mode: LockMode,
+    ) -> bool {
+        self.take_id(self.table.row_id(relation, key), mode)
+    }
+
+    fn take_id(&mut self, id: LockId, mode: LockMode) -> bool {
         let request = self.table.request(id, self.owner, mode);
         self.note(id, request);
         request != Request::Busy
@@ -76,8 +91,13 @@ impl Held {
         wait: LockWait,
     ) -> Result<()> {
         if self.take_free(&key, mode) {
-            return Ok(());
+            Ok(())
+        } else {
+            Box::pin(self.wait_for(key, mode, wait)).await
         }
+    }
+
+    async fn wait_for(&mut self, key: LockKey, mode: LockMode, wait: LockWait) -> Result<()> {
         let limit = match wait.limit {
             WaitLimit::No | WaitLimit::Skip => {
                 return Err(WorkerError::LockNotAvailable(key.target()));

@@ -17,6 +17,7 @@
 //! ([`Core::enter_to_read`]): they wait in the same queue, and then begin again, to see what was
 //! done meanwhile.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, RelationId, Timestamp};
 use rpc::locks::{EndOfWait, LockMode, LockTarget, LockWait, WaitLimit};
 use rpc::worker_api::{LockTableRequest, PartitionWrites, ReadAt, ReadContext};
+use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use crate::core::Core;
@@ -31,6 +33,7 @@ use crate::error::{Result, WorkerError};
 use crate::locks::announcement::AnnouncedTable;
 use crate::locks::writers::Writing;
 use crate::locks::{Held, LockKey, Owner};
+use crate::txn::participants::Participant;
 use crate::txn::participants::unless_aborted;
 
 impl Core {
@@ -54,7 +57,7 @@ impl Core {
         }
         let before = self.writers.next_number();
         let mut held = Held::new(&self.locks, owner);
-        let locked = unless_aborted(&participant, async {
+        let locking = async {
             let key = LockKey::Table(request.relation);
             if request.wait.limit != WaitLimit::No
                 || !self.take_now(&mut held, &key, request.mode).await?
@@ -65,8 +68,10 @@ impl Core {
                 self.wait_for_writers(owner, before, request).await?;
             }
             Ok(())
-        });
-        locked.await.map_err(|error| error.naming_relation(&state))?;
+        };
+        unless_aborted(&participant, pin!(locking))
+            .await
+            .map_err(|error| error.naming_relation(&state))?;
         participant.keep(request.stage, held);
         participant.keep_table(request.stage, announced);
         participant.with_explicit_locks(|locks| {
@@ -143,7 +148,7 @@ impl Core {
         } else {
             wait
         };
-        held.take(LockKey::Table(relation), mode, wait).await
+        Box::pin(held.take(LockKey::Table(relation), mode, wait)).await
     }
 
     /// Waits for whoever keeps readers from a table. A snapshot from before that may be too old for
@@ -164,7 +169,7 @@ impl Core {
         if held.take_free(&key, LockMode::AccessShare) {
             return Ok(());
         }
-        held.take(key, LockMode::AccessShare, context.wait)
+        Box::pin(held.take(key, LockMode::AccessShare, context.wait))
             .await
             .map_err(|error| error.naming_relation(&self.cache.current()))?;
         if matches!(context.at, ReadAt::Snapshot(_)) { Err(WorkerError::StaleMap) } else { Ok(()) }
@@ -176,6 +181,32 @@ impl Core {
         self.locks.is_table_announced(relation) && !self.writers.is_present(relation, owner)
     }
 
+    /// Admits writes of a transaction, which stays a writer of their relations until it ends or
+    /// returns to an earlier stage. One that is a writer of them already is not entered again.
+    pub(crate) async fn admit_participant(
+        &self,
+        participant: &Participant,
+        (version, stage): (CatalogVersion, u32),
+        writes: &[PartitionWrites],
+        held: &mut Held,
+        wait: LockWait,
+    ) -> Result<Arc<CatalogState>> {
+        if !participant.is_writer_of(writes) {
+            let (state, writing) = self.admit_writes(version, writes, held, wait).await?;
+            participant.keep_writing(stage, writing);
+            return Ok(state);
+        }
+        let partitions: SmallVec<[_; 4]> = writes.iter().map(|part| part.partition.id).collect();
+        self.await_version(version).await?;
+        self.use_partitions(held.owner(), &partitions).await?;
+        let state = self.cache.current();
+        for part in writes {
+            self.refuse_in_doubt(part.relation, Timestamp::MAX)?;
+            self.check_writable(&state, part.relation, part.partition)?;
+        }
+        Ok(state)
+    }
+
     /// Enters a writer of these partitions, if they are this worker's, and into the queues of
     /// tables that an owner locks.
     pub(crate) async fn admit_writes(
@@ -185,7 +216,7 @@ impl Core {
         held: &mut Held,
         wait: LockWait,
     ) -> Result<(Arc<CatalogState>, Writing)> {
-        self.state(version).await?;
+        self.await_version(version).await?;
         loop {
             for part in writes {
                 // Its locks would be waited for in vain.
@@ -193,31 +224,27 @@ impl Core {
                 self.enter_table(part.relation, LockMode::RowExclusive, held, wait).await?;
             }
             let owner = held.owner();
-            let was_present = |relation| self.writers.is_present(relation, owner);
-            let fresh: Vec<RelationId> = writes
-                .iter()
-                .map(|part| part.relation)
-                .filter(|relation| !was_present(*relation))
-                .collect();
             let (state, writing) =
                 self.writers.enter(&self.cache, writes.iter().map(|part| part.relation), owner);
             // Announced between the look and the entering: once more, or each would wait for the
             // other.
             let is_late = |relation: &RelationId| {
                 self.locks.is_table_announced(*relation)
+                    && !writing.was_present(*relation, owner)
                     && !held.holds(&LockKey::Table(*relation), LockMode::RowExclusive)
             };
-            if fresh.iter().any(is_late) {
+            if writing.relations().iter().any(is_late) {
                 continue;
             }
             writing.wait_for_builds(crate::index::build::OLD_WRITERS_LIMIT).await?;
-            let partitions: Vec<_> = writes.iter().map(|part| part.partition.id).collect();
+            let partitions: SmallVec<[_; 4]> =
+                writes.iter().map(|part| part.partition.id).collect();
             if !self.try_use(owner, &partitions) {
                 drop(writing);
                 self.await_use(&partitions).await?;
                 continue;
             }
-            let newest = self.cache.current();
+            let newest = self.cache.peek();
             for part in writes {
                 self.check_writable(&newest, part.relation, part.partition)?;
             }

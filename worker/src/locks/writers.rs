@@ -15,16 +15,19 @@ use catalog::client::CatalogCache;
 use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, RelationId};
 use parking_lot::Mutex;
+use smallvec::{SmallVec, smallvec};
 use tokio::sync::Notify;
 
 use crate::error::{Result, WorkerError};
 use crate::locks::Owner;
 
+type Relations = SmallVec<[RelationId; 4]>;
+
 #[derive(Debug)]
 struct Active {
     version: CatalogVersion,
     owner: Owner,
-    relations: Vec<RelationId>,
+    relations: Relations,
     /// How many [`Writing`]s refer to it.
     guards: u32,
     work: Work,
@@ -70,7 +73,7 @@ pub(crate) struct Writers {
 pub(crate) struct Writing {
     writers: Arc<Writers>,
     number: u64,
-    relations: Vec<RelationId>,
+    relations: Relations,
     /// When it entered, a writer wrote [`Work::UnlockedEntries`].
     may_wait: bool,
 }
@@ -87,6 +90,16 @@ impl Writing {
         } else {
             Ok(())
         }
+    }
+
+    /// Whether its owner was a writer of a relation before it.
+    pub(crate) fn was_present(&self, relation: RelationId, owner: Owner) -> bool {
+        self.writers
+            .entered
+            .lock()
+            .active
+            .range(..self.number)
+            .any(|(_, active)| active.owner == owner && active.relations.contains(&relation))
     }
 
     /// What it writes.
@@ -125,7 +138,7 @@ impl Writers {
         relations: impl Iterator<Item = RelationId>,
         owner: Owner,
     ) -> (Arc<CatalogState>, Writing) {
-        let mut relations: Vec<_> = relations.collect();
+        let mut relations: Relations = relations.collect();
         relations.dedup();
         let mut entered = self.entered.lock();
         entered.watches.retain(|(relation, seen)| match seen.upgrade() {
@@ -162,7 +175,7 @@ impl Writers {
                 Active {
                     version: cache.current().version(),
                     owner,
-                    relations: vec![table],
+                    relations: smallvec![table],
                     guards: 1,
                     work,
                 },

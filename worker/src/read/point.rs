@@ -155,7 +155,7 @@ impl Core {
                 let undecided;
                 (reader, undecided) = self.step(reader, newest).await?;
                 match undecided {
-                    Some(transaction) => self.resolve(transaction).await?,
+                    Some(transaction) => Box::pin(self.resolve(transaction)).await?,
                     None if self.pipeline.is_still_newest(newest) => return Ok(reader),
                     None => {}
                 }
@@ -178,7 +178,7 @@ impl Core {
             self.refuse_old(at)?;
             self.refuse_removed(relation, at)?;
             match undecided {
-                Some(transaction) => self.resolve(transaction).await?,
+                Some(transaction) => Box::pin(self.resolve(transaction)).await?,
                 None => return Ok(reader),
             }
         }
@@ -189,10 +189,13 @@ impl Core {
         mut reader: R,
         at: Timestamp,
     ) -> Result<(R, Option<TransactionId>)> {
+        if reader.is_short() {
+            return reader.go_on(&self.engine, at).map(|undecided| (reader, undecided));
+        }
         let engine = Arc::clone(&self.engine);
-        read(reader.is_short(), move || {
+        Box::pin(read(false, move || {
             reader.go_on(&engine, at).map(|undecided| (reader, undecided))
-        })
+        }))
         .await
     }
 
@@ -330,7 +333,9 @@ impl Core {
             self.refuse_old(at)?;
             self.refuse_removed(relation, at)?;
             match undecided {
-                Some(transaction) if rows.rows.is_empty() => self.resolve(transaction).await?,
+                Some(transaction) if rows.rows.is_empty() => {
+                    Box::pin(self.resolve(transaction)).await?
+                }
                 _ => return Ok(rows),
             }
         }

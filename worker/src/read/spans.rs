@@ -12,11 +12,12 @@ use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
 use partition::range::successor;
 use rpc::reads::{Hit, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
 use rpc::worker_api::ReadAt;
+use smallvec::SmallVec;
 use storage::{Engine, ReadOutcome, ScanEnd, ScanRange, View};
 
 use crate::core::Core;
 use crate::error::Result;
-use crate::index::entries::{PARTITION_PREFIX, partition_prefix, stored_key, with_prefix};
+use crate::index::entries::{PARTITION_PREFIX, partition_prefix, stored_key};
 use crate::maintenance::activity::Touched;
 use crate::read::point::Reader;
 
@@ -25,6 +26,9 @@ const INLINE_ROWS: usize = 2_048;
 
 /// The keys and values of a span are copied into buffers that grow up to this size.
 const BUFFER_BYTES_MAX: usize = 16 << 10;
+const BUFFER_BYTES_MIN: usize = 256;
+
+type KeyBuffer = SmallVec<[u8; 64]>;
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::read`].
@@ -33,9 +37,11 @@ impl Core {
         let mut all: Vec<&Span> = request.lookups.iter().flatten().collect();
         let (spans, index) = (all.len(), index_of(request.source));
         all.sort_unstable_by_key(|span| span.partition.id);
-        let by_partition: Vec<_> =
-            all.chunk_by(|left, right| left.partition == right.partition).collect();
-        for own in by_partition {
+        let mut rest = all.as_slice();
+        while let Some(first) = rest.first() {
+            let own;
+            (own, rest) = rest
+                .split_at(rest.iter().take_while(|span| span.partition == first.partition).count());
             self.admit_reads(&context, relation, own[0].partition).await?;
             let touched = |at: usize| match &own[at].end {
                 _ if index.is_some() => Touched::default(),
@@ -58,7 +64,7 @@ impl Core {
             .run(
                 relation,
                 context.at,
-                SpanReader { request, is_short, response: ReadResponse::TooLarge },
+                Box::new(SpanReader { request, is_short, response: ReadResponse::TooLarge }),
             )
             .await?;
         if let Some(index) = index {
@@ -83,7 +89,7 @@ struct SpanReader {
     response: ReadResponse,
 }
 
-impl Reader for SpanReader {
+impl Reader for Box<SpanReader> {
     fn is_short(&self) -> bool {
         self.is_short
     }
@@ -189,8 +195,13 @@ impl Pass<'_> {
     ) -> std::result::Result<(), Halt> {
         let ReadRequest { context, relation, source, order, limit, .. } = *self.request;
         let (index, shard, at) = (index_of(source), span.partition.shard, self.at);
-        let whole = |key: &Bytes| {
-            if index.is_some() { with_prefix(span.partition.id, key) } else { key.clone() }
+        let whole = |key: &[u8]| {
+            let mut whole = KeyBuffer::new();
+            if index.is_some() {
+                whole.extend_from_slice(&partition_prefix(span.partition.id));
+            }
+            whole.extend_from_slice(key);
+            whole
         };
         let lo = whole(&span.lo);
         let hi = match &span.end {
@@ -202,7 +213,9 @@ impl Pass<'_> {
                 return Ok(());
             }
             SpanEnd::Before(hi) => Some(whole(hi)),
-            SpanEnd::Open => index.and_then(|_| successor(&partition_prefix(span.partition.id))),
+            SpanEnd::Open => index
+                .and_then(|_| successor(&partition_prefix(span.partition.id)))
+                .map(|hi| KeyBuffer::from_slice(&hi)),
         };
         let range = ScanRange {
             relation: index.unwrap_or(relation),
@@ -222,7 +235,9 @@ impl Pass<'_> {
             }
             let length = key.len() + value.len();
             if buffer.capacity() < length {
-                buffer = BytesMut::with_capacity(length + (3 * bytes).min(BUFFER_BYTES_MAX));
+                buffer = BytesMut::with_capacity(
+                    length + (3 * bytes).clamp(BUFFER_BYTES_MIN, BUFFER_BYTES_MAX),
+                );
             }
             buffer.extend_from_slice(key);
             buffer.extend_from_slice(value);

@@ -10,16 +10,21 @@
 //!   is aborted.
 //! - The outcome is final when the log says so; the log takes the first decision.
 
-use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use common::ids::{GroupId, PartitionId, RelationId, Timestamp, TransactionId};
+use common::ids::{IdMap, IdSet};
 use parking_lot::Mutex;
 use rpc::worker_api::Outcome;
-use tokio::sync::watch;
+use rpc::worker_api::PartitionWrites;
+use smallvec::SmallVec;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Result, WorkerError};
@@ -90,7 +95,8 @@ pub(crate) struct Participant {
     pub(crate) aborting: CancellationToken,
     /// The number of the client's session that it belongs to; 0 as long as no call has named it.
     session: AtomicI32,
-    phase: watch::Sender<Phase>,
+    phase: Mutex<Phase>,
+    phase_changed: Notify,
     resources: Mutex<TransactionResources>,
 }
 
@@ -116,7 +122,8 @@ impl Participant {
             asking: tokio::sync::Mutex::default(),
             aborting: CancellationToken::new(),
             session: AtomicI32::new(0),
-            phase: watch::channel(Phase::Open).0,
+            phase: Mutex::new(Phase::Open),
+            phase_changed: Notify::new(),
             resources: Mutex::new(resources),
         }
     }
@@ -133,16 +140,29 @@ impl Participant {
     }
 
     pub(crate) fn phase(&self) -> Phase {
-        *self.phase.borrow()
+        *self.phase.lock()
     }
 
     pub(crate) fn set_phase(&self, phase: Phase) {
-        self.phase.send_replace(phase);
+        *self.phase.lock() = phase;
+        self.phase_changed.notify_waiters();
     }
 
     /// Waits until nothing of it is on the way to the log.
     pub(crate) async fn not_busy(&self) -> Phase {
         self.wait_for(|phase| !matches!(phase, Phase::Writing | Phase::Busy)).await
+    }
+
+    /// Whether its client may know of its end already. A commit in one phase is answered only after
+    /// its locks are released.
+    pub(crate) fn may_be_acknowledged(&self) -> bool {
+        match self.phase() {
+            Phase::Open | Phase::Writing => false,
+            Phase::Busy => {
+                self.aborting.is_cancelled() || !self.resources.lock().participants.is_empty()
+            }
+            Phase::InDoubt | Phase::Prepared(_) | Phase::Ended(_) => true,
+        }
     }
 
     /// Waits until it has ended.
@@ -151,9 +171,13 @@ impl Participant {
     }
 
     async fn wait_for(&self, is_it: impl Fn(Phase) -> bool) -> Phase {
-        let mut phases = self.phase.subscribe();
-        // The sender is `self`: it cannot be gone.
-        phases.wait_for(|phase| is_it(*phase)).await.map_or(Phase::Busy, |phase| *phase)
+        loop {
+            let (changed, phase) = (self.phase_changed.notified(), self.phase());
+            if is_it(phase) {
+                return phase;
+            }
+            changed.await;
+        }
     }
 
     /// Notes a sign of life.
@@ -173,7 +197,7 @@ impl Participant {
     }
 
     /// Notes that it uses partitions; answers those that it did not before.
-    pub(crate) fn add_partitions(&self, partitions: &[PartitionId]) -> Vec<PartitionId> {
+    pub(crate) fn add_partitions(&self, partitions: &[PartitionId]) -> SmallVec<[PartitionId; 4]> {
         let used = &mut self.resources.lock().partitions;
         partitions.iter().copied().filter(|partition| used.insert(*partition)).collect()
     }
@@ -207,6 +231,14 @@ impl Participant {
             .flat_map(|(_, writing)| writing.relations())
             .copied()
             .collect()
+    }
+
+    /// Whether it is entered as a writer of all their relations.
+    pub(crate) fn is_writer_of(&self, writes: &[PartitionWrites]) -> bool {
+        let entered = &self.resources.lock().writing;
+        writes.iter().all(|part| {
+            entered.iter().any(|(_, writing)| writing.relations().contains(&part.relation))
+        })
     }
 
     /// Keeps a table's lock announced.
@@ -288,14 +320,14 @@ impl Participant {
 #[derive(Debug, Default)]
 struct Ended {
     order: VecDeque<TransactionId>,
-    outcomes: HashSet<TransactionId>,
+    outcomes: IdSet<TransactionId>,
 }
 
 /// All transactions at this worker.
 #[derive(Debug)]
 pub(crate) struct Participants {
     locks: Arc<LockTable>,
-    live: Mutex<HashMap<TransactionId, Arc<Participant>>>,
+    live: Mutex<IdMap<TransactionId, Arc<Participant>>>,
     ended: Mutex<Ended>,
 }
 
@@ -398,11 +430,17 @@ impl Participants {
 /// Does the work of a call, unless the transaction is aborted meanwhile.
 pub(crate) async fn unless_aborted<T>(
     participant: &Participant,
-    work: impl Future<Output = Result<T>>,
+    work: Pin<&mut impl Future<Output = Result<T>>>,
 ) -> Result<T> {
-    tokio::select! {
-        biased;
-        () = participant.aborting.cancelled() => Err(WorkerError::TransactionEnded(participant.id)),
-        done = work => done,
-    }
+    let ended = || Err(WorkerError::TransactionEnded(participant.id));
+    let (mut work, mut aborted) = (work, std::pin::pin!(participant.aborting.cancelled()));
+    // Only work that has to wait registers with the token.
+    std::future::poll_fn(|context| match participant.aborting.is_cancelled() {
+        true => Poll::Ready(ended()),
+        false => match work.as_mut().poll(context) {
+            Poll::Pending => aborted.as_mut().poll(context).map(|()| ended()),
+            done @ Poll::Ready(_) => done,
+        },
+    })
+    .await
 }

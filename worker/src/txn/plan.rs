@@ -1,8 +1,6 @@
 //! The changes that a write request amounts to, by shard: its rows and their local index entries.
 //! [`super::writes`] computes them.
 
-use std::collections::BTreeMap;
-
 use common::ids::{PartitionId, RelationId, ShardId};
 use storage::{Change, Frame, Record};
 
@@ -12,7 +10,7 @@ use crate::txn::validator::KeySets;
 /// What a request comes to.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    pub(super) shards: BTreeMap<ShardId, Vec<Change>>,
+    pub(super) shards: Vec<(ShardId, Vec<Change>)>,
     pub(crate) sizes: Vec<(PartitionId, SizeChange)>,
 }
 
@@ -22,19 +20,29 @@ impl Plan {
         self.shards.is_empty()
     }
 
+    pub(super) fn push(&mut self, shard: ShardId, change: Change) {
+        let at =
+            self.shards.binary_search_by_key(&shard, |(shard, _)| *shard).unwrap_or_else(|at| {
+                self.shards.insert(at, (shard, Vec::new()));
+                at
+            });
+        self.shards[at].1.push(change);
+    }
+
+    fn changes(&self) -> impl Iterator<Item = &Change> {
+        self.shards.iter().flat_map(|(_, changes)| changes)
+    }
+
     /// Adds the keys that it writes.
     pub(crate) fn add_keys(&self, keys: &mut KeySets) {
-        for change in self.shards.values().flatten() {
+        for change in self.changes() {
             keys.add_key(change.relation, &change.key);
         }
     }
 
     /// Whether it writes this key.
     pub(crate) fn writes(&self, relation: RelationId, key: &[u8]) -> bool {
-        self.shards
-            .values()
-            .flatten()
-            .any(|change| change.relation == relation && change.key == key)
+        self.changes().any(|change| change.relation == relation && change.key == key)
     }
 
     /// As a frame of one record for each shard.

@@ -1,6 +1,7 @@
 //! The protocol of [`rpc::worker_api`] at this worker: provisional writes, commit, prepares and
 //! decisions.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use common::fail_point;
@@ -262,13 +263,14 @@ impl Core {
         session: i32,
         is_known: bool,
     ) -> Result<Turn> {
-        if is_known && self.participants.get(id).is_none() {
-            return Err(WorkerError::TransactionEnded(id));
-        }
-        let participant =
-            self.participants.enter(id, self.clock.monotonic(), || self.is_undecided(id))?;
+        let participant = self
+            .participants
+            .enter(id, self.clock.monotonic(), || !is_known && self.is_undecided(id))?;
         participant.set_session(session);
-        let turn = Arc::clone(&participant.turn).lock_owned().await;
+        let turn = match Arc::clone(&participant.turn).try_lock_owned() {
+            Ok(turn) => turn,
+            Err(_) => Arc::clone(&participant.turn).lock_owned().await,
+        };
         let phase = participant.not_busy().await;
         match phase {
             Phase::InDoubt => Err(WorkerError::InDoubt),
@@ -300,21 +302,19 @@ impl Core {
         wait: LockWait,
     ) -> Result<Planned> {
         let mut held = Held::new(&self.locks, Owner::Transaction(participant.id));
-        let planned = unless_aborted(participant, async {
+        let planning = async {
             let state = if is_admitted {
-                let admitted = participant.written_relations();
-                if !writes.iter().all(|part| admitted.contains(&part.relation)) {
+                if !participant.is_writer_of(&writes) {
                     return Err(WorkerError::TransactionEnded(participant.id));
                 }
                 self.state(version).await?
             } else {
-                let (state, writing) = self.admit_writes(version, &writes, &mut held, wait).await?;
-                participant.keep_writing(stage, writing);
-                state
+                self.admit_participant(participant, (version, stage), &writes, &mut held, wait)
+                    .await?
             };
             plan(self, state, writes, Some(participant.id), &mut held, wait).await
-        })
-        .await;
+        };
+        let planned = unless_aborted(participant, pin!(planning)).await;
         participant.keep(stage, held);
         if let Ok(Planned::Ready(plan)) = &planned {
             participant.with_explicit_locks(|locks| locks.note_write(stage, plan));
@@ -333,7 +333,8 @@ impl Core {
         let Some(validation) = validation else { return Ok(()) };
         let mut writes = participant.written();
         plan.add_keys(&mut writes);
-        participant.keep_entered(self.validate(participant.id, validation, writes).await?);
+        participant
+            .keep_entered(Box::pin(self.validate(participant.id, validation, writes)).await?);
         Ok(())
     }
 

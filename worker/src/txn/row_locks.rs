@@ -1,5 +1,6 @@
 //! Row locks that a transaction asks for by key.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use rpc::worker_api::{LockRequest, LockedRow, PartitionWrites};
 use crate::core::Core;
 use crate::error::Result;
 use crate::locks::{Held, LockKey, Owner};
-use crate::txn::participants::{Participant, Phase, unless_aborted};
+use crate::txn::participants::{Participant, unless_aborted};
 
 /// How long a request that does not wait for locks waits for the outcome of a commit that is under
 /// way.
@@ -32,11 +33,11 @@ impl Core {
     /// See [`rpc::worker_api::WorkerApi::lock`] and [`rpc::worker_api::WorkerApi::lock_to_write`].
     pub(crate) async fn lock(
         self: &Arc<Self>,
-        request: LockRequest,
+        mut request: LockRequest,
         purpose: Purpose,
     ) -> Result<Vec<LockedRow>> {
-        let state = self.state(request.catalog_version).await?;
-        self.check(&state, request.relation, request.partition)?;
+        self.await_version(request.catalog_version).await?;
+        self.check(&self.cache.peek(), request.relation, request.partition)?;
         self.refuse_in_doubt(request.relation, Timestamp::MAX)?;
         let (participant, _turn) =
             self.turn(request.transaction, request.wait.session, request.is_known).await?;
@@ -49,23 +50,18 @@ impl Core {
             }
             self.take_rows(&request, &mut held).await
         };
-        let taken = unless_aborted(&participant, taking).await;
+        let taken = unless_aborted(&participant, pin!(taking)).await;
         participant.keep(request.stage, held);
-        let is_locked = taken.map_err(|error| error.naming_relation(&state))?;
-        let keys: Vec<Bytes> = request
-            .keys
-            .iter()
-            .zip(&is_locked)
-            .filter(|(_, is_locked)| **is_locked)
-            .map(|(key, _)| key.clone())
-            .collect();
+        let is_locked = taken.map_err(|error| error.naming_relation(&self.cache.current()))?;
+        let (mut keys, mut locked) = (std::mem::take(&mut request.keys), is_locked.iter());
+        keys.retain(|_| locked.next() == Some(&true));
         if purpose == Purpose::Hold {
             participant.with_explicit_locks(|locks| {
                 locks.add_rows(request.stage, request.relation, request.mode, &keys)
             });
         }
         // Who was waited for may have changed the table.
-        self.check_writable(&self.cache.current(), request.relation, request.partition)?;
+        self.check_writable(&self.cache.peek(), request.relation, request.partition)?;
         let mut found = self.get_locked(&request, keys).await?.into_iter();
         let row = |is_locked: &bool| {
             if *is_locked {
@@ -89,10 +85,15 @@ impl Core {
             writes: Vec::new(),
             constraint: None,
         };
-        let (_, writing) =
-            self.admit_writes(request.catalog_version, &[part], held, request.wait).await?;
-        participant.keep_writing(request.stage, writing);
-        Ok(())
+        self.admit_participant(
+            participant,
+            (request.catalog_version, request.stage),
+            &[part],
+            held,
+            request.wait,
+        )
+        .await
+        .map(drop)
     }
 
     /// Locks the rows of a request; returns which ones it has.
@@ -103,6 +104,12 @@ impl Core {
     ) -> Result<Vec<bool>> {
         let key_of = |key: &Bytes| LockKey::row(request.relation, key.clone());
         self.enter_table(request.relation, LockMode::RowShare, held, request.wait).await?;
+        if let [only] = &request.keys[..]
+            && request.rows_max.is_none()
+            && held.take_free_row(request.relation, only, request.mode)
+        {
+            return Ok(vec![true]);
+        }
         if request.wait.limit == WaitLimit::Skip {
             let mut left = request.rows_max.unwrap_or(u32::MAX);
             let mut is_locked = vec![false; request.keys.len()];
@@ -139,7 +146,7 @@ impl Core {
                 return Ok(true);
             }
             let holders = self.locks.holders(key).into_iter().map(|(owner, _)| owner);
-            if !self.await_outcomes(holders).await {
+            if !Box::pin(self.await_outcomes(holders)).await {
                 return Ok(false);
             }
         }
@@ -153,10 +160,13 @@ impl Core {
             .filter_map(|owner| if let Owner::Transaction(id) = owner { Some(id) } else { None });
         let prepared: Vec<_> = ids
             .filter_map(|id| self.participants.get(id))
-            .filter(|p| !matches!(p.phase(), Phase::Open | Phase::Writing))
+            .filter(|participant| participant.may_be_acknowledged())
             .collect();
+        if prepared.is_empty() {
+            return false;
+        }
         let ended =
             futures::future::join_all(prepared.iter().map(|participant| participant.ended()));
-        !prepared.is_empty() && tokio::time::timeout(OUTCOME_PATIENCE, ended).await.is_ok()
+        tokio::time::timeout(OUTCOME_PATIENCE, ended).await.is_ok()
     }
 }

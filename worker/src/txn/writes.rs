@@ -14,15 +14,17 @@ use catalog::state::CatalogState;
 use common::ids::{Oid, OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
 use rpc::locks::{LockMode, LockWait};
 use rpc::worker_api::{PartitionWrites, Precondition, RowWrite, WriteOutcome};
+use smallvec::SmallVec;
 use storage::{Change, Engine, Gap, ReadOutcome};
 
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::index::entries::{Entry, EntryMaker, local_makers, table_key};
+use crate::index::entries::{Entry, EntryMaker, table_key};
 use crate::locks::{Held, LockKey};
 use crate::maintenance::activity::{Touched, Use};
 use crate::sizes::SizeChange;
 use crate::txn::plan::Plan;
+use crate::txn::targets::Target;
 
 /// More rows than this are planned away from the runtime's threads.
 const INLINE_ROWS: usize = 128;
@@ -38,26 +40,6 @@ enum Step<T> {
     Done(T),
     Refused(WriteOutcome),
     Undecided(TransactionId),
-}
-
-/// What the catalog says about one relation that is written.
-struct Target {
-    indexes: Vec<EntryMaker>,
-    /// Whether the log records what a row was before.
-    is_fed: bool,
-    is_table: bool,
-}
-
-impl Target {
-    fn new(state: &CatalogState, relation: RelationId, own: Option<TransactionId>) -> Result<Self> {
-        let Some(table) =
-            state.table_of_storage(relation).filter(|table| table.storage == relation)
-        else {
-            return Ok(Self { indexes: Vec::new(), is_fed: false, is_table: false });
-        };
-        let is_fed = state.indexes_of(&table).any(|index| index.is_asynchronous());
-        Ok(Self { indexes: local_makers(state, &table, own)?, is_fed, is_table: true })
-    }
 }
 
 /// What becomes of one index entry.
@@ -76,10 +58,10 @@ type Edits = BTreeMap<(RelationId, Bytes), Edit>;
 /// Plans one request. Owned values only, so that it can move to a blocking thread and back.
 struct Planner {
     engine: Arc<Engine>,
-    state: Arc<CatalogState>,
     parts: Vec<PartitionWrites>,
     own: Option<TransactionId>,
-    targets: HashMap<RelationId, Target>,
+    /// For each part.
+    targets: SmallVec<[Arc<Target>; 4]>,
     /// A key is written twice in this request.
     repeats: bool,
     plan: Plan,
@@ -111,27 +93,12 @@ pub(crate) async fn plan(
         };
         core.activity.count(core.clock.as_ref(), used, touched);
     }
-    let mut keys: Vec<(LockKey, LockMode)> = parts
-        .iter()
-        .flat_map(|p| {
-            p.writes.iter().map(|w| (LockKey::row(p.relation, w.key.clone()), mode_of(w)))
-        })
-        .collect();
-    let rows = keys.len();
-    // Of one key's modes the strongest comes first.
-    keys.sort_unstable_by(|(a, mode), (b, other)| a.cmp(b).then(other.cmp(mode)));
-    keys.dedup_by(|(a, _), (b, _)| a == b);
-    let repeats = keys.len() < rows;
-    for (key, mode) in keys {
-        held.take(key, mode, wait).await?;
-    }
-    let targets = parts
-        .iter()
-        .map(|p| Ok((p.relation, Target::new(&state, p.relation, own)?)))
-        .collect::<Result<_>>()?;
+    let rows = parts.iter().map(|part| part.writes.len()).sum();
+    let repeats = lock_rows(&parts, rows, held, wait).await?;
+    let targets =
+        parts.iter().map(|p| core.targets.get(&state, p.relation, own)).collect::<Result<_>>()?;
     let mut planner = Planner {
         engine: Arc::clone(&core.engine),
-        state,
         parts,
         own,
         targets,
@@ -156,6 +123,29 @@ pub(crate) async fn plan(
     }
     planner.add_edits();
     Ok(Planned::Ready(planner.plan))
+}
+
+/// Locks the rows that are written. Returns whether one is written twice.
+async fn lock_rows(
+    parts: &[PartitionWrites],
+    rows: usize,
+    held: &mut Held,
+    wait: LockWait,
+) -> Result<bool> {
+    let mut keys = Vec::with_capacity(rows);
+    for part in parts {
+        keys.extend(part.writes.iter().map(|write| ((part.relation, &write.key), mode_of(write))));
+    }
+    // Of one key's modes the strongest comes first.
+    keys.sort_by(|(a, mode), (b, other)| a.cmp(b).then(other.cmp(mode)));
+    keys.dedup_by(|(a, _), (b, _)| a == b);
+    let repeats = keys.len() < rows;
+    for ((relation, key), mode) in keys {
+        if !held.take_free_row(relation, key, mode) {
+            held.take(LockKey::row(relation, key.clone()), mode, wait).await?;
+        }
+    }
+    Ok(repeats)
 }
 
 /// A row that stays where it is lets others look at its key meanwhile. (Who changes other unique
@@ -192,7 +182,7 @@ impl Planner {
             match done {
                 Step::Done(()) => return Ok(None),
                 Step::Refused(outcome) => return Ok(Some(outcome)),
-                Step::Undecided(transaction) => core.resolve(transaction).await?,
+                Step::Undecided(transaction) => Box::pin(core.resolve(transaction)).await?,
             }
         }
     }
@@ -201,10 +191,10 @@ impl Planner {
     fn empty(&self) -> Self {
         Self {
             engine: Arc::clone(&self.engine),
-            state: Arc::clone(&self.state),
+
             parts: Vec::new(),
             own: None,
-            targets: HashMap::new(),
+            targets: SmallVec::new(),
             repeats: false,
             plan: Plan::default(),
             edits: Edits::new(),
@@ -236,16 +226,14 @@ impl Planner {
         // Rows that this request has written already, when it writes a key twice.
         let mut written: HashMap<(RelationId, Bytes), Option<Bytes>> = HashMap::new();
         for (part_at, part) in (0_u32..).zip(parts) {
-            let Some(target) = self.targets.remove(&part.relation) else { continue };
-            let step = self.plan_part(part_at, part, &target, &mut written);
-            self.targets.insert(part.relation, target);
-            match step? {
+            let target = Arc::clone(&self.targets[part_at as usize]);
+            match self.plan_part(part_at, part, &target, &mut written)? {
                 Step::Done(()) => {}
                 other => return Ok(other),
             }
         }
         if self.repeats {
-            self.plan.shards.values_mut().for_each(keep_last);
+            self.plan.shards.iter_mut().for_each(|(_, changes)| keep_last(changes));
         }
         Ok(Step::Done(()))
     }
@@ -300,6 +288,11 @@ impl Planner {
             let old = old.map(|(_, row)| row);
             size.count(must_read, &write.key, old.as_ref(), write.row.as_ref());
             for maker in &target.indexes {
+                if let Some((old, new)) = old.as_ref().zip(write.row.as_ref())
+                    && maker.reads_the_same(old, new)?
+                {
+                    continue;
+                }
                 if maker.is_inverted() {
                     self.edit_tokens(maker, part, at, old.as_deref(), write.row.as_deref())?;
                 } else if let Some(refused) =
@@ -318,7 +311,7 @@ impl Planner {
                 value: write.row.clone(),
                 before,
             };
-            self.plan.shards.entry(part.partition.shard).or_default().push(change);
+            self.plan.push(part.partition.shard, change);
         }
         self.plan.sizes.push((part.partition.id, size));
         Ok(Step::Done(()))
@@ -381,6 +374,16 @@ impl Planner {
             unique,
         };
         let same_key = matches!((&old, &new), (Some(old), Some(new)) if old.key == new.key);
+        // Entries that end with their row's key meet no other edit.
+        if !self.repeats && !old.iter().chain(&new).any(|entry| entry.unique) {
+            let gone = old.filter(|_| !same_key).map(|entry| (entry.key, None));
+            for (key, value) in
+                gone.into_iter().chain(new.map(|entry| (entry.key, Some(entry.value))))
+            {
+                self.plan.push(shard, Change { relation: maker.storage, key, value, before: None });
+            }
+            return Ok(None);
+        }
         if let Some(Entry { key, unique, .. }) = old.filter(|_| !same_key) {
             let position = (maker.storage, key);
             self.removed.insert(position.clone());
@@ -447,7 +450,7 @@ impl Planner {
     fn add_edits(&mut self) {
         for ((relation, key), edit) in std::mem::take(&mut self.edits) {
             let change = Change { relation, key, value: edit.value, before: None };
-            self.plan.shards.entry(edit.shard).or_default().push(change);
+            self.plan.push(edit.shard, change);
         }
     }
 }

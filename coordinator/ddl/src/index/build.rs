@@ -3,8 +3,9 @@
 //! An index on a table that may have rows is built in three steps. It is proposed as *building*,
 //! which raises the epochs of the table's partitions, so that every write planned without the index
 //! is refused and planned again. Then its entries are written: a local index's by the workers, a
-//! synchronous global one's here (each row locked while its entry is written), an asynchronous
-//! one's by its feed. Finally it is marked *ready*.
+//! synchronous global one's by its group if that has the whole table too, and otherwise here (each
+//! row locked while its entry is written), an asynchronous one's by its feed.
+//! Finally it is marked *ready*.
 
 use executor::routine_calls::answering;
 use std::collections::BTreeMap;
@@ -202,7 +203,23 @@ async fn entries(
             Ok(())
         }
         IndexScope::Global { maintenance: Maintenance::Sync, .. } => {
-            sync_entries(session, &state, &table, &index).await
+            let groups: Vec<_> =
+                owners(&state, [table.storage, index.storage]).into_iter().collect();
+            let (&[group], false) = (groups.as_slice(), index.calls_routines()) else {
+                return sync_entries(session, &state, &table, &index).await;
+            };
+            match session.coordinator.leader(group)?.build_index(version, oid).await {
+                Ok(Ok(rows)) => {
+                    progress::advance(session, progress::BUILDING, rows);
+                    Ok(())
+                }
+                Ok(Err(_)) => Err(not_unique(session, &state, &table, &index).await),
+                // A worker of an earlier release builds only local indexes.
+                Err(error) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => {
+                    sync_entries(session, &state, &table, &index).await
+                }
+                Err(error) => Err(error),
+            }
         }
         IndexScope::Global { maintenance: Maintenance::Async, .. } => {
             async_entries(session, &state, &index).await

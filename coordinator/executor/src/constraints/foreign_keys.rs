@@ -32,7 +32,6 @@
 //! ([`crate::execute`]). A table without foreign keys has no `TableKeys`, and nothing is done for
 //! it.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use binder::bound::BoundStatement;
@@ -40,10 +39,12 @@ use catalog::objects::{ForeignKey, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::Report;
+use common::ids::IdMap;
 use common::ids::Oid;
 use functions::context::SessionSettings;
 use schema::foreign_keys::CompiledKey;
 use schema::schema_view::SchemaView;
+use schema::target_table::TargetTable;
 
 use crate::session::SessionState;
 
@@ -87,6 +88,11 @@ pub fn concerns(
     };
     match statement {
         BoundStatement::Insert(insert) => has_keys(insert.target),
+        BoundStatement::Update(update) if view.state().children(update.target).next().is_none() => {
+            Ok(view
+                .target_table(update.target, settings)?
+                .is_some_and(|target| may_change_keys(&target, &update.assigned)))
+        }
         BoundStatement::Update(update) => has_keys(update.target),
         BoundStatement::Delete(delete) => has_keys(delete.target),
         BoundStatement::Merge(merge) => has_keys(merge.target),
@@ -114,5 +120,17 @@ pub fn concerns(
     }
 }
 
+/// Whether an UPDATE of these visible columns can concern a foreign key.
+fn may_change_keys(target: &TargetTable, assigned: &[usize]) -> bool {
+    let Some(keys) = &target.foreign_keys else { return false };
+    let referencing = keys.references.iter().flat_map(|key| &key.child_columns);
+    let referenced = keys.referenced_by.iter().flat_map(|key| &key.parent_columns);
+    let mut watched = referencing.chain(referenced).map(|(at, _)| at).chain(&target.key_positions);
+    watched.any(|at| {
+        target.table.columns[*at].generated.is_some()
+            || assigned.iter().any(|visible| target.visible[*visible] == *at)
+    })
+}
+
 /// The compiled keys of a round of tasks, by constraint.
-type Keys = HashMap<Oid, Arc<CompiledKey>>;
+type Keys = IdMap<Oid, Arc<CompiledKey>>;

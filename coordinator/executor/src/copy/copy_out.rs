@@ -87,7 +87,12 @@ pub async fn begin(
         BoundStatement::Query { query: bound, .. } => {
             select::execute(session, &prepared, bound, &[], Wanted::Batches).await?
         }
-        _ => execute_inside(session, &prepared).await?,
+        _ => match execute_inside(session, &prepared).await? {
+            StatementResult::Rows { columns, rows, tag } => {
+                StatementResult::Rows { columns, rows: rows.streamed(), tag }
+            }
+            other => other,
+        },
     };
     match result {
         StatementResult::Rows { columns, rows: Rows::Batches(rows), .. } => {

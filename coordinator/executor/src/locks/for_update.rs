@@ -15,7 +15,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray, BooleanArray, RecordBatch};
+use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{DataType, Field, Schema, UInt32Type, UInt64Type};
 use binder::LockedRows;
@@ -23,8 +23,10 @@ use binder::bound::{
     BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowCount,
 };
 use bytes::Bytes;
+use common::columns::cell;
 use common::datum::Datum;
 use common::error::Report;
+use common::error::SqlError;
 use common::ids::{Oid, Timestamp};
 use common::sqlstate::SqlState;
 use common::types::Scalar;
@@ -46,7 +48,7 @@ use crate::execute;
 use crate::locks::called_locking::CalledLocking;
 use crate::locks::lock_rows::lock_each_tree_row;
 use crate::prepared::Prepared;
-use crate::read::select::{run_plan, run_typed, statement_context};
+use crate::read::select::{run_anew, run_plan, statement_context};
 use crate::result::stream::collect_rows;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
@@ -70,7 +72,7 @@ pub(crate) async fn execute(
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
     if let BoundStatement::Explain { analyze: false, .. } = prepared.bound.statement {
-        return explain(session, prepared, parameters).await;
+        return Box::pin(explain(session, prepared, parameters)).await;
     }
     if session.transaction.is_open() {
         return run(session, prepared, parameters).await;
@@ -119,7 +121,8 @@ async fn explain(
     Box::pin(execute::execute_bound(session, &filled, parameters)).await
 }
 
-fn is_scan_of(plan: &LogicalPlan, number: usize) -> bool {
+/// Whether a plan is the placeholder of a locking query's rows.
+pub(crate) fn is_scan_of(plan: &LogicalPlan, number: usize) -> bool {
     let LogicalPlan::TableScan(scan) = plan else { return false };
     let source: &dyn std::any::Any = scan.source.as_ref();
     source.downcast_ref::<LockedRows>().is_some_and(|rows| rows.number == number)
@@ -142,6 +145,19 @@ async fn run(
     prepared: &Arc<Prepared>,
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
+    if let (Some(around), [locking]) = (&prepared.around_locked_value, &prepared.bound.locking[..])
+    {
+        let query = Locking::new(session, prepared, locking, parameters, &[]).await?;
+        let batches = query.run(session, prepared, &locking.plan, parameters).await?;
+        let value = batches
+            .first()
+            .map(|batch| cell(batch.column(0), 0, locking.types[0]))
+            .transpose()
+            .map_err(|error| error.report())?;
+        let values = [parameters, &[value.unwrap_or(Datum::Null)]].concat();
+        let around = Arc::new(Prepared::new(Arc::clone(&prepared.view), Arc::clone(around)));
+        return Box::pin(execute::execute_bound(session, &around, &values)).await;
+    }
     let mut results: Vec<Arc<MemTable>> = Vec::with_capacity(prepared.bound.locking.len());
     let memory = Reservation::new(PURPOSE);
     for locking in &prepared.bound.locking {
@@ -300,9 +316,8 @@ impl<'a> Locking<'a> {
                 .unwrap_or(0);
         let wanted = row_count(session, prepared, bound.limit.as_ref(), parameters, before).await?;
         let wanted = not_negative(&wanted, "LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
-        let settings = session.expression_settings();
         let target = |lock: &'a BoundRowLock| {
-            Ok((lock, prepared.view.target_tree(lock.relation, &settings)?))
+            Ok((lock, session.target_tree(&prepared.view, lock.relation)?))
         };
         let locks = bound.locks.iter().map(target).collect::<Result<_, Report>>()?;
         Ok(Self {
@@ -359,9 +374,8 @@ impl<'a> Locking<'a> {
         parameters: &[Datum],
         total: usize,
     ) -> Result<Pass, Report> {
-        let context = statement_context(session, &prepared.view).await?;
         let types = [prepared.bound.parameters.as_slice(), &[Scalar::Int8.into()]].concat();
-        let mut stream = run_typed(session, &context, prepared, plan, (&types, parameters)).await?;
+        let mut stream = run_anew(session, prepared, plan, (&types, parameters)).await?;
         let mut pass = Pass { batches: Vec::new(), count: 0, has_changed: false, seen: 0 };
         let memory = Reservation::new(PURPOSE);
         while pass.count < total {
@@ -370,12 +384,20 @@ impl<'a> Locking<'a> {
             let mut at = 0;
             while at < batch.num_rows() && pass.count < total {
                 let length = (total - pass.count).min(ROWS_AT_ONCE).min(batch.num_rows() - at);
-                let chunk = batch.slice(at, length);
+                let rows = at..at + length;
                 at += length;
-                let keep = self.lock(session, &chunk, &mut pass.has_changed).await?;
-                pass.count += keep.true_count();
-                let kept = filter_record_batch(&chunk, &keep)
-                    .map_err(|e| Report::internal(format!("locked rows cannot be kept: {e}")))?;
+                let keep = self.lock(session, &batch, rows.clone(), &mut pass.has_changed).await?;
+                if !keep.contains(&true) {
+                    continue;
+                }
+                let mut kept = batch.slice(rows.start, length);
+                if keep.contains(&false) {
+                    kept = filter_record_batch(&kept, &keep.into()).map_err(|e| {
+                        Report::internal(format!("locked rows cannot be kept: {e}"))
+                    })?;
+                }
+                pass.count += kept.num_rows();
+
                 memory.grow(total_bytes(&kept))?;
                 pass.batches.push(kept);
             }
@@ -383,20 +405,21 @@ impl<'a> Locking<'a> {
         Ok(pass)
     }
 
-    /// Locks the rows of a chunk; returns which ones count.
+    /// Locks some rows of a batch; returns which ones count.
     async fn lock(
         &self,
         session: &mut SessionState,
-        chunk: &RecordBatch,
+        batch: &RecordBatch,
+        rows: std::ops::Range<usize>,
         has_changed: &mut bool,
-    ) -> Result<BooleanArray, Report> {
-        let mut keep = vec![true; chunk.num_rows()];
+    ) -> Result<Vec<bool>, Report> {
+        let mut keep = vec![true; rows.len()];
         let (wait, keeps_snapshot) =
             (session.lock_wait(), session.transaction.snapshot().is_some());
         let coordinator = Arc::clone(&session.coordinator);
         for (at, (lock, targets)) in self.locks.iter().enumerate() {
             let [keys, versions, tables] =
-                [0, 1, 2].map(|part| chunk.column(self.width + ROW_IDENTITY * at + part));
+                [0, 1, 2].map(|part| batch.column(self.width + ROW_IDENTITY * at + part));
             let keys = keys
                 .as_binary_opt::<i32>()
                 .ok_or_else(|| Report::internal("a locking query gives no row keys"))?;
@@ -407,7 +430,7 @@ impl<'a> Locking<'a> {
                 .as_primitive_opt::<UInt32Type>()
                 .ok_or_else(|| Report::internal("a locking query does not tell the tables"))?;
             let positions: Vec<usize> =
-                (0..chunk.num_rows()).filter(|row| keep[*row] && !keys.is_null(*row)).collect();
+                rows.clone().filter(|row| keep[row - rows.start] && !keys.is_null(*row)).collect();
             let wanted: Vec<(Oid, Bytes)> = positions
                 .iter()
                 .map(|row| (Oid(tables.value(*row)), Bytes::copy_from_slice(keys.value(*row))))
@@ -423,8 +446,9 @@ impl<'a> Locking<'a> {
             let take = |at: usize, locked: LockedRow| {
                 let row = positions[at];
                 let version = Timestamp(versions.value(row));
-                keep[row] = matches!(&locked, LockedRow::Found(found) if found.version == version);
-                if keeps_snapshot && !keep[row] && locked != LockedRow::Skipped {
+                keep[row - rows.start] =
+                    matches!(&locked, LockedRow::Found(found) if found.version == version);
+                if keeps_snapshot && !keep[row - rows.start] && locked != LockedRow::Skipped {
                     return Err(concurrent_change(false));
                 }
                 // A row that is gone may have moved, unless nobody waits for it.
@@ -438,7 +462,7 @@ impl<'a> Locking<'a> {
             lock_each_tree_row(transaction, targets, &wanted, (mode_of(lock.strength), wait), take)
                 .await?;
         }
-        Ok(keep.into())
+        Ok(keep)
     }
 }
 
@@ -453,6 +477,9 @@ async fn row_count(
     let (types, ty) = (&prepared.bound.parameters, Scalar::Int8.into());
     match count {
         None => Ok(Datum::Null),
+        Some(RowCount::Value(expr)) if let Some(count) = functions::resolve::constant(expr, ty) => {
+            Ok(count)
+        }
         Some(RowCount::Value(expr)) => {
             RowExpression::compile(expr, &[], types, ty, &session.expression_settings())?
                 .evaluate(&[], parameters)

@@ -87,14 +87,18 @@ impl PointChange {
         prepared: &Prepared,
         parameters: &[Datum],
     ) -> Result<Option<StatementResult>, Report> {
-        let verb = if self.assignments.is_some() { "UPDATE" } else { "DELETE" };
+        let tags = if self.assignments.is_some() {
+            ["UPDATE 0", "UPDATE 1"]
+        } else {
+            ["DELETE 0", "DELETE 1"]
+        };
         let returned = match self.key.encode(parameters)? {
             Some(key) => self.change(session, prepared, key, parameters).await?,
             None => None,
         };
         let count = usize::from(returned.is_some());
         let rows = returned.flatten();
-        Ok(Some(done(format!("{verb} {count}"), prepared, self.returning.is_some(), rows)))
+        Ok(Some(done(tags[count].to_owned(), prepared, self.returning.is_some(), rows)))
     }
 
     /// `None`: no row matched. Otherwise the row that RETURNING shows, if there is one.
@@ -106,7 +110,7 @@ impl PointChange {
         parameters: &[Datum],
     ) -> Result<Option<Option<Vec<Datum>>>, Report> {
         if session.transaction.snapshot().is_some()
-            && !self.may_change(session, &key, parameters).await?
+            && !Box::pin(self.may_change(session, &key, parameters)).await?
         {
             return Ok(None);
         }
@@ -131,17 +135,17 @@ impl PointChange {
                 return Err(concurrent_change(true));
             }
             if let Some(own) = own {
-                own.abort().await;
+                Box::pin(own.abort()).await;
             }
             return Ok(None);
         };
         bound.check(found.version)?;
         let target = &self.key.target;
         let old = target.decode(&found.row)?;
-        let visible = target.visible_of(&old);
+        let visible = target.visible_in(&old);
         if !self.key.accepts(&visible, parameters)? {
             if let Some(own) = own {
-                own.abort().await;
+                Box::pin(own.abort()).await;
             }
             return Ok(None);
         }
@@ -159,10 +163,7 @@ impl PointChange {
                 target.check(&new, session.settings.format())?;
                 let returned =
                     self.returning.as_ref().map(|r| r.row(&new, &[], parameters)).transpose()?;
-                let mut stored = old.clone();
-                for (value, &at) in new.into_iter().zip(target.visible.iter()) {
-                    stored[at] = value;
-                }
+                let stored = target.changed(&old, new);
                 target.add_update(&mut writes, key, &old, &stored, Precondition::None)?;
                 (returned, target.changes_entries(&old, &stored))
             }

@@ -9,6 +9,7 @@ use common::types::SqlType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::logical_expr::{Expr, Volatility};
 use functions::context::{CatalogLookup, SessionSettings};
+use query::row_expression::reads_catalog;
 use query::row_expression::{RowExpression, execution_props};
 use schema::schema_view::SchemaView;
 
@@ -18,6 +19,8 @@ use crate::volatility::{is_at_most, is_immutable};
 /// An expression over the row `t` and the parameters.
 pub(crate) enum PointExpression {
     Compiled(RowExpression),
+    /// It reads only the clock and the settings.
+    OfClock(RowExpression),
     /// It reads the clock or the session, which it is given.
     Stable(RowExpression),
     /// The same in a form that must be compiled for each execution.
@@ -33,7 +36,7 @@ pub(crate) enum PointExpression {
 pub(crate) struct ExecutionContext<'a> {
     session: &'a SessionState,
     view: &'a SchemaView,
-    context: OnceLock<(SessionSettings, Arc<dyn CatalogLookup>)>,
+    context: OnceLock<Box<(SessionSettings, Arc<dyn CatalogLookup>)>>,
     config: OnceLock<Option<Arc<ConfigOptions>>>,
 }
 
@@ -44,7 +47,7 @@ impl<'a> ExecutionContext<'a> {
 
     fn context(&self) -> &(SessionSettings, Arc<dyn CatalogLookup>) {
         self.context.get_or_init(|| {
-            (self.session.expression_settings(), self.session.catalog_lookup(self.view))
+            Box::new((self.session.expression_settings(), self.session.catalog_lookup(self.view)))
         })
     }
 
@@ -74,7 +77,11 @@ impl PointExpression {
             return compiled.map(|e| Some(Self::Compiled(e)));
         }
         if let Some(compiled) = compiled.ok().filter(RowExpression::takes_session) {
-            return Ok(Some(Self::Stable(compiled)));
+            return Ok(Some(if reads_catalog(expr) {
+                Self::Stable(compiled)
+            } else {
+                Self::OfClock(compiled)
+            }));
         }
         Ok(Some(Self::PerExecution {
             expr: expr.clone(),
@@ -93,6 +100,9 @@ impl PointExpression {
     ) -> Result<Datum, Report> {
         match self {
             Self::Compiled(expression) => expression.evaluate(rows, values),
+            Self::OfClock(expression) => {
+                expression.evaluate_in(Some(&context.session.clock_options()), rows, values)
+            }
             Self::Stable(expression) => expression.evaluate_in(context.config(), rows, values),
             Self::PerExecution { expr, ty, row, parameters } => {
                 let (settings, lookup) = context.context();

@@ -153,11 +153,8 @@ impl PointInsert {
         let may_buffer = session.statement.may_buffer
             && session.transaction.is_open()
             && !self.target.has_indexes();
-        let buffered = if may_buffer {
-            Box::pin(self.buffer(session, &key, &mut writes)).await?
-        } else {
-            Buffered::No
-        };
+        let buffered =
+            if may_buffer { self.buffer(session, &key, &mut writes).await? } else { Buffered::No };
         let refusal = match buffered {
             Buffered::Yes => None,
             Buffered::No => session.write(self.target.version, &mut writes, wait).await?,

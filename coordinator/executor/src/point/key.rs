@@ -11,6 +11,7 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use query::row_expression::RowExpression;
 use rpc::worker_api::{FoundRow, GetRequest};
+use schema::foreign_keys::as_integer;
 use schema::target_table::TargetTable;
 
 use crate::point::planner::Planner;
@@ -19,8 +20,8 @@ use crate::session::SessionState;
 /// The key of the row, and what else must hold.
 pub(super) struct PointKey {
     pub(super) target: Arc<TargetTable>,
-    /// One expression for each key column.
-    key: Vec<RowExpression>,
+    /// One expression for each key column, and the column's type if that is a narrower integer.
+    key: Vec<(RowExpression, Option<Scalar>)>,
     /// The whole WHERE condition, unless the key says it all.
     pub(super) residual: Option<RowExpression>,
 }
@@ -41,10 +42,37 @@ pub(crate) fn is_lossless(ty: SqlType) -> bool {
 
 /// `t.<visible> = value` or the other way round, the value without columns.
 pub(crate) fn equals_column(conjunct: &Expr, visible: usize) -> Option<&Expr> {
+    equated(conjunct, |side| is_column(side, visible))
+}
+
+fn is_column(expr: &Expr, visible: usize) -> bool {
+    matches!(expr, Expr::Column(column) if column.name.parse() == Ok(visible))
+}
+
+/// The same for an integer column that is compared as a wider type, which is returned too. Many
+/// drivers send each integer as a `bigint`.
+fn equals_widened(conjunct: &Expr, visible: usize, own: SqlType) -> Option<(&Expr, SqlType)> {
+    let wider: &[Scalar] = match own.scalar {
+        Scalar::Int2 if !own.is_array => &[Scalar::Int4, Scalar::Int8],
+        Scalar::Int4 if !own.is_array => &[Scalar::Int8],
+        _ => &[],
+    };
+    wider.iter().copied().map(SqlType::from).find_map(|wide| {
+        let is_widened = |side: &Expr| match side {
+            Expr::Cast(cast) => {
+                *cast.field.data_type() == wide.arrow() && is_column(&cast.expr, visible)
+            }
+            _ => false,
+        };
+        Some((equated(conjunct, is_widened)?, wide))
+    })
+}
+
+fn equated(conjunct: &Expr, is_column: impl Fn(&Expr) -> bool) -> Option<&Expr> {
     let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = conjunct else {
         return None;
     };
-    let is_column = |e: &Expr| matches!(e, Expr::Column(c) if c.name.parse() == Ok(visible));
+
     let value = match (is_column(left), is_column(right)) {
         (true, false) => right,
         (false, true) => left,
@@ -71,11 +99,16 @@ impl Planner<'_> {
             if !is_lossless(ty) {
                 return Ok(None);
             }
-            let Some(value) = conjuncts.iter().find_map(|c| equals_column(c, visible)) else {
+            let found = conjuncts.iter().find_map(|conjunct| {
+                equals_column(conjunct, visible)
+                    .zip(Some(ty))
+                    .or_else(|| equals_widened(conjunct, visible, ty))
+            });
+            let Some((value, compared_as)) = found else {
                 return Ok(None);
             };
-            let Some(value) = self.compile(value, &[], ty)? else { return Ok(None) };
-            key.push(value);
+            let Some(value) = self.compile(value, &[], compared_as)? else { return Ok(None) };
+            key.push((value, (compared_as != ty).then_some(ty.scalar)));
             used += 1;
         }
         let residual = if used == conjuncts.len() {
@@ -91,11 +124,14 @@ impl Planner<'_> {
 }
 
 impl PointKey {
-    /// The encoded key; `None` when a part of it is NULL: then no row matches.
+    /// The encoded key; `None` when a part of it is NULL or out of range: then no row matches.
     pub(super) fn encode(&self, parameters: &[Datum]) -> Result<Option<Bytes>, Report> {
         let mut values = Vec::with_capacity(self.key.len());
-        for part in &self.key {
-            let value = part.evaluate(&[], parameters)?;
+        for (part, narrow) in &self.key {
+            let mut value = part.evaluate(&[], parameters)?;
+            if let Some(narrow) = narrow {
+                value = as_integer(&value, *narrow).unwrap_or(Datum::Null);
+            }
             if value.is_null() {
                 return Ok(None);
             }

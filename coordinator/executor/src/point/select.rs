@@ -124,7 +124,8 @@ impl Outputs {
         };
         let mut rows = Vec::with_capacity(found.len());
         for row in found {
-            let visible = target.visible_of(&target.decode(&row)?);
+            let stored = target.decode(&row)?;
+            let visible = target.visible_in(&stored);
             rows.push(
                 outputs
                     .iter()

@@ -3,12 +3,14 @@
 use binder::bound::{Bound, BoundLocking, BoundStatement, ROW_IDENTITY};
 use catalog::state::CatalogState;
 use common::ids::Oid;
-use datafusion::datasource::MemTable;
+
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::effects::{has_part, is_required_row};
 use query::access::table::PartitaTable;
 use query::access::table_tree::TableTree;
 use row_plan::SingleTable;
+
+use crate::locks::for_update::is_scan_of;
 
 /// A statement on one table that looks at nothing but a row's visible columns, `t.<i>`.
 pub(super) struct Shape {
@@ -59,12 +61,6 @@ impl Shape {
 
 /// Whether a plan returns the rows of a locking query as they are.
 fn returns_all(plan: &LogicalPlan, locking: &BoundLocking) -> bool {
-    let BoundLocking { limit: None, offset: None, called_with: None, types, .. } = locking else {
-        return false;
-    };
-    SingleTable::of(plan).is_some_and(|own| {
-        own.provider.is::<MemTable>()
-            && own.filter.is_none()
-            && own.outputs.into_iter().eq((0..types.len()).map(SingleTable::column))
-    })
+    matches!(locking, BoundLocking { limit: None, offset: None, called_with: None, .. })
+        && is_scan_of(plan, 0)
 }

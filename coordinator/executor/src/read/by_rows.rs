@@ -147,7 +147,7 @@ impl<'a> ByRows<'a> {
             return Ok(plan);
         }
         let statistics = &session.coordinator.planner.statistics;
-        self.plans.add(execution, Surroundings { statistics, view, is_explained }).await
+        Box::pin(self.plans.add(execution, Surroundings { statistics, view, is_explained })).await
     }
 
     /// Runs it as a statement by itself; `None` if it needs a [`StatementContext`]. One call to one
@@ -216,7 +216,23 @@ impl<'a> ByRows<'a> {
             plan.start(&execution.reader, self.is_traced(session)).ok_or(Stop::NeedsContext)?;
         let output = plan.first(&mut running, execution, self.wanted == Wanted::Rows).await?;
         self.finish(session, plan, &running, execution);
-        Ok(rows_of(output))
+        self.rows_of(output, true)
+    }
+
+    /// The first rows of a plan as they are wanted.
+    fn rows_of(&self, output: Output, is_done: bool) -> Result<Rows, Stop> {
+        let may_be_any = self.wanted == Wanted::Rows && is_done;
+        Ok(match output {
+            Output::Batch(batch) if may_be_any => Rows::Batch(batch),
+            Output::Batch(batch) => Rows::Batch(batch).streamed(),
+            Output::Few(rows) if may_be_any => Rows::Values(
+                rows.into_values(self.prepared.columns().iter().map(|column| column.ty))?,
+            ),
+            Output::Few(rows) => Rows::Batch(rows.into_batch()?).streamed(),
+            Output::Stored { types, missing, outputs, rows } => {
+                Rows::Stored(StoredRows { types, missing, outputs, rows })
+            }
+        })
     }
 
     /// Returns the plan as text, if it was traced.
@@ -288,11 +304,19 @@ impl<'a> ByRows<'a> {
             || self.wanted == Wanted::Analysis
             || session.observed_plan.is_some()
         {
-            whole(&mut SessionRoutines { session, context }, plan, &mut running, execution).await
+            Box::pin(whole(
+                &mut SessionRoutines { session, context },
+                plan,
+                &mut running,
+                execution,
+            ))
+            .await
         } else if self.defers(plan) {
             Ok(Rows::Batches(stream::empty().boxed()))
         } else {
-            plan.first(&mut running, execution, self.wanted == Wanted::Rows).await.map(rows_of)
+            plan.first(&mut running, execution, self.wanted == Wanted::Rows)
+                .await
+                .and_then(|output| self.rows_of(output, running.is_done()))
         };
         match rows {
             Err(stop) if running.has_effects() => Err(stop.report().into()),
@@ -312,7 +336,7 @@ async fn whole(
     while !running.is_done() {
         match plan.next(running, execution, Some(&mut *routines)).await? {
             only if running.is_done() && spool.is_none() => {
-                return Ok(rows_of(Output::Batch(only)));
+                return Ok(Rows::Batch(only).streamed());
             }
             batch if batch.num_rows() > 0 => spool.get_or_insert_default().push(batch)?,
             _ => {}
@@ -321,22 +345,11 @@ async fn whole(
     Ok(Rows::Batches(spool.unwrap_or_default().into_stream()))
 }
 
-fn rows_of(output: Output) -> Rows {
-    match output {
-        Output::Batch(batch) => {
-            Rows::Batches(stream::iter((batch.num_rows() > 0).then_some(Ok(batch))).boxed())
-        }
-        Output::Stored { types, missing, outputs, rows } => {
-            Rows::Stored(StoredRows { types, missing, outputs, rows })
-        }
-    }
-}
-
 /// The rows for a caller that asked for batches.
 pub(crate) fn batches(rows: Rows) -> Result<ResultStream, Report> {
     match rows {
         Rows::Batches(batches) => Ok(batches),
-        Rows::Stored(_) | Rows::Values(_) => {
+        Rows::Stored(_) | Rows::Values(_) | Rows::Batch(_) => {
             Err(Report::internal("a row plan gives other rows than batches"))
         }
     }

@@ -75,7 +75,7 @@ impl<'a> PlanInputs<'a> {
         let mut stream = match rows {
             Rows::Values(rows) => return self.add(name, types, &rows),
             Rows::Batches(stream) => stream,
-            Rows::Stored(_) => {
+            Rows::Stored(_) | Rows::Batch(_) => {
                 return Err(Report::internal("a part of a statement gives stored rows"));
             }
         };
@@ -107,7 +107,15 @@ impl<'a> PlanInputs<'a> {
         session: &mut SessionState,
         plan: &LogicalPlan,
     ) -> Result<ResultStream, Report> {
-        run_plan(session, &self.context, self.prepared, &self.fill(plan)?, self.parameters).await
+        let filled = if self.parts.is_empty() { None } else { Some(self.fill(plan)?) };
+        run_plan(
+            session,
+            &self.context,
+            self.prepared,
+            filled.as_ref().unwrap_or(plan),
+            self.parameters,
+        )
+        .await
     }
 
     /// All rows of a plan, as values of these types.

@@ -36,7 +36,9 @@ pub(crate) async fn execute(
         rows,
         tag: RowsTag::Select,
     };
-    if let Some(value) = asked(session, prepared, &bound.plan, parameters).await? {
+    if !parameters.is_empty()
+        && let Some(value) = asked(session, prepared, &bound.plan, parameters).await?
+    {
         return Ok(result(Rows::Values(vec![vec![value]])));
     }
     let plan = with_transition_tables(session, &bound.plan)?;
@@ -172,19 +174,41 @@ pub(crate) async fn run_plan(
     plan: &LogicalPlan,
     parameters: &[Datum],
 ) -> Result<ResultStream, Report> {
-    run_typed(session, context, prepared, plan, (&prepared.bound.parameters, parameters)).await
+    let filled = with_transition_tables(session, plan)?;
+    let by_rows = ByRows::of(
+        session,
+        prepared,
+        &filled,
+        (&prepared.bound.parameters, parameters),
+        Wanted::Batches,
+    );
+    observed(session, context, by_rows).await
 }
 
-/// The same for a plan that has more parameters than its statement.
-pub(crate) async fn run_typed(
+/// The same at a new snapshot, for a plan that may have more parameters than its statement.
+pub(crate) async fn run_anew(
     session: &mut SessionState,
-    context: &Arc<StatementContext>,
     prepared: &Prepared,
     plan: &LogicalPlan,
     (types, parameters): (&[SqlType], &[Datum]),
 ) -> Result<ResultStream, Report> {
     let filled = with_transition_tables(session, plan)?;
-    let by_rows = ByRows::of(session, prepared, &filled, (types, parameters), Wanted::Batches);
+    let mut by_rows = ByRows::of(session, prepared, &filled, (types, parameters), Wanted::Batches);
+    if session.observed_plan.is_none()
+        && let Some(rows) = Box::pin(by_rows.run_alone(session)).await?
+    {
+        return by_rows::batches(rows);
+    }
+    let context = statement_context(session, &prepared.view).await?;
+    observed(session, &context, by_rows).await
+}
+
+/// Runs a plan, and leaves its lines to an EXPLAIN ANALYZE that waits for them.
+async fn observed(
+    session: &mut SessionState,
+    context: &Arc<StatementContext>,
+    by_rows: ByRows<'_>,
+) -> Result<ResultStream, Report> {
     let (rows, lines) = Box::pin(by_rows.run(session, context)).await?;
     if let Some(slot) = &session.observed_plan {
         *slot.lock() = lines;

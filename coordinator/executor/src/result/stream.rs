@@ -47,12 +47,11 @@ pub(crate) fn batch_rows(
     rows.reserve(batch.num_rows());
     for row in 0..batch.num_rows() {
         common::interrupt::tick();
-        let values = batch
-            .columns()
-            .iter()
-            .zip(types)
-            .map(|(array, ty)| columns::cell(array, row, *ty).map_err(|e| e.report()));
-        rows.push(values.collect::<Result<_, _>>()?);
+        let mut values = Vec::with_capacity(types.len());
+        for (array, ty) in batch.columns().iter().zip(types) {
+            values.push(columns::cell(array, row, *ty).map_err(|e| e.report())?);
+        }
+        rows.push(values);
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! The statements that a session has prepared, by name, and the arguments of EXECUTE. The unnamed
 //! statement of the protocol has an empty name.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::{Report, SqlError};
+use common::ids::IdMap;
 use common::sqlstate::SqlState;
 use functions::resolve;
 use parking_lot::Mutex;
@@ -31,43 +31,64 @@ pub struct PreparedStatement {
 
 /// A session's prepared statements; `pg_prepared_statements` reads the same while a statement runs.
 #[derive(Clone, Default)]
-pub struct PreparedStatements(Arc<Mutex<HashMap<String, PreparedStatement>>>);
+pub struct PreparedStatements(Arc<Mutex<Statements>>);
+
+#[derive(Default)]
+struct Statements {
+    /// Names that collide slow down only the client that chose them.
+    by_name: IdMap<String, PreparedStatement>,
+    /// The name that was last asked for.
+    last: String,
+}
 
 impl PreparedStatements {
     /// The statement with this name.
     pub fn get(&self, name: &str) -> Option<Arc<Prepared>> {
-        self.0.lock().get(name).map(|statement| Arc::clone(&statement.prepared))
+        let Statements { by_name, last } = &mut *self.0.lock();
+        let statement = by_name.get(name)?;
+        name.clone_into(last);
+        Some(Arc::clone(&statement.prepared))
+    }
+
+    /// Replaces the statement that was last asked for, if that has been bound again. Otherwise each
+    /// execution after any change of the catalog would look for the new binding.
+    pub fn renew(&self, old: &Arc<Prepared>, fresh: &Arc<Prepared>) {
+        let Statements { by_name, last } = &mut *self.0.lock();
+        if let Some(statement) = by_name.get_mut(last).filter(|it| Arc::ptr_eq(&it.prepared, old)) {
+            statement.prepared = Arc::clone(fresh);
+        }
     }
 
     /// Whether the name is taken.
     pub fn contains(&self, name: &str) -> bool {
-        self.0.lock().contains_key(name)
+        self.0.lock().by_name.contains_key(name)
     }
 
     /// How many there are.
     pub fn count(&self) -> usize {
-        self.0.lock().len()
+        self.0.lock().by_name.len()
     }
 
     /// Adds a statement, or replaces the one with the same name.
     pub fn insert(&self, name: String, statement: PreparedStatement) {
-        self.0.lock().insert(name, statement);
+        self.0.lock().by_name.insert(name, statement);
     }
 
     /// Whether there was one.
     pub fn remove(&self, name: &str) -> bool {
-        self.0.lock().remove(name).is_some()
+        self.0.lock().by_name.remove(name).is_some()
     }
 
     /// Removes all.
     pub fn clear(&self) {
-        self.0.lock().clear();
+        self.0.lock().by_name.clear();
     }
 
     /// Those with names, in their order.
     pub fn named(&self) -> Vec<(String, PreparedStatement)> {
         let all = self.0.lock();
         let mut named: Vec<_> = all
+            .by_name
             .iter()
             .filter(|(name, _)| !name.is_empty())
             .map(|(name, s)| (name.clone(), s.clone()))
@@ -110,7 +131,7 @@ pub fn prepared_with_values(
     }
     let settings = session.expression_settings();
     let mut values = Vec::with_capacity(types.len());
-    for (number, (tree, ty)) in (1..).zip(arguments.iter().zip(&types)) {
+    for (number, (tree, ty)) in (1..).zip(arguments.iter().zip(types.iter())) {
         let bound = binder::bind_parameter_value(&tree.to_string(), number, *ty, &settings)
             .map_err(|e| e.report())?;
         values.push(match resolve::constant(&bound.expr, *ty) {
@@ -121,5 +142,6 @@ pub fn prepared_with_values(
         });
     }
     check_parameters(&types, &values, || settings)?;
+    drop(types);
     Ok((prepared, values))
 }

@@ -20,7 +20,7 @@ impl SessionState {
 
     /// Roles may have got other names and attributes since the last statement.
     pub fn renew_roles(&mut self) {
-        if let Some(renewed) = self.settings.roles().renewed(&self.coordinator.cache.current()) {
+        if let Some(renewed) = self.settings.roles().renewed(&self.coordinator.cache.peek()) {
             self.settings.set_roles(renewed);
         }
     }

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use common::error::Report;
+use datafusion::config::ConfigOptions;
 use functions::context::SessionSettings;
 use schema::isolation::Modes;
 use schema::settings::Settings;
 use types::format_settings::FormatSettings;
 
+use super::SetByFunction;
 use crate::session::{SessionState, definer};
 use crate::transaction_control;
 
@@ -36,20 +38,27 @@ impl SessionState {
         let transaction_micros = self.transaction.began_micros().unwrap_or(asked);
         // A block begins when its first statement runs, a little after the client has asked.
         let now = asked.max(transaction_micros);
-        let settings = self.settings.for_expressions(self.connected.pid, transaction_micros, now);
         let view = self.view();
-        let (search_path, barred_schemas) = view.open_schemas(self.role(), &settings.search_path);
-        SessionSettings {
-            search_path,
-            barred_schemas,
-            stamp: self.statement.stamp,
-            types: Arc::clone(view.state().user_types()),
-            routines: Arc::clone(view.routines()),
-            temporary_schema: self.temporary_schema.clone(),
-            new_labels: self.new_labels.as_slice().into(),
-            trigger_depth: self.calls.trigger_depth,
-            ..settings
+        let defined = (view.state().user_types(), view.routines());
+        let mut settings =
+            self.settings.for_expressions(self.connected.pid, transaction_micros, now, defined);
+        (settings.search_path, settings.barred_schemas) =
+            view.open_schemas(self.role(), &settings.search_path);
+        (settings.stamp, settings.trigger_depth) = (self.statement.stamp, self.calls.trigger_depth);
+        settings.temporary_schema.clone_from(&self.temporary_schema);
+        if !self.new_labels.is_empty() {
+            settings.new_labels = self.new_labels.as_slice().into();
         }
+        settings
+    }
+
+    /// What functions find that [read only the clock](query::row_expression::reads_catalog) and the
+    /// settings. The options are large, so the session uses one set of them again and again.
+    pub(crate) fn clock_options(&self) -> Arc<ConfigOptions> {
+        let mut kept = self.clock_options.lock();
+        let options = kept.get_or_insert_default();
+        Arc::make_mut(options).extensions.insert(self.expression_settings());
+        Arc::clone(options)
     }
 
     /// Takes over what functions have set. What is local to a transaction has ended with a
@@ -60,6 +69,12 @@ impl SessionState {
             definer::leave_all(self);
         }
         let changes = std::mem::take(&mut *self.set_by_functions.lock());
+        if !changes.is_empty() {
+            self.take_over(changes);
+        }
+    }
+
+    fn take_over(&mut self, changes: Vec<SetByFunction>) {
         for change in changes {
             let is_over = change.is_local && !self.settings_scope.is_open();
             if matches!(change.name.as_str(), "role" | "session_authorization") {

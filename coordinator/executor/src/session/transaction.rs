@@ -47,7 +47,7 @@ impl SessionState {
             self.rollback().await;
             return Err(error);
         }
-        let version = self.coordinator.cache.current().version();
+        let version = self.coordinator.cache.peek().version();
         self.schema_marks.clear();
         self.new_labels.clear();
         let notifications = self.notifications.take();
@@ -60,7 +60,9 @@ impl SessionState {
         }
         let at = match (self.schema_changes.take(), notifications) {
             (None, None) => self.transaction.commit(version).await,
-            (changes, notifications) => self.commit_with(changes, notifications, version).await,
+            (changes, notifications) => {
+                Box::pin(self.commit_with(changes, notifications, version)).await
+            }
         }?;
         self.connected.effects.note();
         if self.temporary_work {
@@ -162,7 +164,7 @@ impl SessionState {
         self.new_labels.clear();
         self.temporary_work = false;
         self.notifications.take();
-        self.transaction.rollback().await;
+        Box::pin(self.transaction.rollback()).await;
         if let Some(changes) = self.schema_changes.take() {
             Box::pin(changes.discard()).await;
             self.sequences.forget_own();
@@ -219,7 +221,7 @@ impl SessionState {
         {
             tracing::warn!(%error, "advisory locks of a transaction stay until the session ends");
         }
-        self.notices.extend(self.locks.take_warnings());
+        self.notices.append(&mut self.locks.take_warnings());
     }
 
     /// 25P02 for anything but the end of a block that has failed.

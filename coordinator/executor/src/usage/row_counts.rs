@@ -45,6 +45,7 @@ impl RowCounts {
         self.returned = match &result {
             StatementResult::Rows { rows: Rows::Stored(stored), .. } => stored.rows.len() as u64,
             StatementResult::Rows { rows: Rows::Values(rows), .. } => rows.len() as u64,
+            StatementResult::Rows { rows: Rows::Batch(batch), .. } => batch.num_rows() as u64,
             StatementResult::Command(tag) => {
                 tag.rsplit(' ').next().and_then(|rows| rows.parse().ok()).unwrap_or(0)
             }

@@ -17,6 +17,7 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::{Oid, Timestamp};
 use common::types::{Scalar, SqlType};
+use functions::sizes::row_bytes;
 use query::memory::{Extent, Reservation, SpillFile, Spool};
 use rpc::worker_api::{LockMode, LockWait, LockedRow};
 use schema::target_tree::TargetTree;
@@ -28,12 +29,16 @@ use crate::result::stream::batch_rows;
 /// What stays in memory of each row beside its key: its table, the handle of the key, its version,
 /// and where its old values are.
 const ROW_BYTES: usize = 96;
+/// For fewer rows, spooling a batch costs more than its values.
+const SMALL_ROWS: usize = 32;
 
 /// Rows that a plan has found.
 pub(crate) struct FoundRows {
     /// The table and the key of each.
     identities: Vec<(Oid, Bytes)>,
     versions: Vec<Timestamp>,
+    /// The values of the first rows, if they came in a small batch, and of all others.
+    first: Vec<Vec<Datum>>,
     values: Spool,
     types: Vec<SqlType>,
     memory: Reservation,
@@ -86,6 +91,7 @@ impl FoundRows {
         Self {
             identities: Vec::new(),
             versions: Vec::new(),
+            first: Vec::new(),
             values: Spool::default(),
             types,
             memory,
@@ -105,6 +111,7 @@ impl FoundRows {
         values_at: usize,
         mut wanted: impl FnMut(usize, Oid, &Bytes) -> Result<bool, Report>,
     ) -> Result<(), Report> {
+        let is_small = self.is_empty() && batch.num_rows() <= SMALL_ROWS;
         let (mut keep, mut bytes) = (vec![false; batch.num_rows()], 0);
         for (row, is_kept) in keep.iter_mut().enumerate() {
             common::interrupt::tick();
@@ -119,6 +126,16 @@ impl FoundRows {
         self.memory.grow(bytes)?;
         if bytes == 0 || self.types.is_empty() {
             return Ok(());
+        }
+        if is_small {
+            for row in (0..batch.num_rows()).filter(|row| keep[*row]) {
+                let cells = batch.columns()[values_at..]
+                    .iter()
+                    .zip(&self.types)
+                    .map(|(column, ty)| columns::cell(column, row, *ty));
+                self.first.push(cells.collect::<Result<_, _>>().map_err(|error| error.report())?);
+            }
+            return self.memory.grow(self.first.iter().map(|row| row_bytes(row)).sum());
         }
         self.values.push(selected(batch, keep, values_at..values_at + self.types.len())?)
     }
@@ -157,7 +174,10 @@ impl FoundRows {
             identities: self.identities.into_iter(),
             old: old.into_iter(),
             file,
-            values: SpooledRows::new(self.values, self.types),
+            values: SpooledRows {
+                read: self.first.into_iter(),
+                ..SpooledRows::new(self.values, self.types)
+            },
             _memory: [self.memory, old_memory],
         }))
     }

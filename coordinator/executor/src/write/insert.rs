@@ -219,8 +219,9 @@ impl RowWriter {
     pub(crate) async fn finish(mut self, session: &mut SessionState) -> Result<u64, Report> {
         let (version, wait) = (self.targets.version(), session.lock_wait());
         if session.transaction.is_open() {
-            self.send(session).await?;
             self.settle(session).await?;
+            session.statement.row_events.append(&mut self.unsent.writes.take_events());
+            self.unsent.send(session, None).await?;
             return Ok(self.count);
         }
         self.settle(session).await?;
@@ -246,8 +247,7 @@ pub(crate) async fn execute(
     bound: &BoundInsert,
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
-    let settings = session.expression_settings();
-    let targets = prepared.view.target_tree(bound.target, &settings)?;
+    let targets = session.target_tree(&prepared.view, bound.target)?;
     let types: Vec<SqlType> = targets.root().visible_types();
     let parameter_types = &prepared.bound.parameters;
     let returning = bound

@@ -107,8 +107,7 @@ impl<'a> Change<'a> {
         returning: Option<&BoundReturning>,
         checks: &'a [RowCheck],
     ) -> Result<Self, Report> {
-        let settings = session.expression_settings();
-        let targets = prepared.view.target_tree(target, &settings)?;
+        let targets = session.target_tree(&prepared.view, target)?;
         let visible = targets.root().visible_types();
         let from = returning.map(|r| r.from_types.clone()).unwrap_or_default();
         let returning = returning
@@ -329,10 +328,7 @@ pub(crate) async fn add_new_row(
     let target = &member.target;
     checks.complete(session, member, &RowCheckKind::Updated, new).await?;
     checks.check_views(session, member, new).await?;
-    let mut stored = old.to_vec();
-    for (value, &at) in new.iter().zip(target.visible.iter()) {
-        stored[at] = value.clone();
-    }
+    let stored = target.changed(old, new.to_vec());
     writes.stamp = session.statement.stamp;
     answering(session, target, |_| {
         target.add_update(writes, key.clone(), old, &stored, Precondition::None)

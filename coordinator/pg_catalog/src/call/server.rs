@@ -104,7 +104,12 @@ impl SystemContext {
     pub(crate) fn current_expression_settings(&self) -> Result<SessionSettings, Report> {
         let first = &self.settings;
         let SessionSettings { format, user, role, session_user, search_path, .. } = current(self)?
-            .for_expressions(first.backend_pid, first.transaction_micros, first.statement_micros);
+            .for_expressions(
+                first.backend_pid,
+                first.transaction_micros,
+                first.statement_micros,
+                (&first.types, &first.routines),
+            );
         let (search_path, _) = self.schema_view().open_schemas(role, &search_path);
         Ok(SessionSettings { format, user, role, session_user, search_path, ..first.clone() })
     }

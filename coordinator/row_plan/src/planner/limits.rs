@@ -4,10 +4,11 @@ use datafusion::error::Result;
 use datafusion::logical_expr::Expr;
 
 use super::{PipelineBuilder, Planner};
-use crate::access::paths::{Requirements, Sorted};
+use crate::access::paths::Requirements;
 use crate::cost;
 use crate::relation::{Relation, Usage};
-use crate::steps::{Limit, Seeding, Stage, Step};
+use crate::steps::may_probe;
+use crate::steps::{Limit, Seeding, Step};
 
 impl Planner<'_> {
     pub(super) fn limit(
@@ -77,22 +78,4 @@ impl Planner<'_> {
 
         self.push(line, Step::Limit(Box::new(limit)));
     }
-}
-
-/// Whether the first rows of a pipeline come from the first rows of its source.
-fn may_probe(stages: &[Stage]) -> bool {
-    let source = stages.iter().enumerate().find_map(|(at, stage)| match &stage.step {
-        Step::Read(read) if read.stops_early => Some((at, read.order)),
-        Step::Hash(hash) if hash.stops_early => Some((at, Default::default())),
-        _ => None,
-    });
-    source.is_some_and(|(at, order)| {
-        stages[at + 1..].iter().all(|stage| match &stage.step {
-            Step::Sort { presorted, .. } => {
-                order.sorted == Sorted::Partly && *presorted == order.keys
-            }
-            Step::Aggregate { .. } | Step::Window(_) => false,
-            _ => true,
-        })
-    })
 }

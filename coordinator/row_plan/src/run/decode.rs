@@ -29,7 +29,12 @@ pub(super) fn decode(
     let mut columns = Vec::new();
     match &read.covered {
         _ if hits.is_empty() || read.gives.is_empty() => {}
-        Some(positions) => entry_columns(read, positions, hits, &mut columns)?,
+        Some(positions) => {
+            for (slot, values) in read.gives.iter().zip(entry_values(read, positions, hits)?) {
+                let ty = read.row_types[read.item.positions[slot - read.item.first]];
+                columns.push((*slot, array_from(ty, &values)?));
+            }
+        }
         None => row_columns(slots, read, hits, &mut columns)?,
     }
     Ok(columns)
@@ -79,12 +84,11 @@ fn row_columns(
 }
 
 /// The columns that index entries have.
-fn entry_columns(
+pub(super) fn entry_values(
     read: &Read,
     positions: &[InEntry],
     hits: &[&Hit],
-    columns: &mut Vec<(Slot, ArrayRef)>,
-) -> Result<(), Stop> {
+) -> Result<Vec<Vec<Datum>>, Stop> {
     let (structure, table) = (&read.paths[0].structure, read.table());
     let included = structure
         .index
@@ -113,11 +117,5 @@ fn entry_columns(
             values.push(std::mem::replace(value.ok_or(Stop::Unsuited)?, Datum::Null));
         }
     }
-    for (slot, values) in read.gives.iter().zip(values) {
-        columns.push((
-            *slot,
-            array_from(read.row_types[read.item.positions[slot - read.item.first]], &values)?,
-        ));
-    }
-    Ok(())
+    Ok(values)
 }

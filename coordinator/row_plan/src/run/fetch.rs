@@ -1,6 +1,8 @@
 //! Lookups go to their groups: one call to each, all at once. The entries of a global index take a
 //! second round for their rows.
 
+use common::error::Report;
+use rpc::worker_api::ReadContext;
 use std::collections::BTreeMap;
 use telemetry::tally::{self, Use};
 
@@ -62,6 +64,38 @@ struct ReadOptions {
     order: ReadOrder,
     limit: Option<usize>,
     rows_max: usize,
+}
+
+impl ReadOptions {
+    fn request(self, context: ReadContext, lookups: Vec<Vec<Span>>) -> ReadRequest {
+        let Self { relation, source, order, limit, rows_max } = self;
+        let bytes_max =
+            position(if rows_max == 1 { usize::MAX } else { BATCHES_MAX * batch_bytes() });
+        ReadRequest {
+            context,
+            relation,
+            source,
+            lookups,
+            order,
+            limit: limit.map(position),
+            rows_max: position(rows_max),
+            bytes_max,
+        }
+    }
+}
+
+fn only_group(lookups: &[Lookup]) -> Option<GroupId> {
+    let mut groups = lookups.iter().flatten().map(|(group, _)| *group);
+    groups.next().filter(|first| groups.all(|group| group == *first))
+}
+
+fn hits_of(answer: Result<ReadResponse, Report>) -> Result<Vec<Vec<Hit>>, Stop> {
+    match answer {
+        Ok(ReadResponse::Found(hits)) => Ok(hits),
+        Ok(ReadResponse::TooLarge) => Err(Stop::TooLarge),
+        Err(error) if is_unknown_call(&error) => Err(Stop::Unsuited),
+        Err(error) => Err(error.into()),
+    }
 }
 
 pub(super) fn read_order(read: &Read, path: &Path) -> ReadOrder {
@@ -184,8 +218,7 @@ impl Run<'_> {
     /// gone.
     async fn follow(&mut self, table: RelationId, found: &mut [Found]) -> Result<(), Stop> {
         let catalog = self.execution.reader.catalog;
-        let (map, bounds) =
-            catalog.partition_map(table).zip(catalog.bounds(table)).ok_or(Stop::Unsuited)?;
+        let (map, bounds) = catalog.routes(table).ok_or(Stop::Unsuited)?;
         let lookup = |entry: &Hit| {
             let Some(Field::Bytea(key)) =
                 RowReader::new(&entry.value)?.next_field(Scalar::Bytea.into())?
@@ -232,7 +265,7 @@ impl Run<'_> {
             {
                 vec![self.get(asked, *group, span).await?]
             }
-            _ => self.read_spans(asked, lookups).boxed().await?,
+            _ => self.read_spans(asked, lookups).await?,
         };
         for found in &mut found {
             let is_truncated = asked.limit.is_some_and(|limit| found.hits.len() >= limit);
@@ -287,6 +320,26 @@ impl Run<'_> {
         asked: ReadOptions,
         lookups: Vec<Lookup>,
     ) -> Result<Vec<Found>, Stop> {
+        let reader = &self.execution.reader;
+
+        let Some(group) = only_group(&lookups) else {
+            return self.scatter(asked, lookups).boxed().await;
+        };
+        self.begin_calls(1)?;
+        let lookups = lookups
+            .into_iter()
+            .map(|lookup| lookup.into_iter().map(|(_, span)| span).collect())
+            .collect();
+        let request = asked.request(reader.read.at_group(group), lookups);
+        let hits = hits_of(reader.directory.leader(group)?.read(request).await)?;
+        Ok(hits.into_iter().map(|hits| Found { hits, last: None }).collect())
+    }
+
+    async fn scatter(
+        &mut self,
+        asked: ReadOptions,
+        lookups: Vec<Lookup>,
+    ) -> Result<Vec<Found>, Stop> {
         let mut found: Vec<Found> = lookups.iter().map(|_| Found::default()).collect();
         // For each group the lookups that it has a part in, and those parts.
         let mut parts: Vec<(GroupId, Vec<usize>, Vec<Vec<Span>>)> = Vec::new();
@@ -305,28 +358,13 @@ impl Run<'_> {
             spans[positions.len() - 1].push(span);
         }
         self.begin_calls(parts.len())?;
-        let (ReadOptions { relation, source, order, limit, rows_max }, reader, groups) =
+        let (ReadOptions { order, limit, .. }, reader, groups) =
             (asked, &self.execution.reader, parts.len());
-        let bytes_max = if rows_max == 1 { usize::MAX } else { BATCHES_MAX * batch_bytes() };
-        let (rows_max, bytes_max, scatter) =
-            (position(rows_max), position(bytes_max), &Scatter::new(groups));
+        let scatter = &Scatter::new(groups);
         let calls = parts.into_iter().map(|(group, positions, lookups)| async move {
-            let request = ReadRequest {
-                context: reader.read.at_group(group),
-                relation,
-                source,
-                lookups,
-                order,
-                limit: limit.map(position),
-                rows_max,
-                bytes_max,
-            };
-            match scatter.read(reader.directory.as_ref(), group, request).await {
-                Ok(ReadResponse::Found(hits)) => Ok((positions, hits)),
-                Ok(ReadResponse::TooLarge) => Err(Stop::TooLarge),
-                Err(error) if is_unknown_call(&error) => Err(Stop::Unsuited),
-                Err(error) => Err(error.into()),
-            }
+            let request = asked.request(reader.read.at_group(group), lookups);
+            hits_of(scatter.read(reader.directory.as_ref(), group, request).await)
+                .map(|hits| (positions, hits))
         });
         for (at, hits) in try_join_all(calls)
             .await?

@@ -1,22 +1,23 @@
 //! From the rows that ask to the spans of keys that are read for them.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::{Partition, PartitionMap};
 use common::columns::cell;
 use common::datum::Datum;
 use common::ids::GroupId;
+use common::ids::IdMap;
 use partition::bounds::Bounds;
 use partition::range::{KeyRange, normalise};
 use query::access::paths::partition_ref;
 use rpc::reads::{ReadOrder, Span, SpanEnd};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::frame::Rows;
 use super::{Run, Stop};
 use crate::access::ranges::{NoRanges, Ranges};
+use crate::operand::Operand;
 use crate::steps::{Path, Read, Stage};
 
 /// The spans of one lookup, and of the lookups of several rows.
@@ -89,38 +90,61 @@ impl Run<'_> {
         path: &Path,
         rows: Rows<'_>,
     ) -> Result<Lookups, Stop> {
+        let mut columns = Vec::new();
+        for (value, ty) in path.operands.iter().filter_map(Operand::of_row) {
+            columns.push((self.evaluate(value, rows)?, ty));
+        }
+        self.lookups_of(read, path, rows.frame.len(), |row, at| {
+            Ok(Cow::Owned(cell(&columns[at].0, row, columns[at].1)?))
+        })
+    }
+
+    /// The same for so many rows. `value_of` a row gives the nth operand that depends on rows.
+    pub(super) fn lookups_of<'v>(
+        &'v self,
+        read: &Read,
+        path: &'v Path,
+        count: usize,
+        value_of: impl Fn(usize, usize) -> Result<Cow<'v, Datum>, Stop>,
+    ) -> Result<Lookups, Stop> {
         let (catalog, relation) = (self.execution.reader.catalog, path.structure.partitioned_by);
-        let partitions =
-            catalog.partition_map(relation).zip(catalog.bounds(relation)).ok_or(Stop::Unsuited)?;
-        let (mut values, mut columns) = (Vec::with_capacity(path.operands.len()), Vec::new());
-        for (at, operand) in path.operands.iter().enumerate() {
+        let partitions = catalog.routes(relation).ok_or(Stop::Unsuited)?;
+        let mut values = Vec::with_capacity(path.operands.len());
+        for operand in &path.operands {
             values.push(match operand.of_row() {
-                Some((value, ty)) => {
-                    columns.push((at, self.evaluate(value, rows)?, ty));
-                    Cow::Owned(Datum::Null)
-                }
+                Some(_) => Cow::Owned(Datum::Null),
                 None => operand.value(&self.execution.arguments)?,
             });
         }
         let mut needs_all = path.structure.searched.is_some() && path.alternatives.len() == 1;
-        let (mut known, mut of_row, mut spans) = (HashMap::<Lookup, usize>::new(), Vec::new(), 0);
-        for row in 0..rows.frame.len().max(1) {
-            for (at, column, ty) in &columns {
-                values[*at] = Cow::Owned(cell(column, row, *ty)?);
+        let (mut distinct, mut of_row, mut spans) = (Vec::<Lookup>::new(), Vec::new(), 0);
+        let mut known = IdMap::default();
+        for row in 0..count.max(1) {
+            let of_rows =
+                values.iter_mut().zip(&path.operands).filter(|(_, it)| it.of_row().is_some());
+            for (at, (value, _)) in of_rows.enumerate() {
+                *value = value_of(row, at)?;
             }
-            let (lookup, next) =
-                (self.lookup(read, path, &values, &partitions, &mut needs_all)?, known.len());
-            if !path.is_correlated || rows.frame.len() == 1 {
+            let lookup = self.lookup(read, path, &values, partitions, &mut needs_all)?;
+            if !path.is_correlated || count == 1 {
                 return Ok(Lookups { distinct: vec![lookup], of_row, needs_all });
+            }
+            if row == 0 {
+                known.reserve(count);
+                distinct.reserve(count);
+                of_row.reserve(count);
             }
             spans += lookup.len();
             if spans > CALL_SPANS_MAX {
                 return Err(Stop::TooLarge);
             }
-            of_row.push(*known.entry(lookup).or_insert(next));
+            // A lookup that merely hashes as an earlier one may be read twice.
+            let hash = lookup.iter().fold(0, |hash, (_, span)| hash_of(span, hash));
+            let same = Some(*known.entry(hash).or_insert(distinct.len()))
+                .filter(|at| distinct.get(*at) == Some(&lookup));
+            of_row.push(same.unwrap_or(distinct.len()));
+            distinct.extend(same.is_none().then_some(lookup));
         }
-        let mut distinct = vec![Lookup::new(); known.len()];
-        known.into_iter().for_each(|(lookup, at)| distinct[at] = lookup);
         Ok(Lookups { distinct, of_row, needs_all })
     }
 
@@ -131,7 +155,7 @@ impl Run<'_> {
         read: &Read,
         path: &Path,
         values: &[Cow<'_, Datum>],
-        (map, bounds): &(Arc<PartitionMap>, Arc<Bounds>),
+        (map, bounds): (&PartitionMap, &Bounds),
         needs_all: &mut bool,
     ) -> Result<Lookup, Stop> {
         let count_max = LOOKUP_SPANS_MAX;
@@ -147,7 +171,7 @@ impl Run<'_> {
         let of_range = |partition, range: KeyRange| {
             span(partition, range.lo, range.hi.map_or(SpanEnd::Open, SpanEnd::Before))
         };
-        let mut lookup = Lookup::new();
+        let mut lookup = Lookup::with_capacity(1);
         if path.is_by_key {
             for alternative in &path.alternatives {
                 let keys = ranges.prefixes(&alternative.equal)?.into_iter();
@@ -167,7 +191,8 @@ impl Run<'_> {
                     None => ranges.add(alternative, read.order.columns > 0, &mut all),
                 }
             })?;
-            let all = normalise(all);
+            let all =
+                if matches!(&all[..], [only] if !only.is_empty()) { all } else { normalise(all) };
             if path.structure.routing.is_some() {
                 for range in &all {
                     lookup.extend(bounds.overlapping(range).map(|at| {
@@ -183,6 +208,7 @@ impl Run<'_> {
                 if partitions.len().saturating_mul(all.len()) > count_max {
                     return Err(Stop::Unsuited);
                 }
+                lookup.reserve(partitions.len() * all.len());
                 lookup.extend(partitions.into_iter().flat_map(|at| {
                     all.iter().map(move |range| of_range(&map.partitions[at], range.clone()))
                 }));
@@ -207,4 +233,9 @@ fn wanted_partitions(
     positions.sort_unstable();
     positions.dedup();
     Ok(positions)
+}
+
+fn hash_of(span: &Span, seed: u64) -> u64 {
+    let hash = xxh3_64_with_seed(&span.lo, seed ^ span.partition.id.0);
+    if let SpanEnd::Before(hi) = &span.end { xxh3_64_with_seed(hi, hash) } else { hash }
 }

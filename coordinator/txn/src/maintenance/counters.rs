@@ -2,11 +2,12 @@
 //!
 //! A session counts in one of several shards, so that sessions seldom wait for each other.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use common::ids::IdMap;
 use common::ids::Oid;
 use parking_lot::Mutex;
 use rpc::statistics::{LoadCell, StatementKey, StatementTotals, Throughput};
@@ -24,8 +25,8 @@ pub const ROUTES: [&str; 3] = ["none", "single", "scatter"];
 
 #[derive(Debug, Default)]
 pub(super) struct Shard {
-    pub(super) statements: HashMap<StatementKey, StatementTotals>,
-    pub(super) uses: HashMap<(u32, Use), Count>,
+    pub(super) statements: IdMap<StatementKey, StatementTotals>,
+    pub(super) uses: IdMap<(u32, Use), Count>,
     by_route: [Latencies; ROUTES.len()],
 }
 

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use common::ids::{CatalogVersion, GroupId, RelationId};
 use rpc::worker_api::{PartitionRef, PartitionWrites, RowWrite};
 
-/// Rows that a buffer holds, and their bytes.
-const ROWS_MAX: usize = 32;
+/// Writes that a buffer holds, and their bytes.
+const ROWS_MAX: usize = 64;
 const BYTES_MAX: usize = 64 << 10;
 
 /// The write of one row.
@@ -31,46 +31,55 @@ impl Buffered {
     }
 }
 
-/// The buffered writes of a transaction, one for each row. A clone is cheap, and does not change
-/// with the original.
+/// The buffered writes of a transaction, the newest first. Each statement marks its start with a
+/// clone, which shares them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct WriteBuffer(Option<Arc<Vec<Arc<Buffered>>>>);
+pub(super) struct WriteBuffer(Option<Arc<Node>>);
+
+#[derive(Debug)]
+struct Node {
+    row: Buffered,
+    earlier: WriteBuffer,
+    /// Of this and the earlier ones.
+    count: usize,
+    bytes: usize,
+}
 
 impl WriteBuffer {
-    fn rows(&self) -> &[Arc<Buffered>] {
-        self.0.as_ref().map_or(&[], |rows| rows.as_slice())
+    fn rows(&self) -> impl Iterator<Item = &Buffered> {
+        std::iter::successors(self.0.as_deref(), |node| node.earlier.0.as_deref())
+            .map(|node| &node.row)
+    }
+
+    fn size(&self) -> (usize, usize) {
+        self.0.as_ref().map_or((0, 0), |node| (node.count, node.bytes))
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_none()
     }
 
-    fn position(&self, relation: RelationId, key: &[u8]) -> Option<usize> {
-        self.rows().iter().position(|row| row.relation == relation && row.write.key == key)
-    }
-
     pub(super) fn get(&self, relation: RelationId, key: &[u8]) -> Option<&RowWrite> {
-        self.position(relation, key).map(|at| &self.rows()[at].write)
+        self.rows()
+            .find(|row| row.relation == relation && row.write.key == key)
+            .map(|row| &row.write)
     }
 
     /// Whether it has room for a write of that size.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
-        self.rows().len() < ROWS_MAX
-            && self.rows().iter().map(|row| row.bytes()).sum::<usize>() + bytes <= BYTES_MAX
+        let (count, used) = self.size();
+        count < ROWS_MAX && used + bytes <= BYTES_MAX
     }
 
-    /// Adds a write. It replaces an earlier one of its row, whose precondition stays: that is about
-    /// what the owner has.
-    pub(super) fn put(&mut self, mut new: Buffered) {
-        let earlier = self.position(new.relation, &new.write.key);
-        let rows = Arc::make_mut(self.0.get_or_insert_default());
-        match earlier {
-            Some(at) => {
-                new.write.precondition = rows[at].write.precondition;
-                rows[at] = Arc::new(new);
-            }
-            None => rows.push(Arc::new(new)),
-        }
+    /// Adds a write, which hides earlier ones of its row.
+    pub(super) fn put(&mut self, row: Buffered) {
+        let (count, bytes) = self.size();
+        self.0 = Some(Arc::new(Node {
+            count: count + 1,
+            bytes: bytes + row.bytes(),
+            row,
+            earlier: std::mem::take(self),
+        }));
     }
 
     /// Takes everything out, as requests carry it, with the newest catalog version among the
@@ -84,9 +93,14 @@ impl WriteBuffer {
                 (by_group.entry(row.group).or_default(), row.relation, row.partition);
             match parts
                 .iter_mut()
-                .find(|part| part.relation == relation && part.partition == partition)
+                .find(|part| part.relation == relation && part.partition.id == partition.id)
             {
-                Some(part) => part.writes.push(row.write.clone()),
+                Some(part) => match part.writes.iter_mut().find(|later| later.key == row.write.key)
+                {
+                    // The first precondition counts: that is about what the owner has.
+                    Some(later) => later.precondition = row.write.precondition,
+                    None => part.writes.push(row.write.clone()),
+                },
                 None => parts.push(PartitionWrites {
                     relation,
                     partition,

@@ -77,7 +77,7 @@ impl Transaction {
         }
         if !self.has_written && writes.is_empty() {
             // Locks without writes: nothing is to be agreed on.
-            self.abort_now().await;
+            Box::pin(self.abort_now()).await;
             return Ok(Committed::At(Timestamp(self.id.0)));
         }
         let is_admitted = self.has_buffered();
@@ -99,7 +99,7 @@ impl Transaction {
         if self.participants.len() == 1 {
             self.end_with(last).await
         } else {
-            self.end_in_background(last).await
+            Box::pin(self.end_in_background(last)).await
         }
     }
 
@@ -123,7 +123,7 @@ impl Transaction {
         if answers.iter().all(Result::is_ok) {
             self.finish();
         } else {
-            self.abort_now().await;
+            Box::pin(self.abort_now()).await;
         }
     }
 
@@ -157,15 +157,15 @@ impl Transaction {
         let result = if self.participants.len() == 1 {
             self.commit_on_one(last).await
         } else {
-            self.commit_on_several(last).await
+            Box::pin(self.commit_on_several(last)).await
         };
         match &result {
             Ok(Committed::At(_)) => self.finish(),
-            Ok(Committed::Refused(_)) => self.abort_now().await,
+            Ok(Committed::Refused(_)) => Box::pin(self.abort_now()).await,
             // After an unknown outcome the participants decide by themselves; an abort by us could
             // contradict a commit.
             Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => self.finish(),
-            Err(_) => self.abort_now().await,
+            Err(_) => Box::pin(self.abort_now()).await,
         }
         result
     }
@@ -224,7 +224,7 @@ impl Transaction {
         if !leaves_trace {
             return Err(unknown_outcome(group, &lost));
         }
-        match self.ask(group, &lost).await? {
+        match Box::pin(self.ask(group, &lost)).await? {
             PrepareOutcome::Forgotten => Err(unknown_outcome(group, &lost)),
             outcome => self.prepared_at(group, outcome, &lost).map(Committed::At),
         }
@@ -419,7 +419,7 @@ pub async fn commit_statement(
         }
         _ => {
             drop(groups);
-            Transaction::begin(coordinator).await?.commit(version, writes, wait).await
+            Box::pin(Transaction::begin(coordinator).await?.commit(version, writes, wait)).await
         }
     }
 }

@@ -79,7 +79,7 @@ impl Coordinator {
 
     /// Whether writes that were routed by that version need [`Transaction::follow_moves`].
     pub(super) fn may_meet_moves(&self, version: CatalogVersion, writes: &WriteSet) -> bool {
-        let state = self.cache.current();
+        let state = self.cache.peek();
         let is_moving = |(_, relation, partition): Route| {
             state.is_leaving(partition.id) || has_moved(&state, relation, partition)
         };

@@ -54,6 +54,7 @@ pub(super) fn of(call: &DescribedCall<'_>) -> Option<ScalarFn> {
         {
             one_text
         }
+        ("bpchar_key", Scalar::Bpchar) => one_text,
         ("substr" | "substring" | "left" | "right", Scalar::Text) if rest_is(Scalar::Int4) => part,
         _ => return None,
     };
@@ -157,6 +158,7 @@ fn one_text(call: &Call<'_>, args: &[&Datum]) -> Value {
         "lower" => text(call.letters().to_lower(value)),
         "upper" => text(call.letters().to_upper(value)),
         "btrim" => text(value.trim_matches(' ')),
+        "bpchar_key" => text(value.trim_end_matches(' ')),
         _ => Ok(Datum::Int4(strings::length(value))),
     }
 }

@@ -62,6 +62,10 @@ impl Function {
         })
     }
 
+    pub(super) fn needs_kernel(&self) -> bool {
+        self.direct.is_none()
+    }
+
     pub(super) fn call(
         &self,
         args: &[&Datum],

@@ -2,6 +2,7 @@
 //!
 //! A literal has only an Arrow type, so the SQL type that its reader expects is passed down.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 
 use common::datum::Datum;
@@ -11,6 +12,7 @@ use datafusion::common::Column;
 use datafusion::logical_expr::expr::{self, BinaryExpr, ScalarFunction};
 use datafusion::logical_expr::{Expr, Operator};
 
+use super::ScalarExpression;
 use super::calls::Function;
 use super::forms::Form;
 use super::nodes::{Arithmetic, Case, Condition, Node, Width};
@@ -22,14 +24,22 @@ const DEPTH_MAX: usize = 48;
 /// A longer IN list is left to DataFusion, which hashes it.
 const LIST_MAX: usize = 128;
 
-pub(super) fn compile(expr: &Expr, ty: SqlType, inputs: &[(Column, SqlType)]) -> Option<Node> {
-    Compiler { inputs, depth_left: DEPTH_MAX }.operand(expr, ty)
+pub(super) fn compile(
+    expr: &Expr,
+    ty: SqlType,
+    inputs: &[(Column, SqlType)],
+) -> Option<ScalarExpression> {
+    let calls_kernels = Cell::new(false);
+    let root = Compiler { inputs, depth_left: DEPTH_MAX, calls_kernels: &calls_kernels }
+        .operand(expr, ty)?;
+    Some(ScalarExpression { root, calls_kernels: calls_kernels.get() })
 }
 
 #[derive(Clone, Copy)]
 struct Compiler<'a> {
     inputs: &'a [(Column, SqlType)],
     depth_left: usize,
+    calls_kernels: &'a Cell<bool>,
 }
 
 impl Compiler<'_> {
@@ -186,7 +196,7 @@ impl Compiler<'_> {
             let value = call.args.first().filter(|_| call.func.name() == "in_domain")?;
             let (node, form) = self.node(value, expected)?;
             let function = Function::new(expr, vec![form.clone()], form.clone())?;
-            return Some((Node::Call(Box::new(function), vec![node]), form));
+            return Some((self.called(function, vec![node]), form));
         };
         let (mut nodes, mut forms) = (Vec::new(), Vec::new());
         for (at, arg) in call.args.iter().enumerate() {
@@ -209,9 +219,14 @@ impl Compiler<'_> {
                 let left = nodes.pop().unwrap_or(Node::Constant(Datum::Int8(0)));
                 Node::Arithmetic(op, width, Box::new([left, right]))
             }
-            _ => Node::Call(Box::new(Function::new(expr, forms, form.clone())?), nodes),
+            _ => self.called(Function::new(expr, forms, form.clone())?, nodes),
         };
         Some((node, form))
+    }
+
+    fn called(self, function: Function, args: Vec<Node>) -> Node {
+        self.calls_kernels.set(self.calls_kernels.get() || function.needs_kernel());
+        Node::Call(Box::new(function), args)
     }
 }
 

@@ -13,7 +13,7 @@ fn signature(returns: Returns, returns_set: bool) -> Signature<'static> {
 
 fn refused(text: &str) -> (String, Option<u32>) {
     let report = parse(text, &signature(Returns::Void, false)).unwrap_err();
-    (report.message, report.position)
+    (report.message.clone(), report.position)
 }
 
 fn names(statements: &[Statement]) -> Vec<&'static str> {

@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     fn values(text: &str) -> Result<Vec<String>, String> {
-        without_values(text).map(|(_, values)| values).map_err(|report| report.message)
+        without_values(text).map(|(_, values)| values).map_err(|report| report.message.clone())
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! The index entries of many rows, in memory and in the order of their keys.
 
 use bytes::Bytes;
+use common::ids::PartitionId;
 use common::ids::Timestamp;
 use query::memory::{Reservation, batch_bytes};
 
-use crate::index::entries::{Entry, PARTITION_PREFIX};
+use crate::error::Result;
+use crate::index::entries::Entry;
+use crate::index::entries::EntryMaker;
 
 /// A run takes the memory of so many batches at most: an eighth of the statements' budget.
 const BATCHES_MAX: usize = 32;
@@ -27,11 +30,14 @@ pub(super) struct Collector {
     memory: Reservation,
     /// The first batch is always granted.
     granted: usize,
+    /// So many first bytes are the same in all keys.
+    prefix: usize,
 }
 
 impl Collector {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(prefix: usize) -> Self {
         Self {
+            prefix,
             bytes: Vec::new(),
             positions: Vec::new(),
             memory: Reservation::spillable("an index build"),
@@ -53,25 +59,55 @@ impl Collector {
 
     /// Adds an entry of a row of this version.
     pub(super) fn add(&mut self, version: Timestamp, entry: &Entry) {
-        let (own, mut head) = (entry.key.get(PARTITION_PREFIX..).unwrap_or_default(), [[0; 8]; 2]);
-        head.as_flattened_mut().iter_mut().zip(own).for_each(|(to, byte)| *to = *byte);
-        self.positions.push(EntrySpan {
-            head: head.map(u64::from_be_bytes),
-            start: self.bytes.len(),
-            key_len: entry.key.len(),
-            value_len: u32::try_from(entry.value.len()).expect("a row is shorter than 4 GiB"),
-            is_unique: entry.unique,
-            version,
-        });
+        let start = self.bytes.len();
         self.bytes.extend_from_slice(&entry.key);
         self.bytes.extend_from_slice(&entry.value);
+        self.note(start, version, (entry.key.len(), entry.unique));
+    }
+
+    /// Adds all entries of a row of this version.
+    pub(super) fn add_row(
+        &mut self,
+        maker: &EntryMaker,
+        partition: PartitionId,
+        (key, version, row): (&[u8], Timestamp, &[u8]),
+    ) -> Result<()> {
+        if maker.is_plain() {
+            let start = self.bytes.len();
+            let written = maker.write_plain(partition, key, row, &mut self.bytes)?;
+            self.note(start, version, written);
+        } else {
+            maker.entries(partition, key, row)?.iter().for_each(|entry| self.add(version, entry));
+        }
+        Ok(())
+    }
+
+    /// Notes the entry at the end of its bytes.
+    fn note(&mut self, start: usize, version: Timestamp, (key_len, is_unique): (usize, bool)) {
+        let (own, mut head) =
+            (self.bytes[start..][..key_len].get(self.prefix..).unwrap_or_default(), [[0; 8]; 2]);
+        let length = own.len().min(size_of_val(&head));
+        head.as_flattened_mut()[..length].copy_from_slice(&own[..length]);
+        let value_len =
+            u32::try_from(self.bytes.len() - start - key_len).expect("a row is shorter than 4 GiB");
+        self.positions.push(EntrySpan {
+            head: head.map(u64::from_be_bytes),
+            start,
+            key_len,
+            value_len,
+            is_unique,
+            version,
+        });
     }
 
     pub(super) fn sorted(mut self) -> SortedRun {
         let key =
             |position: &EntrySpan| &self.bytes[position.start..position.start + position.key_len];
+        let head = |position: &EntrySpan| {
+            u128::from(position.head[0]) << 64 | u128::from(position.head[1])
+        };
         self.positions.sort_unstable_by(|left, right| {
-            left.head.cmp(&right.head).then_with(|| key(left).cmp(key(right)))
+            head(left).cmp(&head(right)).then_with(|| key(left).cmp(key(right)))
         });
         SortedRun { bytes: self.bytes, positions: self.positions.into_iter(), _memory: self.memory }
     }
@@ -122,6 +158,7 @@ impl SortedRun {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::index::entries::PARTITION_PREFIX;
 
     #[test]
     fn entries_come_in_the_order_of_their_keys() {
@@ -137,7 +174,7 @@ mod tests {
             &[255],
         ]
         .map(|key| Bytes::from([&[9; PARTITION_PREFIX], key].concat()));
-        let mut collector = Collector::new();
+        let mut collector = Collector::new(PARTITION_PREFIX);
         for key in keys.iter().rev() {
             collector.add(
                 Timestamp(key.len() as u64),

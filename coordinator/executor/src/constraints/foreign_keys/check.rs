@@ -130,10 +130,10 @@ async fn run_tasks(session: &mut SessionState, tasks: &[Task]) -> Result<(), Rep
     if tasks.is_empty() {
         return Ok(());
     }
-    let (view, settings) = (session.view(), session.expression_settings());
-    let mut keys = Keys::new();
+    let view = session.view();
+    let mut keys = Keys::default();
     for task in tasks {
-        let target = view.target_table(task.child, &settings)?;
+        let target = session.target_table(&view, task.child)?;
         let references = target
             .as_ref()
             .and_then(|target| target.foreign_keys.as_ref())
@@ -151,13 +151,13 @@ async fn run_tasks(session: &mut SessionState, tasks: &[Task]) -> Result<(), Rep
 /// The tasks of events, with the keys that they name. A replica has none, and neither has a key
 /// that DISABLE TRIGGER ALL has suspended.
 fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>, Keys), Report> {
-    let (view, settings) = (session.view(), session.expression_settings());
-    let (mut tasks, mut keys) = (Vec::new(), Keys::new());
+    let view = session.view();
+    let (mut tasks, mut keys) = (Vec::new(), Keys::default());
     if session.settings.is_replica() {
         return Ok((tasks, keys));
     }
     for (number, event) in events.into_iter().enumerate() {
-        let Some(target) = view.target_table(event.table, &settings)? else { continue };
+        let Some(target) = session.target_table(&view, event.table)? else { continue };
         let Some(of_table) = &target.foreign_keys else { continue };
         let mut add = |key: &Arc<CompiledKey>, what: What| {
             keys.entry(key.definition.oid).or_insert_with(|| Arc::clone(key));
@@ -242,7 +242,13 @@ async fn run(
         let key = &keys[&constraint];
         let violation = match rows[0].action {
             action @ (ReferentialAction::NoAction | ReferentialAction::Restrict) => {
-                children::refuse(session, key, &rows, action == ReferentialAction::NoAction).await?
+                Box::pin(children::refuse(
+                    session,
+                    key,
+                    &rows,
+                    action == ReferentialAction::NoAction,
+                ))
+                .await?
             }
             ReferentialAction::Cascade
             | ReferentialAction::SetNull
@@ -291,7 +297,7 @@ async fn check_references(
         let canonical = values.as_ref().map(|values| key.canonical(values)).transpose()?;
         if let (Some(values), Some(canonical)) = (values, &canonical)
             && !found.contains(&(referenced, canonical.clone()))
-            && asked.insert(canonical.clone())
+            && (rows.len() == 1 || asked.insert(canonical.clone()))
         {
             wanted.push(ParentKey { values, canonical: canonical.clone() });
         }
@@ -303,10 +309,10 @@ async fn check_references(
     }
     let mut absent = HashSet::new();
     for (wanted, is_there) in wanted.into_iter().zip(is_there) {
-        if is_there {
-            found.insert((referenced, wanted.canonical));
-        } else {
+        if !is_there {
             absent.insert(wanted.canonical);
+        } else if rows.len() > 1 {
+            found.insert((referenced, wanted.canonical));
         }
     }
     let is_missing = |canonical: &Option<Bytes>| {
@@ -323,7 +329,7 @@ async fn check_references(
     }
     for row in violating {
         // What was written later may have taken the row away.
-        if parents::still_references(session, key, &row.row, &row.values).await? {
+        if Box::pin(parents::still_references(session, key, &row.row, &row.values)).await? {
             let mixes = row.values.iter().any(Datum::is_null);
             let report = if mixes {
                 key.mixes_nulls()

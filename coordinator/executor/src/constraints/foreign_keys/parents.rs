@@ -25,6 +25,7 @@ use txn::coordinator::Coordinator;
 
 use super::ATTEMPTS_MAX;
 use crate::locks::lock_rows::{lock_rows, try_lock_rows};
+use crate::point::is_lossless;
 use crate::session::SessionState;
 
 /// A referenced row that is wanted.
@@ -52,10 +53,13 @@ pub(super) async fn lock(
         return Ok(Vec::new());
     }
     let state = session.state();
-    let names: Vec<String> = key.parent_columns.iter().map(|(_, name)| name.clone()).collect();
+    let names =
+        || -> Vec<String> { key.parent_columns.iter().map(|(_, name)| name.clone()).collect() };
     let named = key.definition.referenced;
-    let Some(router) =
-        state.table(named).and_then(|whole| PartitionRouter::new(&state, &whole, &names))
+    let Some(router) = state
+        .table(named)
+        .filter(|whole| whole.is_declaratively_partitioned())
+        .and_then(|whole| PartitionRouter::new(&state, &whole, &names()))
     else {
         return lock_in(session, key, named, wanted).await;
     };
@@ -85,7 +89,7 @@ async fn lock_in(
     table: Oid,
     wanted: &[ParentKey],
 ) -> Result<Vec<bool>, Report> {
-    let found = session.view().target_table(table, &session.expression_settings())?;
+    let found = session.target_table(&session.view(), table)?;
     let target = found.ok_or_else(|| Report::internal("a referenced table has gone"))?;
     let referenced = key.referenced_in(&target.table)?;
     let lookup = Lookup::new(key, &target, &referenced)?;
@@ -109,8 +113,9 @@ async fn lock_in(
         for ((at, _), found) in there.into_iter().zip(locked) {
             match found {
                 Some(found)
-                    if key.canonical(&values(target.decode(&found.row)?))?
-                        == wanted[at].canonical =>
+                    if lookup.is_exact()
+                        || key.canonical(&values(target.decode(&found.row)?))?
+                            == wanted[at].canonical =>
                 {
                     rows[at] = Some(found);
                 }
@@ -131,7 +136,7 @@ async fn lock_in(
         return Err(concurrent_change(false));
     }
     if let Some(snapshot) = session.transaction.snapshot().map(|snapshot| snapshot.at()) {
-        within_snapshot(session, &lookup, wanted, snapshot, &mut rows).await?;
+        Box::pin(within_snapshot(session, &lookup, wanted, snapshot, &mut rows)).await?;
     }
     Ok(rows.into_iter().map(|row| row.is_some()).collect())
 }
@@ -267,6 +272,13 @@ impl<'a> Lookup<'a> {
         };
         let order = attnums.iter().map(|attnum| referenced.iter().position(|a| a == attnum));
         Ok(Self { target, order: order.collect::<Option<_>>().ok_or_else(gone)?, index })
+    }
+
+    /// Whether a row that it finds has the wanted values.
+    fn is_exact(&self) -> bool {
+        let target = self.target;
+        self.index.is_none()
+            && target.key_positions.iter().all(|at| is_lossless(target.row_types[*at]))
     }
 
     fn ordered(&self, values: &[Datum]) -> Vec<Datum> {

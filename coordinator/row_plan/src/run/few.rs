@@ -1,0 +1,83 @@
+//! Plans of few rows, run over single values. For some dozens of rows, building Arrow columns at
+//! each step costs more than all the rest.
+//!
+//! It is an attempt without effects. Each step takes all its rows at once, so a read is still one
+//! call to each group. If the rows prove many or large, or an expression fails, it gives up, and
+//! the plan runs in frames. So frames alone decide which errors a statement has, and alone need the
+//! memory budget.
+//!
+//! `compile` decides whether a plan suits, `rows` has the rows between steps, `read` the read step,
+//! and `steps` the others.
+
+mod compile;
+mod read;
+mod rows;
+mod steps;
+
+use std::sync::Arc;
+
+use common::datum::Datum;
+
+pub(crate) use self::compile::FewPlan;
+use self::rows::{Table, Values};
+use super::{Execution, FewRows, Run, Running, Stop};
+use crate::slots::Slot;
+use crate::steps::RowPlan;
+
+/// The rows of one step, and of one call.
+const ROWS_MAX: usize = 1_024;
+/// Why an attempt is given up.
+const GIVEN_UP: Stop = Stop::TooLarge;
+
+/// One attempt.
+struct Few<'a> {
+    run: Run<'a>,
+    plan: &'a FewPlan,
+    values: Values,
+    /// The values of the subqueries without outer references.
+    subqueries: Vec<(Slot, u32)>,
+}
+
+impl Running {
+    /// All rows, or `None` if the plan must run in frames.
+    pub(crate) async fn few(
+        &mut self,
+        (plan, compiled): (&RowPlan, &FewPlan),
+        execution: &Execution<'_>,
+    ) -> Result<Option<FewRows>, Stop> {
+        let run = Run { plan, execution, routines: None, shared: &mut self.shared };
+        let mut few =
+            Few { run, plan: compiled, values: Values::default(), subqueries: Vec::new() };
+        let mut table = Ok(Table::unit(compiled.width));
+        if let (Ok(seeds), false) = (&table, plan.root.body.is_empty()) {
+            table = few.pipeline(&plan.root.body, seeds, None).await;
+        }
+        match table.and_then(|table| few.outputs(&table)) {
+            Ok(rows) => {
+                self.is_done = true;
+                Ok(Some(FewRows { shape: Arc::clone(&compiled.shape), rows }))
+            }
+            Err(Stop::TooLarge | Stop::Unsuited) => {
+                *self = Self::new(plan, self.shared.trace.is_some());
+                Ok(None)
+            }
+            Err(other) => Err(other),
+        }
+    }
+}
+
+impl Few<'_> {
+    fn outputs(&mut self, table: &Table) -> Result<Vec<Vec<Datum>>, Stop> {
+        let mut rows = Vec::with_capacity(table.len());
+        for row in table.rows() {
+            let mut values = Vec::with_capacity(self.plan.outputs.len());
+            for output in &self.plan.outputs {
+                let value = self.value(output, row)?.into_owned();
+                self.values.count(&value)?;
+                values.push(value);
+            }
+            rows.push(values);
+        }
+        Ok(rows)
+    }
+}
