@@ -4,9 +4,9 @@
 //!   request. [`tls`], [`policy`], [`authentication`], [`scram`] and [`throttle`] are its parts;
 //!   [`admission`] then opens the session.
 //! - [`connection`]: bytes in, bytes out, whole messages. pgwire gives the messages their form,
-//!   but for those in [`frames`]. The loop is ours,
-//!   because a statement runs while its connection is watched (for a client that
-//!   goes, a cancel, a time limit), and rows go out as they come. [`messages`] and
+//!   but for those in [`frames`]. The loop is ours, because a statement runs while its connection
+//!   is watched (for a client that goes, a cancel, a time limit), and rows go out as they come.
+//!   [`messages`] and
 //!   [`executor::transcoder`] convert texts from and to the client's encoding.
 //! - [`client`]: the loop: one message after the other. [`simple`], [`extended`]: the two ways of
 //!   sending statements.

@@ -2,6 +2,7 @@
 //! value. So joining rows copies no value, and a row has those of its seed.
 
 use common::datum::Datum;
+use functions::sizes::value_bytes;
 
 use super::{GIVEN_UP, ROWS_MAX};
 use crate::run::Stop;
@@ -24,16 +25,6 @@ pub(super) struct Values {
     bytes: usize,
 }
 
-fn bytes_of(value: &Datum) -> usize {
-    size_of::<Datum>()
-        + match value {
-            Datum::Text(text) => text.len(),
-            Datum::Bytea(bytes) => bytes.len(),
-            Datum::Array(array) => array.iter().map(bytes_of).sum(),
-            _ => 0,
-        }
-}
-
 impl Values {
     #[inline]
     pub(super) fn get(&self, number: u32) -> &Datum {
@@ -43,7 +34,7 @@ impl Values {
     /// Counts a value against the limit.
     #[inline]
     pub(super) fn count(&mut self, value: &Datum) -> Result<(), Stop> {
-        self.bytes += bytes_of(value);
+        self.bytes += value_bytes(value);
         if self.bytes > BYTES_MAX { Err(GIVEN_UP) } else { Ok(()) }
     }
 
