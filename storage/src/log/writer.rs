@@ -29,6 +29,9 @@ const GROWTH_MIN: u64 = 256 << 10;
 const GROWTH_MAX: u64 = 4 << 20;
 /// It grows ahead by no more than this part of the free space.
 const AVAILABLE_PART: u64 = 16;
+/// Ahead of short frames, zeros are written in pieces of this size. Linux caches a file in units as
+/// large as its first writes, and each small write and sync goes through all blocks of its unit.
+const ZEROS_BYTES: u64 = 16 << 10;
 /// A larger buffer is not kept for the next append.
 const BUFFER_BYTES_MAX: usize = 4 << 20;
 /// So much is held back at most.
@@ -266,7 +269,13 @@ impl LogWriter {
             .min(self.segment_bytes)
             .min(spare / AVAILABLE_PART);
         let offset = self.allocated - segment.first;
-        if let Err(error) = segment.file.write_zeros(offset, needed + ahead - self.allocated) {
+        let end = needed + ahead - segment.first;
+        let piece = ZEROS_BYTES.max(self.buffer.len() as u64).next_power_of_two();
+        let zeroed = (offset / piece..end.div_ceil(piece)).try_for_each(|number| {
+            let from = offset.max(number * piece);
+            segment.file.write_zeros(from, end.min((number + 1) * piece) - from)
+        });
+        if let Err(error) = zeroed {
             if let Err(error) = segment.file.set_len(offset) {
                 tracing::debug!(%error, "a segment keeps zeros that it does not need");
             }
