@@ -33,6 +33,7 @@ pub(crate) mod header;
 mod leaves;
 mod pace;
 mod page_file;
+mod preload;
 pub(crate) mod resident;
 mod run;
 mod unwind;

@@ -206,6 +206,8 @@ impl Engine {
         let segment_bytes = options.segment_bytes;
         let shared = Arc::new(recovery::open(options)?);
         let start = |shared: Arc<Shared>| {
+            let preloader = Arc::new(background::Preloader(Arc::downgrade(&shared)));
+            shared.bases.leaves.preloader.get_or_init(|| preloader.into());
             let path = shared.directory.clone();
             let thread = std::thread::Builder::new()
                 .name("checkpoint".to_owned())

@@ -17,6 +17,10 @@ use crate::version::Content;
 /// What a version takes beside its bytes: its slot, and its share of its leaf and of the room
 /// there.
 const ROW_OVERHEAD: usize = 64;
+/// The same for versions that arrive in order, which fill their leaves.
+const ORDERED_ROW_OVERHEAD: usize = 32;
+/// Readers wait for so many versions to be added, at most.
+const VERSIONS_PER_LOCK: usize = 8;
 
 /// A range that was dropped while this memtable was the active one: older memtables and the base
 /// have nothing in it.
@@ -87,21 +91,24 @@ impl Memtable {
         changes: &[Change],
     ) -> usize {
         let mut grown = 0;
-        for change in changes {
-            let content = Content { tag, value: change.value.as_deref() };
-            let version = Version { key: &change.key, written: at, content };
-            grown += version.bytes() + ROW_OVERHEAD;
-            self.put(change.relation, version);
+        // A simulation looks at the state after each version.
+        let at_once = if common::simulation::is_active() { 1 } else { VERSIONS_PER_LOCK };
+        for some in changes.chunks(at_once) {
+            let mut relations = self.relations.write();
+            for change in some {
+                let content = Content { tag, value: change.value.as_deref() };
+                let version = Version { key: &change.key, written: at, content };
+                let is_ordered = relations.entry(change.relation).or_default().tree.put(version);
+                grown +=
+                    version.bytes() + if is_ordered { ORDERED_ROW_OVERHEAD } else { ROW_OVERHEAD };
+            }
+            drop(relations);
             common::simulation::preemption_point();
         }
         self.dead_ranges.written(changes);
         self.newest.fetch_max(at.0, Atomic::AcqRel);
         self.touched.store(true, Atomic::Release);
         grown
-    }
-
-    fn put(&self, relation: RelationId, version: Version<'_>) {
-        self.relations.write().entry(relation).or_default().tree.put(version);
     }
 
     /// Drops a range: rows here go, and whatever is older than this memtable is hidden. Returns by
@@ -124,7 +131,9 @@ impl Memtable {
         for dropped in newer.drops() {
             self.drop_range(dropped);
         }
-        newer.contents().versions().for_each(|(relation, version)| self.put(relation, version));
+        for (relation, version) in newer.contents().versions() {
+            self.relations.write().entry(relation).or_default().tree.put(version);
+        }
         self.newest.fetch_max(newer.newest().0, Atomic::AcqRel);
         self.metadata.lock().extend(newer.metadata_changes());
     }

@@ -9,8 +9,6 @@
 
 mod position;
 mod sorted;
-#[cfg(test)]
-mod tests;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -230,10 +228,11 @@ impl Tree {
     }
 
     /// Adds a version to a [covering](Self::covering) tree, or replaces the one at its position.
-    pub(crate) fn put(&mut self, version: Version<'_>) {
+    /// Returns whether it directly follows the version that was added before.
+    pub(crate) fn put(&mut self, version: Version<'_>) -> bool {
         let position = version.position();
         if self.append(version).is_some() {
-            return;
+            return true;
         }
         loop {
             let (branch, child) =
@@ -246,7 +245,8 @@ impl Tree {
                 .unwrap_or_else(|at| at);
             if versions.len() == 0 || versions.bytes() + version.bytes() <= LEAF_BYTES {
                 self.appended = (index == versions.len()).then_some((branch, child));
-                return versions.insert(index, version);
+                versions.insert(index, version);
+                return false;
             }
             let right = leaf.split(index, position);
             self.add_leaf(Arc::new(right));

@@ -24,6 +24,8 @@ mod merge;
 mod scan;
 mod skip;
 mod stream;
+#[cfg(test)]
+mod tests;
 mod versions;
 
 pub use columns::{ColumnVisitor, Piece, Progress};
@@ -188,6 +190,18 @@ impl View {
         own: Option<OwnWrites>,
     ) -> Result<ReadOutcome, StorageError> {
         get::get(&self.layers, relation, key, &mut Reader::new(&self.transactions, at, own), None)
+    }
+
+    /// When an undecided transaction last wrote or deleted a key, unless that was undone.
+    pub fn intent(
+        &self,
+        relation: RelationId,
+        key: &[u8],
+        transaction: TransactionId,
+    ) -> Result<Option<Timestamp>, StorageError> {
+        let own = Some(OwnWrites::all(transaction));
+        let mut reader = Reader::new(&self.transactions, Timestamp::MIN, own);
+        Ok(get::find(&self.layers, relation, key, &mut reader, None)?.map(|found| found.written))
     }
 
     /// As [`Self::get`], for one of many keys; `gap` is handed from call to call.

@@ -28,9 +28,25 @@ impl BaseView {
         self.resident.read(relation, seek, self.generation, look)
     }
 
+    /// [`Self::load_leaf`] for a reader that has missed it.
+    pub(crate) fn load(&self, relation: RelationId, seek: Seek<'_>) -> Option<Arc<Leaf>> {
+        self.load_leaf(relation, seek).inspect(|_| self.resident.count_miss(relation))
+    }
+
+    /// Does one step of [preloading](super::preload), if one is due. Returns whether it did.
+    pub(crate) fn preload(&self) -> bool {
+        self.resident.misses.step(|relation, from| {
+            let seek = Seek::At(from.position());
+            self.resident(relation, seek, |leaf, _| leaf.hi.clone()).unwrap_or_else(|| {
+                let has_room = self.resident.budget.is_half_empty();
+                has_room.then(|| self.load_leaf(relation, seek))??.hi.clone()
+            })
+        })
+    }
+
     /// Makes the leaf around a place resident, if that is worthwhile. It reads more than its caller
     /// needs, so a page that cannot be read is no error.
-    pub(crate) fn load(&self, relation: RelationId, seek: Seek<'_>) -> Option<Arc<Leaf>> {
+    fn load_leaf(&self, relation: RelationId, seek: Seek<'_>) -> Option<Arc<Leaf>> {
         let Vacancy { lo, hi } = self.resident.admit(relation, seek, self.generation)?;
         let (mut leaf, versions) = (Leaf::new(Sorted::default(), lo, hi), &mut buffer(LEAF_BYTES));
         let middle = match seek {

@@ -10,11 +10,13 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
+use std::task::Waker;
 
 use common::ids::RelationId;
 use parking_lot::{Mutex, RwLock};
 
+use super::preload::Misses;
 use crate::tree::{Fence, Leaf, Position, Seek, Tree};
 
 /// Once the budget is used up, one in so many misses loads a leaf: loading costs several reads, and
@@ -35,6 +37,8 @@ pub(crate) struct Budget {
     misses: AtomicU64,
     /// Held while leaves are evicted. Locked before any base's leaves.
     bases: Mutex<Vec<Weak<Resident>>>,
+    /// Woken when there are leaves to [preload](super::preload).
+    pub(crate) preloader: OnceLock<Waker>,
 }
 
 impl Budget {
@@ -44,6 +48,10 @@ impl Budget {
 
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Relaxed)
+    }
+
+    pub(super) fn is_half_empty(&self) -> bool {
+        self.bytes() < self.bytes_max / 2
     }
 
     /// Whether a miss should load a leaf.
@@ -70,6 +78,7 @@ impl Budget {
 pub(crate) struct Resident {
     pub(super) budget: Arc<Budget>,
     state: RwLock<State>,
+    pub(super) misses: Misses,
 }
 
 #[derive(Debug, Default)]
@@ -123,11 +132,24 @@ impl State {
 
 impl Resident {
     pub(super) fn new(budget: &Arc<Budget>) -> Arc<Self> {
-        let resident = Arc::new(Self { budget: Arc::clone(budget), state: RwLock::default() });
+        let resident = Arc::new(Self {
+            budget: Arc::clone(budget),
+            state: RwLock::default(),
+            misses: Misses::default(),
+        });
         let mut bases = budget.bases.lock();
         bases.retain(|base| base.strong_count() > 0);
         bases.push(Arc::downgrade(&resident));
         resident
+    }
+
+    pub(super) fn count_miss(&self, relation: RelationId) {
+        if let Some(preloader) = self.budget.preloader.get()
+            && self.budget.is_half_empty()
+            && self.misses.count(relation)
+        {
+            preloader.wake_by_ref();
+        }
     }
 
     pub(super) fn generation(&self) -> u64 {

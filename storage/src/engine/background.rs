@@ -4,6 +4,8 @@
 //! while work is unfinished or disk space is tight.
 
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::task::Wake;
 use std::time::Duration;
 
 use common::error::SqlError;
@@ -40,6 +42,7 @@ pub(crate) struct Control {
     /// A look at what was dropped.
     reclaim: bool,
     pub(super) trim: bool,
+    preload: bool,
     pub(super) stop: bool,
     /// Why the last checkpoint failed, until the next begins.
     failure: Option<(String, SqlState)>,
@@ -52,7 +55,19 @@ enum Task {
     /// A checkpoint if enough was dropped.
     Reclaim,
     TrimLog,
+    Preload,
     Tidy,
+}
+
+/// Asks the checkpoint thread to preload leaves.
+pub(super) struct Preloader(pub(super) Weak<Shared>);
+
+impl Wake for Preloader {
+    fn wake(self: Arc<Self>) {
+        if let Some(shared) = self.0.upgrade() {
+            shared.wake(|control| control.preload = true);
+        }
+    }
 }
 
 impl Control {
@@ -63,6 +78,7 @@ impl Control {
             (&mut self.wanted, Task::Checkpoint),
             (&mut self.reclaim, Task::Reclaim),
             (&mut self.trim, Task::TrimLog),
+            (&mut self.preload, Task::Preload),
         ];
         requests
             .into_iter()
@@ -201,6 +217,12 @@ impl Shared {
 
     /// Returns whether stale keys are left to sweep, if the task has looked.
     fn do_task(&self, task: Task) -> Result<Option<bool>, StorageError> {
+        if task == Task::Preload {
+            let bases = self.shards.iter().filter_map(|shard| shard.layers.load().base.clone());
+            let steps = bases.filter(|base| base.preload()).count();
+            self.control.lock().preload |= steps > 0;
+            return Ok(None);
+        }
         if task == Task::TrimLog {
             return self.remove_log().map(|()| None);
         }
@@ -233,7 +255,11 @@ impl Shared {
             }
             if is_unfinished || self.space.is_tight() {
                 let is_idle = |control: &mut Control| {
-                    !(control.stop || control.wanted || control.reclaim || control.trim)
+                    !(control.stop
+                        || control.wanted
+                        || control.reclaim
+                        || control.trim
+                        || control.preload)
                 };
                 is_due = self.work.wait_while_for(&mut control, is_idle, PAUSE).timed_out();
             } else {

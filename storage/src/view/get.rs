@@ -32,8 +32,8 @@ impl Gap {
 }
 
 /// The deciding version of a key in one layer.
-struct Found {
-    written: Timestamp,
+pub(super) struct Found {
+    pub(super) written: Timestamp,
     outcome: ReadOutcome,
 }
 
@@ -68,6 +68,18 @@ pub(super) fn get(
     reader: &mut Reader<'_>,
     gap: Option<&mut Gap>,
 ) -> Result<ReadOutcome, StorageError> {
+    let found = find(layers, relation, key, reader, gap)?;
+    Ok(found.map_or(ReadOutcome::Missing, |found| found.outcome))
+}
+
+#[inline]
+pub(super) fn find(
+    layers: &Layers,
+    relation: RelationId,
+    key: &[u8],
+    reader: &mut Reader<'_>,
+    gap: Option<&mut Gap>,
+) -> Result<Option<Found>, StorageError> {
     let (mut found, mut is_hidden) = (None::<Found>, false);
     for memtable in layers.memtables() {
         if is_hidden {
@@ -88,7 +100,7 @@ pub(super) fn get(
     {
         Found::keep_newer(&mut found, in_base(base, relation, key, reader, gap)?);
     }
-    Ok(found.map_or(ReadOutcome::Missing, |found| found.outcome))
+    Ok(found)
 }
 
 /// Looks at a key's versions from an index on. `Err`: they may go on in the next leaf.

@@ -6,5 +6,6 @@ mod deleted_runs;
 mod disk_faults;
 mod lifecycle;
 mod log;
+mod preload;
 mod random;
 mod snapshot;

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use common::ids::{RelationId, ShardId, Timestamp};
@@ -10,7 +11,8 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
-use super::*;
+use crate::tree::*;
+use crate::version::Content;
 use crate::{Change, Engine, EngineOptions, ReadOutcome, Record, ScanRange, View};
 
 const RELATION: RelationId = RelationId(7);
