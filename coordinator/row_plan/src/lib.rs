@@ -24,6 +24,7 @@ mod access;
 mod cost;
 mod explain;
 mod expression;
+mod listed;
 mod lower;
 mod operand;
 mod planner;

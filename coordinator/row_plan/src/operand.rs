@@ -86,12 +86,18 @@ impl Operand {
         match self {
             Self::Constant(value) => Ok(Cow::Borrowed(value)),
             Self::Parameter(at) => Ok(Cow::Borrowed(arguments.parameter(*at)?.0)),
-            Self::Computed(
-                whole @ Expression { kind: Kind::Computed(computed), slots, .. },
-                ty,
-            ) if slots.is_empty() => {
-                let compile =
-                    || ScalarForm::compile((whole, computed), *ty, arguments.types, |_| None);
+            Self::Computed(Expression { kind: Kind::Computed(computed), slots, source }, ty)
+                if slots.is_empty() =>
+            {
+                let compile = || {
+                    ScalarForm::compile(
+                        (source, computed),
+                        *ty,
+                        arguments.types,
+                        |_| None,
+                        |_| None,
+                    )
+                };
                 let scalar = computed.as_operand.get_or_init(compile).as_ref();
                 if let Some(value) = scalar.and_then(|it| it.evaluate(arguments, |_| &Datum::Null))
                 {

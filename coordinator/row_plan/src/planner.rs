@@ -42,6 +42,7 @@ use crate::access::estimate::Estimator;
 use crate::access::paths::Requirements;
 use crate::cost::{self, Estimate};
 use crate::expression::{Expression, Kind};
+use crate::listed::ListedColumn;
 use crate::lower::lower;
 use crate::relation::{Query, Relation, Symbols, with_stack};
 use crate::slots::{Slot, SlotSet, Slots, column, slot_of};
@@ -367,7 +368,9 @@ impl Planner<'_> {
                 self.recursion([start, step], (slots, lists.as_deref()), *is_distinct, line)?
             }
             Relation::Values { rows, slots } => {
-                let step = Step::Values { rows: self.cells(line, rows)?, slots: slots.clone() };
+                let cells = self.cells(line, rows)?;
+                let columns = ListedColumn::all_of(&cells, slots.len());
+                let step = Step::Values { rows: cells, columns, slots: slots.clone() };
 
                 self.push_source(line, step, rows.len() as f64, slots.iter().copied());
             }

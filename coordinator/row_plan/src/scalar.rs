@@ -11,9 +11,9 @@ use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::Expr;
 use functions::evaluation::scalar::ScalarExpression;
 
-use crate::expression::{Computed, Expression};
+use crate::expression::Computed;
 use crate::operand::Arguments;
-use crate::slots::{Slot, parameter_of};
+use crate::slots::{Slot, parameter_of, slots_in};
 
 /// See the module.
 pub(crate) struct ScalarForm {
@@ -32,31 +32,39 @@ impl std::fmt::Debug for ScalarForm {
 }
 
 impl ScalarForm {
-    /// For a reader that expects `ty`. `None` if it needs columns, or has effects.
+    /// For a reader that expects `ty`. `None` if it needs columns, or has effects. `hoist` may give
+    /// a cell for a call that reads no row, with its type.
     pub(crate) fn compile(
-        (whole, computed): (&Expression, &Computed),
+        (source, computed): (&Expr, &Computed),
         ty: SqlType,
         parameter_types: &[SqlType],
         cell_of: impl Fn(Slot) -> Option<(usize, SqlType)>,
+        mut hoist: impl FnMut(&Expr) -> Option<(usize, SqlType)>,
     ) -> Option<Self> {
         let (mut cells, mut inputs) = (Vec::new(), Vec::new());
-        for slot in &whole.slots {
-            let (cell, ty) = cell_of(*slot)?;
+        for slot in slots_in(source) {
+            let (cell, ty) = cell_of(slot)?;
             cells.push(cell);
             inputs.push((Column::new_unqualified(slot.to_string()), ty));
         }
         let column = |at: usize| Column::new_unqualified(format!("${at}"));
-        for at in &computed.parameters {
-            inputs.push((column(*at), *parameter_types.get(*at)?));
-        }
         let as_column = |part: Expr| {
+            if let Some((cell, ty)) = hoist(&part) {
+                let hoisted = Column::new_unqualified(format!("#{cell}"));
+                cells.push(cell);
+                inputs.push((hoisted.clone(), ty));
+                return Ok(Transformed::yes(Expr::Column(hoisted)));
+            }
             Ok(parameter_of(&part)
                 .map_or(Transformed::no(part), |at| Transformed::yes(Expr::Column(column(at)))))
         };
-        let expr = whole.source.clone().transform_up(as_column).ok()?.data;
+        let expr = source.clone().transform_down(as_column).ok()?.data;
+        for at in &computed.parameters {
+            inputs.push((column(*at), *parameter_types.get(*at)?));
+        }
         Some(Self {
             expression: ScalarExpression::compile(&expr, ty, &inputs)
-                .filter(|_| !whole.is_volatile())?,
+                .filter(|_| computed.volatile_calls == 0)?,
             cells,
             parameters: computed.parameters.clone(),
             config: computed.config.clone().filter(|_| !computed.reads_session),

@@ -25,6 +25,7 @@ use crate::access::restriction::Restriction;
 use crate::access::structures::Structure;
 use crate::access::terms::Test;
 use crate::expression::Expression;
+use crate::listed::ListedColumn;
 use crate::operand::Operand;
 use crate::relation::{SystemItem, TableItem};
 use crate::slots::{Slot, Slots};
@@ -122,6 +123,7 @@ pub(crate) enum Step {
     Values {
         rows: Vec<Vec<Expression>>,
         slots: Vec<Slot>,
+        columns: Vec<ListedColumn>,
     },
     Given {
         name: TableReference,

@@ -115,11 +115,12 @@ pub(crate) async fn add_row(
     };
     checks.complete(session, member, kind, &mut visible).await?;
     checks.check_views(session, member, &visible).await?;
-    let row = member.shown(visible.clone());
     let (key, stored) = row_ids.stored(session, target, visible).await?;
     let writes = &mut unsent.writes;
     writes.stamp = session.statement.stamp;
     answering(session, target, |_| target.add_insert(writes, key.clone(), &stored)).await?;
+    let is_all_visible = stored.len() == target.visible.len();
+    let row = member.shown(if is_all_visible { stored } else { target.visible_of(&stored) });
     Ok(Some(Added { table: target.table.oid, row, is_updated: false }))
 }
 
@@ -270,7 +271,9 @@ pub(crate) async fn execute(
             batch_rows(&batch?, &types, &mut rows)?;
             for visible in rows {
                 if let Some(added) = writer.add(session, &checks, visible).await? {
-                    returned.add(session, &added.row, &added.given(&targets)).await?;
+                    let beside =
+                        if returning.is_some() { added.given(&targets) } else { Vec::new() };
+                    returned.add(session, &added.row, &beside).await?;
                 }
             }
         }

@@ -78,7 +78,7 @@ fn step(step: &mut Step, live: &mut SlotSet, options: &Options) -> bool {
             window.calls.retain(|(slot, _)| live.remove(slot));
             live.extend(window.partition.iter().chain(&window.order).chain(&window.inputs));
         }
-        Step::Values { rows, slots } => {
+        Step::Values { rows, slots, .. } => {
             remove(live, &*slots);
             add(live, rows.iter().flatten());
         }

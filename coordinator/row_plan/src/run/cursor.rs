@@ -342,8 +342,8 @@ impl Run<'_> {
                     Step::System(read) => {
                         Made::Product(Box::pin(self.system(stage, read, rows)).await?)
                     }
-                    Step::Values { rows: values, slots } => {
-                        Made::Product(self.values(values, slots, rows)?)
+                    Step::Values { rows: values, slots, columns } => {
+                        Made::Product(self.values((values, columns), slots, rows)?)
                     }
 
                     Step::Unnest { lists, keeps_empty } => {

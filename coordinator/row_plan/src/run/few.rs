@@ -21,6 +21,7 @@ use common::datum::Datum;
 pub(crate) use self::compile::FewPlan;
 use self::rows::{Table, Values};
 use super::{Execution, FewRows, Run, Running, Stop};
+use crate::scalar::ScalarForm;
 use crate::slots::Slot;
 use crate::steps::RowPlan;
 
@@ -34,6 +35,7 @@ struct Few<'a> {
     run: Run<'a>,
     plan: &'a FewPlan,
     values: Values,
+    invariants: Vec<Datum>,
     /// The values of the subqueries without outer references.
     subqueries: Vec<(Slot, u32)>,
 }
@@ -46,8 +48,17 @@ impl Running {
         execution: &Execution<'_>,
     ) -> Result<Option<FewRows>, Stop> {
         let run = Run { plan, execution, routines: None, shared: &mut self.shared };
-        let mut few =
-            Few { run, plan: compiled, values: Values::default(), subqueries: Vec::new() };
+        let invariant = |form: &ScalarForm| form.evaluate(&execution.arguments, |_| &Datum::Null);
+        let Some(invariants) = compiled.invariants.iter().map(invariant).collect() else {
+            return Ok(None);
+        };
+        let mut few = Few {
+            run,
+            invariants,
+            plan: compiled,
+            values: Values::default(),
+            subqueries: Vec::new(),
+        };
         let mut table = Ok(Table::unit(compiled.width));
         if let (Ok(seeds), false) = (&table, plan.root.body.is_empty()) {
             table = few.pipeline(&plan.root.body, seeds, None).await;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, UInt32Array};
 use arrow::compute::{concat, interleave};
+use common::columns::array_from;
 use common::error::Report;
+use datafusion::common::TableReference;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{ScalarValue, TableReference};
 use datafusion::datasource::{MemTable, source_as_provider};
 use datafusion::logical_expr::LogicalPlan;
 
@@ -14,6 +15,7 @@ use super::frame::{Frame, Rows, position, take};
 use super::product::Product;
 use super::{Run, Stop};
 use crate::expression::Expression;
+use crate::listed::ListedColumn;
 use crate::slots::Slot;
 use crate::steps::Stage;
 
@@ -62,7 +64,7 @@ impl GivenReading {
 impl Run<'_> {
     pub(super) fn values(
         &mut self,
-        values: &[Vec<Expression>],
+        (values, columns): (&[Vec<Expression>], &[ListedColumn]),
         slots: &[Slot],
         rows: Rows<'_>,
     ) -> Result<Product, Stop> {
@@ -71,12 +73,16 @@ impl Run<'_> {
         (0..rows.frame.len())
             .for_each(|row| product.pair(row, row * values.len()..(row + 1) * values.len()));
         let mut whole = Vec::with_capacity(slots.len());
-        let is_order_free = values.iter().flatten().map(Expression::volatile_calls).sum::<usize>()
-            <= values.len()
-            || values.len() > 1
-                && functions::evaluation::call_order::are_columns(values, |cell| &cell.source);
-        for at in 0..slots.len() {
-            whole.push(self.whole_column(values, at, is_order_free, (rows, &frame))?);
+        for (at, column) in columns.iter().enumerate() {
+            whole.push(match column {
+                _ if rows.frame.len() != 1 => None,
+                ListedColumn::Constants(column) => Some(Arc::clone(column)),
+                ListedColumn::Parameters(numbers) => self.parameter_column(numbers, slots[at]),
+                ListedColumn::Repeated => {
+                    Some(self.evaluate(&values[0][at], Rows { frame: &frame, seeds: rows.seeds })?)
+                }
+                ListedColumn::Other => None,
+            });
         }
         let mut cells: Vec<Vec<ArrayRef>> = vec![Vec::new(); slots.len()];
         for (value, at) in values
@@ -98,36 +104,13 @@ impl Run<'_> {
         Ok(product)
     }
 
-    /// A column of VALUES that need not be computed cell by cell: constants, or one expression in
-    /// all rows, as a default is. `is_order_free`: the order of volatile calls is not visible.
-    fn whole_column(
-        &mut self,
-        values: &[Vec<Expression>],
-        at: usize,
-        is_order_free: bool,
-        (rows, repeated): (Rows<'_>, &Frame),
-    ) -> Result<Option<ArrayRef>, Stop> {
-        let mut cells = values.iter().map(|row| &row[at]);
-        let Some(first) =
-            cells.clone().next().filter(|_| values.len() > 1 && rows.frame.len() == 1)
-        else {
-            return Ok(None);
-        };
-        let is_plain = |cell: &Expression| {
-            cell.as_constant().is_some_and(|value| !value.data_type().is_nested())
-        };
-        if cells.clone().all(is_plain) {
-            return Ok(ScalarValue::iter_to_array(
-                cells.filter_map(Expression::as_constant).cloned(),
-            )
-            .ok());
-        }
-        let is_shared = cells.clone().all(|cell| cell.slots.is_empty())
-            && (is_order_free || !first.is_volatile())
-            && cells.all(|cell| cell.source == first.source);
-        is_shared
-            .then(|| self.evaluate(first, Rows { frame: repeated, seeds: rows.seeds }))
-            .transpose()
+    /// The values of parameters as the column of a slot, if they have one type.
+    fn parameter_column(&self, numbers: &[usize], slot: Slot) -> Option<ArrayRef> {
+        let arguments = &self.execution.arguments;
+        let (_, ty) = arguments.parameter(numbers[0]).ok()?;
+        let are_alike = ty.arrow() == *self.plan.slots.ty(slot)
+            && numbers.iter().all(|at| arguments.parameter(*at).is_ok_and(|(_, own)| own == ty));
+        are_alike.then(|| array_from(ty, numbers.iter().map(|at| &arguments.parameters[*at])))?.ok()
     }
 
     pub(super) fn unnest(

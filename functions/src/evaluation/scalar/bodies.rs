@@ -10,6 +10,7 @@ use common::numeric::Numeric;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use num_traits::Float;
+use types::datetime::{self, interval};
 use types::error::ValueError;
 use types::numeric::decimal;
 use types::text::strings;
@@ -55,6 +56,9 @@ pub(super) fn of(call: &DescribedCall<'_>) -> Option<ScalarFn> {
             one_text
         }
         ("bpchar_key", Scalar::Bpchar) => one_text,
+        ("timestamp_pl_interval" | "timestamp_mi_interval", Scalar::Timestamp)
+        | ("timestamptz_pl_interval" | "timestamptz_mi_interval", Scalar::Timestamptz) => shifted,
+        ("interval_mul", Scalar::Interval) | ("mul_d_interval", Scalar::Float8) => multiple,
         ("substr" | "substring" | "left" | "right", Scalar::Text) if rest_is(Scalar::Int4) => part,
         _ => return None,
     };
@@ -148,6 +152,26 @@ fn floats(call: &Call<'_>, args: &[&Datum]) -> Value {
     match args {
         [Datum::Float4(x), Datum::Float4(y)] => apply(call.name, *x, *y).map(Datum::Float4),
         [Datum::Float8(x), Datum::Float8(y)] => apply(call.name, *x, *y).map(Datum::Float8),
+        _ => unexpected(call),
+    }
+}
+
+fn shifted(call: &Call<'_>, args: &[&Datum]) -> Value {
+    let [&Datum::Timestamp(time), &Datum::Interval(span)] = *args else { return unexpected(call) };
+    let zone = call.settings.format.time_zone;
+    Ok(Datum::Timestamp(match call.name {
+        "timestamp_pl_interval" => datetime::add_interval(time, span)?,
+        "timestamp_mi_interval" => datetime::sub_interval(time, span)?,
+        "timestamptz_pl_interval" => datetime::add_interval_tz(time, span, zone)?,
+        _ => datetime::sub_interval_tz(time, span, zone)?,
+    }))
+}
+
+fn multiple(call: &Call<'_>, args: &[&Datum]) -> Value {
+    match args {
+        [Datum::Interval(span), Datum::Float8(by)] | [Datum::Float8(by), Datum::Interval(span)] => {
+            interval::mul(*span, *by).map(Datum::Interval)
+        }
         _ => unexpected(call),
     }
 }

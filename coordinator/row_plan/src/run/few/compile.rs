@@ -9,21 +9,22 @@ use arrow::datatypes::{DataType, SchemaRef};
 use common::datum::Datum;
 use common::row::width_of;
 use common::types::{Scalar, SqlType};
-use datafusion::logical_expr::{ColumnarValue, ExprSchemable};
+use datafusion::logical_expr::{ColumnarValue, Expr, ExprSchemable};
 use functions::large_values::into_datum;
 
 use super::rows::FIRST_CELL;
-use crate::expression::{Expression, Kind};
+use crate::expression::{Computed, Expression, Kind};
 use crate::operand::Operand;
 use crate::scalar::{ScalarForm, plain_type, reads_as};
-use crate::slots::{Slot, SlotSet};
+use crate::slots::{Slot, SlotSet, slots_in};
 use crate::steps::{Branch, Call, Read, RowPlan, Seeding, Stage, Step, may_probe};
 
 /// No step is estimated to have more rows.
 const ESTIMATED_ROWS_MAX: f64 = 300.0;
 /// The same for a step that calls a column kernel for each row.
 const KERNEL_ROWS_MAX: f64 = 8.0;
-const CELLS_MAX: usize = 128;
+/// The cells of a row. Those from here on are the plan's invariants.
+pub(super) const CELLS_MAX: usize = 128;
 const STAGES_MAX: usize = 64;
 /// The values of a list of rows.
 const LISTED_MAX: usize = 64;
@@ -63,6 +64,8 @@ pub(crate) struct FewPlan {
     /// By number.
     pub(super) stages: Vec<Compiled>,
     pub(super) outputs: Vec<Value>,
+    /// Parts of expressions that are the same for all rows, computed once for each execution.
+    pub(super) invariants: Vec<ScalarForm>,
     pub(super) shape: Arc<(Vec<SqlType>, SchemaRef)>,
 }
 
@@ -79,6 +82,7 @@ impl FewPlan {
             width: FIRST_CELL,
             stages_left: STAGES_MAX,
             opaque: SlotSet::new(),
+            invariants: Vec::new(),
         };
         compiler.pipeline(&plan.root.body, 1.0, false)?;
         let outputs = plan.root.outputs.iter().map(|output| compiler.value(output, None));
@@ -89,9 +93,16 @@ impl FewPlan {
                 .iter()
                 .zip(plan.schema.fields())
                 .all(|(ty, field)| has_form(*ty, field.data_type()));
-        let Compiler { width, cells, stages, .. } = compiler;
+        let Compiler { width, cells, stages, invariants, .. } = compiler;
         let shape = Arc::new((types, Arc::clone(&plan.schema)));
-        (fits && width <= CELLS_MAX).then_some(Self { width, cells, stages, outputs, shape })
+        (fits && width <= CELLS_MAX).then_some(Self {
+            width,
+            cells,
+            stages,
+            outputs,
+            invariants,
+            shape,
+        })
     }
 
     pub(super) fn typed_cell(&self, slot: Slot) -> (usize, SqlType) {
@@ -124,6 +135,7 @@ struct Compiler<'a> {
     /// The results of aggregates that are bytes, until their first reader shows what they stand
     /// for.
     opaque: SlotSet,
+    invariants: Vec<ScalarForm>,
 }
 
 impl Compiler<'_> {
@@ -178,7 +190,7 @@ impl Compiler<'_> {
 
     fn computed(&mut self, whole: &Expression, ty: SqlType) -> Option<ScalarForm> {
         let Kind::Computed(computed) = &whole.kind else { return None };
-        let (form, read_as) = [Scalar::Bytea, Scalar::Numeric]
+        let (form, read_as, hoisted) = [Scalar::Bytea, Scalar::Numeric]
             .map(SqlType::from)
             .into_iter()
             .find_map(|read_as| {
@@ -187,15 +199,42 @@ impl Compiler<'_> {
                         .filter(|(_, own)| own.arrow() == *self.plan.slots.ty(slot))?;
                     Some((cell, if self.opaque.contains(&slot) { read_as } else { own }))
                 };
-                Some((
-                    ScalarForm::compile((whole, computed), ty, self.parameters, cell_of)?,
-                    read_as,
-                ))
+                let mut hoisted = Vec::new();
+                let hoist = |part: &Expr| {
+                    let (form, ty) =
+                        (!whole.slots.is_empty()).then(|| self.invariant(part, computed))??;
+                    hoisted.push(form);
+                    Some((CELLS_MAX + self.invariants.len() + hoisted.len() - 1, ty))
+                };
+                let form = ScalarForm::compile(
+                    (&whole.source, computed),
+                    ty,
+                    self.parameters,
+                    cell_of,
+                    hoist,
+                )?;
+                Some((form, read_as, hoisted))
             })?;
+        self.invariants.extend(hoisted);
         for slot in whole.slots.iter().filter(|slot| self.opaque.remove(slot)) {
             self.cells[*slot].as_mut()?.1 = read_as;
         }
         Some(form)
+    }
+
+    /// Compiles a call that reads no row and gives a value of fixed size. It may run although no
+    /// row needs it, so it must not build a large value on the way.
+    fn invariant(&self, part: &Expr, whole: &Computed) -> Option<(ScalarForm, SqlType)> {
+        let call = functions::described_call(part).filter(|_| !whole.may_widen)?;
+        let ty = call.result;
+        // A comparison needs to see that both of its sides are keys.
+        let suits = width_of(ty).is_some()
+            && !call.name.ends_with("_key")
+            && slots_in(part).is_empty()
+            && part.get_type(&self.plan.slots).is_ok_and(|arrow| arrow == ty.arrow());
+        let compile =
+            || ScalarForm::compile((part, whole), ty, self.parameters, |_| None, |_| None);
+        Some((suits.then(compile)??, ty))
     }
 
     /// Compiles an expression that fills a slot.
@@ -283,7 +322,7 @@ impl Compiler<'_> {
             Step::Sort { keys, .. } => {
                 keys.iter().try_for_each(|key| self.key(key.slot).map(drop))?
             }
-            Step::Values { rows, slots } if rows.len() * slots.len() <= LISTED_MAX => {
+            Step::Values { rows, slots, .. } if rows.len() * slots.len() <= LISTED_MAX => {
                 rows.iter()
                     .flat_map(|row| slots.iter().zip(row))
                     .try_for_each(|(slot, value)| self.assign(*slot, value, own))?;
@@ -318,7 +357,12 @@ impl Compiler<'_> {
             let arrow = argument.source.get_type(&self.plan.slots).ok()?;
             own.values.push(self.value(argument, None).filter(|(_, ty)| ty.arrow() == arrow)?);
         }
-        let ty = plain_type(self.plan.slots.ty(call.slot)).filter(|_| call.filter.is_none())?;
+        let mut ty = plain_type(self.plan.slots.ty(call.slot)).filter(|_| call.filter.is_none())?;
+        // The only totals that are bytes are numerics.
+        let name = call.function.fun().name().split('(').next();
+        if ty.scalar == Scalar::Bytea && matches!(name, Some("sum" | "avg")) {
+            ty = Scalar::Numeric.into();
+        }
         self.opaque.extend(
             (ty.scalar == Scalar::Bytea && self.cells[call.slot].is_none()).then_some(call.slot),
         );

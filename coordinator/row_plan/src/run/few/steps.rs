@@ -12,7 +12,7 @@ use datafusion::logical_expr::ColumnarValue;
 use functions::large_values::into_datum;
 use futures::future::BoxFuture;
 
-use super::compile::Value;
+use super::compile::{CELLS_MAX, Value};
 use super::read::Probe;
 use super::rows::{NULL, SEED, Table};
 use super::{Few, GIVEN_UP, ROWS_MAX};
@@ -43,7 +43,11 @@ impl Few<'_> {
             Value::Parameter(at) => arguments.parameters.get(*at).map(Cow::Borrowed),
             Value::Computed(form) => {
                 common::interrupt::ticks(COMPUTED_TICKS);
-                form.evaluate(arguments, |cell| self.values.get(row[cell])).map(Cow::Owned)
+                let input = |cell: usize| match row.get(cell) {
+                    Some(number) => self.values.get(*number),
+                    None => &self.invariants[cell - CELLS_MAX],
+                };
+                form.evaluate(arguments, input).map(Cow::Owned)
             }
         };
         found.ok_or(GIVEN_UP)
@@ -131,7 +135,7 @@ impl Few<'_> {
                     .find(|order| order.is_ne())
                     .unwrap_or(Ordering::Equal)
             }),
-            Step::Values { rows, slots } => {
+            Step::Values { rows, slots, .. } => {
                 let mut all = table.emptied(table.len() * rows.len());
                 for (row, at) in
                     table.rows().flat_map(|row| (0..rows.len()).map(move |at| (row, at)))
