@@ -18,7 +18,7 @@
 mod global;
 mod sorted_run;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +52,8 @@ const RUN_ROWS: u64 = 1 << 22;
 /// Entries of a chunk, and their bytes. A writer of one of their rows waits for the chunk.
 const CHUNK_ROWS: usize = 4_096;
 const CHUNK_BYTES: usize = 1 << 20;
+/// The entries of a chunk that needs no locks.
+const UNLOCKED_CHUNK_ROWS: usize = 8_192;
 /// Partitions that are built at once: one is read while the entries of another are written.
 const PARTITIONS_AT_ONCE: usize = 2;
 
@@ -76,7 +78,7 @@ struct Build {
 /// The first rows of a range.
 struct Scanned {
     rows: u64,
-    run: SortedRun,
+    entries: Collector,
     /// Where the range goes on, and the transaction whose outcome is needed there.
     next: Option<Bytes>,
     undecided: Option<TransactionId>,
@@ -84,8 +86,8 @@ struct Scanned {
 
 /// What a chunk is made of.
 enum Source {
-    /// The next entries of a run, whose rows were read after the watch began.
-    Run(SortedRun, Watch),
+    /// Entries of a run, with the versions of their rows.
+    Run(Vec<(Timestamp, Entry)>),
     /// The keys of rows.
     Rows(Vec<Bytes>),
 }
@@ -160,8 +162,8 @@ impl Build {
             let (watch, build) = (self.core.writers.watch(self.table), self.clone());
             let scanned = read(false, move || build.scan(lo)).await?;
             let mut later = BTreeSet::new();
-            if let Some(duplicate) = self.write(Source::Run(scanned.run, watch), &mut later).await?
-            {
+            let run = scanned.entries.sorted().await?;
+            if let Some(duplicate) = self.write_run(run, &watch, &mut later).await? {
                 return Ok(Err(duplicate));
             }
             if let Some(duplicate) = self.locked_rows(later).await? {
@@ -214,7 +216,7 @@ impl Build {
         }
         let undecided =
             if let ScanEnd::Undecided(transaction) = end { Some(transaction) } else { None };
-        Ok(Scanned { rows, run: collector.sorted(), next, undecided })
+        Ok(Scanned { rows, entries: collector, next, undecided })
     }
 
     /// The partition of a row.
@@ -229,32 +231,57 @@ impl Build {
             }
             tokio::time::sleep(LOCKED_PAUSE).await;
             let keys = std::mem::take(&mut later).into_iter().collect();
-            if let Some(duplicate) = self.write(Source::Rows(keys), &mut later).await? {
+            if let Some(duplicate) = self.write(Source::Rows(keys), None, &mut later).await? {
                 return Ok(Some(duplicate));
             }
         }
         Err(WorkerError::LockTimeout)
     }
 
+    /// Writes a run whose rows were read after the watch began. The next chunk is merged while one
+    /// is written.
+    async fn write_run(
+        &self,
+        run: SortedRun,
+        watch: &Watch,
+        later: &mut BTreeSet<Bytes>,
+    ) -> Result<Option<WriteOutcome>> {
+        let merge = |mut run: SortedRun| {
+            let rows = if watch.has_seen_writers() { CHUNK_ROWS } else { UNLOCKED_CHUNK_ROWS };
+            common::tasks::spawn_blocking(move || (run.take(rows, CHUNK_BYTES), run))
+        };
+        let mut next = merge(run);
+        loop {
+            let (entries, rest) =
+                next.await.map_err(|error| WorkerError::Background(error.to_string()))?;
+            if entries.is_empty() {
+                return self.core.refuse_removed(self.table, Timestamp::MAX).map(|()| None);
+            }
+            next = merge(rest);
+            if let Some(duplicate) = self.write(Source::Run(entries), Some(watch), later).await? {
+                return Ok(Some(duplicate));
+            }
+        }
+    }
+
     /// Writes all entries of a source, chunk by chunk. Where a lock is taken, the row's key is
     /// added to `later`.
     async fn write(
         &self,
-
         mut source: Source,
+        watch: Option<&Watch>,
         later: &mut BTreeSet<Bytes>,
     ) -> Result<Option<WriteOutcome>> {
         let core = &self.core;
         loop {
             let mut held = Held::for_statement(&core.locks, 0);
-            let watch = if let Source::Run(_, watch) = &source { Some(watch) } else { None };
             let (writing, is_alone) =
                 core.writers.enter_to_index(&core.cache, self.table, held.owner(), watch);
             let build = self.clone();
             let take = move || {
                 Ok((build.chunk(&mut source, (!is_alone).then_some(&mut held))?, source, held))
             };
-            let (chunk, rest, held) = read(false, take).await?;
+            let (chunk, rest, held) = read(is_alone, take).await?;
             core.refuse_removed(self.table, Timestamp::MAX)?;
             later.extend(chunk.later);
             let duplicate = match &self.global {
@@ -265,9 +292,9 @@ impl Build {
                 return Ok(Some(duplicate));
             }
             source = match rest {
-                Source::Run(run, _) if run.is_empty() => return Ok(None),
+                Source::Run(_) => return Ok(None),
                 Source::Rows(keys) if keys.is_empty() => return Ok(None),
-                rest => rest,
+                rest @ Source::Rows(_) => rest,
             };
         }
     }
@@ -277,8 +304,8 @@ impl Build {
     fn chunk(&self, source: &mut Source, held: Option<&mut Held>) -> Result<Chunk> {
         let mut chunk = Chunk::default();
         let Some(held) = held else {
-            if let Source::Run(run, _) = source {
-                chunk.entries = run.take(CHUNK_ROWS, CHUNK_BYTES);
+            if let Source::Run(entries) = source {
+                chunk.entries = std::mem::take(entries);
             }
             return Ok(chunk);
         };
@@ -306,11 +333,9 @@ impl Build {
                 }
                 chunk.entries.sort_by(|(_, left), (_, right)| left.key.cmp(&right.key));
             }
-            Source::Run(run, _) if !self.has_writers => {
-                chunk.entries = run.take(CHUNK_ROWS, CHUNK_BYTES)
-            }
-            Source::Run(run, _) => {
-                for (version, entry) in run.take(CHUNK_ROWS, CHUNK_BYTES) {
+            Source::Run(entries) if !self.has_writers => chunk.entries = std::mem::take(entries),
+            Source::Run(entries) => {
+                for (version, entry) in std::mem::take(entries) {
                     let key = entry.value.slice_ref(stored_key(&entry.value)?);
                     if is_free(self.table, &key) {
                         self.read_again(key, Some((version, entry)), &mut chunk)?;
@@ -333,7 +358,6 @@ impl Build {
     /// it has not changed.
     fn read_again(
         &self,
-
         key: Bytes,
         known: Option<(Timestamp, Entry)>,
         chunk: &mut Chunk,
@@ -375,24 +399,23 @@ impl Build {
             Ok(may) => may,
             Err(duplicate) => return Ok(Some(duplicate)),
         };
-        let (mut records, mut unique) = (BTreeMap::<Timestamp, Vec<Change>>::new(), Vec::new());
-        for (version, entry) in entries {
-            let change = Change {
-                relation: self.maker.storage,
-                key: entry.key,
-                value: Some(entry.value),
-                before: None,
-            };
-            unique.extend(may_meet_others.then(|| change.clone()));
-            records.entry(version).or_default().push(change);
-        }
-        if records.is_empty() {
+        if entries.is_empty() {
             return Ok(None);
         }
-        let frame: Frame = records
-            .into_iter()
-            .map(|(at, changes)| (shard, Record::Write { at, changes }))
-            .collect();
+        let change = |(_, Entry { key, value, .. })| Change {
+            relation: self.maker.storage,
+            key,
+            value: Some(value),
+            before: None,
+        };
+        let unique: Vec<_> =
+            entries.iter().take_while(|_| may_meet_others).cloned().map(change).collect();
+        // A record for each run of one version keeps the entries in the order of their keys.
+        let runs = entries.chunk_by(|one, other| one.0 == other.0).map(|run| (run[0].0, run.len()));
+        let (runs, mut changes): (Vec<_>, _) = (runs.collect(), entries.into_iter().map(change));
+        let record =
+            |(at, count)| Record::Write { at, changes: changes.by_ref().take(count).collect() };
+        let frame: Frame = runs.into_iter().map(record).map(|record| (shard, record)).collect();
         // The locks must outlast the write, also if this is dropped.
         let (core, mut hidden) = (Arc::clone(&self.core), Vec::new());
         let written = common::tasks::spawn("index_entries", async move {

@@ -56,7 +56,7 @@ struct Entered {
 pub(crate) struct Watch(Arc<AtomicBool>);
 
 impl Watch {
-    fn has_seen_writers(&self) -> bool {
+    pub(crate) fn has_seen_writers(&self) -> bool {
         self.0.load(Ordering::SeqCst)
     }
 }

@@ -1,32 +1,89 @@
 //! The index entries of many rows, in memory and in the order of their keys.
+//!
+//! Entries are collected in blocks that fit a processor's cache. Another thread sorts each full
+//! block while the next is filled, and the blocks are merged as the entries are taken.
 
-use bytes::Bytes;
-use common::ids::PartitionId;
-use common::ids::Timestamp;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
+
+use bytes::{Buf, BufMut, Bytes};
+use common::ids::{PartitionId, Timestamp};
 use query::memory::{Reservation, batch_bytes};
+use tokio::task::JoinHandle;
 
-use crate::error::Result;
-use crate::index::entries::Entry;
-use crate::index::entries::EntryMaker;
+use crate::error::{Result, WorkerError};
+use crate::index::entries::{Entry, EntryMaker};
 
 /// A run takes the memory of so many batches at most: an eighth of the statements' budget.
 const BATCHES_MAX: usize = 32;
+const BLOCK_BYTES: usize = if cfg!(test) { 128 } else { 1 << 20 };
+/// Before the key and the value of each entry: their lengths, the version of its row, and whether
+/// it is unique.
+const HEADER_BYTES: usize = 17;
 
-/// Where an entry is among the bytes of its run.
-struct EntrySpan {
-    /// The beginning of the key within its partition, which decides most comparisons.
-    head: [u64; 2],
-    start: usize,
-    key_len: usize,
-    value_len: u32,
-    is_unique: bool,
+/// The first entry of some bytes.
+struct Record<'a> {
+    key: &'a [u8],
+    value_len: usize,
     version: Timestamp,
+    is_unique: bool,
+}
+
+impl<'a> Record<'a> {
+    #[inline]
+    fn of(bytes: &'a [u8]) -> Self {
+        let (mut header, rest) = bytes.split_at(HEADER_BYTES);
+        Self {
+            key: &rest[..header.get_u32_le() as usize],
+            value_len: header.get_u32_le() as usize,
+            version: Timestamp(header.get_u64_le()),
+            is_unique: header.get_u8() != 0,
+        }
+    }
+
+    fn size(&self) -> usize {
+        HEADER_BYTES + self.key.len() + self.value_len
+    }
+}
+
+/// The 16 bytes after the keys' common prefix, which decide most comparisons.
+#[inline]
+fn head(key: &[u8], prefix: usize) -> u128 {
+    let rest = key.get(prefix..).unwrap_or_default();
+    u128::from_be_bytes(rest.first_chunk().copied().unwrap_or_else(|| {
+        let mut head = [0; 16];
+        head[..rest.len()].copy_from_slice(rest);
+        head
+    }))
+}
+
+/// Sorts numbers that have the start of a key above, and the entry's position in their last 4
+/// bytes. Entries that tie are then sorted by their whole keys.
+fn sorted_block(block: &[u8], prefix: usize) -> Vec<u8> {
+    let (mut order, mut start) = (Vec::new(), 0);
+    while start < block.len() {
+        let record = Record::of(&block[start..]);
+        order.push(head(record.key, prefix) >> 32 << 32 | start as u128);
+        start += record.size();
+    }
+    order.sort_unstable();
+    let bytes_of = |number: &u128| &block[*number as u32 as usize..];
+    let mut sorted = Vec::with_capacity(block.len());
+    for ties in order.chunk_by_mut(|one, other| one >> 32 == other >> 32) {
+        ties.sort_unstable_by_key(|number| Record::of(bytes_of(number)).key);
+        for bytes in ties.iter().map(bytes_of) {
+            sorted.extend_from_slice(&bytes[..Record::of(bytes).size()]);
+        }
+    }
+    sorted
 }
 
 /// Entries that are being collected.
 pub(super) struct Collector {
-    bytes: Vec<u8>,
-    positions: Vec<EntrySpan>,
+    block: Vec<u8>,
+    sorting: Vec<JoinHandle<Vec<u8>>>,
+    bytes: usize,
     memory: Reservation,
     /// The first batch is always granted.
     granted: usize,
@@ -38,8 +95,9 @@ impl Collector {
     pub(super) fn new(prefix: usize) -> Self {
         Self {
             prefix,
-            bytes: Vec::new(),
-            positions: Vec::new(),
+            block: Vec::new(),
+            sorting: Vec::new(),
+            bytes: 0,
             memory: Reservation::spillable("an index build"),
             granted: batch_bytes(),
         }
@@ -47,7 +105,7 @@ impl Collector {
 
     /// Whether the entries of another row may be added.
     pub(super) fn has_room(&mut self) -> bool {
-        while self.bytes.len() + self.positions.len() * size_of::<EntrySpan>() >= self.granted {
+        while self.bytes >= self.granted {
             let more = batch_bytes();
             if self.granted >= BATCHES_MAX * more || self.memory.grow(more).is_err() {
                 return false;
@@ -58,11 +116,12 @@ impl Collector {
     }
 
     /// Adds an entry of a row of this version.
-    pub(super) fn add(&mut self, version: Timestamp, entry: &Entry) {
-        let start = self.bytes.len();
-        self.bytes.extend_from_slice(&entry.key);
-        self.bytes.extend_from_slice(&entry.value);
-        self.note(start, version, (entry.key.len(), entry.unique));
+    fn add(&mut self, version: Timestamp, entry: &Entry) -> Result<()> {
+        self.write(version, |block| {
+            block.extend_from_slice(&entry.key);
+            block.extend_from_slice(&entry.value);
+            Ok((entry.key.len(), entry.unique))
+        })
     }
 
     /// Adds all entries of a row of this version.
@@ -73,85 +132,102 @@ impl Collector {
         (key, version, row): (&[u8], Timestamp, &[u8]),
     ) -> Result<()> {
         if maker.is_plain() {
-            let start = self.bytes.len();
-            let written = maker.write_plain(partition, key, row, &mut self.bytes)?;
-            self.note(start, version, written);
-        } else {
-            maker.entries(partition, key, row)?.iter().for_each(|entry| self.add(version, entry));
+            return self.write(version, |block| maker.write_plain(partition, key, row, block));
+        }
+        maker.entries(partition, key, row)?.iter().try_for_each(|entry| self.add(version, entry))
+    }
+
+    /// `append` adds a key and a value, and returns the key's length and whether it is unique.
+    fn write(
+        &mut self,
+        version: Timestamp,
+        append: impl FnOnce(&mut Vec<u8>) -> Result<(usize, bool)>,
+    ) -> Result<()> {
+        let start = self.block.len();
+        self.block.extend_from_slice(&[0; HEADER_BYTES]);
+        let (key_len, is_unique) = append(&mut self.block)?;
+        let size = self.block.len() - start;
+        let mut header = &mut self.block[start..][..HEADER_BYTES];
+        for length in [key_len, size - HEADER_BYTES - key_len] {
+            header.put_u32_le(u32::try_from(length).expect("a row is shorter than 4 GiB"));
+        }
+        header.put_u64_le(version.0);
+        header.put_u8(is_unique.into());
+        self.bytes += size;
+        if self.block.len() + 2 * size > BLOCK_BYTES {
+            self.sort_block();
+            self.block.reserve(BLOCK_BYTES);
         }
         Ok(())
     }
 
-    /// Notes the entry at the end of its bytes.
-    fn note(&mut self, start: usize, version: Timestamp, (key_len, is_unique): (usize, bool)) {
-        let (own, mut head) =
-            (self.bytes[start..][..key_len].get(self.prefix..).unwrap_or_default(), [[0; 8]; 2]);
-        let length = own.len().min(size_of_val(&head));
-        head.as_flattened_mut()[..length].copy_from_slice(&own[..length]);
-        let value_len =
-            u32::try_from(self.bytes.len() - start - key_len).expect("a row is shorter than 4 GiB");
-        self.positions.push(EntrySpan {
-            head: head.map(u64::from_be_bytes),
-            start,
-            key_len,
-            value_len,
-            is_unique,
-            version,
-        });
+    fn sort_block(&mut self) {
+        let (block, prefix) = (std::mem::take(&mut self.block), self.prefix);
+        if !block.is_empty() {
+            self.sorting.push(common::tasks::spawn_blocking(move || sorted_block(&block, prefix)));
+        }
     }
 
-    pub(super) fn sorted(mut self) -> SortedRun {
-        let key =
-            |position: &EntrySpan| &self.bytes[position.start..position.start + position.key_len];
-        let head = |position: &EntrySpan| {
-            u128::from(position.head[0]) << 64 | u128::from(position.head[1])
-        };
-        self.positions.sort_unstable_by(|left, right| {
-            head(left).cmp(&head(right)).then_with(|| key(left).cmp(key(right)))
-        });
-        SortedRun { bytes: self.bytes, positions: self.positions.into_iter(), _memory: self.memory }
+    pub(super) async fn sorted(mut self) -> Result<SortedRun> {
+        self.sort_block();
+        let mut blocks = Vec::with_capacity(self.sorting.len());
+        for block in self.sorting {
+            blocks.push((
+                block.await.map_err(|error| WorkerError::Background(error.to_string()))?,
+                0,
+            ));
+        }
+        Ok(SortedRun { blocks, prefix: self.prefix, _memory: self.memory })
     }
 }
 
 /// See the module.
 pub(super) struct SortedRun {
-    bytes: Vec<u8>,
-    positions: std::vec::IntoIter<EntrySpan>,
+    /// Each with the position of its next entry.
+    blocks: Vec<(Vec<u8>, usize)>,
+    prefix: usize,
     _memory: Reservation,
 }
 
 impl SortedRun {
-    pub(super) fn is_empty(&self) -> bool {
-        self.positions.len() == 0
-    }
-
     /// Takes the next entries, with the versions of their rows, until they are so many or have so
     /// many bytes. They keep none of the run's memory.
     pub(super) fn take(&mut self, count_max: usize, bytes_max: usize) -> Vec<(Timestamp, Entry)> {
-        let (mut bytes, mut positions) =
-            (Vec::new(), Vec::with_capacity(count_max.min(self.positions.len())));
-        while positions.len() < count_max
-            && bytes.len() < bytes_max
-            && let Some(position) = self.positions.next()
-        {
-            bytes.extend_from_slice(
-                &self.bytes[position.start..][..position.key_len + position.value_len as usize],
-            );
-            positions.push(position);
-        }
-        let mut bytes = Bytes::from(bytes);
-        let entry = |position: EntrySpan| {
-            let key = bytes.split_to(position.key_len);
-            (
-                position.version,
-                Entry {
-                    key,
-                    value: bytes.split_to(position.value_len as usize),
-                    unique: position.is_unique,
-                },
-            )
+        let mut starts: Vec<usize> = self.blocks.iter().map(|(_, start)| *start).collect();
+        let first = |number: usize, start: usize| {
+            let rest = &self.blocks[number].0[start..];
+            let key = (!rest.is_empty()).then(|| Record::of(rest).key)?;
+            Some(Reverse((head(key, self.prefix), key, number)))
         };
-        positions.into_iter().map(entry).collect()
+        let mut heap: BinaryHeap<_> =
+            starts.iter().enumerate().filter_map(|(at, start)| first(at, *start)).collect();
+        let left = self.blocks.iter().map(|(block, start)| block.len() - start).sum::<usize>();
+        let (mut bytes, mut count) =
+            (Vec::with_capacity(left.min(bytes_max.saturating_add(bytes_max / 64))), 0);
+        while count < count_max
+            && bytes.len() < bytes_max
+            && let Some(mut least) = heap.peek_mut()
+        {
+            let Reverse((.., number)) = *least;
+            let rest = &self.blocks[number].0[starts[number]..];
+            let size = Record::of(rest).size();
+            bytes.extend_from_slice(&rest[..size]);
+            (starts[number], count) = (starts[number] + size, count + 1);
+            match first(number, starts[number]) {
+                Some(next) => *least = next,
+                None => _ = PeekMut::pop(least),
+            }
+        }
+        self.blocks.iter_mut().zip(starts).for_each(|(block, start)| block.1 = start);
+        let mut bytes = Bytes::from(bytes);
+        let entry = |_| {
+            let Record { key, value_len, version, is_unique } = Record::of(&bytes);
+            let key_len = key.len();
+            bytes.advance(HEADER_BYTES);
+            let key = bytes.split_to(key_len);
+            (version, Entry { key, value: bytes.split_to(value_len), unique: is_unique })
+        };
+        (0..count).map(entry).collect()
     }
 }
 
@@ -160,8 +236,8 @@ mod tests {
     use super::*;
     use crate::index::entries::PARTITION_PREFIX;
 
-    #[test]
-    fn entries_come_in_the_order_of_their_keys() {
+    #[tokio::test]
+    async fn entries_come_in_the_order_of_their_keys() {
         let long = [7; 16];
         let mut keys = [
             &[][..],
@@ -176,15 +252,17 @@ mod tests {
         .map(|key| Bytes::from([&[9; PARTITION_PREFIX], key].concat()));
         let mut collector = Collector::new(PARTITION_PREFIX);
         for key in keys.iter().rev() {
-            collector.add(
-                Timestamp(key.len() as u64),
-                &Entry { key: key.clone(), value: key.slice(1..), unique: false },
-            );
+            collector
+                .add(
+                    Timestamp(key.len() as u64),
+                    &Entry { key: key.clone(), value: key.slice(1..), unique: false },
+                )
+                .unwrap();
         }
-        let mut run = collector.sorted();
+        let mut run = collector.sorted().await.unwrap();
         let chunks =
             [run.take(3, usize::MAX), run.take(usize::MAX, 1), run.take(usize::MAX, usize::MAX)];
-        assert!(run.is_empty());
+        assert_eq!(run.take(1, 1), []);
         assert_eq!(chunks.each_ref().map(Vec::len), [3, 1, 4]);
         keys.sort();
         let expected = keys.map(|key| {
