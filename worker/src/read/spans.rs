@@ -7,7 +7,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
 use partition::range::successor;
 use rpc::reads::{Hit, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
@@ -23,10 +23,11 @@ use crate::read::point::Reader;
 
 /// A request that may touch more rows and spans than this is read away from the runtime's threads.
 const INLINE_ROWS: usize = 2_048;
+/// But it is first tried in place with this limit, since most have far fewer rows than they may.
+const TRIED_ROWS: usize = 256;
 
-/// The keys and values of a span are copied into buffers that grow up to this size.
-const BUFFER_BYTES_MAX: usize = 16 << 10;
-const BUFFER_BYTES_MIN: usize = 256;
+/// The keys and values of a span share buffers of about this size.
+const BUFFER_BYTES: usize = 16 << 10;
 
 type KeyBuffer = SmallVec<[u8; 64]>;
 
@@ -60,13 +61,13 @@ impl Core {
             .limit
             .map_or(usize::MAX, |limit| (limit as usize).saturating_mul(request.lookups.len()));
         let is_short = spans + limited.min(request.rows_max as usize) <= INLINE_ROWS;
-        let reader = self
-            .run(
-                relation,
-                context.at,
-                Box::new(SpanReader { request, is_short, response: ReadResponse::TooLarge }),
-            )
-            .await?;
+        let is_trial = !is_short && spans <= TRIED_ROWS;
+        let reader = SpanReader { request, is_short, is_trial, response: ReadResponse::TooLarge };
+        let mut reader = self.run(relation, context.at, Box::new(reader)).await?;
+        if is_trial && matches!(reader.response, ReadResponse::TooLarge) {
+            reader.is_trial = false;
+            reader = Box::pin(self.run(relation, context.at, reader)).await?;
+        }
         if let Some(index) = index {
             let at = if let ReadAt::Snapshot(at) = context.at { at } else { Timestamp::MAX };
             self.refuse_removed_index(index, at)?;
@@ -86,18 +87,20 @@ fn index_of(source: ReadSource) -> Option<RelationId> {
 struct SpanReader {
     request: ReadRequest,
     is_short: bool,
+    is_trial: bool,
     response: ReadResponse,
 }
 
 impl Reader for Box<SpanReader> {
     fn is_short(&self) -> bool {
-        self.is_short
+        self.is_short || self.is_trial
     }
 
     /// Begins again after an undecided transaction.
     fn go_on(&mut self, engine: &Engine, at: Timestamp) -> Result<Option<TransactionId>> {
         let request = &self.request;
-        let (rows_left, bytes_left) = (request.rows_max as usize, request.bytes_max as usize);
+        let rows_left = if self.is_trial { TRIED_ROWS } else { request.rows_max as usize };
+        let bytes_left = request.bytes_max as usize;
         self.response =
             match (Pass { request, engine, at, views: Vec::new(), rows_left, bytes_left }).all() {
                 Ok(found) => ReadResponse::Found(found),
@@ -123,6 +126,37 @@ enum Halt {
 impl Halt {
     fn failed(error: impl Into<crate::error::WorkerError>) -> Self {
         Self::Failed(Box::new(error.into()))
+    }
+}
+
+/// Rows of a scan that will share one buffer.
+#[derive(Default)]
+struct Copies {
+    bytes: Vec<u8>,
+    /// Each with the ends of its key and its value.
+    rows: SmallVec<[(Timestamp, usize, usize); 32]>,
+}
+
+impl Copies {
+    #[inline]
+    fn add(&mut self, key: &[u8], version: Timestamp, value: &[u8]) {
+        let length = key.len() + value.len();
+        if self.bytes.capacity() - self.bytes.len() < length {
+            let ahead = (7 * self.bytes.len()).min(BUFFER_BYTES.saturating_sub(self.bytes.len()));
+            self.bytes.reserve_exact(length.max(ahead));
+        }
+        self.bytes.extend_from_slice(key);
+        self.bytes.extend_from_slice(value);
+        self.rows.push((version, self.bytes.len() - value.len(), self.bytes.len()));
+    }
+
+    fn hand_out(&mut self, shard: ShardId, hits: &mut Vec<(ShardId, Hit)>) {
+        let (bytes, mut start) = (Bytes::from(std::mem::take(&mut self.bytes)), 0);
+        hits.extend(self.rows.iter().map(|&(version, middle, end)| {
+            let key = bytes.slice(std::mem::replace(&mut start, end)..middle);
+            (shard, Hit { key, row_key: None, version, value: bytes.slice(middle..end) })
+        }));
+        self.rows.clear();
     }
 }
 
@@ -227,32 +261,24 @@ impl Pass<'_> {
         // One row more than may be answered shows that there are too many.
         let mut rows_left =
             limit.map_or(usize::MAX, |limit| limit as usize).min(self.rows_left + 1);
-        let (bytes_left, mut bytes, mut buffer) = (self.bytes_left, 0, BytesMut::new());
+        let (bytes_left, mut bytes, mut copies) = (self.bytes_left, 0, Copies::default());
         let end = self.view(shard).scan(range, at, context.own, &mut |key, version, value| {
             let key = key.get(prefix..).unwrap_or_default();
             if rows_left == 0 || last.is_some_and(|last| order.compare(key, last).is_gt()) {
                 return ControlFlow::Break(());
             }
-            let length = key.len() + value.len();
-            if buffer.capacity() < length {
-                buffer = BytesMut::with_capacity(
-                    length + (3 * bytes).clamp(BUFFER_BYTES_MIN, BUFFER_BYTES_MAX),
-                );
+            if copies.bytes.len() + key.len() + value.len() > BUFFER_BYTES {
+                copies.hand_out(shard, hits);
             }
-            buffer.extend_from_slice(key);
-            buffer.extend_from_slice(value);
-            let mut both = buffer.split().freeze();
-            (rows_left, bytes) = (rows_left - 1, bytes + both.len());
-            hits.push((
-                shard,
-                Hit { key: both.split_to(key.len()), row_key: None, version, value: both },
-            ));
+            copies.add(key, version, value);
+            (rows_left, bytes) = (rows_left - 1, bytes + key.len() + value.len());
             if rows_left == 0 || bytes > bytes_left {
                 ControlFlow::Break(())
             } else {
                 ControlFlow::Continue(())
             }
         });
+        copies.hand_out(shard, hits);
         match end.map_err(Halt::failed)? {
             ScanEnd::Undecided(transaction) => Err(Halt::Undecided(transaction)),
             ScanEnd::Done | ScanEnd::Stopped => self.spend(bytes),
