@@ -52,7 +52,7 @@ def beyond_memory(bench: Bench) -> None:
         for number, start in enumerate(starts):
             with stack.enter_context(cgroup.limited(str(number), megabytes))():
                 servers.append(stack.enter_context(start))
-        load(servers, lambda server: simple.load_pgbench_by_branch(server, scale))
+        load(servers, lambda server: simple.load_pgbench(server, scale))
         caption = f"Each server has {megabytes} MB of memory; pgbench's scale is {scale}."
         bench.compare(caption, servers, Measure(TPC_B, simple.tpc_b().run))
 

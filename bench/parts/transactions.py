@@ -76,6 +76,10 @@ def check_queue(server: Server) -> None:
         raise Failure(f"{server.name} has {waiting} jobs, though each client took one for its own")
 
 
+def counter_table(_: Bench, server: Server) -> None:
+    server.sql("CREATE TABLE hits (id int PRIMARY KEY, n bigint); INSERT INTO hits VALUES (1, 0)")
+
+
 def sending(clients: Load) -> Callable[[Bench, Server, float], Work]:
     return lambda _, server, seconds: clients.run(server, seconds)
 
@@ -109,6 +113,7 @@ SHOP_WORKLOADS = [
     in_shop("join of three tables, 20 rows", shop.JOIN),
     in_shop("order in eight statements", shop.ORDER),
     Workload("job queue", sending(Load(shop.QUEUE)), queue_table, check_queue),
+    Workload("hot row", sending(Load("UPDATE hits SET n = n + 1 WHERE id = 1;")), counter_table),
 ]
 NUMBERED = "INSERT INTO numbered (note) VALUES "
 CLIENT_WORKLOADS = [

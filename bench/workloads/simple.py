@@ -21,16 +21,6 @@ def load_pgbench(server: Server, scale: int) -> None:
     run(postgres_program("pgbench"), "-i", "-q", "-Idtpgv", f"-s{scale}", f"-p{server.port}")
 
 
-def load_pgbench_by_branch(server: Server, scale: int) -> None:
-    """The same rows, in transactions of at most one branch."""
-    run(postgres_program("pgbench"), "-i", "-q", "-Idtp", f"-p{server.port}")
-    branch = """INSERT INTO pgbench_branches VALUES ({0} + 1, 0);
-        INSERT INTO pgbench_tellers SELECT {0} * 10 + i, {0} + 1, 0 FROM generate_series(1, 10) i;
-        INSERT INTO pgbench_accounts
-        SELECT {0} * 100000 + i, {0} + 1, 0, '' FROM generate_series(1, 100000) i;"""
-    server.sql("".join(map(branch.format, range(scale))) + "VACUUM ANALYZE")
-
-
 def check_balances(server: Server) -> None:
     """Holds after any mix of TPC-B and simple updates."""
     difference = server.sql("""SELECT (SELECT sum(abalance) FROM pgbench_accounts)

@@ -42,6 +42,8 @@ pub enum InjectedBug {
     CommitVisibleInPart,
     /// A commit whose log sync has failed counts as aborted.
     FailedSyncAborts,
+    /// A writer that gets a lock early reads the stored row, not that of the commit before it.
+    EarlyLockReadsOldRow,
     /// A leader serves without a majority's answers.
     LeaseNeverExpires,
     /// A new leader serves before it has applied what its predecessors had committed.

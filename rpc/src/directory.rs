@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use common::ids::GroupId;
+use common::ids::{GroupId, IdMap};
 use parking_lot::Mutex;
 
 use crate::calls::ByValue;
@@ -14,7 +14,7 @@ use crate::grpc::{CoordinatorClient, Membership};
 use crate::hedging::Budget;
 use crate::host_api::{HostApi, Transport};
 use crate::route::{GroupRoute, Member};
-use crate::worker_api::{Answer, WorkerApi};
+use crate::worker_api::{Answer, CommitProgress, WorkerApi};
 
 /// Finds the leaders of groups. An unknown or unreachable one is an error of class 08.
 pub trait WorkerDirectory: Send + Sync {
@@ -23,6 +23,11 @@ pub trait WorkerDirectory: Send + Sync {
 
     /// Whether the leader runs in this process, so that plans and batches pass without a copy.
     fn is_local(&self, group: GroupId) -> bool;
+
+    /// How far the commits of all groups are, if that is known without a message.
+    fn commit_progress(&self) -> Option<CommitProgress> {
+        None
+    }
 
     /// What limits the hedges to a group's followers; `None` if it has none.
     fn hedges(&self, _group: GroupId) -> Option<&Budget> {
@@ -52,13 +57,13 @@ pub trait WorkerDirectory: Send + Sync {
 
 /// The groups of a database in one process. Reads take no lock.
 #[derive(Default)]
-pub struct LocalDirectory(ArcSwap<HashMap<GroupId, Arc<dyn WorkerApi>>>);
+pub struct LocalDirectory(ArcSwap<IdMap<GroupId, Arc<dyn WorkerApi>>>);
 
 impl LocalDirectory {
     /// From now on the group is served by this object.
     pub fn set(&self, group: GroupId, leader: Arc<dyn WorkerApi>) {
         self.0.rcu(|leaders| {
-            let mut leaders = HashMap::clone(leaders);
+            let mut leaders = IdMap::clone(leaders);
             leaders.insert(group, Arc::clone(&leader));
             leaders
         });
@@ -72,6 +77,15 @@ impl WorkerDirectory for LocalDirectory {
 
     fn is_local(&self, _: GroupId) -> bool {
         true
+    }
+
+    fn commit_progress(&self) -> Option<CommitProgress> {
+        self.0.load().values().map(|leader| leader.commit_progress()).reduce(|all, one| {
+            Some(CommitProgress {
+                visible: all?.visible.max(one?.visible),
+                pending: all?.pending.min(one?.pending),
+            })
+        })?
     }
 }
 

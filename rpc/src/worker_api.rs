@@ -254,6 +254,21 @@ pub struct LockRequest {
     /// Of the transaction: each savepoint and each return to one begins the next. Calls from before
     /// a return that arrive after it are refused, and the locks that were taken since go with it.
     pub stage: u32,
+    /// Early lock release, for one key in [`LockMode::ForNoKeyUpdate`]: the row may be that of a
+    /// commit which is not durable yet. Its version is then [`Timestamp::MAX`], and no client may
+    /// see it before the transaction has committed, or has read or locked the row again. A
+    /// worker that does not know the field waits for the commit.
+    #[serde(default)]
+    pub may_depend: bool,
+}
+
+/// How far the commits of some groups are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CommitProgress {
+    /// No commit above this was acknowledged, or seen by a reader.
+    pub visible: Timestamp,
+    /// No commit below this waits for the log.
+    pub pending: Timestamp,
 }
 
 /// What became of one key of a [`LockRequest`].
@@ -560,6 +575,11 @@ pub enum StorageTask {
 /// ([`crate::route`]).
 #[async_trait]
 pub trait WorkerApi: Send + Sync {
+    /// How far the group's commits are, if that is known without a message.
+    fn commit_progress(&self) -> Option<CommitProgress> {
+        None
+    }
+
     /// Reads rows by key; one answer for each key, in order.
     async fn get(&self, request: GetRequest) -> Answer<Vec<Option<FoundRow>>>;
     /// A short scan.

@@ -34,6 +34,8 @@ pub(crate) enum InjectedBug {
     CommitVisibleInPart,
     /// A worker takes a commit or a prepare whose sync has failed for aborted.
     FailedSyncAborts,
+    /// A writer that gets a lock early reads the stored row, not that of the commit before it.
+    EarlyLockReadsOldRow,
     /// A leader serves without a majority's answers.
     LeaseNeverExpires,
     /// A new leader serves before it has applied what its predecessors had committed.

@@ -480,6 +480,7 @@ impl Simulation for Hooks {
         let injected = match bug {
             NodeBug::CommitVisibleInPart => InjectedBug::CommitVisibleInPart,
             NodeBug::FailedSyncAborts => InjectedBug::FailedSyncAborts,
+            NodeBug::EarlyLockReadsOldRow => InjectedBug::EarlyLockReadsOldRow,
             NodeBug::LeaseNeverExpires => InjectedBug::LeaseNeverExpires,
             NodeBug::LeaderServesEarly => InjectedBug::LeaderServesEarly,
             NodeBug::VotesAfterRestart => InjectedBug::VotesAfterRestart,

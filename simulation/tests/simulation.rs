@@ -132,6 +132,11 @@ fn a_failed_sync_that_counts_as_an_abort_is_found() {
 }
 
 #[test]
+fn a_bug_in_early_lock_release_is_found() {
+    finds("early-lock-reads-old-row", "any");
+}
+
+#[test]
 fn a_commit_whose_sync_fails_has_one_outcome() {
     passes("--seeds 100 --climate failing-syncs");
 }

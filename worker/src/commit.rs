@@ -5,9 +5,9 @@
 //! stamped, appends them with one sync, and answers everybody. While it syncs, the next batches are
 //! formed and stamped.
 //!
-//! Two kinds of jobs are appended by who sends them: those that come alone, because the way over
-//! other threads would take as long as the sync, and those whose answer waits for no sync
-//! (provisional writes).
+//! The way over other threads takes as long as a sync. So a sender that comes alone stamps its own
+//! job, and writes it too unless a write is under way. A job whose answer waits for no sync (a
+//! provisional write) is always appended by its sender.
 //!
 //! In a [`replicated`] group all jobs take the queue, and a task stands in for the thread.
 //!
@@ -17,145 +17,39 @@
 mod appender;
 mod doubts;
 mod flights;
+mod job;
+mod queue;
 pub(crate) mod replicated;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use common::error::{Report, SqlError};
+use common::error::Report;
 use common::ids::{RelationId, Timestamp};
 use common::simulation::{self, InjectedBug};
 use rpc::catalog_api::CatalogApi;
+use rpc::worker_api::CommitProgress;
 use storage::{Engine, Frame, Record};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use self::appender::Appender;
-use self::doubts::Doubt;
 use self::flights::{Flight, Flights};
+pub(crate) use self::job::Job;
+use self::queue::{Queue, Writer};
 use self::replicated::ReplicatedLog;
 use crate::error::WorkerError;
-use crate::locks::Held;
-use crate::locks::writers::Writing;
-use crate::txn::participants::{Participant, Phase};
 
 /// Jobs that wait to be stamped; more wait in their senders.
 const QUEUE_MAX: usize = 4_096;
 /// Jobs of one oracle request.
 const BATCH_MAX: usize = 1_024;
-/// Stamped batches that wait for the log.
-const BATCHES_MAX: usize = 64;
 
 /// So many jobs in a row that come alone show that nobody else is committing.
 const QUIET_JOBS: usize = 64;
 
 /// Stands in a frame where the job's timestamp comes in.
 pub(crate) const STAMP: Timestamp = Timestamp::MAX;
-
-/// What happens once a job is applied (with its timestamp) or has failed (without), before it is
-/// answered. Not for a job that is left in doubt.
-pub(crate) type Completion = Box<dyn FnOnce(Option<Timestamp>) + Send>;
-
-/// A frame on its way to the log.
-pub(crate) struct Job {
-    frame: Frame,
-    /// Whether it has [`STAMP`]s to fill.
-    stamped: bool,
-    /// Whether the answer waits for the sync.
-    durable: bool,
-    /// Released when it is applied.
-    held: Option<Box<(Held, Writing)>>,
-    /// The transaction that it commits or prepares.
-    participant: Option<Arc<Participant>>,
-    then: Option<Completion>,
-    answer: Option<oneshot::Sender<Result<Timestamp, Report>>>,
-}
-
-impl Job {
-    /// A durable frame whose [`STAMP`]s the pipeline fills.
-    pub(crate) fn stamped(frame: Frame) -> Self {
-        Self {
-            frame,
-            stamped: true,
-            durable: true,
-            held: None,
-            participant: None,
-            then: None,
-            answer: None,
-        }
-    }
-
-    /// A durable frame that has its timestamps.
-    pub(crate) fn plain(frame: Frame) -> Self {
-        let mut job = Self::stamped(frame);
-        job.stamped = false;
-        job
-    }
-
-    /// Without a sync.
-    #[must_use]
-    pub(crate) fn buffered(mut self) -> Self {
-        self.durable = false;
-        self
-    }
-
-    /// With locks to release.
-    #[must_use]
-    pub(crate) fn holding(mut self, held: Held, writing: Writing) -> Self {
-        self.held = Some(Box::new((held, writing)));
-        self
-    }
-
-    /// As the commit or the prepare of a transaction.
-    #[must_use]
-    pub(crate) fn of(mut self, participant: &Arc<Participant>) -> Self {
-        self.participant = Some(Arc::clone(participant));
-        self
-    }
-
-    /// With something to do at its end.
-    #[must_use]
-    pub(crate) fn then(mut self, then: Completion) -> Self {
-        self.then = Some(then);
-        self
-    }
-
-    /// Hands over what must stay as it is while nobody knows whether the frame is in the log.
-    fn doubt(&mut self, at: Timestamp, frame: &Frame) -> Doubt {
-        self.then = None;
-        let mut relations = BTreeSet::new();
-        for (_, record) in frame {
-            if let Record::Write { changes, .. } | Record::Provisional { changes, .. } = record {
-                relations.extend(changes.iter().map(|change| change.relation));
-            }
-        }
-        if let Some(participant) = &self.participant {
-            relations.extend(participant.written_relations());
-            participant.set_phase(Phase::InDoubt);
-        }
-        Doubt { at, relations, _held: self.held.take() }
-    }
-
-    fn end(mut self, result: Result<Timestamp, &Report>) {
-        drop(self.held.take());
-        if let Some(then) = self.then.take() {
-            then(result.ok());
-        }
-        if let Some(answer) = self.answer.take() {
-            // Who has stopped waiting needs no answer.
-            let _gone = answer.send(result.map_err(Report::clone));
-        }
-    }
-}
-
-impl Drop for Job {
-    fn drop(&mut self) {
-        if let Some(then) = self.then.take() {
-            then(None);
-        }
-    }
-}
 
 struct Batch {
     /// If it was stamped.
@@ -169,6 +63,15 @@ struct WaitGuard<'a>(&'a AtomicUsize);
 impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+/// Ends the queue of stamped batches when the task at one of its ends is gone, however that ends.
+struct QueueEnd(Arc<Queue>, fn(&Queue));
+
+impl Drop for QueueEnd {
+    fn drop(&mut self) {
+        self.1(&self.0);
     }
 }
 
@@ -200,13 +103,16 @@ impl Pipeline {
     ) -> Result<Self, WorkerError> {
         let flights = Arc::new(Flights::new(engine.last_timestamp()));
         let (queue, jobs) = mpsc::channel(QUEUE_MAX);
-        let (batches, stamped) = mpsc::channel(BATCHES_MAX);
+        let stamped = Arc::<Queue>::default();
+        let [input, output] =
+            [Queue::close, Queue::abandon].map(|end| QueueEnd(Arc::clone(&stamped), end));
         let (ended, stopped) = watch::channel(false);
         let stop = CancellationToken::new();
         let appender = Arc::new(Appender::new(Arc::clone(&engine), Arc::clone(&flights)));
         let (writer, writer_log) = (Arc::clone(&appender), log.clone());
         let append = async move {
-            writer.run(writer_log, stamped).await;
+            writer.run(writer_log, &output.0).await;
+            drop(output);
             ended.send_replace(true);
         };
         if simulation::is_active() || log.is_some() {
@@ -217,11 +123,15 @@ impl Pipeline {
                 .spawn(move || futures::executor::block_on(append))
                 .map_err(|error| WorkerError::Background(error.to_string()))?;
         }
-        let stamper =
-            Arc::new(Stamper { catalog: Arc::clone(&catalog), flights: Arc::clone(&flights) });
+        let stamper = Arc::new(Stamper {
+            catalog: Arc::clone(&catalog),
+            flights: Arc::clone(&flights),
+            stamped,
+            turn: tokio::sync::Mutex::default(),
+        });
         common::tasks::spawn(
             "commit_batches",
-            form_batches(Arc::clone(&stamper), jobs, batches, stop.clone()),
+            form_batches(Arc::clone(&stamper), jobs, input, stop.clone()),
         );
         let decided = AtomicU64::new(0);
         Ok(Self {
@@ -253,8 +163,8 @@ impl Pipeline {
 
         if self.is_quiet(is_alone) && self.log.is_none() && common::tasks::may_block_here() {
             // There is nobody to share the sync with.
-            if let Some(batch) = self.stamper.stamp(&mut vec![job]).await {
-                common::tasks::block_here(|| self.appender.write(vec![batch]));
+            if let Some(writer) = self.stamper.enqueue(&mut vec![job]).await {
+                common::tasks::block_here(|| self.appender.write(writer));
             }
         } else {
             self.queue.send(job).await.map_err(|_| WorkerError::ShutDown)?;
@@ -359,6 +269,11 @@ impl Pipeline {
         self.appender.doubts.affects(relation, at)
     }
 
+    /// See [`rpc::worker_api::WorkerApi::commit_progress`].
+    pub(crate) fn progress(&self) -> CommitProgress {
+        CommitProgress { pending: self.flights.lowest(), visible: self.flights.newest() }
+    }
+
     /// Waits until every commit at or below `at` is applied; `at` came from the oracle before the
     /// call.
     pub(crate) async fn settle(&self, at: Timestamp) {
@@ -408,7 +323,7 @@ impl Pipeline {
 async fn form_batches(
     stamper: Arc<Stamper>,
     mut queue: mpsc::Receiver<Job>,
-    batches: mpsc::Sender<Batch>,
+    _input: QueueEnd,
     stop: CancellationToken,
 ) {
     let mut jobs = Vec::with_capacity(BATCH_MAX);
@@ -421,13 +336,7 @@ async fn form_batches(
                 continue;
             }
         }
-        if let Some(batch) = stamper.stamp(&mut jobs).await
-            && let Err(unsent) = batches.send(batch).await
-        {
-            let report = WorkerError::ShutDown.report();
-            unsent.0.jobs.into_iter().for_each(|(job, _)| job.end(Err(&report)));
-            return;
-        }
+        drop(stamper.enqueue(&mut jobs).await);
     }
 }
 
@@ -435,9 +344,25 @@ async fn form_batches(
 struct Stamper {
     catalog: Arc<dyn CatalogApi>,
     flights: Arc<Flights>,
+    stamped: Arc<Queue>,
+    /// Keeps the queue in the order of the timestamps.
+    turn: tokio::sync::Mutex<()>,
 }
 
 impl Stamper {
+    /// Stamps jobs, and queues them as one batch.
+    async fn enqueue(&self, jobs: &mut Vec<Job>) -> Option<Writer<'_>> {
+        let turn = self.turn.lock().await;
+        self.stamped.room().await;
+        let mut batch = self.stamp(jobs).await?;
+        let due: Vec<_> =
+            batch.jobs.iter_mut().filter_map(|(job, _)| job.when_queued.take()).collect();
+        let writer = self.stamped.push(batch);
+        drop(turn);
+        due.into_iter().for_each(|work| work());
+        writer
+    }
+
     /// Fills in timestamps. When the oracle does not give any, the jobs that want one end here.
     async fn stamp(&self, jobs: &mut Vec<Job>) -> Option<Batch> {
         let count = jobs.iter().filter(|job| job.stamped).count();

@@ -37,6 +37,9 @@ pub enum WorkerError {
     /// A serializable transaction's reads do not hold any more, or may not.
     #[error("could not serialize access due to read/write dependencies among transactions")]
     Serialization,
+    /// See [`crate::locks::early_release`].
+    #[error("could not serialize access because a concurrent update failed to commit")]
+    DependencyFailed,
     /// The versions of a snapshot are not kept any more.
     #[error("snapshot too old")]
     SnapshotTooOld,
@@ -101,7 +104,7 @@ impl SqlError for WorkerError {
                 SqlState::CONNECTION_FAILURE
             }
             Self::InDoubt => SqlState::IO_ERROR,
-            Self::Serialization => SqlState::SERIALIZATION_FAILURE,
+            Self::Serialization | Self::DependencyFailed => SqlState::SERIALIZATION_FAILURE,
             Self::Repartitioned => SqlState::SERIALIZATION_FAILURE,
             Self::SnapshotTooOld => SqlState::SNAPSHOT_TOO_OLD,
             Self::UnknownIndex(_) => SqlState::UNDEFINED_OBJECT,
@@ -131,7 +134,9 @@ impl SqlError for WorkerError {
     fn hint(&self) -> Option<String> {
         match self {
             Self::Deadlock { .. } => Some("See server log for query details.".to_owned()),
-            Self::Serialization => Some("The transaction might succeed if retried.".to_owned()),
+            Self::Serialization | Self::DependencyFailed => {
+                Some("The transaction might succeed if retried.".to_owned())
+            }
             Self::InDoubt => Some("Check the worker's disk, then restart the worker.".to_owned()),
             Self::Storage(e) => e.hint(),
             Self::Row(e) => e.hint(),

@@ -4,6 +4,7 @@
 //! State: this file has the lock table, built from [`shard`] and [`entry`]. [`held`] is one owner's
 //! set of locks, [`writers`] tracks who writes each table, [`announcement`] marks a table that is
 //! being locked, and [`advisory_holders`] lists the sessions with advisory locks.
+//! [`early_release`] and [`implicit`] are the two exceptions to the first invariant below.
 //!
 //! Operations: [`tables`] (LOCK TABLE), [`advisory`] and [`deadlocks`]. Row locks are requested in
 //! [`crate::txn::protocol`] and [`crate::txn::writes`]. The lock modes and their conflicts are in
@@ -27,7 +28,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::ids::RelationId;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use rpc::locks::{AdvisoryKey, EndOfWait, LockMode, LockTarget, LockWait, ModeSet, WaitTicket};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -38,15 +39,19 @@ pub(crate) mod advisory;
 pub(crate) mod advisory_holders;
 pub(crate) mod announcement;
 pub(crate) mod deadlocks;
+pub(crate) mod early_release;
 mod entry;
 mod held;
+mod implicit;
 mod shard;
 pub(crate) mod tables;
 pub(crate) mod writers;
 
+use early_release::Offer;
 pub(crate) use entry::Owner;
 use entry::{Entry, Request, Waiter};
 pub(crate) use held::Held;
+use implicit::ImplicitLocks;
 use shard::{LockId, Shard};
 
 /// Parts of the table; a power of two.
@@ -146,12 +151,15 @@ struct Announced {
 #[derive(Debug)]
 pub(crate) struct LockTable {
     shards: Vec<Mutex<Shard>>,
+    implicit: ImplicitLocks,
     hasher: RandomState,
     /// Random, so that no client can choose keys that collide.
     seed: u64,
     /// Never locked together with a shard.
     waits: Mutex<HashMap<WaitTicket, Wait>>,
-    /// An owner has begun to wait.
+    /// When [`Self::overdue`] looks at the waits again. Locked before them.
+    next_check: Mutex<Option<Instant>>,
+    /// Signals that this is earlier than it was.
     waiting: Notify,
     /// Tables that an owner locks or wants to ([`crate::locks::tables`]).
     announced: Mutex<HashMap<RelationId, Announced>>,
@@ -167,9 +175,11 @@ impl LockTable {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
+            implicit: ImplicitLocks::default(),
             hasher: RandomState::new(),
             seed: RandomState::new().hash_one(0),
             waits: Mutex::default(),
+            next_check: Mutex::default(),
             waiting: Notify::new(),
             announced: Mutex::default(),
             announced_count: AtomicUsize::new(0),
@@ -210,8 +220,35 @@ impl LockTable {
         &self.shards[(id.0 >> 40) as usize % SHARDS]
     }
 
-    fn request(&self, id: LockId, owner: Owner, mode: LockMode) -> Request {
-        self.shard(id).lock().request(id, owner, mode)
+    /// The shard of a row, with its lock if anybody holds that.
+    fn row_shard(&self, relation: RelationId, key: &[u8]) -> (LockId, MutexGuard<'_, Shard>) {
+        let id = self.row_id(relation, key);
+        let mut shard = self.shard(id).lock();
+        self.implicit.restore(&mut shard, id, relation, key);
+        (id, shard)
+    }
+
+    /// The same for any key.
+    fn shard_of(&self, key: &LockKey) -> (LockId, MutexGuard<'_, Shard>) {
+        if let LockKey::Row { relation, key } = key {
+            return self.row_shard(*relation, key);
+        }
+        let id = self.id(key);
+        (id, self.shard(id).lock())
+    }
+
+    /// See [`early_release`].
+    pub(crate) fn offer(&self, relation: RelationId, key: &[u8], owner: Owner, offer: Offer) {
+        self.at(self.row_id(relation, key), |entry| {
+            entry.offer(owner, offer);
+            false
+        });
+    }
+
+    /// The last offer of a row, unless storage has it.
+    pub(crate) fn offered(&self, relation: RelationId, key: &[u8]) -> Option<Offer> {
+        let (id, mut shard) = self.row_shard(relation, key);
+        shard.entry(id)?.last_offer().filter(|offer| !offer.commit.has_succeeded()).cloned()
     }
 
     /// Takes the lock or enters its queue.
@@ -222,15 +259,16 @@ impl LockTable {
         owner: Owner,
         mode: LockMode,
         wait: LockWait,
+        may_depend: bool,
     ) -> Result<Waiting, Request> {
         let ticket = self.tickets.fetch_add(1, Ordering::Relaxed);
-        self.waits.lock().insert(ticket, Wait::new(id, owner, key.target(), mode, wait));
+        self.add_wait(ticket, Wait::new(id, owner, key.target(), mode, wait));
         let (wake, woken) = oneshot::channel();
-        let mut shard = self.shard(id).lock();
+        let (_, mut shard) = self.shard_of(key);
         let request = match shard.entry(id) {
             Some(entry) => match entry.request(owner, mode) {
                 Request::Busy => {
-                    entry.wait(Waiter { owner, mode, ticket, wake });
+                    entry.wait(Waiter { owner, mode, ticket, wake, may_depend });
                     None
                 }
                 done => Some(done),
@@ -245,8 +283,17 @@ impl LockTable {
             self.waits.lock().remove(&ticket);
             return Err(done);
         }
-        self.waiting.notify_one();
         Ok(Waiting { table: Arc::clone(self), id, ticket, woken, is_taken: false })
+    }
+
+    fn add_wait(&self, ticket: WaitTicket, wait: Wait) {
+        let check_at = wait.check_at;
+        self.waits.lock().insert(ticket, wait);
+        let mut next = self.next_check.lock();
+        if next.is_none_or(|next| check_at < next) {
+            *next = Some(check_at);
+            self.waiting.notify_one();
+        }
     }
 
     fn at(&self, id: LockId, what: impl FnOnce(&mut Entry) -> bool) {
@@ -322,8 +369,7 @@ impl LockTable {
             other: Some(OtherWait { blockers: Vec::new(), end }),
             ..Wait::new(LockId(0), owner, target, mode, wait)
         };
-        self.waits.lock().insert(ticket, noted);
-        self.waiting.notify_one();
+        self.add_wait(ticket, noted);
         NotedWait { table: Arc::clone(self), ticket, ended }
     }
 
@@ -396,20 +442,26 @@ impl LockTable {
         noted.into_iter().map(blocked).filter(|wait| !wait.blockers.is_empty()).collect()
     }
 
+    /// The waits that are due for a look, and when the next may be.
+    fn due_waits(&self) -> (Vec<WaitTicket>, Option<Instant>) {
+        let (now, mut due, mut next) = (Instant::now(), Vec::new(), self.next_check.lock());
+        next.take_if(|next| *next <= now);
+        for (ticket, wait) in self.waits.lock().iter_mut() {
+            if wait.check_at <= now {
+                wait.check_at = now + wait.check_every;
+                due.push(*ticket);
+            }
+            *next = Some(next.map_or(wait.check_at, |at| at.min(wait.check_at)));
+        }
+        (due, *next)
+    }
+
     /// Returns when a waiter has waited for as long as it wants before a deadlock is looked for;
     /// answers who.
     pub(crate) async fn overdue(&self) -> Vec<WaitTicket> {
         loop {
             let begun = self.waiting.notified();
-            let now = Instant::now();
-            let (mut due, mut next) = (Vec::new(), None);
-            for (ticket, wait) in self.waits.lock().iter_mut() {
-                if wait.check_at <= now {
-                    wait.check_at = now + wait.check_every;
-                    due.push(*ticket);
-                }
-                next = Some(next.map_or(wait.check_at, |at: Instant| at.min(wait.check_at)));
-            }
+            let (due, next) = self.due_waits();
             if !due.is_empty() {
                 return due;
             }

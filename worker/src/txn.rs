@@ -16,12 +16,14 @@
 //! Operations:
 //! - [`row_locks`]: locks rows by key.
 //! - [`protocol`]: write, undo, commit, prepare and decide.
+//! - [`dependencies`]: early lock release.
 //! - [`resolution`]: resolves a transaction without its coordinator.
 //! - [`writes`]: checks a request's preconditions and adds its local index entries.
 //! - [`validation`]: the commit check of serializable transactions.
 //! - [`recovery`]: transactions that were undecided at a restart.
 //! - [`gone_coordinators`]: finds the sessions whose coordinator has died.
 
+mod dependencies;
 pub(crate) mod explicit_locks;
 pub(crate) mod gone_coordinators;
 pub(crate) mod participants;

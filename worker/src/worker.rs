@@ -20,10 +20,10 @@ use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaite
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::reads::{ReadRequest, ReadResponse, Span};
 use rpc::worker_api::{
-    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
-    IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize,
-    PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask,
-    UndoRequest, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    Answer, BatchStream, CommitProgress, CommitRequest, CommitResponse, FoundRow, FragmentRequest,
+    GetRequest, IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome,
+    PartitionSize, PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse,
+    StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 use storage::{Engine, EngineOptions};
 use tokio::task::JoinHandle;
@@ -230,6 +230,10 @@ impl Worker {
 
 #[async_trait]
 impl WorkerApi for Worker {
+    fn commit_progress(&self) -> Option<CommitProgress> {
+        Some(self.core.pipeline.progress())
+    }
+
     async fn get(&self, request: GetRequest) -> Answer<Vec<Option<FoundRow>>> {
         Ok(self.core.get(request).await?)
     }

@@ -234,7 +234,8 @@ pub(crate) fn execute_inside_with<'a>(
     Box::pin(execute(session, prepared, parameters, Origin::Nested))
 }
 
-async fn execute_once(
+/// One attempt at a statement, without its triggers and constraints.
+pub(crate) async fn execute_once(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     parameters: &[Datum],
@@ -257,7 +258,7 @@ async fn execute_once(
         session.flush().await?;
     }
     if !prepared.bound.locking.is_empty() {
-        return Box::pin(for_update::execute(session, prepared, parameters)).await;
+        return Box::pin(for_update::execute(session, prepared, parameters, origin)).await;
     }
     execute_bound(session, prepared, parameters).await
 }

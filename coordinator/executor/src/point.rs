@@ -10,7 +10,7 @@
 //! - INSERT of one row: one commit with `Precondition::Absent`.
 //! - UPDATE and DELETE: a lock, which answers the newest row, then a commit: no re-check is needed,
 //!   the row cannot change in between.
-//! - In a block, a write that changes no index entry is one call, which locks the row (`row_lock`).
+//! - In a block, a write that no index can refuse is one call, which locks the row (`row_lock`).
 //!   The write stays in the transaction's buffer, where point statements find it. Any other
 //!   statement flushes the buffer first.
 //!

@@ -12,6 +12,7 @@ use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use common::user_types::LookupLog;
+use datafusion::logical_expr::LogicalPlan;
 use schema::privileges;
 use schema::schema_view::{LoggedView, SchemaView};
 use schema::settings::Settings;
@@ -20,7 +21,7 @@ use syntax::parse::ParsedStatement;
 
 use crate::constraints::foreign_keys;
 use crate::footprint::Footprint;
-use crate::locks::locked_value;
+use crate::locks::{for_update, locked_value};
 use crate::point::PointPlan;
 use crate::read::by_rows::{ByRows, RowPlanCache, Wanted};
 use crate::routine_calls::expression::CompiledExpressions;
@@ -48,8 +49,8 @@ pub struct Binding {
     pub statement: ParsedStatement,
     pub bound: Bound,
     pub point: Option<PointPlan>,
-    /// See [`locked_value`].
-    pub(crate) around_locked_value: Option<Arc<Self>>,
+    /// See [`locked_value`]; with the plan of the subquery.
+    pub(crate) around_locked_value: Option<(Arc<Self>, LogicalPlan)>,
     pub(crate) row_plans: Arc<RowPlanCache>,
     /// Whether it writes tables that have foreign keys or triggers, or are referenced.
     pub has_consequences: bool,
@@ -115,8 +116,10 @@ impl Binding {
         if let Some(around) = locked_value::around(&binding.bound) {
             let point =
                 if has_triggers { None } else { PointPlan::plan(&around, view, &settings)? };
+            let locking = &binding.bound.locking[0];
+            let plan = for_update::counted(locking, &locking.plan, binding.bound.parameters.len());
             binding.around_locked_value =
-                Some(Arc::new(Self { point, ..binding.derived(around, Arc::default()) }));
+                Some((Arc::new(Self { point, ..binding.derived(around, Arc::default()) }), plan));
         }
         Ok(binding)
     }

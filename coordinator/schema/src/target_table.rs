@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::triggers::Trigger;
-use catalog::objects::{Enforcement, Generated, Index, PartitionMap, Table};
+use catalog::objects::{Enforcement, Generated, Index, IndexScope, PartitionMap, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::{Report, ShownValue, SqlError, Violation};
@@ -95,8 +95,8 @@ pub struct TargetTable {
     pub sync_indexes: Vec<SyncIndex>,
     /// While its partitioning is changed online.
     pub mirror: Option<Mirror>,
-    /// The positions in the stored row that index entries may be made of.
-    indexed: BTreeSet<usize>,
+    /// The positions in the stored row that [checked](is_checked) indexes read.
+    checked: BTreeSet<usize>,
     /// The position of the hidden row id.
     pub row_id: Option<usize>,
     /// The constraint that the table's own key enforces.
@@ -181,7 +181,7 @@ impl TargetTable {
             generated,
             sync_indexes: SyncIndex::all_of(state, table, settings)?,
             mirror: Mirror::of(state, table, settings)?,
-            indexed: indexed_positions(state, table),
+            checked: checked_positions(state, table),
             row_id: table.columns.iter().position(|c| c.hidden && !c.dropped),
             key_constraint,
             foreign_keys: TableKeys::new(state, table, settings)?,
@@ -219,9 +219,9 @@ impl TargetTable {
         Ok(self.key_columns.iter().all(|attnum| a[position(*attnum)] == b[position(*attnum)]))
     }
 
-    /// Whether rows that come or go have index entries.
-    pub fn has_indexes(&self) -> bool {
-        !self.indexed.is_empty()
+    /// Whether rows that come or go have index entries that their owner may refuse.
+    pub fn has_checked_entries(&self) -> bool {
+        !self.checked.is_empty()
     }
 
     /// Whether triggers must know of rows once they are written.
@@ -235,9 +235,9 @@ impl TargetTable {
                 .any(|trigger| needs_rows(trigger) && trigger.is_after() && trigger.is_enabled)
     }
 
-    /// Whether two forms of a stored row may have different index entries.
-    pub fn changes_entries(&self, old: &[Datum], new: &[Datum]) -> bool {
-        self.indexed.iter().any(|&at| old.get(at) != new.get(at))
+    /// Whether two forms of a stored row may differ in index entries that their owner may refuse.
+    pub fn changes_checked_entries(&self, old: &[Datum], new: &[Datum]) -> bool {
+        self.checked.iter().any(|&at| old.get(at) != new.get(at))
     }
 
     /// Where the table's rows go.
@@ -445,8 +445,22 @@ fn key_columns(table: &Table, unique_indexes: &[Arc<Index>]) -> BTreeSet<i16> {
         .collect()
 }
 
-fn indexed_positions(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
-    let indexes: Vec<_> = table.indexes.iter().filter_map(|oid| state.index(*oid)).collect();
+/// Whether an entry may be a duplicate, be too long, fail to compute, or have another owner.
+fn is_checked(index: &Index) -> bool {
+    index.unique
+        || index.scope != IndexScope::Local
+        || index.method.is_some()
+        || index.computations().next().is_some()
+        || index.key.columns.iter().any(|column| row::width_of(column.ty).is_none())
+}
+
+fn checked_positions(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
+    let indexes: Vec<_> = table
+        .indexes
+        .iter()
+        .filter_map(|oid| state.index(*oid))
+        .filter(|index| is_checked(index))
+        .collect();
     if indexes.iter().any(|index| index.computations().next().is_some()) {
         return (0..table.columns.len()).collect();
     }

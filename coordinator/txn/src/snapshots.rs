@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::Timestamp;
+use common::error::Report;
+use common::ids::{CatalogVersion, Timestamp};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -18,9 +19,41 @@ use crate::coordinator::Coordinator;
 /// How often the oldest snapshot is reported.
 const EXCHANGE: Duration = Duration::from_secs(3);
 
-/// The snapshots in use, with how many use each.
+/// A statement's snapshot is no older than this, far less than versions are kept.
+const AGE_MAX: Duration = Duration::from_millis(500);
+
+/// The snapshots in use.
 #[derive(Debug, Default)]
-pub struct Snapshots(Mutex<BTreeMap<Timestamp, usize>>);
+pub struct Snapshots {
+    /// How many use each.
+    users: Mutex<BTreeMap<Timestamp, usize>>,
+    floor: Mutex<Option<Floor>>,
+}
+
+/// The least snapshot for a statement: a recent timestamp above all in a version of the catalog.
+#[derive(Clone, Copy, Debug)]
+struct Floor {
+    at: Timestamp,
+    version: CatalogVersion,
+    taken: Duration,
+}
+
+impl Coordinator {
+    /// A timestamp that sees every commit and schema change that anybody knows of. Where the groups
+    /// are in this process, it lies below the commits that wait for the log, so that a reader does
+    /// not wait with them.
+    pub async fn statement_timestamp(&self) -> Result<Timestamp, Report> {
+        let version = self.cache.peek().version();
+        let at = self.timestamp().await?;
+        let Some(progress) = self.directory.commit_progress().filter(|it| it.pending <= at) else {
+            return Ok(at);
+        };
+        let (now, mut floor) = (self.clock.monotonic(), self.snapshots.floor.lock());
+        floor.take_if(|floor| floor.version < version || floor.taken + AGE_MAX < now);
+        let floor = floor.get_or_insert(Floor { at, version, taken: now });
+        Ok(floor.at.max(progress.visible))
+    }
+}
 
 /// A snapshot in use, until it is dropped.
 #[derive(Debug)]
@@ -32,12 +65,12 @@ pub struct Snapshot {
 impl Snapshots {
     /// Keeps a snapshot.
     pub fn keep(self: &Arc<Self>, at: Timestamp) -> Arc<Snapshot> {
-        *self.0.lock().entry(at).or_default() += 1;
+        *self.users.lock().entry(at).or_default() += 1;
         Arc::new(Snapshot { all: Arc::clone(self), at })
     }
 
     fn oldest(&self) -> Option<Timestamp> {
-        self.0.lock().first_key_value().map(|(at, _)| *at)
+        self.users.lock().first_key_value().map(|(at, _)| *at)
     }
 }
 
@@ -50,7 +83,7 @@ impl Snapshot {
 
 impl Drop for Snapshot {
     fn drop(&mut self) {
-        let mut all = self.all.0.lock();
+        let mut all = self.all.users.lock();
         if let Some(users) = all.get_mut(&self.at) {
             *users -= 1;
             if *users == 0 {

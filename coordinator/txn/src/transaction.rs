@@ -244,7 +244,7 @@ impl Transaction {
     }
 
     /// Buffers the write of one row that [`rpc::worker_api::WorkerApi::lock_to_write`] has locked,
-    /// and that changes no index entry. Answers `false`, and leaves `writes` alone, when they are
+    /// and that no index can refuse. Answers `false`, and leaves `writes` alone, when they are
     /// more than that or there is no room.
     pub fn buffer(&mut self, version: CatalogVersion, writes: &mut WriteSet) -> bool {
         if writes.len() != 1 || !self.buffer.has_room(writes.bytes()) {

@@ -92,6 +92,7 @@ async fn locks_cross_the_network() {
         mode,
         wait,
         rows_max: Some(1),
+        may_depend: true,
         is_known: false,
         stage: 1,
     };

@@ -2,6 +2,8 @@
 //! locks over coordinators, clients that vanish.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod hot_rows;
+
 use std::collections::HashSet;
 use std::process::Command;
 use std::sync::Mutex;

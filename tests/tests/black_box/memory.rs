@@ -201,6 +201,37 @@ fn wide_rows_pass_in_small_batches() {
 }
 
 #[test]
+fn the_rows_of_a_large_load_stay_locked_without_a_lock_each() {
+    let directory = tempfile::tempdir().unwrap();
+    let partita = Partita::start_with(directory.path(), &[], &ENVIRONMENT).unwrap();
+    let [mut loader, mut other] = [(); 2].map(|()| Client::connect(partita.address()).unwrap());
+    let rows = |from: u32, to: u32| {
+        format!("INSERT INTO t SELECT i, i FROM generate_series({from}, {to}) i")
+    };
+    loader.set_limit(STATEMENT_LIMIT);
+    loader.execute("CREATE TABLE t (id int PRIMARY KEY, code int UNIQUE)").unwrap();
+    // The first statement takes more locks than this budget keeps in the table.
+    let load = [&rows(1, 40_000), &rows(40_001, 40_010), "SAVEPOINT s", &rows(40_011, 40_020)];
+    loader.execute(&format!("BEGIN; {}; DELETE FROM t WHERE id = 40003", load.join(";"))).unwrap();
+    other.execute("SET lock_timeout = '50ms'").unwrap();
+    let mut insert =
+        |id: i32, code: i32| match other.execute(&format!("INSERT INTO t VALUES ({id}, {code})")) {
+            Ok(answer) => answer.tag,
+            Err(ClientError::Server(report)) => report.code,
+            Err(error) => panic!("{error}"),
+        };
+    for (id, code) in [(1, 0), (40_001, 0), (0, 40_002), (40_003, 0), (40_011, 0)] {
+        assert_eq!(insert(id, code), "55P03", "{id} {code}");
+    }
+    assert_eq!(insert(50_000, 50_000), "INSERT 0 1");
+    loader.execute("ROLLBACK TO s").unwrap();
+    assert_eq!(insert(40_011, 40_012), "INSERT 0 1");
+    assert_eq!([insert(40_003, 0), insert(40_004, 0)], ["55P03"; 2]);
+    loader.execute("COMMIT").unwrap();
+    assert_eq!([insert(40_003, 0), insert(40_005, 0), insert(0, 40_002)], ["23505"; 3]);
+}
+
+#[test]
 fn sorts_and_groups_spill() {
     with_one_process(|watched| watched.expect(&SPILLED));
 }

@@ -14,16 +14,13 @@ use common::simulation::{self, InjectedBug};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use storage::{Engine, Frame, Record, StorageError};
-use tokio::sync::mpsc;
 
 use super::doubts::Doubts;
 use super::flights::{Flight, Flights};
+use super::queue::{Queue, Writer};
 use super::replicated::ReplicatedLog;
 use super::{Batch, Job, STAMP};
 use crate::error::WorkerError;
-
-/// Frames of one append.
-const APPEND_MAX: usize = 4_096;
 
 /// Writes to the log.
 pub(super) struct Appender {
@@ -47,24 +44,12 @@ impl Appender {
     }
 
     /// What the thread does: all that is stamped goes together.
-    pub(super) async fn run(
-        &self,
-        log: Option<Arc<dyn ReplicatedLog>>,
-        mut batches: mpsc::Receiver<Batch>,
-    ) {
-        while let Some(first) = batches.recv().await {
+    pub(super) async fn run(&self, log: Option<Arc<dyn ReplicatedLog>>, queue: &Queue) {
+        while let Some(writer) = queue.next().await {
             simulation::blocking_time().await;
-            let mut count = first.jobs.len();
-            let mut together = vec![first];
-            while count < APPEND_MAX
-                && let Ok(batch) = batches.try_recv()
-            {
-                count += batch.jobs.len();
-                together.push(batch);
-            }
             match &log {
-                Some(log) => self.propose(log.as_ref(), together).await,
-                None => self.write(together),
+                Some(log) => self.propose(log.as_ref(), writer.take()).await,
+                None => self.write(writer),
             }
         }
     }
@@ -92,12 +77,13 @@ impl Appender {
     }
 
     /// Appends batches with one sync, and ends their jobs.
-    pub(super) fn write(&self, batches: Vec<Batch>) {
+    pub(super) fn write(&self, writer: Writer<'_>) {
+        let batches = writer.take();
         self.assert_stamped(&batches);
         let (frames, mut jobs, flights) = take_apart(batches);
         let results = match self.write_deferred() {
             Err(error) if !flights.is_empty() => vec![Err(certain(&error)); frames.len()],
-            Ok(()) | Err(_) => self.append(&frames),
+            Ok(()) | Err(_) => self.append(&frames, &jobs),
         };
         for (((job, at), frame), result) in jobs.iter_mut().zip(&frames).zip(&results) {
             if job.stamped
@@ -114,7 +100,7 @@ impl Appender {
     /// Proposes batches after the deferred decisions, and ends their jobs.
     async fn propose(&self, log: &dyn ReplicatedLog, batches: Vec<Batch>) {
         self.assert_stamped(&batches);
-        let (frames, jobs, flights) = take_apart(batches);
+        let (frames, mut jobs, flights) = take_apart(batches);
         let has_room = self.engine.has_room(&frames);
         let mut proposed = {
             let mut deferred = self.deferred.lock();
@@ -122,15 +108,14 @@ impl Appender {
             std::mem::take(&mut *deferred)
         };
         let mut results = Vec::with_capacity(frames.len());
-        for frame in frames {
+        for (frame, (job, _)) in frames.into_iter().zip(&mut jobs) {
             let newest = newest_in(&frame);
-            results.push((
-                newest,
-                self.admit(log, frame, has_room)
-                    .await
-                    .map(|frame| proposed.push(frame))
-                    .map_err(Report::from),
-            ));
+            let admitted = match job.has_failed_dependency() {
+                true => Err(WorkerError::DependencyFailed),
+                false => self.admit(log, frame, has_room).await,
+            };
+            let result = admitted.map(|frame| proposed.push(frame)).map_err(Report::from);
+            results.push((newest, result.inspect_err(|_| job.settle(false))));
         }
         let _timer = Timer::start(&METRICS.raft_commits);
         if let Err(error) = log.append(proposed).await {
@@ -178,7 +163,22 @@ impl Appender {
     }
 
     /// One result for each frame.
-    fn append(&self, frames: &[Frame]) -> Vec<Result<(), Report>> {
+    fn append(&self, frames: &[Frame], jobs: &[(Job, Timestamp)]) -> Vec<Result<(), Report>> {
+        let one_by_one = || {
+            let each = frames.chunks(1).zip(jobs.chunks(1));
+            each.flat_map(|(frame, job)| self.append(frame, job)).collect()
+        };
+        let failed = |report| {
+            jobs.iter().for_each(|(job, _)| job.settle(false));
+            vec![Err(report); frames.len()]
+        };
+        if jobs.iter().any(|(job, _)| job.has_failed_dependency()) {
+            return if jobs.len() > 1 {
+                one_by_one()
+            } else {
+                failed(WorkerError::DependencyFailed.report())
+            };
+        }
         match self.engine.append(frames) {
             Ok(_) => vec![Ok(()); frames.len()],
             // Nothing was written, and the reason may lie in one frame: it is too large, or it adds
@@ -187,7 +187,7 @@ impl Appender {
                 if frames.len() > 1
                     && error.sqlstate() != SqlState::STATEMENT_COMPLETION_UNKNOWN =>
             {
-                frames.chunks(1).flat_map(|frame| self.append(frame)).collect()
+                one_by_one()
             }
             Err(error) => {
                 tracing::error!(%error, "the log could not be written");
@@ -196,7 +196,7 @@ impl Appender {
                 } else {
                     error.report()
                 };
-                vec![Err(report); frames.len()]
+                failed(report)
             }
         }
     }

@@ -59,6 +59,11 @@ impl Flights {
         Timestamp(self.newest.load(Ordering::SeqCst))
     }
 
+    /// No batch in flight has a lower timestamp, or will get one.
+    pub(super) fn lowest(&self) -> Timestamp {
+        Timestamp(self.lowest.load(Ordering::SeqCst))
+    }
+
     /// Raises the newest timestamp to one that the oracle has passed.
     pub(super) fn advance(&self, to: Timestamp) {
         self.newest.fetch_max(to.0, Ordering::SeqCst);

@@ -8,6 +8,7 @@
 //! - Who holds the lock and wants a stronger mode waits before those who hold nothing: they wait
 //!   for him anyway.
 //! - After each release the queue is gone through from its head, by the same rule.
+//! - The head of the queue may pass holders that have [offered](super::early_release) their row.
 //!
 //! A lock with one holder and nobody who waits takes 24 bytes in the table: a transaction may hold
 //! millions of them.
@@ -17,6 +18,8 @@ use std::collections::VecDeque;
 use common::ids::TransactionId;
 use rpc::locks::{EndOfWait, LockMode, ModeSet, WaitTicket};
 use tokio::sync::oneshot;
+
+use super::early_release::Offer;
 
 /// Whether those who want this mode wait for others who have come before them.
 fn queues(mode: LockMode) -> bool {
@@ -64,6 +67,8 @@ pub(crate) struct Waiter {
     pub(crate) mode: LockMode,
     pub(crate) ticket: WaitTicket,
     pub(crate) wake: Wake,
+    /// Whether it takes an offered row.
+    pub(crate) may_depend: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -87,6 +92,17 @@ struct More {
     holders: Vec<Holder>,
     waiters: VecDeque<Waiter>,
     granted: Vec<Granted>,
+    /// Of holders, in the order of their commits.
+    offers: Vec<(Owner, Offer)>,
+}
+
+impl More {
+    fn is_empty(&self) -> bool {
+        self.holders.is_empty()
+            && self.waiters.is_empty()
+            && self.granted.is_empty()
+            && self.offers.is_empty()
+    }
 }
 
 /// A lock that an owner holds.
@@ -168,6 +184,30 @@ impl Entry {
         !self.holders().any(|holder| holder.owner != owner && holder.modes.conflicts_with(mode))
     }
 
+    /// Whether only holders that have offered their row are in the way of the first waiter.
+    fn may_pass(&self) -> bool {
+        let (Some(more), Some(waiter)) = (&self.more, self.waiters().next()) else { return false };
+        let yields = |holder: Holder| {
+            holder.owner == waiter.owner
+                || !holder.modes.conflicts_with(waiter.mode)
+                || more.offers.iter().any(|(by, it)| *by == holder.owner && !it.commit.has_failed())
+        };
+        waiter.may_depend && self.holders().all(yields)
+    }
+
+    /// Offers the row, unless its owner has released it, or may have inserted it or changed a key.
+    pub(crate) fn offer(&mut self, owner: Owner, offer: Offer) {
+        let modes = self.modes_of(owner);
+        if modes.contains(LockMode::ForNoKeyUpdate) && !modes.contains(LockMode::ForUpdate) {
+            self.more.get_or_insert_default().offers.push((owner, offer));
+            self.wake();
+        }
+    }
+
+    pub(crate) fn last_offer(&self) -> Option<&Offer> {
+        self.more.as_ref()?.offers.last().map(|(_, offer)| offer)
+    }
+
     /// Takes the lock if nobody is in the way.
     pub(crate) fn request(&mut self, owner: Owner, mode: LockMode) -> Request {
         let held = self.modes_of(owner);
@@ -215,10 +255,16 @@ impl Entry {
             more.waiters.len()
         };
         more.waiters.insert(at, waiter);
+        if self.may_pass() {
+            self.wake();
+        }
     }
 
     /// Lets go of all that an owner holds. Answers whether nobody holds it any more.
     pub(crate) fn release(&mut self, owner: Owner) -> bool {
+        if let Some(more) = &mut self.more {
+            more.offers.retain(|(by, _)| *by != owner);
+        }
         self.set_modes(owner, ModeSet::EMPTY);
         self.wake()
     }
@@ -252,7 +298,8 @@ impl Entry {
             else {
                 break;
             };
-            if (queues(mode) && before.conflicts_with(mode)) || !self.is_free_for(owner, mode) {
+            let is_free = self.is_free_for(owner, mode) || (at == 0 && self.may_pass());
+            if (queues(mode) && before.conflicts_with(mode)) || !is_free {
                 before = before.with(mode);
                 // Beside or after one that conflicts with everything nobody is granted.
                 if mode == LockMode::AccessExclusive
@@ -272,9 +319,7 @@ impl Entry {
             // back what was granted.
             let _gone = waiter.wake.send(Ok(()));
         }
-        self.more.take_if(|more| {
-            more.holders.is_empty() && more.waiters.is_empty() && more.granted.is_empty()
-        });
+        self.more.take_if(|more| more.is_empty());
         self.modes.is_empty()
     }
 
@@ -283,9 +328,7 @@ impl Entry {
         if let Some(more) = &mut self.more {
             more.granted.retain(|granted| granted.ticket != ticket);
         }
-        self.more.take_if(|more| {
-            more.holders.is_empty() && more.waiters.is_empty() && more.granted.is_empty()
-        });
+        self.more.take_if(|more| more.is_empty());
     }
 
     /// Takes a waiter out of the queue, or takes back what was granted meanwhile. Answers whether

@@ -1,11 +1,13 @@
 //! The set of locks that one owner holds: acquisition, release, and rollback to a savepoint.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::RelationId;
+use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
 use rpc::locks::{EndOfWait, LockMode, LockWait, ModeSet, WaitLimit};
 use smallvec::SmallVec;
+use storage::Engine;
 
 use super::entry::Request;
 use super::shard::LockId;
@@ -22,6 +24,10 @@ pub(crate) struct Held {
     raised: Vec<(LockId, ModeSet)>,
     /// For each stage of a transaction that has taken some: how many of both there were before.
     stages: Vec<(u32, usize, usize)>,
+    /// The owner, once it has [implicit](super::implicit) locks.
+    loader: Option<TransactionId>,
+    /// Whether its waits end at an [offer](super::early_release).
+    pub(crate) may_depend: bool,
 }
 
 impl Held {
@@ -33,6 +39,8 @@ impl Held {
             ids: SmallVec::new(),
             raised: Vec::new(),
             stages: Vec::new(),
+            loader: None,
+            may_depend: false,
         }
     }
 
@@ -56,7 +64,10 @@ impl Held {
 
     /// Takes a lock if nobody is in the way; returns whether it could.
     pub(crate) fn take_free(&mut self, key: &LockKey, mode: LockMode) -> bool {
-        self.take_id(self.table.id(key), mode)
+        let (id, mut shard) = self.table.shard_of(key);
+        let request = shard.request(id, self.owner, mode);
+        drop(shard);
+        self.note(id, request)
     }
 
     /// The same for a row.
@@ -66,21 +77,20 @@ impl Held {
         key: &[u8],
         mode: LockMode,
     ) -> bool {
-        self.take_id(self.table.row_id(relation, key), mode)
+        let (id, mut shard) = self.table.row_shard(relation, key);
+        let request = shard.request(id, self.owner, mode);
+        drop(shard);
+        self.note(id, request)
     }
 
-    fn take_id(&mut self, id: LockId, mode: LockMode) -> bool {
-        let request = self.table.request(id, self.owner, mode);
-        self.note(id, request);
-        request != Request::Busy
-    }
-
-    fn note(&mut self, id: LockId, request: Request) {
+    /// Returns whether the owner has the lock.
+    fn note(&mut self, id: LockId, request: Request) -> bool {
         match request {
             Request::Granted => self.ids.push(id),
             Request::Raised(before) => self.raised.push((id, before)),
             Request::Already | Request::Busy => {}
         }
+        request != Request::Busy
     }
 
     /// Takes a lock, waiting as `wait` says. A lock that the owner has already is no wait.
@@ -112,7 +122,7 @@ impl Held {
             .into_iter()
             .find(|(owner, _)| *owner == self.owner)
             .map(|(_, modes)| modes);
-        let request = match self.table.enter(&key, id, self.owner, mode, wait) {
+        let request = match self.table.enter(&key, id, self.owner, mode, wait, self.may_depend) {
             Err(done) => done,
             Ok(mut waiting) => {
                 let woken = &mut waiting.woken;
@@ -135,6 +145,34 @@ impl Held {
         };
         self.note(id, request);
         Ok(())
+    }
+
+    /// How many locks it has in the table.
+    pub(crate) fn count(&self) -> usize {
+        self.ids.len()
+    }
+
+    /// Makes the locks after the first `kept` [implicit](super::implicit), where it can. One write
+    /// has taken them, whose intents are stored in these places.
+    pub(crate) fn make_implicit(
+        &mut self,
+        kept: usize,
+        engine: &Arc<Engine>,
+        places: BTreeSet<(RelationId, ShardId)>,
+    ) {
+        let Owner::Transaction(loader) = self.owner else { return };
+        self.loader = Some(loader);
+        self.table.implicit.add(loader, engine, places);
+        let stays = |id: &LockId| !self.table.shard(*id).lock().remove_exclusive(*id, self.owner);
+        let explicit: Vec<LockId> = self.ids.drain(kept..).filter(stays).collect();
+        self.ids.extend(explicit);
+    }
+
+    /// Releases the implicit locks of the writes above `after`, which are undone.
+    pub(crate) fn undo_implicit(&self, after: Timestamp) {
+        for id in self.loader.iter().flat_map(|loader| self.table.implicit.undo(*loader, after)) {
+            self.table.release(id, self.owner);
+        }
     }
 
     /// Forgets a lock that its owner has released otherwise.
@@ -184,6 +222,9 @@ impl Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
+        if let Some(loader) = self.loader {
+            self.ids.extend(self.table.implicit.end(loader));
+        }
         for id in self.ids.drain(..) {
             self.table.release(id, self.owner);
         }

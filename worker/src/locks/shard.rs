@@ -79,6 +79,18 @@ impl Shard {
         }
     }
 
+    pub(super) fn has(&self, id: LockId) -> bool {
+        self.entries.contains_key(&id) || self.lock_group_of(id).is_some()
+    }
+
+    /// Removes a lock that the owner holds FOR UPDATE, and that nobody waits for. Returns whether
+    /// it did.
+    pub(super) fn remove_exclusive(&mut self, id: LockId, owner: Owner) -> bool {
+        let modes = self.entry(id).and_then(|entry| entry.held_alone_by(owner));
+        modes.is_some_and(|modes| modes.contains(LockMode::ForUpdate))
+            && self.entries.remove(&id).is_some()
+    }
+
     /// The lock, if an owner holds it.
     pub(super) fn entry(&mut self, id: LockId) -> Option<&mut Entry> {
         if let Some(at) = self.lock_group_of(id) {

@@ -2,9 +2,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use common::ids::TransactionId;
+use common::ids::{ShardId, Timestamp, TransactionId};
 use proptest::prelude::*;
 use rpc::locks::WaitLimit;
+use storage::{Change, Engine, EngineOptions, Record};
 
 use super::*;
 use crate::error::WorkerError;
@@ -63,6 +64,27 @@ async fn run(table: Arc<LockTable>, holders: Arc<Vec<AtomicUsize>>, me: u64, wor
         drop(held);
         tokio::task::yield_now().await;
     }
+}
+
+#[test]
+fn an_intent_stands_for_its_lock() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = Engine::open(EngineOptions::new(directory.path())).unwrap();
+    let (table, relation, shard) = (LockTable::new(), RelationId(1), ShardId(0));
+    let [mut loader, mut other] = [1, 2].map(|n| Held::new(&table, owner(n)));
+    assert!((0..100).all(|n| loader.take_free(&key(n), LockMode::ForUpdate)));
+    let change =
+        |n| Change { relation, key: vec![n].into(), value: Some(Bytes::new()), before: None };
+    let changes = (0..100).map(change).collect();
+    let intents = Record::Provisional { transaction: TransactionId(1), at: Timestamp(5), changes };
+    engine.append(&[vec![(shard, intents)]]).unwrap();
+    loader.make_implicit(0, &engine, [(relation, shard)].into());
+    assert_eq!((table.len(), loader.count()), (0, 0));
+    assert!(!other.take_free(&key(7), LockMode::ForKeyShare));
+    assert!(other.take_free(&key(100), LockMode::ForUpdate));
+    drop(loader);
+    assert!(other.take_free(&key(7), LockMode::ForUpdate));
+    assert_eq!(table.len(), 2);
 }
 
 proptest! {

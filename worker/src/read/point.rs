@@ -57,6 +57,12 @@ impl Core {
         self.activity.read(self.clock.as_ref(), (*relation, partition.id), keys.len(), |at| {
             Touched::row(&keys[at], 0)
         });
+        // A read by key is the only one that the transaction's buffered writes do not precede.
+        if let Some(own) = request.context.own.filter(|_| request.context.is_known)
+            && let Some(participant) = self.participants.get(own.transaction)
+        {
+            self.await_dependencies(&participant).await?;
+        }
         self.get_uncounted(request).await
     }
 

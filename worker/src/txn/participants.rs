@@ -18,17 +18,17 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use common::ids::{GroupId, PartitionId, RelationId, Timestamp, TransactionId};
-use common::ids::{IdMap, IdSet};
+use bytes::Bytes;
+use common::ids::{GroupId, IdMap, IdSet, PartitionId, RelationId, Timestamp, TransactionId};
 use parking_lot::Mutex;
-use rpc::worker_api::Outcome;
-use rpc::worker_api::PartitionWrites;
+use rpc::worker_api::{Outcome, PartitionWrites};
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Result, WorkerError};
 use crate::locks::announcement::AnnouncedTable;
+use crate::locks::early_release::Offer;
 use crate::locks::writers::Writing;
 use crate::locks::{Held, LockTable, Owner};
 use crate::sizes::SizeChange;
@@ -83,6 +83,13 @@ struct TransactionResources {
     partitions: BTreeSet<PartitionId>,
 }
 
+/// A row that a transaction has from a commit which was not durable then.
+#[derive(Clone, Debug)]
+pub(crate) struct Dependency {
+    pub(crate) row: (RelationId, Bytes),
+    pub(crate) offer: Offer,
+}
+
 /// One transaction here.
 #[derive(Debug)]
 pub(crate) struct Participant {
@@ -93,6 +100,7 @@ pub(crate) struct Participant {
     pub(crate) asking: tokio::sync::Mutex<()>,
     /// Cancelled when it shall be aborted, for the call that waits for a lock.
     pub(crate) aborting: CancellationToken,
+    pub(crate) dependencies: Mutex<Vec<Dependency>>,
     /// The number of the client's session that it belongs to; 0 as long as no call has named it.
     session: AtomicI32,
     phase: Mutex<Phase>,
@@ -121,6 +129,7 @@ impl Participant {
             turn: Arc::default(),
             asking: tokio::sync::Mutex::default(),
             aborting: CancellationToken::new(),
+            dependencies: Mutex::default(),
             session: AtomicI32::new(0),
             phase: Mutex::new(Phase::Open),
             phase_changed: Notify::new(),
@@ -194,6 +203,10 @@ impl Participant {
     /// that is kept.
     pub(crate) fn keep(&self, stage: u32, held: Held) {
         self.resources.lock().held.absorb_in(stage, held);
+    }
+
+    pub(crate) fn with_held<T>(&self, work: impl FnOnce(&mut Held) -> T) -> T {
+        work(&mut self.resources.lock().held)
     }
 
     /// Notes that it uses partitions; answers those that it did not before.

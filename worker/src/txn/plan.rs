@@ -1,6 +1,8 @@
 //! The changes that a write request amounts to, by shard: its rows and their local index entries.
 //! [`super::writes`] computes them.
 
+use std::collections::BTreeSet;
+
 use common::ids::{PartitionId, RelationId, ShardId};
 use storage::{Change, Frame, Record};
 
@@ -38,6 +40,15 @@ impl Plan {
         for change in self.changes() {
             keys.add_key(change.relation, &change.key);
         }
+    }
+
+    /// The relations that it writes, with their shards.
+    pub(crate) fn places(&self) -> BTreeSet<(RelationId, ShardId)> {
+        let mut places = BTreeSet::new();
+        for (shard, changes) in &self.shards {
+            places.extend(changes.iter().map(|change| (change.relation, *shard)));
+        }
+        places
     }
 
     /// Whether it writes this key.

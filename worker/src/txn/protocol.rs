@@ -18,6 +18,7 @@ use crate::commit::{Job, STAMP};
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::locks::{Held, Owner};
+use crate::txn::dependencies::updates_in;
 use crate::txn::participants::{Participant, Phase, unless_aborted};
 use crate::txn::plan::Plan;
 use crate::txn::writes::{Planned, plan};
@@ -27,6 +28,10 @@ const TRANSACTIONS_SHARD: ShardId = ShardId(0);
 
 /// Of what a transaction's end takes: nobody rolls back before it.
 pub(crate) const LAST_STAGE: u32 = u32::MAX;
+
+/// A transaction's inserts take implicit locks once it has a lock for every so many bytes of a
+/// batch. Its locks then take about 3 % of the statements' budget.
+const BATCH_BYTES_PER_LOCK: usize = 4;
 
 pub(crate) type Turn = (Arc<Participant>, OwnedMutexGuard<()>);
 
@@ -45,6 +50,7 @@ impl Core {
         let (participant, _turn) =
             self.turn(request.transaction, request.wait.session, request.is_known).await?;
         participant.refuse_late(request.stage)?;
+        let locks = participant.with_held(|held| held.count());
         let entry = Admission {
             version: request.catalog_version,
             stage: request.stage,
@@ -63,10 +69,15 @@ impl Core {
         if request.is_serializable {
             participant.remember(&plan);
         }
+        let is_large = locks > query::memory::batch_bytes() / BATCH_BYTES_PER_LOCK;
+        let places = is_large.then(|| plan.places());
         let sizes = std::mem::take(&mut plan.sizes);
         let frame = provisional(&participant, plan);
         let at = self.pipeline.submit(intermediate_job(&participant, frame)).await?;
         participant.add_sizes(at, sizes);
+        if let Some(places) = places {
+            participant.with_held(|held| held.make_implicit(locks, &self.engine, places));
+        }
         Ok(WriteResponse::Written(at))
     }
 
@@ -86,23 +97,29 @@ impl Core {
         }
         // Not before: others may write these rows now.
         participant.go_back(to);
+        participant.with_held(|held| held.undo_implicit(after));
         Ok(at)
     }
 
     /// See [`rpc::worker_api::WorkerApi::commit`].
     pub(crate) async fn commit(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
         let Some(id) = request.transaction else { return self.commit_statement(request).await };
-        let (participant, _turn) = self.turn(id, request.wait.session, request.is_known).await?;
+        let (participant, _turn) =
+            self.dependent_turn(id, request.wait.session, request.is_known).await?;
+        let updates = updates_in(&request.writes);
         let entry = Admission {
             version: request.catalog_version,
             stage: LAST_STAGE,
             is_admitted: request.is_admitted,
         };
-        let mut plan =
-            match self.plan_for(&participant, entry, request.writes, request.wait).await? {
-                Planned::Refused(outcome) => return Ok(CommitResponse::Refused(outcome)),
-                Planned::Ready(plan) => plan,
-            };
+        let planned = self.plan_for(&participant, entry, request.writes, request.wait).await;
+        if !matches!(&planned, Ok(Planned::Ready(plan)) if !plan.is_empty()) {
+            self.await_dependencies(&participant).await?;
+        }
+        let mut plan = match planned? {
+            Planned::Refused(outcome) => return Ok(CommitResponse::Refused(outcome)),
+            Planned::Ready(plan) => plan,
+        };
         self.validate_for(&participant, request.validation, &plan).await?;
         self.assert_open(&participant);
         participant.add_sizes(Timestamp::MAX, std::mem::take(&mut plan.sizes));
@@ -130,7 +147,8 @@ impl Core {
         };
         participant.set_phase(Phase::Busy);
         let core = Arc::clone(self);
-        let job = Job::stamped(frame).of(&participant).then(Box::new(move |at| match at {
+        let job = self.releasing_early(Job::stamped(frame), &participant, updates);
+        let job = job.of(&participant).then(Box::new(move |at| match at {
             Some(at) => core.end(&participant, Outcome::Committed(at)),
             None => participant.set_phase(Phase::Open),
         }));
@@ -263,6 +281,17 @@ impl Core {
         session: i32,
         is_known: bool,
     ) -> Result<Turn> {
+        let turn = self.dependent_turn(id, session, is_known).await?;
+        self.await_dependencies(&turn.0).await.map(|()| turn)
+    }
+
+    /// The same without waiting for the commits that the transaction depends on.
+    pub(super) async fn dependent_turn(
+        &self,
+        id: TransactionId,
+        session: i32,
+        is_known: bool,
+    ) -> Result<Turn> {
         let participant = self
             .participants
             .enter(id, self.clock.monotonic(), || !is_known && self.is_undecided(id))?;
@@ -312,7 +341,7 @@ impl Core {
                 self.admit_participant(participant, (version, stage), &writes, &mut held, wait)
                     .await?
             };
-            plan(self, state, writes, Some(participant.id), &mut held, wait).await
+            plan(self, state, writes, Some(participant), &mut held, wait).await
         };
         let planned = unless_aborted(participant, pin!(planning)).await;
         participant.keep(stage, held);

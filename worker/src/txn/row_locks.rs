@@ -7,12 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::Timestamp;
 use rpc::locks::{LockMode, WaitLimit};
-use rpc::worker_api::{LockRequest, LockedRow, PartitionWrites};
+use rpc::worker_api::{FoundRow, LockRequest, LockedRow, PartitionWrites};
 
 use crate::core::Core;
 use crate::error::Result;
 use crate::locks::{Held, LockKey, Owner};
-use crate::txn::participants::{Participant, unless_aborted};
+use crate::txn::participants::{Dependency, Participant, unless_aborted};
 
 /// How long a request that does not wait for locks waits for the outcome of a commit that is under
 /// way.
@@ -39,10 +39,21 @@ impl Core {
         self.await_version(request.catalog_version).await?;
         self.check(&self.cache.peek(), request.relation, request.partition)?;
         self.refuse_in_doubt(request.relation, Timestamp::MAX)?;
-        let (participant, _turn) =
-            self.turn(request.transaction, request.wait.session, request.is_known).await?;
+        let (participant, _turn) = self
+            .dependent_turn(request.transaction, request.wait.session, request.is_known)
+            .await?;
         participant.refuse_late(request.stage)?;
+        let is_asked = |Dependency { row: (relation, key), .. }: &Dependency| {
+            *relation == request.relation && request.keys.contains(key)
+        };
+        if participant.dependencies.lock().iter().any(is_asked) {
+            self.await_dependencies(&participant).await?;
+        }
         let mut held = Held::new(&self.locks, Owner::Transaction(request.transaction));
+        let may_depend = request.may_depend
+            && request.mode == LockMode::ForNoKeyUpdate
+            && request.keys.len() == 1;
+        held.may_depend = may_depend;
         let taking = async {
             self.use_partitions(held.owner(), &[request.partition.id]).await?;
             if purpose == Purpose::Write {
@@ -55,6 +66,10 @@ impl Core {
         let is_locked = taken.map_err(|error| error.naming_relation(&self.cache.current()))?;
         let (mut keys, mut locked) = (std::mem::take(&mut request.keys), is_locked.iter());
         keys.retain(|_| locked.next() == Some(&true));
+        let offered = keys
+            .first()
+            .filter(|_| may_depend)
+            .and_then(|key| self.take_offer(&participant, request.relation, key));
         if purpose == Purpose::Hold {
             participant.with_explicit_locks(|locks| {
                 locks.add_rows(request.stage, request.relation, request.mode, &keys)
@@ -62,6 +77,9 @@ impl Core {
         }
         // Who was waited for may have changed the table.
         self.check_writable(&self.cache.peek(), request.relation, request.partition)?;
+        if let Some(row) = offered {
+            return Ok(vec![LockedRow::Found(FoundRow { version: Timestamp::MAX, row })]);
+        }
         let mut found = self.get_locked(&request, keys).await?.into_iter();
         let row = |is_locked: &bool| {
             if *is_locked {

@@ -23,6 +23,7 @@ use crate::index::entries::{Entry, EntryMaker, table_key};
 use crate::locks::{Held, LockKey};
 use crate::maintenance::activity::{Touched, Use};
 use crate::sizes::SizeChange;
+use crate::txn::participants::{Dependency, Participant};
 use crate::txn::plan::Plan;
 use crate::txn::targets::Target;
 
@@ -60,6 +61,8 @@ struct Planner {
     engine: Arc<Engine>,
     parts: Vec<PartitionWrites>,
     own: Option<TransactionId>,
+    /// Rows that are newer than those in storage.
+    dependencies: Vec<Dependency>,
     /// For each part.
     targets: SmallVec<[Arc<Target>; 4]>,
     /// A key is written twice in this request.
@@ -74,7 +77,7 @@ pub(crate) async fn plan(
     core: &Arc<Core>,
     state: Arc<CatalogState>,
     parts: Vec<PartitionWrites>,
-    own: Option<TransactionId>,
+    participant: Option<&Participant>,
     held: &mut Held,
     wait: LockWait,
 ) -> Result<Planned> {
@@ -95,12 +98,14 @@ pub(crate) async fn plan(
     }
     let rows = parts.iter().map(|part| part.writes.len()).sum();
     let repeats = lock_rows(&parts, rows, held, wait).await?;
+    let own = participant.map(|participant| participant.id);
     let targets =
         parts.iter().map(|p| core.targets.get(&state, p.relation, own)).collect::<Result<_>>()?;
     let mut planner = Planner {
         engine: Arc::clone(&core.engine),
         parts,
         own,
+        dependencies: participant.map(|it| it.dependencies.lock().clone()).unwrap_or_default(),
         targets,
         repeats,
         plan: Plan::default(),
@@ -191,9 +196,9 @@ impl Planner {
     fn empty(&self) -> Self {
         Self {
             engine: Arc::clone(&self.engine),
-
             parts: Vec::new(),
             own: None,
+            dependencies: Vec::new(),
             targets: SmallVec::new(),
             repeats: false,
             plan: Plan::default(),
@@ -223,8 +228,10 @@ impl Planner {
         self.plan = Plan::default();
         self.edits.clear();
         self.removed.clear();
-        // Rows that this request has written already, when it writes a key twice.
-        let mut written: HashMap<(RelationId, Bytes), Option<Bytes>> = HashMap::new();
+        // Rows that storage does not have yet: offered ones, and those that this request writes
+        // twice.
+        let offered = |it: &Dependency| (it.row.clone(), Some(it.offer.row.clone()));
+        let mut written: HashMap<_, _> = self.dependencies.iter().map(offered).collect();
         for (part_at, part) in (0_u32..).zip(parts) {
             let target = Arc::clone(&self.targets[part_at as usize]);
             match self.plan_part(part_at, part, &target, &mut written)? {
@@ -254,7 +261,7 @@ impl Planner {
             let must_read = target.is_fed
                 || !target.indexes.is_empty()
                 || write.precondition != Precondition::None;
-            let earlier = if self.repeats {
+            let earlier = if !written.is_empty() {
                 written.get(&(part.relation, write.key.clone())).cloned()
             } else {
                 None

@@ -27,11 +27,11 @@ use partition::key::{KeyColumn, KeySchema};
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
 use rpc::worker_api::*;
-use storage::EngineOptions;
 use storage::disk::FaultDisk;
+use storage::{Engine, EngineOptions};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
-use worker::{Environment, Worker};
+use worker::{Environment, ReplicatedLog, Worker};
 
 /// Of the workers of [`Cluster::start_with_faults`]: segments of the log and memtables.
 pub(crate) const SMALL_BYTES: usize = 32 << 10;
@@ -134,17 +134,7 @@ impl Cluster {
                     ..options
                 };
             }
-            let (address, clock) =
-                (format!("worker-{number}"), Arc::clone(&self.clock) as Arc<dyn Clock>);
-            let directory = Arc::clone(&self.directory) as Arc<dyn WorkerDirectory>;
-            let catalog = Arc::clone(&self.service) as Arc<dyn CatalogApi>;
-            match Worker::open(
-                options,
-                address,
-                Environment { catalog, cache: Arc::clone(&self.cache), directory, clock },
-            )
-            .await
-            {
+            match Worker::open(options, format!("worker-{number}"), self.environment()).await {
                 Ok(worker) => {
                     self.directory.0.lock().insert(worker.group(), Arc::clone(&worker));
                     return worker;
@@ -154,6 +144,31 @@ impl Cluster {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         panic!("worker {number} does not open: {last:?}");
+    }
+
+    fn environment(&self) -> Environment {
+        Environment {
+            catalog: Arc::clone(&self.service) as Arc<dyn CatalogApi>,
+            cache: Arc::clone(&self.cache),
+            directory: Arc::clone(&self.directory) as Arc<dyn WorkerDirectory>,
+            clock: Arc::clone(&self.clock) as Arc<dyn Clock>,
+        }
+    }
+
+    /// Replaces worker 1 by an empty one that writes through this log.
+    pub(crate) async fn serve_over<L: ReplicatedLog + 'static>(
+        &self,
+        log: impl FnOnce(Arc<Engine>) -> L,
+    ) -> Arc<L> {
+        let options =
+            EngineOptions { shards: 2, ..EngineOptions::new(self.dir.path().join("copy")) };
+        let engine = Engine::open(options).unwrap();
+        let log = Arc::new(log(Arc::clone(&engine)));
+        let shared = Arc::clone(&log) as Arc<dyn ReplicatedLog>;
+        self.show(
+            Worker::serve(GroupId(1), engine, Some(shared), self.environment()).await.unwrap(),
+        );
+        log
     }
 
     pub(crate) fn disk(&self, number: u32) -> FaultDisk {

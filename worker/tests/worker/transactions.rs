@@ -28,6 +28,7 @@ async fn lock(
         mode,
         wait,
         rows_max: None,
+        may_depend: false,
         is_known: false,
         stage: 0,
     };

@@ -15,9 +15,9 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray, RecordBatch};
+use arrow::array::{Array, AsArray, BinaryArray, RecordBatch, UInt32Array, UInt64Array};
 use arrow::compute::filter_record_batch;
-use arrow::datatypes::{DataType, Field, Schema, UInt32Type, UInt64Type};
+use arrow::datatypes::{DataType, Field, Schema};
 use binder::LockedRows;
 use binder::bound::{
     BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowCount,
@@ -44,9 +44,9 @@ use schema::isolation::concurrent_change;
 use schema::target_tree::TargetTree;
 use syntax::rewrite::row_lock::RowLockStrength;
 
-use crate::execute;
+use crate::execute::{self, Origin};
 use crate::locks::called_locking::CalledLocking;
-use crate::locks::lock_rows::lock_each_tree_row;
+use crate::locks::lock_rows::{lock_each_tree_row, lock_first_free};
 use crate::prepared::Prepared;
 use crate::read::select::{run_anew, run_plan, statement_context};
 use crate::result::stream::collect_rows;
@@ -70,15 +70,16 @@ pub(crate) async fn execute(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     parameters: &[Datum],
+    origin: Origin,
 ) -> Result<StatementResult, Report> {
     if let BoundStatement::Explain { analyze: false, .. } = prepared.bound.statement {
         return Box::pin(explain(session, prepared, parameters)).await;
     }
     if session.transaction.is_open() {
-        return run(session, prepared, parameters).await;
+        return run(session, prepared, parameters, origin).await;
     }
     session.open_block(true);
-    let result = match run(session, prepared, parameters).await {
+    let result = match run(session, prepared, parameters, origin).await {
         Ok(result) => whole(result).await,
         Err(error) => Err(error),
     };
@@ -144,11 +145,13 @@ async fn run(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     parameters: &[Datum],
+    origin: Origin,
 ) -> Result<StatementResult, Report> {
-    if let (Some(around), [locking]) = (&prepared.around_locked_value, &prepared.bound.locking[..])
+    if let (Some((around, plan)), [locking]) =
+        (&prepared.around_locked_value, &prepared.bound.locking[..])
     {
         let query = Locking::new(session, prepared, locking, parameters, &[]).await?;
-        let batches = query.run(session, prepared, &locking.plan, parameters).await?;
+        let batches = query.run(session, prepared, plan, parameters).await?;
         let value = batches
             .first()
             .map(|batch| cell(batch.column(0), 0, locking.types[0]))
@@ -156,7 +159,7 @@ async fn run(
             .map_err(|error| error.report())?;
         let values = [parameters, &[value.unwrap_or(Datum::Null)]].concat();
         let around = Arc::new(Prepared::new(Arc::clone(&prepared.view), Arc::clone(around)));
-        return Box::pin(execute::execute_bound(session, &around, &values)).await;
+        return Box::pin(execute::execute_once(session, &around, &values, origin)).await;
     }
     let mut results: Vec<Arc<MemTable>> = Vec::with_capacity(prepared.bound.locking.len());
     let memory = Reservation::new(PURPOSE);
@@ -217,7 +220,8 @@ pub(super) async fn locked_rows(
 ) -> Result<(LogicalPlan, Vec<RecordBatch>), Report> {
     let plan = filled(locking.plan.clone(), before)?;
     let query = Box::pin(Locking::new(session, prepared, locking, parameters, before)).await?;
-    let batches = Box::pin(query.run(session, prepared, &plan, parameters)).await?;
+    let counted = counted(locking, &plan, parameters.len());
+    let batches = Box::pin(query.run(session, prepared, &counted, parameters)).await?;
     Ok((plan, batches))
 }
 
@@ -286,8 +290,6 @@ struct Locking<'a> {
     /// So many rows are passed over, and so many wanted.
     offset: usize,
     wanted: Option<usize>,
-    /// It has LIMIT, be that NULL.
-    is_limited: bool,
 }
 
 /// What a pass has found.
@@ -320,16 +322,11 @@ impl<'a> Locking<'a> {
             Ok((lock, session.target_tree(&prepared.view, lock.relation)?))
         };
         let locks = bound.locks.iter().map(target).collect::<Result<_, Report>>()?;
-        Ok(Self {
-            locks,
-            width: bound.types.len(),
-            offset,
-            wanted,
-            is_limited: bound.limit.is_some(),
-        })
+        Ok(Self { locks, width: bound.types.len(), offset, wanted })
     }
 
     /// Locks rows until there are enough; they are in the batches, followed by their identities.
+    /// The plan is [`counted`].
     async fn run(
         &self,
         session: &mut SessionState,
@@ -342,8 +339,6 @@ impl<'a> Locking<'a> {
         let mut fetches =
             if skips { &SKIPPED[..] } else { &[0] }.iter().map(|more| total.saturating_add(*more));
         let mut fetch = self.wanted.and(fetches.next());
-        // How many rows the plan gives is one more parameter, so that it is planned once.
-        let limited = if self.is_limited { limited(plan, parameters.len()) } else { plan.clone() };
         for _ in 0..ATTEMPTS_MAX {
             let values = [
                 parameters,
@@ -352,7 +347,7 @@ impl<'a> Locking<'a> {
                     .map_or(Datum::Null, Datum::Int8)],
             ]
             .concat();
-            let pass = self.pass(session, prepared, &limited, &values, total).await?;
+            let pass = self.pass(session, prepared, plan, &values, total).await?;
             if pass.has_changed && (!skips || pass.count < total) {
                 continue;
             }
@@ -383,14 +378,14 @@ impl<'a> Locking<'a> {
             pass.seen += batch.num_rows();
             let mut at = 0;
             while at < batch.num_rows() && pass.count < total {
-                let length = (total - pass.count).min(ROWS_AT_ONCE).min(batch.num_rows() - at);
-                let rows = at..at + length;
-                at += length;
-                let keep = self.lock(session, &batch, rows.clone(), &mut pass.has_changed).await?;
+                let (start, wanted) = (at, (total - pass.count).min(ROWS_AT_ONCE));
+                let keep =
+                    self.lock(session, &batch, (start, wanted), &mut pass.has_changed).await?;
+                at += keep.len();
                 if !keep.contains(&true) {
                     continue;
                 }
-                let mut kept = batch.slice(rows.start, length);
+                let mut kept = batch.slice(start, keep.len());
                 if keep.contains(&false) {
                     kept = filter_record_batch(&kept, &keep.into()).map_err(|e| {
                         Report::internal(format!("locked rows cannot be kept: {e}"))
@@ -405,33 +400,31 @@ impl<'a> Locking<'a> {
         Ok(pass)
     }
 
-    /// Locks some rows of a batch; returns which ones count.
+    /// Locks up to `wanted` rows of a batch, from a position on. Returns for each row that it has
+    /// passed whether it counts.
     async fn lock(
         &self,
         session: &mut SessionState,
         batch: &RecordBatch,
-        rows: std::ops::Range<usize>,
+        (start, wanted): (usize, usize),
         has_changed: &mut bool,
     ) -> Result<Vec<bool>, Report> {
-        let mut keep = vec![true; rows.len()];
+        // The owner can pass over the locked rows at the head of a queue by itself.
+        let looks_ahead = wanted <= SKIPPED[0]
+            && matches!(&self.locks[..], [(only, _)] if only.policy == LockPolicy::SkipLocked)
+            && batch.column(self.width).null_count() == 0;
+        let rows =
+            start..batch.num_rows().min(start + wanted + if looks_ahead { SKIPPED[0] } else { 0 });
+        let (mut keep, mut passed) = (vec![true; rows.len()], wanted);
         let (wait, keeps_snapshot) =
             (session.lock_wait(), session.transaction.snapshot().is_some());
         let coordinator = Arc::clone(&session.coordinator);
         for (at, (lock, targets)) in self.locks.iter().enumerate() {
-            let [keys, versions, tables] =
-                [0, 1, 2].map(|part| batch.column(self.width + ROW_IDENTITY * at + part));
-            let keys = keys
-                .as_binary_opt::<i32>()
-                .ok_or_else(|| Report::internal("a locking query gives no row keys"))?;
-            let versions = versions
-                .as_primitive_opt::<UInt64Type>()
-                .ok_or_else(|| Report::internal("a locking query gives no row versions"))?;
-            let tables = tables
-                .as_primitive_opt::<UInt32Type>()
-                .ok_or_else(|| Report::internal("a locking query does not tell the tables"))?;
+            let (keys, versions, tables) = identities(batch, self.width + ROW_IDENTITY * at)
+                .ok_or_else(|| Report::internal("a locking query does not identify its rows"))?;
             let positions: Vec<usize> =
                 rows.clone().filter(|row| keep[row - rows.start] && !keys.is_null(*row)).collect();
-            let wanted: Vec<(Oid, Bytes)> = positions
+            let mut asked: Vec<(Oid, Bytes)> = positions
                 .iter()
                 .map(|row| (Oid(tables.value(*row)), Bytes::copy_from_slice(keys.value(*row))))
                 .collect();
@@ -443,7 +436,7 @@ impl<'a> Locking<'a> {
                 LockPolicy::SkipLocked => wait.with_limit(WaitLimit::Skip),
                 LockPolicy::NoWait => wait.with_limit(WaitLimit::No),
             };
-            let take = |at: usize, locked: LockedRow| {
+            let mut take = |at: usize, locked: LockedRow| {
                 let row = positions[at];
                 let version = Timestamp(versions.value(row));
                 keep[row - rows.start] =
@@ -459,11 +452,30 @@ impl<'a> Locking<'a> {
                 };
                 Ok(())
             };
-            lock_each_tree_row(transaction, targets, &wanted, (mode_of(lock.strength), wait), take)
-                .await?;
+            let how = (mode_of(lock.strength), wait);
+            if looks_ahead
+                && let Some(answers) =
+                    lock_first_free(transaction, targets, &asked, how, wanted).await?
+            {
+                passed = answers.len();
+                answers.into_iter().enumerate().try_for_each(|(at, locked)| take(at, locked))?;
+            } else {
+                asked.truncate(wanted);
+                lock_each_tree_row(transaction, targets, &asked, how, take).await?;
+            }
         }
+        keep.truncate(passed);
         Ok(keep)
     }
+}
+
+/// The keys, versions and tables of the rows, from this column on.
+fn identities(
+    batch: &RecordBatch,
+    first: usize,
+) -> Option<(&BinaryArray, &UInt64Array, &UInt32Array)> {
+    let [keys, versions, tables] = [0, 1, 2].map(|part| batch.column(first + part));
+    Some((keys.as_binary_opt()?, versions.as_primitive_opt()?, tables.as_primitive_opt()?))
 }
 
 /// The value of LIMIT or OFFSET; NULL if there is none.
@@ -515,8 +527,16 @@ pub(crate) fn mode_of(strength: RowLockStrength) -> LockMode {
     }
 }
 
-/// The first rows, up to the count in the parameter that follows the given number of others.
-fn limited(plan: &LogicalPlan, parameters: usize) -> LogicalPlan {
+/// The plan of a locking query. With LIMIT, how many rows it gives is one more parameter after the
+/// given number of others, so that it is planned once.
+pub(crate) fn counted(
+    locking: &BoundLocking,
+    plan: &LogicalPlan,
+    parameters: usize,
+) -> LogicalPlan {
+    if locking.limit.is_none() {
+        return plan.clone();
+    }
     let field = Arc::new(Field::new("", DataType::Int64, true));
     first_rows(
         plan,

@@ -125,6 +125,10 @@ pub async fn try_lock_keys(
     mode: LockMode,
     wait: LockWait,
 ) -> Result<Vec<LockedRow>, Report> {
+    if let [key] = keys {
+        let (relation, place) = ((version, destination.relation), destination.route(key));
+        return lock_up_to(transaction, relation, place, keys.to_vec(), (mode, wait), None).await;
+    }
     let mut locked = vec![LockedRow::Missing; keys.len()];
     let memory = Reservation::new("the locked rows");
     let take = |at: usize, row: LockedRow| {
@@ -194,7 +198,47 @@ pub async fn lock_at(
     relation: RelationId,
     (group, partition): (GroupId, PartitionRef),
     keys: Vec<Bytes>,
+    how: (LockMode, LockWait),
+) -> Result<Vec<LockedRow>, Report> {
+    lock_up_to(transaction, (version, relation), (group, partition), keys, how, None).await
+}
+
+/// SKIP LOCKED in one call: locks up to `wanted` of the leading rows that share a partition.
+/// Answers for the rows that it has looked at, or `None` if the table has a mirror.
+pub(crate) async fn lock_first_free(
+    transaction: &mut Transaction,
+    targets: &TargetTree,
+    rows: &[(Oid, Bytes)],
+    how: (LockMode, LockWait),
+    wanted: usize,
+) -> Result<Option<Vec<LockedRow>>, Report> {
+    let Some((table, first)) = rows.first() else { return Ok(None) };
+    let target = &targets.member(*table)?.target;
+    if target.mirror.is_some() {
+        return Ok(None);
+    }
+    let destination = target.destination();
+    let place = destination.route(first);
+    let together =
+        rows.iter().take_while(|(own, key)| own == table && destination.route(key) == place);
+    let keys = together.map(|(_, key)| key.clone()).collect();
+    let relation = (target.version, destination.relation);
+    let mut answers =
+        lock_up_to(transaction, relation, place, keys, how, u32::try_from(wanted).ok()).await?;
+    let mut locked = (0..answers.len()).filter(|at| answers[*at] != LockedRow::Skipped);
+    if let Some(last) = locked.nth(wanted - 1) {
+        answers.truncate(last + 1);
+    }
+    Ok(Some(answers))
+}
+
+async fn lock_up_to(
+    transaction: &mut Transaction,
+    (version, relation): (CatalogVersion, RelationId),
+    (group, partition): (GroupId, PartitionRef),
+    keys: Vec<Bytes>,
     (mode, wait): (LockMode, LockWait),
+    rows_max: Option<u32>,
 ) -> Result<Vec<LockedRow>, Report> {
     let known = transaction.touch(group);
     let request = LockRequest {
@@ -205,7 +249,8 @@ pub async fn lock_at(
         keys,
         mode,
         wait,
-        rows_max: None,
+        rows_max,
+        may_depend: false,
         is_known: known.get(),
         stage: transaction.stage(),
     };

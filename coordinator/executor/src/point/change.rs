@@ -32,6 +32,13 @@ pub struct PointChange {
     returning: Option<Returning>,
 }
 
+/// What became of a row.
+struct Changed {
+    /// What RETURNING shows.
+    returned: Option<Vec<Datum>>,
+    may_be_refused: bool,
+}
+
 impl Planner<'_> {
     pub(super) fn update(
         &self,
@@ -123,6 +130,7 @@ impl PointChange {
             key: &key,
             wait,
             admits: session.statement.may_buffer && session.transaction.is_open(),
+            may_depend: self.may_depend(session),
         };
         let mut own = None;
         let transaction = match session.transaction.transaction(&coordinator).await? {
@@ -140,38 +148,79 @@ impl PointChange {
             return Ok(None);
         };
         bound.check(found.version)?;
-        let target = &self.key.target;
-        let old = target.decode(&found.row)?;
-        let visible = target.visible_in(&old);
-        if !self.key.accepts(&visible, parameters)? {
+        let mut writes = WriteSet::default();
+        let changed = self.changed(session, prepared, (&key, &found.row), parameters, &mut writes);
+        // Without a commit to follow, the answer waits until the row is durable.
+        if lock.may_depend
+            && found.version == Timestamp::MAX
+            && !matches!(changed, Ok(Some(_)))
+            && let Some(transaction) =
+                session.transaction.transaction(&coordinator).await?.or(own.as_mut())
+        {
+            Box::pin(RowLock { may_depend: false, ..lock }.take(transaction, self.lock_mode))
+                .await?;
+        }
+        let Some(Changed { returned, may_be_refused }) = changed? else {
             if let Some(own) = own {
                 Box::pin(own.abort()).await;
             }
             return Ok(None);
-        }
-        let mut writes = WriteSet::default();
-        let (returned, changes_entries) = match &self.assignments {
-            None => {
-                // The row is locked: it cannot have changed.
-                target.add_delete(&mut writes, key, &old, Precondition::None)?;
-                let returned = self.returning.as_ref().map(|r| r.row(&visible, &[], parameters));
-                (returned.transpose()?, target.has_indexes())
-            }
-            Some(assignments) => {
-                let mut new = assigned(assignments, session, prepared, &visible, parameters)?;
-                target.generate(&mut new)?;
-                target.check(&new, session.settings.format())?;
-                let returned =
-                    self.returning.as_ref().map(|r| r.row(&new, &[], parameters)).transpose()?;
-                let stored = target.changed(&old, new);
-                target.add_update(&mut writes, key, &old, &stored, Precondition::None)?;
-                (returned, target.changes_entries(&old, &stored))
-            }
         };
-        if is_admitted && !changes_entries && session.buffer(target.version, &mut writes).await? {
+        if is_admitted
+            && !may_be_refused
+            && session.buffer(self.key.target.version, &mut writes).await?
+        {
             return Ok(Some(returned));
         }
         self.write(session, own, writes).await.map(|()| Some(returned))
+    }
+
+    /// Whether it can use early lock release: its answer shows nothing of the row, or comes after
+    /// its commit.
+    fn may_depend(&self, session: &SessionState) -> bool {
+        let is_blind = self.returning.is_none() && self.key.residual.is_none();
+        self.lock_mode == LockMode::ForNoKeyUpdate
+            && session.statement.may_buffer
+            && session.transaction.snapshot().is_none()
+            && (is_blind || !session.transaction.is_open())
+    }
+
+    /// Adds the writes of the locked row; `None` if it does not match the condition.
+    fn changed(
+        &self,
+        session: &SessionState,
+        prepared: &Prepared,
+        (key, row): (&Bytes, &[u8]),
+        parameters: &[Datum],
+        writes: &mut WriteSet,
+    ) -> Result<Option<Changed>, Report> {
+        let target = &self.key.target;
+        let old = target.decode(row)?;
+        let visible = target.visible_in(&old);
+        if !self.key.accepts(&visible, parameters)? {
+            return Ok(None);
+        }
+        let shown = |row: &[Datum]| {
+            self.returning.as_ref().map(|r| r.row(row, &[], parameters)).transpose()
+        };
+        let Some(assignments) = &self.assignments else {
+            // The row is locked: it cannot have changed.
+            target.add_delete(writes, key.clone(), &old, Precondition::None)?;
+            return Ok(Some(Changed {
+                returned: shown(&visible)?,
+                may_be_refused: target.has_checked_entries(),
+            }));
+        };
+        let mut new = assigned(assignments, session, prepared, &visible, parameters)?;
+        target.generate(&mut new)?;
+        target.check(&new, session.settings.format())?;
+        let returned = shown(&new)?;
+        let stored = target.changed(&old, new);
+        target.add_update(writes, key.clone(), &old, &stored, Precondition::None)?;
+        Ok(Some(Changed {
+            returned,
+            may_be_refused: target.changes_checked_entries(&old, &stored),
+        }))
     }
 
     /// Writes the locked row; `own` is the transaction of a statement by itself, which commits.

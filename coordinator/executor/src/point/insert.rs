@@ -152,7 +152,7 @@ impl PointInsert {
         let wait = session.lock_wait();
         let may_buffer = session.statement.may_buffer
             && session.transaction.is_open()
-            && !self.target.has_indexes();
+            && !self.target.has_checked_entries();
         let buffered =
             if may_buffer { self.buffer(session, &key, &mut writes).await? } else { Buffered::No };
         let refusal = match buffered {
@@ -185,7 +185,13 @@ impl PointInsert {
     ) -> Result<Buffered, Report> {
         let (coordinator, lock) = (
             Arc::clone(&session.coordinator),
-            RowLock { target: &self.target, key, wait: session.lock_wait(), admits: true },
+            RowLock {
+                target: &self.target,
+                key,
+                wait: session.lock_wait(),
+                admits: true,
+                may_depend: false,
+            },
         );
         let keeps_snapshot = session.transaction.snapshot().is_some();
         let Some(transaction) = session.transaction.transaction(&coordinator).await? else {

@@ -62,10 +62,16 @@ impl PointLockingSelect {
             let transaction = session.transaction.transaction(&coordinator).await?;
             let transaction = transaction
                 .ok_or_else(|| Report::internal("a row is locked outside of a transaction"))?;
-            found = RowLock { target: &by_key.target, key: &key, wait, admits: false }
-                .take(transaction, self.mode)
-                .await?
-                .row;
+            found = RowLock {
+                target: &by_key.target,
+                key: &key,
+                wait,
+                admits: false,
+                may_depend: false,
+            }
+            .take(transaction, self.mode)
+            .await?
+            .row;
         }
         let rows = outputs.rows(
             &by_key.target,

@@ -16,6 +16,8 @@ pub(super) struct RowLock<'a> {
     pub(super) wait: LockWait,
     /// Whether the write is to be admitted with it.
     pub(super) admits: bool,
+    /// See [`LockRequest::may_depend`].
+    pub(super) may_depend: bool,
 }
 
 /// What a lock has found.
@@ -32,7 +34,7 @@ impl RowLock<'_> {
         transaction: &mut Transaction,
         mode: LockMode,
     ) -> Result<Locked, Report> {
-        let Self { target, key, wait, admits } = self;
+        let Self { target, key, wait, admits, may_depend } = self;
         let (group, partition) = target.destination().route(key);
         let (known, leader) = (transaction.touch(group), transaction.coordinator().leader(group)?);
         let (id, stage) = (transaction.id(), transaction.stage());
@@ -45,6 +47,7 @@ impl RowLock<'_> {
             mode,
             wait,
             rows_max: None,
+            may_depend,
             is_known: known.get(),
             stage,
         };

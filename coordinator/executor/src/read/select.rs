@@ -160,7 +160,11 @@ pub(crate) async fn read_context(
     let coordinator = &session.coordinator;
     let snapshot = match session.transaction.snapshot() {
         Some(kept) => Arc::clone(kept),
-        None => coordinator.snapshots.keep(coordinator.timestamp().await?),
+        // The timestamps of its own schema changes are in no published state.
+        None if session.schema_changes.is_some() => {
+            coordinator.snapshots.keep(coordinator.timestamp().await?)
+        }
+        None => coordinator.snapshots.keep(coordinator.statement_timestamp().await?),
     };
     let at = ReadAt::Snapshot(snapshot.at());
     Ok((snapshot, session.reading(catalog_version, at)))

@@ -231,6 +231,7 @@ impl Transaction {
                     mode: LockMode::ForKeyShare,
                     wait,
                     rows_max: None,
+                    may_depend: false,
                     is_known: known.get(),
                     stage: self.stage,
                 };

@@ -165,7 +165,7 @@ fn request(
         model.queue.len()
     };
     model.queue.insert(at, Queued { owner: n, mode, ticket });
-    entry.as_mut().unwrap().wait(Waiter { owner: owner(n), mode, ticket, wake });
+    entry.as_mut().unwrap().wait(Waiter { owner: owner(n), mode, ticket, wake, may_depend: false });
     Ok(Some(receiver))
 }
 

@@ -1,0 +1,102 @@
+//! Implicit locks: the write intent of a new row stands for its lock, so that a load of any size
+//! takes bounded memory.
+//!
+//! A transaction that holds very many locks takes those of its further inserts out of the table
+//! once their intents are stored. While there is such a transaction, a request for a free row of a
+//! relation that it writes looks for an intent, and if there is one enters the lock for it again.
+//! Both happen under the mutex of the lock's shard.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
+use parking_lot::{Mutex, RwLock};
+use rpc::locks::LockMode;
+use storage::Engine;
+
+use super::entry::{Entry, Owner};
+use super::shard::{LockId, Shard};
+
+/// The transactions that have implicit locks. Locked after a shard.
+#[derive(Debug, Default)]
+pub(super) struct ImplicitLocks {
+    loaders: RwLock<Vec<Loader>>,
+    has_any: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Loader {
+    id: TransactionId,
+    engine: Arc<Engine>,
+    places: BTreeSet<(RelationId, ShardId)>,
+    /// The locks that were entered again, with the timestamps of their intents.
+    restored: Mutex<Vec<(LockId, Timestamp)>>,
+}
+
+impl Loader {
+    /// A row that cannot be read counts as locked.
+    fn intent(&self, relation: RelationId, key: &[u8]) -> Option<Timestamp> {
+        let mut places = self.places.range((relation, ShardId(0))..=(relation, ShardId(u32::MAX)));
+        places.find_map(|(_, shard)| {
+            self.engine.view(*shard).intent(relation, key, self.id).unwrap_or(Some(Timestamp::MIN))
+        })
+    }
+}
+
+impl ImplicitLocks {
+    /// From now on the transaction's intents in these places are locks.
+    pub(super) fn add(
+        &self,
+        id: TransactionId,
+        engine: &Arc<Engine>,
+        places: BTreeSet<(RelationId, ShardId)>,
+    ) {
+        let mut loaders = self.loaders.write();
+        self.has_any.store(true, Ordering::SeqCst);
+        match loaders.iter_mut().find(|loader| loader.id == id) {
+            Some(loader) => loader.places.extend(places),
+            None => loaders.push(Loader {
+                id,
+                engine: Arc::clone(engine),
+                places,
+                restored: Mutex::default(),
+            }),
+        }
+    }
+
+    /// Enters the lock of a row into its shard, if it is implicit.
+    #[inline]
+    pub(super) fn restore(&self, shard: &mut Shard, id: LockId, relation: RelationId, key: &[u8]) {
+        if !self.has_any.load(Ordering::SeqCst) || shard.has(id) {
+            return;
+        }
+        for loader in self.loaders.read().iter() {
+            if let Some(written) = loader.intent(relation, key) {
+                let owner = Owner::Transaction(loader.id);
+                shard.insert(id, Entry::new(owner, LockMode::ForUpdate));
+                shard.lock_group(id, owner);
+                return loader.restored.lock().push((id, written));
+            }
+        }
+    }
+
+    /// Returns the locks to release because the intents above `after` are undone.
+    pub(super) fn undo(&self, id: TransactionId, after: Timestamp) -> Vec<LockId> {
+        let mut loaders = self.loaders.write();
+        let Some(loader) = loaders.iter_mut().find(|loader| loader.id == id) else {
+            return Vec::new();
+        };
+        let undone = loader.restored.get_mut().extract_if(.., |(_, written)| *written > after);
+        undone.map(|(id, _)| id).collect()
+    }
+
+    /// Returns the locks to release because the transaction has ended.
+    pub(super) fn end(&self, id: TransactionId) -> Vec<LockId> {
+        let mut loaders = self.loaders.write();
+        let ended = loaders.extract_if(.., |loader| loader.id == id);
+        let ids = ended.flat_map(|loader| loader.restored.into_inner()).map(|(id, _)| id).collect();
+        self.has_any.store(!loaders.is_empty(), Ordering::SeqCst);
+        ids
+    }
+}
