@@ -34,6 +34,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+// Linking it is all that it takes to replace `malloc`.
+use mimalloc as _;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
@@ -41,9 +43,6 @@ use tracing_subscriber::EnvFilter;
 use crate::arguments::{Arguments, LogFormat};
 use crate::config::{Config, Settings};
 use crate::error::ServerError;
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Plans nest; so do the functions that walk over them.
 const STACK_BYTES: usize = 64 << 20;
