@@ -1,19 +1,38 @@
 //! Task spawning. All tasks start here, so that none runs unnamed and unseen.
 
+mod lanes;
+
 use std::future::Future;
 use std::time::Duration;
 
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 use tokio::task::{JoinError, JoinHandle};
 use tracing::Instrument;
 
+pub use self::lanes::Lanes;
 use crate::{interrupt, simulation};
 
 /// Threads that a process's runtime may have besides its workers. Each long computation and each
 /// kernel that waits for another node occupies one.
 pub const BLOCKING_THREADS_MAX: usize = 10_000;
+/// Plans nest; so do the functions that walk over them.
+const STACK_BYTES: usize = 64 << 20;
+/// A spare thread ends this soon. While it idles, the allocator keeps its pages, also those that
+/// other threads have freed.
+const IDLE_THREAD_TIME: Duration = Duration::from_millis(20);
 /// How long [`release_thread`] waits for another thread to take over.
 const RELEASE_WAIT: Duration = Duration::from_millis(2);
+
+/// The settings of a runtime that statements can run on; `name` is that of its threads.
+pub fn runtime(name: &str) -> Builder {
+    let mut builder = Builder::new_multi_thread();
+    builder
+        .max_blocking_threads(BLOCKING_THREADS_MAX)
+        .thread_keep_alive(IDLE_THREAD_TIME)
+        .thread_name(name)
+        .thread_stack_size(STACK_BYTES);
+    builder
+}
 
 /// Starts `future` on the current runtime under a span of that name. Dropping the handle does not
 /// stop the task.
@@ -78,6 +97,6 @@ pub(crate) fn release_thread() {
         return;
     }
     let (sender, receiver) = std::sync::mpsc::sync_channel::<()>(0);
-    spawn("release_thread", async move { drop(sender) });
+    lanes::current().unwrap_or_else(Handle::current).spawn(async move { drop(sender) });
     let _taken_over_or_not = block_here(|| receiver.recv_timeout(RELEASE_WAIT));
 }

@@ -31,7 +31,6 @@ mod signals;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::Parser;
 // Linking it is all that it takes to replace `malloc`.
@@ -43,12 +42,6 @@ use tracing_subscriber::EnvFilter;
 use crate::arguments::{Arguments, LogFormat};
 use crate::config::{Config, Settings};
 use crate::error::ServerError;
-
-/// Plans nest; so do the functions that walk over them.
-const STACK_BYTES: usize = 64 << 20;
-/// A spare thread ends this soon. While it idles, the allocator keeps its pages, also those that
-/// other threads have freed.
-const IDLE_THREAD_TIME: Duration = Duration::from_millis(20);
 
 fn main() -> ExitCode {
     if cfg!(debug_assertions) {
@@ -68,14 +61,8 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
     let config = Config::load(arguments)?;
     start_log(&config.log, config.log_format)?;
     prepare_process();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .max_blocking_threads(common::tasks::BLOCKING_THREADS_MAX)
-        .thread_keep_alive(IDLE_THREAD_TIME)
-        .thread_name("partita")
-        .thread_stack_size(STACK_BYTES)
-        .build()
-        .map_err(ServerError::Runtime)?;
+    let runtime =
+        common::tasks::runtime("partita").enable_all().build().map_err(ServerError::Runtime)?;
     let stop = tokio_util::sync::CancellationToken::new();
     runtime.block_on(async {
         signals::watch(stop.clone())?;
