@@ -417,6 +417,10 @@ impl CatalogApi for CatalogService {
         Ok(self.oracle.take(count)?)
     }
 
+    fn is_in_process(&self) -> bool {
+        true
+    }
+
     async fn allocate_ids(&self, count: u32) -> Answer<u64> {
         Ok(self.ids.lock().take(&*self.store, count, u32::MAX.into())?)
     }

@@ -150,6 +150,10 @@ pub trait CatalogApi: Send + Sync {
     /// Takes `count` timestamps, above all that were given before: the first of a run of
     /// consecutive ones.
     async fn timestamps(&self, count: u32) -> Answer<Timestamp>;
+    /// Whether its calls are function calls, so that nothing is gained by batching them.
+    fn is_in_process(&self) -> bool {
+        false
+    }
     /// Reserves `count` ids (oids, relation ids and partition ids come from one counter): the first
     /// of a run.
     async fn allocate_ids(&self, count: u32) -> Answer<u64>;

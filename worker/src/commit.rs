@@ -5,8 +5,9 @@
 //! stamped, appends them with one sync, and answers everybody. While it syncs, the next batches are
 //! formed and stamped.
 //!
-//! The way over other threads takes as long as a sync. So a sender that comes alone stamps its own
-//! job, and writes it too unless a write is under way. A job whose answer waits for no sync (a
+//! The way over other threads takes as long as a sync. So a sender stamps its own job if the oracle
+//! is in this process. One that comes alone always does, and writes it too unless a write is under
+//! way. A job whose answer waits for no sync (a
 //! provisional write) is always appended by its sender.
 //!
 //! In a [`replicated`] group all jobs take the queue, and a task stands in for the thread.
@@ -161,9 +162,10 @@ impl Pipeline {
         let is_alone = self.waiting.fetch_add(1, Ordering::AcqRel) == 0;
         let _waits = WaitGuard(&self.waiting);
 
-        if self.is_quiet(is_alone) && self.log.is_none() && common::tasks::may_block_here() {
-            // There is nobody to share the sync with.
-            if let Some(writer) = self.stamper.enqueue(&mut vec![job]).await {
+        // There is nobody to share the sync with.
+        let writes = self.is_quiet(is_alone) && common::tasks::may_block_here();
+        if self.log.is_none() && (writes || self.catalog.is_in_process()) {
+            if let Some(writer) = self.stamper.enqueue(&mut vec![job]).await.filter(|_| writes) {
                 common::tasks::block_here(|| self.appender.write(writer));
             }
         } else {
