@@ -387,31 +387,24 @@ impl CatalogState {
 
     /// How a relation is partitioned.
     pub fn bounds(&self, relation: RelationId) -> Option<Arc<Bounds>> {
-        self.derived.bounds.get(&relation).cloned()
+        self.derived.routes.get(&relation).map(|routes| Arc::clone(&routes.bounds))
     }
 
     /// The partition map and the bounds of a key space, borrowed.
     pub fn routes(&self, relation: RelationId) -> Option<(&PartitionMap, &Bounds)> {
-        Some((self.contents.maps.get(&relation)?, self.derived.bounds.get(&relation)?))
+        self.derived.routes.get(&relation).map(|routes| (&*routes.map, &*routes.bounds))
     }
 
     /// A partition of a relation's map.
     pub fn partition(&self, relation: RelationId, id: PartitionId) -> Option<&Partition> {
-        self.contents
-            .maps
-            .get(&relation)?
-            .partitions
-            .get(*self.derived.positions.get(&relation)?.get(&id)?)
+        let routes = self.derived.routes.get(&relation)?;
+        routes.map.partitions.get(*routes.positions.get(&id)?)
     }
 
     /// The keys of a partition, also of a retired one.
     pub fn range_of(&self, relation: RelationId, id: PartitionId) -> Option<KeyRange> {
-        let current = self
-            .derived
-            .positions
-            .get(&relation)
-            .and_then(|positions| positions.get(&id))
-            .zip(self.derived.bounds.get(&relation));
+        let routes = self.derived.routes.get(&relation);
+        let current = routes.and_then(|routes| Some((routes.positions.get(&id)?, &routes.bounds)));
         current
             .map(|(position, bounds)| bounds.range(*position))
             .or_else(|| Some(self.retired(id)?.placed.range()))

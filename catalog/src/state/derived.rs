@@ -13,6 +13,7 @@ use common::user_types::UserTypes;
 use imbl::OrdMap;
 use partition::bounds::Bounds;
 
+use crate::objects::PartitionMap;
 use crate::state::collection::{Collection, Difference, new_stamp};
 use crate::state::contents::Contents;
 use crate::state::row_types;
@@ -21,9 +22,8 @@ use crate::state::terms::Term;
 /// The default belongs to empty contents.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Derived {
-    pub(crate) bounds: OrdMap<RelationId, Arc<Bounds>>,
-    /// The position of each partition in its map.
-    pub(crate) positions: OrdMap<RelationId, Arc<IdMap<PartitionId, usize>>>,
+    pub(crate) routes: OrdMap<RelationId, Routes>,
+    pub(crate) has_building_indexes: bool,
     /// How many partitions each group has.
     pub(crate) loads: OrdMap<GroupId, usize>,
     /// The newest arrival of a partition.
@@ -33,6 +33,26 @@ pub(crate) struct Derived {
     pub(crate) stamp: u64,
     /// Stays the same as long as only single relations change: see [`changes_shared_definitions`].
     pub(crate) shared_stamp: u64,
+}
+
+/// All that a request needs of a partition map, for one lookup.
+#[derive(Clone, Debug)]
+pub(crate) struct Routes {
+    pub(crate) map: Arc<PartitionMap>,
+    pub(crate) bounds: Arc<Bounds>,
+    /// The position of each partition in the map.
+    pub(crate) positions: Arc<IdMap<PartitionId, usize>>,
+}
+
+impl Routes {
+    fn of(map: &Arc<PartitionMap>) -> Self {
+        let partitions = map.partitions.iter();
+        Self {
+            map: Arc::clone(map),
+            bounds: Arc::new(Bounds::new(partitions.clone().map(|p| p.lower.clone()).collect())),
+            positions: Arc::new(partitions.map(|p| p.id).zip(0..).collect()),
+        }
+    }
 }
 
 impl Derived {
@@ -54,19 +74,11 @@ impl Derived {
                 .map(|arrival| (arrival.version, arrival.at))
                 .fold(next.last_switch, Ord::max);
             match new {
-                Some(map) => next
-                    .positions
-                    .insert(*key, Arc::new(map.partitions.iter().map(|p| p.id).zip(0..).collect())),
-                None => next.positions.remove(key),
-            };
-            match new {
-                Some(map) => next.bounds.insert(
-                    *key,
-                    Arc::new(Bounds::new(map.partitions.iter().map(|p| p.lower.clone()).collect())),
-                ),
-                None => next.bounds.remove(key),
+                Some(map) => next.routes.insert(*key, Routes::of(map)),
+                None => next.routes.remove(key),
             };
         }
+        next.has_building_indexes = new.indexes.has(Term::BUILDING);
         update_user_types(&mut next.user_types, old, new);
         if new.databases.changed_keys(&old.databases).any(|oid| *oid == database) {
             Arc::make_mut(&mut next.user_types).default_collation =

@@ -13,7 +13,6 @@ use crate::state::CatalogState;
 use crate::state::claims::is_redefined;
 use crate::state::collection::Difference;
 use crate::state::contents::Contents;
-use crate::state::terms::Term;
 
 impl CatalogState {
     /// Whether a key space was dropped at or before a snapshot, and so may lack what that sees.
@@ -23,7 +22,7 @@ impl CatalogState {
 
     /// Whether [`Self::may_lose_index`] can hold for any table.
     pub fn has_index_changes(&self) -> bool {
-        !self.contents().pending_tables.is_empty() || self.contents().indexes.has(Term::BUILDING)
+        !self.contents().pending_tables.is_empty() || self.derived().has_building_indexes
     }
 
     /// Whether the next version may drop the entries of an index of a table: an open transaction
