@@ -14,7 +14,7 @@ use crate::columns::RowLayout;
 use crate::error::StorageError;
 use crate::memtable::Memtable;
 use crate::transactions::{Outcome, TransactionTable, Undone};
-use crate::tree::{Position, Seek};
+use crate::tree::{Leaf, Position, Seek};
 use crate::version::compare_keys;
 
 mod changes;
@@ -63,6 +63,20 @@ impl<'a> ScanRange<'a> {
     #[inline]
     fn ends_after(&self, key: &[u8]) -> bool {
         self.hi.is_none_or(|hi| compare_keys(key, hi).is_lt())
+    }
+
+    /// Whether the leaf in which it [starts](Self::start), at that rank, shows that its layer has
+    /// nothing in it.
+    #[inline]
+    fn is_vacant_in(&self, leaf: &Leaf, rank: usize) -> bool {
+        match self.hi {
+            _ if self.reverse => rank > 0 && leaf.versions.is_below(rank - 1, self.lo),
+            Some(hi) if rank < leaf.versions.len() => !leaf.versions.is_below(rank, hi),
+            _ => {
+                rank == leaf.versions.len()
+                    && leaf.hi.as_ref().is_none_or(|next| !self.ends_after(&next.key))
+            }
+        }
     }
 
     /// Where a scan of it begins.

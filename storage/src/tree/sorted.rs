@@ -144,16 +144,29 @@ impl Sorted {
         before.head == slot.head && self.key_of(before) == self.key_of(slot)
     }
 
+    /// The head that a key would have here; `Err` if it lies before or after all keys.
+    #[inline]
+    fn head_for(&self, key: &[u8]) -> Result<u64, Ordering> {
+        let prefix = &self.prefix[..usize::from(self.prefix_len)];
+        let (start, rest) = key.split_at(prefix.len().min(key.len()));
+        match compare_keys(start, prefix) {
+            Ordering::Equal => Ok(head_of(rest)),
+            order => Err(order),
+        }
+    }
+
+    /// Whether a version's key is below another key. It reads the version only if the heads tie.
+    pub(crate) fn is_below(&self, index: usize, key: &[u8]) -> bool {
+        let slot = self.slots[index];
+        let order = self.head_for(key).map_or_else(Ordering::reverse, |head| slot.head.cmp(&head));
+        order.then_with(|| compare_keys(self.key_of(slot), key)).is_lt()
+    }
+
     /// The index of a position, or where it would be.
     pub(crate) fn search(&self, wanted: Position<'_>) -> Result<usize, usize> {
-        let prefix = &self.prefix[..usize::from(self.prefix_len)];
-        let (start, rest) = wanted.key.split_at(prefix.len().min(wanted.key.len()));
-        match compare_keys(start, prefix) {
-            Ordering::Less => return Err(0),
-            Ordering::Greater => return Err(self.len()),
-            Ordering::Equal => {}
-        }
-        let head = head_of(rest);
+        let head = self
+            .head_for(wanted.key)
+            .map_err(|order| if order.is_lt() { 0 } else { self.len() })?;
         // The loads of a binary search wait for each other, and most of them miss the cache. These
         // do not wait, and leave it a few neighbouring slots.
         let stride = STRIDE_MIN.max(self.len() / PROBES_MAX);
@@ -163,15 +176,25 @@ impl Sorted {
             (from, to) =
                 (from + stride * usize::from(last < head), to + stride * usize::from(last <= head));
         }
+        let near = &self.slots[from..to.min(self.len())];
+        let end = near.partition_point(|slot| slot.head <= head);
+        let Some((last, earlier)) = near[..end].split_last().filter(|(last, _)| last.head == head)
+        else {
+            return Err(from + end);
+        };
         let order = |slot: &Slot| {
             slot.head.cmp(&head).then_with(|| {
                 Position { key: self.key_of(*slot), at: self.header_of(*slot).0 }.cmp(&wanted)
             })
         };
-        self.slots[from..to.min(self.len())]
-            .binary_search_by(order)
-            .map(|at| from + at)
-            .map_err(|at| from + at)
+        // The entries of one value in an index have equal heads, and a new one is mostly the last.
+        match order(last) {
+            Ordering::Less => Err(from + end),
+            Ordering::Equal => Ok(from + end - 1),
+            Ordering::Greater => {
+                earlier.binary_search_by(order).map(|at| from + at).map_err(|at| from + at)
+            }
+        }
     }
 
     /// How many versions come before a position.

@@ -10,7 +10,7 @@ use super::stream::{Source, Stream};
 use super::{Layers, ScanRange};
 use crate::error::StorageError;
 use crate::memtable::Dropped;
-use crate::tree::{Position, Version};
+use crate::tree::{Leaf, Position, Version};
 use crate::version::{KeyBuffer, compare_keys};
 
 pub(super) struct Merge<'a> {
@@ -38,7 +38,7 @@ impl<'a> Merge<'a> {
                     merge.drops.extend_from_slice(hidden);
                 }
                 let leaf = changes.tree.leaf(range.start())?;
-                Some((Arc::clone(leaf), leaf.rank(range.start())?))
+                first_in(&range, leaf, leaf.rank(range.start())?)
             });
             if let Some(first) = first.flatten() {
                 merge.add(Stream::open(Source::Memory(memtable), first, &range, drops)?);
@@ -52,8 +52,15 @@ impl<'a> Merge<'a> {
         let mut merge = Self::of_memory(layers, range)?;
         if let Some(view) = layers.base.as_deref().filter(|_| !range.is_empty()) {
             let mut source = Source::Base { view, misses: 0 };
-            let first = source.find(&range, range.start())?;
-            merge.add(Stream::open(source, first, &range, merge.drops.len())?);
+            let resident = view
+                .resident(range.relation, range.start(), |leaf, rank| first_in(&range, leaf, rank));
+            let first = match resident {
+                Some(first) => first,
+                None => Some(source.find(&range, range.start())?),
+            };
+            if let Some(first) = first {
+                merge.add(Stream::open(source, first, &range, merge.drops.len())?);
+            }
         }
         Ok(merge)
     }
@@ -133,6 +140,12 @@ impl<'a> Merge<'a> {
             has_moved = true;
         }
     }
+}
+
+/// Where a stream of a layer begins, unless the layer has nothing in the range.
+#[inline]
+fn first_in(range: &ScanRange<'_>, leaf: &Arc<Leaf>, rank: usize) -> Option<(Arc<Leaf>, usize)> {
+    (!range.is_vacant_in(leaf, rank)).then(|| (Arc::clone(leaf), rank))
 }
 
 fn pass_dropped(

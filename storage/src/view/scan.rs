@@ -25,7 +25,7 @@ pub(super) fn scan(
         let rest = position.as_deref().map_or(range, |position| range.resumed_at(position));
         let (mut merge, mut passed) = (Merge::of(layers, rest)?, 0);
         while passed < passed_max {
-            if !merge.next_key()? {
+            if merge.is_empty() || !merge.next_key()? {
                 return Ok(ScanEnd::Done);
             }
             passed += 1;
