@@ -166,6 +166,15 @@ impl KeySchema {
         Ok(out)
     }
 
+    /// Reads the value of one column of a key.
+    pub fn decode_column(&self, key: &[u8], at: usize) -> Option<Datum> {
+        let mut rest = key.get(if self.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 }..)?;
+        for column in self.columns.get(..at)? {
+            rest = rest.get(column.decode(rest)?.1..)?;
+        }
+        Some(self.columns.get(at)?.decode(rest)?.0)
+    }
+
     /// Reads the values of a key, as many as are whole; a partition's bound may be the beginning of
     /// a key. Answers how many bytes they took (hash prefix included).
     pub fn decode(&self, key: &[u8]) -> (Vec<Datum>, usize) {
@@ -530,6 +539,10 @@ mod tests {
             prop_assert_eq!(used, key.len());
             prop_assert_eq!(values[0].sql_cmp(&a), Ordering::Equal);
             prop_assert_eq!(values[1].sql_cmp(&b), Ordering::Equal);
+            let column = |at| schema.decode_column(&key, at);
+            prop_assert_eq!(column(0).unwrap().sql_cmp(&a), Ordering::Equal);
+            prop_assert_eq!(column(1).unwrap().sql_cmp(&b), Ordering::Equal);
+            prop_assert!(column(2).is_none());
         }
 
         #[test]

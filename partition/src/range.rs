@@ -17,7 +17,21 @@ impl KeyRange {
 
     /// The keys that begin with `prefix`.
     pub fn prefix(prefix: &[u8]) -> Self {
-        Self { lo: Bytes::copy_from_slice(prefix), hi: successor(prefix) }
+        let mut buffer = Vec::with_capacity(2 * prefix.len());
+        buffer.extend_from_slice(prefix);
+        Self::owned_prefix(buffer)
+    }
+
+    /// The same, with both bounds in the prefix's buffer.
+    pub fn owned_prefix(mut prefix: Vec<u8>) -> Self {
+        let Some(last) = prefix.iter().rposition(|&byte| byte != u8::MAX) else {
+            return Self { lo: prefix.into(), hi: None };
+        };
+        let length = prefix.len();
+        prefix.extend_from_within(..=last);
+        prefix[length + last] += 1;
+        let mut hi = Bytes::from(prefix);
+        Self { lo: hi.split_to(length), hi: Some(hi) }
     }
 
     /// One key.
@@ -91,4 +105,22 @@ pub fn normalise(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
         }
     }
     merged
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn bytes() -> impl Strategy<Value = Vec<u8>> {
+        proptest::collection::vec(proptest::sample::select(vec![0, 1, 254, 255]), 0..4)
+    }
+
+    proptest! {
+        #[test]
+        fn a_prefix_range_holds_the_keys_that_begin_with_it(prefix in bytes(), key in bytes()) {
+            prop_assert_eq!(KeyRange::prefix(&prefix).contains(&key), key.starts_with(&prefix));
+        }
+    }
 }

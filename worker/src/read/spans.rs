@@ -7,7 +7,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
 use partition::range::successor;
 use rpc::reads::{Hit, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
@@ -28,14 +28,17 @@ const TRIED_ROWS: usize = 256;
 
 /// The keys and values of a span share buffers of about this size.
 const BUFFER_BYTES: usize = 16 << 10;
+const FIRST_BYTES: usize = 128;
 
 type KeyBuffer = SmallVec<[u8; 64]>;
+/// What one lookup has found, and where.
+type Hits = SmallVec<[(ShardId, Hit); 2]>;
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::read`].
     pub(crate) async fn read_spans(self: &Arc<Self>, request: ReadRequest) -> Result<ReadResponse> {
         let (relation, context) = (request.relation, request.context);
-        let mut all: Vec<&Span> = request.lookups.iter().flatten().collect();
+        let mut all: SmallVec<[&Span; 8]> = request.lookups.iter().flatten().collect();
         let (spans, index) = (all.len(), index_of(request.source));
         all.sort_unstable_by_key(|span| span.partition.id);
         let mut rest = all.as_slice();
@@ -57,6 +60,7 @@ impl Core {
                 touched,
             );
         }
+        drop(all);
         let limited = request
             .limit
             .map_or(usize::MAX, |limit| (limit as usize).saturating_mul(request.lookups.len()));
@@ -101,13 +105,13 @@ impl Reader for Box<SpanReader> {
         let request = &self.request;
         let rows_left = if self.is_trial { TRIED_ROWS } else { request.rows_max as usize };
         let bytes_left = request.bytes_max as usize;
-        self.response =
-            match (Pass { request, engine, at, views: Vec::new(), rows_left, bytes_left }).all() {
-                Ok(found) => ReadResponse::Found(found),
-                Err(Halt::TooLarge) => ReadResponse::TooLarge,
-                Err(Halt::Undecided(transaction)) => return Ok(Some(transaction)),
-                Err(Halt::Failed(error)) => return Err(*error),
-            };
+        let views = SmallVec::new();
+        self.response = match (Pass { request, engine, at, views, rows_left, bytes_left }).all() {
+            Ok(found) => ReadResponse::Found(found),
+            Err(Halt::TooLarge) => ReadResponse::TooLarge,
+            Err(Halt::Undecided(transaction)) => return Ok(Some(transaction)),
+            Err(Halt::Failed(error)) => return Err(*error),
+        };
         Ok(None)
     }
 
@@ -143,14 +147,17 @@ impl Copies {
         let length = key.len() + value.len();
         if self.bytes.capacity() - self.bytes.len() < length {
             let ahead = (7 * self.bytes.len()).min(BUFFER_BYTES.saturating_sub(self.bytes.len()));
-            self.bytes.reserve_exact(length.max(ahead));
+            self.bytes.reserve_exact(length.max(ahead).max(FIRST_BYTES));
         }
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
         self.rows.push((version, self.bytes.len() - value.len(), self.bytes.len()));
     }
 
-    fn hand_out(&mut self, shard: ShardId, hits: &mut Vec<(ShardId, Hit)>) {
+    fn hand_out(&mut self, shard: ShardId, hits: &mut Hits) {
+        if self.rows.is_empty() {
+            return;
+        }
         let (bytes, mut start) = (Bytes::from(std::mem::take(&mut self.bytes)), 0);
         hits.extend(self.rows.iter().map(|&(version, middle, end)| {
             let key = bytes.slice(std::mem::replace(&mut start, end)..middle);
@@ -165,7 +172,7 @@ struct Pass<'a> {
     request: &'a ReadRequest,
     engine: &'a Engine,
     at: Timestamp,
-    views: Vec<(ShardId, View)>,
+    views: SmallVec<[(ShardId, View); 8]>,
     rows_left: usize,
     bytes_left: usize,
 }
@@ -173,14 +180,22 @@ struct Pass<'a> {
 impl Pass<'_> {
     fn all(mut self) -> std::result::Result<Vec<Vec<Hit>>, Halt> {
         let request = self.request;
-        let found = request
-            .lookups
-            .iter()
-            .map(|spans| self.lookup(spans))
-            .collect::<std::result::Result<Vec<_>, Halt>>()?;
         let follows = matches!(request.source, ReadSource::Rows(_));
-        let mut finished = |(shard, hit)| if follows { self.row_of(shard, hit) } else { Ok(hit) };
-        found.into_iter().map(|hits| hits.into_iter().map(&mut finished).collect()).collect()
+        let mut found = Vec::with_capacity(request.lookups.len());
+        let (mut hits, mut shards) = (Hits::new(), SmallVec::<[ShardId; 32]>::new());
+        for spans in &request.lookups {
+            self.lookup(spans, &mut hits)?;
+            let mut own = Vec::with_capacity(hits.len());
+            for (shard, hit) in hits.drain(..) {
+                shards.extend(follows.then_some(shard));
+                own.push(hit);
+            }
+            found.push(own);
+        }
+        for (hit, shard) in found.iter_mut().flatten().zip(shards) {
+            self.follow(shard, hit)?;
+        }
+        Ok(found)
     }
 
     fn view(&mut self, shard: ShardId) -> &View {
@@ -191,18 +206,19 @@ impl Pass<'_> {
         &self.views[at].1
     }
 
-    fn lookup(&mut self, spans: &[Span]) -> std::result::Result<Vec<(ShardId, Hit)>, Halt> {
+    /// Fills `hits`, which is empty.
+    fn lookup(&mut self, spans: &[Span], hits: &mut Hits) -> std::result::Result<(), Halt> {
         let (order, limit) =
             (self.request.order, self.request.limit.map_or(usize::MAX, |limit| limit as usize));
-        let sort = |hits: &mut Vec<(ShardId, Hit)>| {
+        let sort = |hits: &mut Hits| {
             hits.sort_by(|(_, left), (_, right)| order.compare(&left.key, &right.key))
         };
-        let (mut hits, mut last) = (Vec::new(), None);
+        let mut last = None;
         for span in spans {
             let before = hits.len();
-            self.span(span, last.as_ref(), &mut hits)?;
+            self.span(span, last.as_ref(), hits)?;
             if hits.len() >= limit && hits.len() > before && spans.len() > 1 {
-                sort(&mut hits);
+                sort(hits);
                 self.bytes_left += hits
                     .drain(limit..)
                     .map(|(_, hit)| hit.key.len() + hit.value.len())
@@ -214,10 +230,10 @@ impl Pass<'_> {
             }
         }
         if spans.len() > 1 {
-            sort(&mut hits);
+            sort(hits);
         }
         self.rows_left -= hits.len();
-        Ok(hits)
+        Ok(())
     }
 
     /// Adds the first keys of a span that come before `last`.
@@ -225,7 +241,7 @@ impl Pass<'_> {
         &mut self,
         span: &Span,
         last: Option<&Bytes>,
-        hits: &mut Vec<(ShardId, Hit)>,
+        hits: &mut Hits,
     ) -> std::result::Result<(), Halt> {
         let ReadRequest { context, relation, source, order, limit, .. } = *self.request;
         let (index, shard, at) = (index_of(source), span.partition.shard, self.at);
@@ -301,13 +317,17 @@ impl Pass<'_> {
         }
     }
 
-    /// The row in place of its entry. If it is gone, its table is being dropped or moved: a scan
-    /// decides what that means.
-    fn row_of(&mut self, shard: ShardId, entry: Hit) -> std::result::Result<Hit, Halt> {
-        let row_key = entry.value.slice_ref(stored_key(&entry.value).map_err(Halt::failed)?);
-        let (version, value) =
-            self.get(shard, self.request.relation, &row_key)?.ok_or(Halt::TooLarge)?;
-        Ok(Hit { key: entry.key, row_key: Some(row_key), version, value })
+    /// Puts the row in place of its entry. If it is gone, its table is being dropped or moved: a
+    /// scan decides what that means.
+    fn follow(&mut self, shard: ShardId, hit: &mut Hit) -> std::result::Result<(), Halt> {
+        let key = stored_key(&hit.value).map_err(Halt::failed)?;
+        let (version, row) = self.get(shard, self.request.relation, key)?.ok_or(Halt::TooLarge)?;
+        let start = key.as_ptr().addr() - hit.value.as_ptr().addr();
+        let (end, mut row_key) = (start + key.len(), std::mem::replace(&mut hit.value, row));
+        row_key.truncate(end);
+        row_key.advance(start);
+        (hit.row_key, hit.version) = (Some(row_key), version);
+        Ok(())
     }
 
     fn spend(&mut self, bytes: usize) -> std::result::Result<(), Halt> {

@@ -13,6 +13,7 @@ use query::row_expression::RowExpression;
 use rpc::worker_api::{FoundRow, GetRequest};
 use schema::foreign_keys::as_integer;
 use schema::target_table::TargetTable;
+use smallvec::SmallVec;
 
 use crate::point::planner::Planner;
 use crate::session::SessionState;
@@ -126,7 +127,7 @@ impl Planner<'_> {
 impl PointKey {
     /// The encoded key; `None` when a part of it is NULL or out of range: then no row matches.
     pub(super) fn encode(&self, parameters: &[Datum]) -> Result<Option<Bytes>, Report> {
-        let mut values = Vec::with_capacity(self.key.len());
+        let mut values = SmallVec::<[Datum; 3]>::new();
         for (part, narrow) in &self.key {
             let mut value = part.evaluate(&[], parameters)?;
             if let Some(narrow) = narrow {

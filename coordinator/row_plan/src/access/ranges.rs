@@ -23,6 +23,8 @@ use crate::access::values::{Fit, VALUE, fit, fixed_start, local_times, of_sort_k
 
 /// Of the tokens that a row must all have, so many are looked at.
 const TOKENS_MAX: usize = 16;
+/// Room for both bounds of most lookups.
+const PREFIX_BYTES: usize = 48;
 
 /// Why there are no ranges.
 pub(crate) enum NoRanges {
@@ -41,12 +43,36 @@ pub(crate) struct Ranges<'a> {
 }
 
 impl Ranges<'_> {
+    /// The one beginning of keys that equalities with single values leave, which is the usual case
+    /// of [`Self::prefixes`]. `None` in any other.
+    pub(crate) fn only_prefix(&self, bounds: &Bounds<Test<usize>>) -> Option<Vec<u8>> {
+        let Bounds { equal, range, .. } = bounds;
+        let KeySchema { columns, hash_columns, hash_buckets, salts } = self.key;
+        if equal.len() < 1.max(*hash_columns) || !range.is_empty() || !salts.is_empty() {
+            return None;
+        }
+        let mut prefix = Vec::with_capacity(PREFIX_BYTES);
+        prefix.resize(if *hash_columns > 0 { HASH_PREFIX_LEN } else { 0 }, 0);
+        for (at, (test, column)) in equal.iter().zip(columns).enumerate() {
+            let Test::OneOf(positions) = test else { return None };
+            let [position] = positions[..] else { return None };
+            let value = Some(&*self.values[position]).filter(|value| !value.is_null())?;
+            let Fit::Exactly(value) = fit(value, column.ty)? else { return None };
+            column.encode(&value, &mut prefix).ok()?;
+            if at + 1 == *hash_columns {
+                let hash = hash_prefix(&prefix[HASH_PREFIX_LEN..], *hash_buckets);
+                prefix[..HASH_PREFIX_LEN].copy_from_slice(&hash);
+            }
+        }
+        Some(prefix)
+    }
+
     /// The beginnings of keys that the equalities leave.
     pub(crate) fn prefixes(&self, equal: &[Test<usize>]) -> Result<Vec<Vec<u8>>, NoRanges> {
         if let [Test::Ctid(table, position), ..] = equal {
             return ctids::keys(*table, self.key, &self.values[*position]);
         }
-        let mut first = Vec::with_capacity(32);
+        let mut first = Vec::with_capacity(PREFIX_BYTES);
         first.resize(if self.key.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 }, 0);
         let mut prefixes = vec![first];
         for (at, (test, column)) in equal.iter().zip(&self.key.columns).enumerate() {
@@ -130,11 +156,7 @@ impl Ranges<'_> {
         let Some(column) =
             self.key.columns.get(bounds.equal.len()).filter(|_| !bounds.range.is_empty())
         else {
-            out.extend(
-                prefixes
-                    .into_iter()
-                    .map(|prefix| KeyRange { hi: successor(&prefix), lo: prefix.into() }),
-            );
+            out.extend(prefixes.into_iter().map(KeyRange::owned_prefix));
             return Ok(());
         };
         let within = self.within(*column, &bounds.range)?;

@@ -7,8 +7,8 @@ use arrow::datatypes::{Field, Schema};
 use bytes::Bytes;
 use common::columns::{BatchBuilder, array_from};
 use common::datum::Datum;
-use common::row::decode_row;
-use common::types::{Scalar, SqlType};
+use common::row::{Field as StoredField, RowReader};
+use common::types::Scalar;
 use rpc::reads::Hit;
 
 use super::Stop;
@@ -30,7 +30,9 @@ pub(super) fn decode(
     match &read.covered {
         _ if hits.is_empty() || read.gives.is_empty() => {}
         Some(positions) => {
-            for (slot, values) in read.gives.iter().zip(entry_values(read, positions, hits)?) {
+            for (slot, position) in read.gives.iter().zip(positions.iter()) {
+                let values = hits.iter().map(|hit| entry_value(read, *position, hit));
+                let values: Vec<Datum> = values.collect::<Result<_, _>>()?;
                 let ty = read.row_types[read.item.positions[slot - read.item.first]];
                 columns.push((*slot, array_from(ty, &values)?));
             }
@@ -83,39 +85,25 @@ fn row_columns(
     Ok(())
 }
 
-/// The columns that index entries have.
-pub(super) fn entry_values(
-    read: &Read,
-    positions: &[InEntry],
-    hits: &[&Hit],
-) -> Result<Vec<Vec<Datum>>, Stop> {
+/// One of the columns that an index entry has.
+pub(super) fn entry_value(read: &Read, position: InEntry, hit: &Hit) -> Result<Datum, Stop> {
     let (structure, table) = (&read.paths[0].structure, read.table());
-    let included = structure
-        .index
-        .iter()
-        .flat_map(|index| &index.include)
-        .filter_map(|attnum| table.column(*attnum))
-        .map(|column| column.ty);
-    let entry_types: Vec<SqlType> = std::iter::once(Scalar::Bytea.into()).chain(included).collect();
-    let mut values: Vec<Vec<Datum>> = vec![Vec::with_capacity(hits.len()); positions.len()];
-    for hit in hits {
-        let (mut key, mut entry, mut table_key) = (None, None, None);
-        for (position, values) in positions.iter().zip(&mut values) {
-            if entry.is_none() && !matches!(position, InEntry::Key(_)) {
-                entry = Some(decode_row(&entry_types, &[], &hit.value)?);
-            }
-            let value = match (*position, entry.as_deref_mut()) {
-                (InEntry::Key(at), _) => {
-                    key.get_or_insert_with(|| structure.key.decode(&hit.key).0).get_mut(at)
-                }
-                (InEntry::Included(at), Some(entry)) => entry.get_mut(at + 1),
-                (InEntry::TableKey(at), Some([Datum::Bytea(bytes), ..])) => table_key
-                    .get_or_insert_with(|| table.partitioning.key.decode(bytes).0)
-                    .get_mut(at),
-                _ => None,
-            };
-            values.push(std::mem::replace(value.ok_or(Stop::Unsuited)?, Datum::Null));
-        }
+    if let InEntry::Key(at) = position {
+        return structure.key.decode_column(&hit.key, at).ok_or(Stop::Unsuited);
     }
-    Ok(values)
+    let mut entry = RowReader::new(&hit.value)?;
+    let value = match (position, entry.next_field(Scalar::Bytea.into())?) {
+        (InEntry::TableKey(at), Some(StoredField::Bytea(key))) => {
+            table.partitioning.key.decode_column(key, at)
+        }
+        (InEntry::Included(at), _) => {
+            let attnums = structure.index.iter().flat_map(|index| &index.include);
+            let mut types = attnums.filter_map(|attnum| Some(table.column(*attnum)?.ty));
+            types.by_ref().take(at).try_for_each(|ty| entry.next_field(ty).map(drop))?;
+            let ty = types.next().ok_or(Stop::Unsuited)?;
+            Some(entry.next_field(ty)?.map_or(Ok(Datum::Null), |field| field.to_datum(ty))?)
+        }
+        _ => None,
+    };
+    value.ok_or(Stop::Unsuited)
 }

@@ -12,6 +12,7 @@ use partition::bounds::Bounds;
 use partition::range::{KeyRange, normalise};
 use query::access::paths::partition_ref;
 use rpc::reads::{ReadOrder, Span, SpanEnd};
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::frame::Rows;
@@ -109,7 +110,7 @@ impl Run<'_> {
     ) -> Result<Lookups, Stop> {
         let (catalog, relation) = (self.execution.reader.catalog, path.structure.partitioned_by);
         let partitions = catalog.routes(relation).ok_or(Stop::Unsuited)?;
-        let mut values = Vec::with_capacity(path.operands.len());
+        let mut values = SmallVec::<[_; 4]>::new();
         for operand in &path.operands {
             values.push(match operand.of_row() {
                 Some(_) => Cow::Owned(Datum::Null),
@@ -171,52 +172,72 @@ impl Run<'_> {
         let of_range = |partition, range: KeyRange| {
             span(partition, range.lo, range.hi.map_or(SpanEnd::Open, SpanEnd::Before))
         };
-        let mut lookup = Lookup::with_capacity(1);
-        if path.is_by_key {
-            for alternative in &path.alternatives {
-                let keys = ranges.prefixes(&alternative.equal)?.into_iter();
-                lookup.extend(keys.map(|key| {
-                    span(&map.partitions[bounds.route(&key)], key.into(), SpanEnd::Key)
-                }));
+        let of_key =
+            |key: Vec<u8>| span(&map.partitions[bounds.route(&key)], key.into(), SpanEnd::Key);
+        let only = match &path.alternatives[..] {
+            [only] if path.structure.searched.is_none() => ranges.only_prefix(only),
+            _ => None,
+        };
+        let all: SmallVec<[KeyRange; 1]> = match only {
+            Some(key) if path.is_by_key => return Ok(vec![of_key(key)]),
+            Some(prefix) => [KeyRange::owned_prefix(prefix)].into(),
+            None if path.is_by_key => {
+                let mut lookup = Lookup::new();
+                for alternative in &path.alternatives {
+                    lookup.extend(ranges.prefixes(&alternative.equal)?.into_iter().map(of_key));
+                }
+                lookup.sort_unstable_by(|(_, left), (_, right)| left.lo.cmp(&right.lo));
+                lookup.dedup();
+                return Ok(lookup);
             }
-            lookup.sort_unstable_by(|(_, left), (_, right)| left.lo.cmp(&right.lo));
-            lookup.dedup();
-        } else {
-            let mut all = Vec::new();
-            path.alternatives.iter().try_for_each(|alternative| {
-                match &path.structure.searched {
-                    Some((column, ..)) => ranges
-                        .add_tokens(*column, &alternative.range, &mut all)
-                        .map(|of_all| *needs_all &= of_all),
-                    None => ranges.add(alternative, read.order.columns > 0, &mut all),
+            None => all_ranges(read, path, &ranges, needs_all)?.into(),
+        };
+        if path.structure.routing.is_some() {
+            let mut lookup = Lookup::with_capacity(all.len());
+            for range in all {
+                match bounds.overlapping(&range) {
+                    only if only.len() == 1 => {
+                        lookup.push(of_range(&map.partitions[only.start], range))
+                    }
+                    several => lookup.extend(several.map(|at| {
+                        of_range(&map.partitions[at], bounds.range(at).intersect(&range))
+                    })),
                 }
-            })?;
-            let all =
-                if matches!(&all[..], [only] if !only.is_empty()) { all } else { normalise(all) };
-            if path.structure.routing.is_some() {
-                for range in &all {
-                    lookup.extend(bounds.overlapping(range).map(|at| {
-                        of_range(&map.partitions[at], bounds.range(at).intersect(range))
-                    }));
-                }
-            } else {
-                let partitions = wanted_partitions(
-                    path,
-                    Ranges { key: &read.table().partitioning.key, ..ranges },
-                    bounds,
-                )?;
-                if partitions.len().saturating_mul(all.len()) > count_max {
-                    return Err(Stop::Unsuited);
-                }
-                lookup.reserve(partitions.len() * all.len());
-                lookup.extend(partitions.into_iter().flat_map(|at| {
-                    all.iter().map(move |range| of_range(&map.partitions[at], range.clone()))
-                }));
             }
+            return Ok(lookup);
         }
-
+        let of_table = Ranges { key: &read.table().partitioning.key, ..ranges };
+        let partitions = wanted_partitions(path, of_table, bounds)?;
+        let count = partitions.len().saturating_mul(all.len());
+        if count > count_max {
+            return Err(Stop::Unsuited);
+        }
+        let mut lookup = Lookup::with_capacity(count);
+        if let Some((last, others)) = partitions.split_last() {
+            for partition in others.iter().map(|at| &map.partitions[*at]) {
+                lookup.extend(all.iter().map(|range| of_range(partition, range.clone())));
+            }
+            lookup.extend(all.into_iter().map(|range| of_range(&map.partitions[*last], range)));
+        }
         Ok(lookup)
     }
+}
+
+/// The ranges of a path that is not by key, in order.
+fn all_ranges(
+    read: &Read,
+    path: &Path,
+    ranges: &Ranges<'_>,
+    needs_all: &mut bool,
+) -> Result<Vec<KeyRange>, NoRanges> {
+    let mut all = Vec::new();
+    path.alternatives.iter().try_for_each(|alternative| match &path.structure.searched {
+        Some((column, ..)) => ranges
+            .add_tokens(*column, &alternative.range, &mut all)
+            .map(|of_all| *needs_all &= of_all),
+        None => ranges.add(alternative, read.order.columns > 0, &mut all),
+    })?;
+    Ok(if matches!(&all[..], [only] if !only.is_empty()) { all } else { normalise(all) })
 }
 
 /// The indexes of the table's partitions in which a local index is read.
@@ -224,11 +245,11 @@ fn wanted_partitions(
     path: &Path,
     ranges: Ranges<'_>,
     bounds: &Bounds,
-) -> Result<Vec<usize>, NoRanges> {
+) -> Result<SmallVec<[usize; 16]>, NoRanges> {
     let Some(keys) = &path.partitions else { return Ok((0..bounds.len()).collect()) };
     let mut all = Vec::new();
     ranges.add(keys, false, &mut all)?;
-    let mut positions: Vec<usize> =
+    let mut positions: SmallVec<[usize; 16]> =
         all.iter().flat_map(|range| bounds.overlapping(range)).collect();
     positions.sort_unstable();
     positions.dedup();

@@ -6,12 +6,13 @@ use std::collections::HashSet;
 use common::datum::Datum;
 use common::row::RowReader;
 use rpc::reads::Hit;
+use smallvec::SmallVec;
 
 use super::compile::StoredColumn;
 use super::rows::{HIT, SEED, Table};
 use super::{Few, GIVEN_UP, ROWS_MAX};
 use crate::run::Stop;
-use crate::run::decode::{entry_values, row_key};
+use crate::run::decode::{entry_value, row_key};
 use crate::run::fetch::{Amount, Found};
 use crate::run::frame::position;
 use crate::run::lookups::Lookups;
@@ -43,8 +44,7 @@ impl Few<'_> {
             rows_max: ROWS_MAX,
             drops_ties: true,
         };
-        let (mut answers, mut operands) =
-            (Vec::with_capacity(read.paths.len()), own.values.as_slice());
+        let (mut answers, mut operands) = (SmallVec::<[Answers; 1]>::new(), own.values.as_slice());
         for (at, path) in read.paths.iter().enumerate() {
             let value_of = |row, at: usize| self.value(&operands[at].0, input.row(row));
             let Lookups { distinct, of_row, .. } =
@@ -100,10 +100,11 @@ impl Few<'_> {
         table: &mut Table,
     ) -> Result<(), Stop> {
         if let Some(positions) = read.covered.as_ref().filter(|_| !read.gives.is_empty()) {
-            for (slot, values) in read.gives.iter().zip(entry_values(read, positions, hits)?) {
+            self.values.reserve(hits.len() * positions.len());
+            for (slot, position) in read.gives.iter().zip(positions.iter()) {
                 let cell = self.plan.cell(*slot);
-                for (row, value) in table.rows_mut().zip(values) {
-                    row[cell] = self.values.add(value)?;
+                for (row, hit) in table.rows_mut().zip(hits) {
+                    row[cell] = self.values.add(entry_value(read, *position, hit)?)?;
                 }
             }
             return Ok(());
