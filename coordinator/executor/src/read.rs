@@ -4,8 +4,10 @@
 //! - `by_rows`: chooses and runs the row plan. `in_context`: its subtrees, and its later rows.
 //! - `local_rows`: rows that the coordinator holds and a plan reads, such as the results of
 //!   data-modifying CTEs.
+//! - `parts`: the rows that a statement has found to lock or to change.
 
 pub(crate) mod by_rows;
 mod in_context;
 pub mod local_rows;
+pub(crate) mod parts;
 pub(crate) mod select;

@@ -15,27 +15,21 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray, BinaryArray, RecordBatch, UInt32Array, UInt64Array};
-use arrow::compute::filter_record_batch;
+use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Field, Schema};
 use binder::LockedRows;
 use binder::bound::{
     BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowCount,
 };
-use bytes::Bytes;
-use common::columns::cell;
 use common::datum::Datum;
 use common::error::Report;
-use common::error::SqlError;
-use common::ids::{Oid, Timestamp};
 use common::sqlstate::SqlState;
-use common::types::Scalar;
+use common::types::{Scalar, SqlType};
 use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::{MemTable, provider_as_source};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
-use futures::StreamExt;
 use query::memory::batch_sizes::total_bytes;
 use query::memory::{Reservation, Spool};
 use query::row_expression::RowExpression;
@@ -48,6 +42,7 @@ use crate::execute::{self, Origin};
 use crate::locks::called_locking::CalledLocking;
 use crate::locks::lock_rows::{lock_each_tree_row, lock_first_free};
 use crate::prepared::Prepared;
+use crate::read::parts::{Part, identity_types};
 use crate::read::select::{run_anew, run_plan, statement_context};
 use crate::result::stream::collect_rows;
 use crate::result::{Rows, RowsTag, StatementResult};
@@ -151,12 +146,10 @@ async fn run(
         (&prepared.around_locked_value, &prepared.bound.locking[..])
     {
         let query = Locking::new(session, prepared, locking, parameters, &[]).await?;
-        let batches = query.run(session, prepared, plan, parameters).await?;
-        let value = batches
-            .first()
-            .map(|batch| cell(batch.column(0), 0, locking.types[0]))
-            .transpose()
-            .map_err(|error| error.report())?;
+        let identities = locking.locks.iter().flat_map(|_| identity_types());
+        let types: Vec<SqlType> = locking.types.iter().copied().chain(identities).collect();
+        let parts = query.run(session, prepared, (plan, Some(&types)), parameters).await?;
+        let value = parts.first().map(|part| part.cell(0, 0, types[0])).transpose()?;
         let values = [parameters, &[value.unwrap_or(Datum::Null)]].concat();
         let around = Arc::new(Prepared::new(Arc::clone(&prepared.view), Arc::clone(around)));
         return Box::pin(execute::execute_once(session, &around, &values, origin)).await;
@@ -221,8 +214,8 @@ pub(super) async fn locked_rows(
     let plan = filled(locking.plan.clone(), before)?;
     let query = Box::pin(Locking::new(session, prepared, locking, parameters, before)).await?;
     let counted = counted(locking, &plan, parameters.len());
-    let batches = Box::pin(query.run(session, prepared, &counted, parameters)).await?;
-    Ok((plan, batches))
+    let parts = Box::pin(query.run(session, prepared, (&counted, None), parameters)).await?;
+    Ok((plan, parts.into_iter().map(Part::into_batch).collect::<Result<_, _>>()?))
 }
 
 /// Substitutes the rows of the locking queries into a statement.
@@ -294,7 +287,7 @@ struct Locking<'a> {
 
 /// What a pass has found.
 struct Pass {
-    batches: Vec<RecordBatch>,
+    parts: Vec<Part>,
     count: usize,
     /// A row was locked that is not as the plan saw it.
     has_changed: bool,
@@ -325,15 +318,15 @@ impl<'a> Locking<'a> {
         Ok(Self { locks, width: bound.types.len(), offset, wanted })
     }
 
-    /// Locks rows until there are enough; they are in the batches, followed by their identities.
-    /// The plan is [`counted`].
+    /// Locks rows until there are enough; they are in the parts, followed by their identities.
+    /// The plan is [`counted`]. It comes with the types of its columns if values are welcome.
     async fn run(
         &self,
         session: &mut SessionState,
         prepared: &Arc<Prepared>,
-        plan: &LogicalPlan,
+        plan: (&LogicalPlan, Option<&[SqlType]>),
         parameters: &[Datum],
-    ) -> Result<Vec<RecordBatch>, Report> {
+    ) -> Result<Vec<Part>, Report> {
         let total = self.wanted.map_or(usize::MAX, |wanted| wanted.saturating_add(self.offset));
         let skips = self.locks.iter().any(|(lock, _)| lock.policy == LockPolicy::SkipLocked);
         let mut fetches =
@@ -356,7 +349,7 @@ impl<'a> Locking<'a> {
                 fetch = fetches.next();
                 continue;
             }
-            return Ok(without_first(pass.batches, self.offset));
+            return without_first(pass.parts, self.offset);
         }
         Err(concurrent_change(false))
     }
@@ -365,69 +358,67 @@ impl<'a> Locking<'a> {
         &self,
         session: &mut SessionState,
         prepared: &Arc<Prepared>,
-        plan: &LogicalPlan,
+        (plan, value_types): (&LogicalPlan, Option<&[SqlType]>),
         parameters: &[Datum],
         total: usize,
     ) -> Result<Pass, Report> {
         let types = [prepared.bound.parameters.as_slice(), &[Scalar::Int8.into()]].concat();
-        let mut stream = run_anew(session, prepared, plan, (&types, parameters)).await?;
-        let mut pass = Pass { batches: Vec::new(), count: 0, has_changed: false, seen: 0 };
+        let mut parts =
+            run_anew(session, prepared, plan, (&types, parameters), value_types).await?;
+        let mut pass = Pass { parts: Vec::new(), count: 0, has_changed: false, seen: 0 };
         let memory = Reservation::new(PURPOSE);
         while pass.count < total {
-            let Some(batch) = stream.next().await.transpose()? else { return Ok(pass) };
-            pass.seen += batch.num_rows();
+            let Some(part) = parts.next().await? else { return Ok(pass) };
+            pass.seen += part.len();
             let mut at = 0;
-            while at < batch.num_rows() && pass.count < total {
+            while at < part.len() && pass.count < total {
                 let (start, wanted) = (at, (total - pass.count).min(ROWS_AT_ONCE));
                 let keep =
-                    self.lock(session, &batch, (start, wanted), &mut pass.has_changed).await?;
+                    self.lock(session, &part, (start, wanted), &mut pass.has_changed).await?;
                 at += keep.len();
                 if !keep.contains(&true) {
                     continue;
                 }
-                let mut kept = batch.slice(start, keep.len());
-                if keep.contains(&false) {
-                    kept = filter_record_batch(&kept, &keep.into()).map_err(|e| {
-                        Report::internal(format!("locked rows cannot be kept: {e}"))
-                    })?;
+                let kept = part.kept(start, keep)?;
+                pass.count += kept.len();
+                if let Part::Batch(batch) = &kept {
+                    memory.grow(total_bytes(batch))?;
                 }
-                pass.count += kept.num_rows();
-
-                memory.grow(total_bytes(&kept))?;
-                pass.batches.push(kept);
+                pass.parts.push(kept);
             }
         }
         Ok(pass)
     }
 
-    /// Locks up to `wanted` rows of a batch, from a position on. Returns for each row that it has
+    /// Locks up to `wanted` rows of a part, from a position on. Returns for each row that it has
     /// passed whether it counts.
     async fn lock(
         &self,
         session: &mut SessionState,
-        batch: &RecordBatch,
+        part: &Part,
         (start, wanted): (usize, usize),
         has_changed: &mut bool,
     ) -> Result<Vec<bool>, Report> {
         // The owner can pass over the locked rows at the head of a queue by itself.
-        let looks_ahead = wanted <= SKIPPED[0]
-            && matches!(&self.locks[..], [(only, _)] if only.policy == LockPolicy::SkipLocked)
-            && batch.column(self.width).null_count() == 0;
+        let may_look_ahead = wanted <= SKIPPED[0]
+            && matches!(&self.locks[..], [(only, _)] if only.policy == LockPolicy::SkipLocked);
         let rows =
-            start..batch.num_rows().min(start + wanted + if looks_ahead { SKIPPED[0] } else { 0 });
+            start..part.len().min(start + wanted + if may_look_ahead { SKIPPED[0] } else { 0 });
         let (mut keep, mut passed) = (vec![true; rows.len()], wanted);
         let (wait, keeps_snapshot) =
             (session.lock_wait(), session.transaction.snapshot().is_some());
         let coordinator = Arc::clone(&session.coordinator);
         for (at, (lock, targets)) in self.locks.iter().enumerate() {
-            let (keys, versions, tables) = identities(batch, self.width + ROW_IDENTITY * at)
-                .ok_or_else(|| Report::internal("a locking query does not identify its rows"))?;
-            let positions: Vec<usize> =
-                rows.clone().filter(|row| keep[row - rows.start] && !keys.is_null(*row)).collect();
-            let mut asked: Vec<(Oid, Bytes)> = positions
-                .iter()
-                .map(|row| (Oid(tables.value(*row)), Bytes::copy_from_slice(keys.value(*row))))
-                .collect();
+            let (mut asked, mut seen) =
+                (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
+            for row in rows.clone().filter(|row| keep[row - start]) {
+                if let Some((table, key, version)) =
+                    part.identity(row, self.width + ROW_IDENTITY * at)?
+                {
+                    asked.push((table, key));
+                    seen.push((row, version));
+                }
+            }
             let transaction = session.transaction.transaction(&coordinator).await?;
             let transaction = transaction
                 .ok_or_else(|| Report::internal("rows are locked outside of a transaction"))?;
@@ -437,8 +428,7 @@ impl<'a> Locking<'a> {
                 LockPolicy::NoWait => wait.with_limit(WaitLimit::No),
             };
             let mut take = |at: usize, locked: LockedRow| {
-                let row = positions[at];
-                let version = Timestamp(versions.value(row));
+                let (row, version) = seen[at];
                 keep[row - rows.start] =
                     matches!(&locked, LockedRow::Found(found) if found.version == version);
                 if keeps_snapshot && !keep[row - rows.start] && locked != LockedRow::Skipped {
@@ -453,29 +443,21 @@ impl<'a> Locking<'a> {
                 Ok(())
             };
             let how = (mode_of(lock.strength), wait);
-            if looks_ahead
+            if may_look_ahead
+                && asked.len() == rows.len()
                 && let Some(answers) =
                     lock_first_free(transaction, targets, &asked, how, wanted).await?
             {
                 passed = answers.len();
                 answers.into_iter().enumerate().try_for_each(|(at, locked)| take(at, locked))?;
             } else {
-                asked.truncate(wanted);
+                asked.truncate(seen.partition_point(|(row, _)| *row < start + wanted));
                 lock_each_tree_row(transaction, targets, &asked, how, take).await?;
             }
         }
         keep.truncate(passed);
         Ok(keep)
     }
-}
-
-/// The keys, versions and tables of the rows, from this column on.
-fn identities(
-    batch: &RecordBatch,
-    first: usize,
-) -> Option<(&BinaryArray, &UInt64Array, &UInt32Array)> {
-    let [keys, versions, tables] = [0, 1, 2].map(|part| batch.column(first + part));
-    Some((keys.as_binary_opt()?, versions.as_primitive_opt()?, tables.as_primitive_opt()?))
 }
 
 /// The value of LIMIT or OFFSET; NULL if there is none.
@@ -553,11 +535,15 @@ fn first_rows(plan: &LogicalPlan, fetch: Expr) -> LogicalPlan {
 }
 
 /// The rows but the first `offset`.
-fn without_first(batches: Vec<RecordBatch>, mut offset: usize) -> Vec<RecordBatch> {
-    let rest = batches.into_iter().filter_map(|batch| {
-        let skipped = offset.min(batch.num_rows());
+fn without_first(parts: Vec<Part>, mut offset: usize) -> Result<Vec<Part>, Report> {
+    let rest = parts.into_iter().filter_map(|part| {
+        let skipped = offset.min(part.len());
         offset -= skipped;
-        (skipped < batch.num_rows()).then(|| batch.slice(skipped, batch.num_rows() - skipped))
+        match part.len() - skipped {
+            0 => None,
+            _ if skipped == 0 => Some(Ok(part)),
+            left => Some(part.kept(skipped, vec![true; left])),
+        }
     });
     rest.collect()
 }

@@ -64,6 +64,8 @@ pub(crate) struct ByRows<'a> {
     types: &'a [SqlType],
     parameters: &'a [Datum],
     wanted: Wanted,
+    /// See [`Self::or_values`].
+    value_types: Option<&'a [SqlType]>,
 }
 
 impl<'a> ByRows<'a> {
@@ -106,7 +108,12 @@ impl<'a> ByRows<'a> {
             }
             entry.1
         });
-        Self { plans, chosen: None, prepared, bound, types, parameters, wanted }
+        Self { plans, chosen: None, prepared, bound, types, parameters, wanted, value_types: None }
+    }
+
+    /// A plan that runs over single values gives those, as these types, instead of a batch.
+    pub(crate) fn or_values(self, value_types: Option<&'a [SqlType]>) -> Self {
+        Self { value_types, ..self }
     }
 
     pub(crate) fn looks_rows_up(&self, session: &SessionState) -> bool {
@@ -228,7 +235,10 @@ impl<'a> ByRows<'a> {
             Output::Few(rows) if may_be_any => Rows::Values(
                 rows.into_values(self.prepared.columns().iter().map(|column| column.ty))?,
             ),
-            Output::Few(rows) => Rows::Batch(rows.into_batch()?).streamed(),
+            Output::Few(rows) => match self.value_types {
+                Some(types) => Rows::Values(rows.into_values(types.iter().copied())?),
+                None => Rows::Batch(rows.into_batch()?).streamed(),
+            },
             Output::Stored { types, missing, outputs, rows } => {
                 Rows::Stored(StoredRows { types, missing, outputs, rows })
             }

@@ -19,7 +19,9 @@ use query::memory::batch_sizes::total_bytes;
 use query::memory::{Reservation, batch_bytes};
 
 use crate::prepared::Prepared;
-use crate::read::select::run_plan;
+use crate::read::by_rows;
+use crate::read::parts::Parts;
+use crate::read::select::rows_of_plan;
 use crate::result::Rows;
 use crate::result::buffer::batch_of;
 use crate::result::stream::{ResultStream, batch_rows};
@@ -107,15 +109,29 @@ impl<'a> PlanInputs<'a> {
         session: &mut SessionState,
         plan: &LogicalPlan,
     ) -> Result<ResultStream, Report> {
+        by_rows::batches(self.start(session, plan, None).await?)
+    }
+
+    /// The same for a caller that also takes values of these types.
+    pub(crate) async fn parts(
+        &self,
+        session: &mut SessionState,
+        plan: &LogicalPlan,
+        types: &[SqlType],
+    ) -> Result<Parts, Report> {
+        Parts::of(self.start(session, plan, Some(types)).await?)
+    }
+
+    async fn start(
+        &self,
+        session: &mut SessionState,
+        plan: &LogicalPlan,
+        value_types: Option<&[SqlType]>,
+    ) -> Result<Rows, Report> {
         let filled = if self.parts.is_empty() { None } else { Some(self.fill(plan)?) };
-        run_plan(
-            session,
-            &self.context,
-            self.prepared,
-            filled.as_ref().unwrap_or(plan),
-            self.parameters,
-        )
-        .await
+        let plan = filled.as_ref().unwrap_or(plan);
+        rows_of_plan(session, &self.context, self.prepared, plan, self.parameters, value_types)
+            .await
     }
 
     /// All rows of a plan, as values of these types.

@@ -18,6 +18,7 @@ use txn::snapshots::Snapshot;
 use crate::footprint::Footprint;
 use crate::prepared::Prepared;
 use crate::read::by_rows::{self, ByRows, Wanted};
+use crate::read::parts::Parts;
 use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::routine_calls;
@@ -178,15 +179,22 @@ pub(crate) async fn run_plan(
     plan: &LogicalPlan,
     parameters: &[Datum],
 ) -> Result<ResultStream, Report> {
+    by_rows::batches(rows_of_plan(session, context, prepared, plan, parameters, None).await?)
+}
+
+/// The same for a caller that also takes values, of `value_types`.
+pub(super) async fn rows_of_plan(
+    session: &mut SessionState,
+    context: &Arc<StatementContext>,
+    prepared: &Prepared,
+    plan: &LogicalPlan,
+    parameters: &[Datum],
+    value_types: Option<&[SqlType]>,
+) -> Result<Rows, Report> {
     let filled = with_transition_tables(session, plan)?;
-    let by_rows = ByRows::of(
-        session,
-        prepared,
-        &filled,
-        (&prepared.bound.parameters, parameters),
-        Wanted::Batches,
-    );
-    observed(session, context, by_rows).await
+    let arguments = (prepared.bound.parameters.as_slice(), parameters);
+    let by_rows = ByRows::of(session, prepared, &filled, arguments, Wanted::Batches);
+    observed(session, context, by_rows.or_values(value_types)).await
 }
 
 /// The same at a new snapshot, for a plan that may have more parameters than its statement.
@@ -194,17 +202,19 @@ pub(crate) async fn run_anew(
     session: &mut SessionState,
     prepared: &Prepared,
     plan: &LogicalPlan,
-    (types, parameters): (&[SqlType], &[Datum]),
-) -> Result<ResultStream, Report> {
+    arguments: (&[SqlType], &[Datum]),
+    value_types: Option<&[SqlType]>,
+) -> Result<Parts, Report> {
     let filled = with_transition_tables(session, plan)?;
-    let mut by_rows = ByRows::of(session, prepared, &filled, (types, parameters), Wanted::Batches);
+    let mut by_rows =
+        ByRows::of(session, prepared, &filled, arguments, Wanted::Batches).or_values(value_types);
     if session.observed_plan.is_none()
         && let Some(rows) = Box::pin(by_rows.run_alone(session)).await?
     {
-        return by_rows::batches(rows);
+        return Parts::of(rows);
     }
     let context = statement_context(session, &prepared.view).await?;
-    observed(session, &context, by_rows).await
+    Parts::of(observed(session, &context, by_rows).await?)
 }
 
 /// Runs a plan, and leaves its lines to an EXPLAIN ANALYZE that waits for them.
@@ -212,10 +222,10 @@ async fn observed(
     session: &mut SessionState,
     context: &Arc<StatementContext>,
     by_rows: ByRows<'_>,
-) -> Result<ResultStream, Report> {
+) -> Result<Rows, Report> {
     let (rows, lines) = Box::pin(by_rows.run(session, context)).await?;
     if let Some(slot) = &session.observed_plan {
         *slot.lock() = lines;
     }
-    by_rows::batches(rows)
+    Ok(rows)
 }

@@ -8,15 +8,13 @@
 use std::ops::Range;
 use std::vec::IntoIter;
 
-use arrow::array::{AsArray, BooleanArray, RecordBatch};
+use arrow::array::{BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
-use arrow::datatypes::UInt64Type;
 use bytes::Bytes;
-use common::columns;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::Report;
 use common::ids::{Oid, Timestamp};
-use common::types::{Scalar, SqlType};
+use common::types::SqlType;
 use functions::sizes::row_bytes;
 use query::memory::{Extent, Reservation, SpillFile, Spool};
 use rpc::worker_api::{LockMode, LockWait, LockedRow};
@@ -24,6 +22,7 @@ use schema::target_tree::TargetTree;
 use txn::transaction::Transaction;
 
 use crate::locks::lock_rows::lock_each_tree_row;
+use crate::read::parts::Part;
 use crate::result::stream::batch_rows;
 
 /// What stays in memory of each row beside its key: its table, the handle of the key, its version,
@@ -37,7 +36,7 @@ pub(crate) struct FoundRows {
     /// The table and the key of each.
     identities: Vec<(Oid, Bytes)>,
     versions: Vec<Timestamp>,
-    /// The values of the first rows, if they came in a small batch, and of all others.
+    /// The values of the first rows, if they came as values or in a small batch, and of all others.
     first: Vec<Vec<Datum>>,
     values: Spool,
     types: Vec<SqlType>,
@@ -49,27 +48,6 @@ pub(crate) struct Stale {
     pub is_deleted: bool,
     /// This transaction has changed it.
     pub is_own: bool,
-}
-
-/// The table, key and version of a row of a plan that begins with them
-/// ([`binder::bound::ROW_IDENTITY`]). `None`: it is no row of the target, as an outer join may
-/// give.
-fn identity(batch: &RecordBatch, row: usize) -> Result<Option<(Oid, Bytes, Timestamp)>, Report> {
-    let cell = |at: usize, ty: Scalar| {
-        columns::cell(batch.column(at), row, ty.into()).map_err(|e| e.report())
-    };
-    // A MERGE has cast the version to a SQL type.
-    let version = match batch.column(1).as_primitive_opt::<UInt64Type>() {
-        Some(versions) => Datum::Int8(versions.value(row).cast_signed()),
-        None => cell(1, Scalar::Int8)?,
-    };
-    match (cell(0, Scalar::Bytea)?, version, cell(2, Scalar::Oid)?) {
-        (Datum::Null, ..) => Ok(None),
-        (Datum::Bytea(key), Datum::Int8(version), Datum::Oid(table)) => {
-            Ok(Some((Oid(table), key, Timestamp(version.cast_unsigned()))))
-        }
-        _ => Err(Report::internal("the plan of a statement does not identify its rows")),
-    }
 }
 
 /// These columns of the rows that `keep` names.
@@ -103,20 +81,20 @@ impl FoundRows {
         self.identities.is_empty()
     }
 
-    /// Adds the rows of a batch that have an identity and that `wanted` (given the row's index,
-    /// table and key) says yes to. Their values are the columns from `values_at` on.
+    /// Adds the rows that begin with an identity and that `wanted` (given the row's index, table
+    /// and key) says yes to. Their values are the columns from `values_at` on.
     pub(crate) fn add(
         &mut self,
-        batch: &RecordBatch,
+        part: Part,
         values_at: usize,
-        mut wanted: impl FnMut(usize, Oid, &Bytes) -> Result<bool, Report>,
+        mut wanted: impl FnMut(&Part, usize, Oid, &Bytes) -> Result<bool, Report>,
     ) -> Result<(), Report> {
-        let is_small = self.is_empty() && batch.num_rows() <= SMALL_ROWS;
-        let (mut keep, mut bytes) = (vec![false; batch.num_rows()], 0);
+        let is_small = self.is_empty() && part.len() <= SMALL_ROWS;
+        let (mut keep, mut bytes) = (vec![false; part.len()], 0);
         for (row, is_kept) in keep.iter_mut().enumerate() {
             common::interrupt::tick();
-            let Some((table, key, version)) = identity(batch, row)? else { continue };
-            if wanted(row, table, &key)? {
+            let Some((table, key, version)) = part.identity(row, 0)? else { continue };
+            if wanted(&part, row, table, &key)? {
                 *is_kept = true;
                 bytes += ROW_BYTES + key.len();
                 self.identities.push((table, key));
@@ -127,17 +105,27 @@ impl FoundRows {
         if bytes == 0 || self.types.is_empty() {
             return Ok(());
         }
-        if is_small {
-            for row in (0..batch.num_rows()).filter(|row| keep[*row]) {
-                let cells = batch.columns()[values_at..]
-                    .iter()
-                    .zip(&self.types)
-                    .map(|(column, ty)| columns::cell(column, row, *ty));
-                self.first.push(cells.collect::<Result<_, _>>().map_err(|error| error.report())?);
+        let columns = values_at..values_at + self.types.len();
+        match part {
+            Part::Batch(batch) if !is_small => {
+                return self.values.push(selected(&batch, keep, columns)?);
             }
-            return self.memory.grow(self.first.iter().map(|row| row_bytes(row)).sum());
+            Part::Batch(_) => {
+                for row in (0..keep.len()).filter(|row| keep[*row]) {
+                    let cells = columns.clone().zip(&self.types);
+                    let cells = cells.map(|(column, ty)| part.cell(row, column, *ty));
+                    self.first.push(cells.collect::<Result<_, _>>()?);
+                }
+            }
+            Part::Values(rows) => {
+                for (mut row, _) in rows.into_iter().zip(keep).filter(|(_, is_kept)| *is_kept) {
+                    row.truncate(columns.end);
+                    row.drain(..columns.start);
+                    self.first.push(row);
+                }
+            }
         }
-        self.values.push(selected(batch, keep, values_at..values_at + self.types.len())?)
+        self.memory.grow(self.first.iter().map(|row| row_bytes(row)).sum())
     }
 
     /// Locks all of them. The locks stay when one is stale.

@@ -14,6 +14,7 @@ use query::memory::Spool;
 use schema::target_tree::TargetTree;
 
 use crate::read::local_rows::PlanInputs;
+use crate::read::parts::Part;
 use crate::session::SessionState;
 use crate::triggers::before_row::delete_row;
 use crate::write::found_rows::{FoundRows, RowToChange, SpooledRows, selected};
@@ -47,10 +48,14 @@ impl Merge {
         while let Some(batch) = batches.next().await {
             let batch = batch?;
             let actions = actions(&batch, action_at)?;
-            matched.add(&batch, action_at, |row, table, key| match actions[row] {
-                MergeAction::Nothing | MergeAction::Insert => Ok(false),
-                _ => touch(table, key).map(|()| true),
-            })?;
+            matched.add(
+                Part::Batch(batch.clone()),
+                action_at,
+                |_, row, table, key| match actions[row] {
+                    MergeAction::Nothing | MergeAction::Insert => Ok(false),
+                    _ => touch(table, key).map(|()| true),
+                },
+            )?;
             for action in &actions {
                 match action {
                     MergeAction::Insert => inserted += 1,

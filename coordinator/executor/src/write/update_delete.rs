@@ -9,18 +9,15 @@
 
 use std::sync::Arc;
 
-use arrow::array::RecordBatch;
 use binder::bound::{
     BoundDelete, BoundReturning, BoundUpdate, ROW_IDENTITY, RowCheck, RowCheckKind,
 };
 use bytes::Bytes;
-use common::columns;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::Report;
 use common::ids::Oid;
 use common::types::SqlType;
 use datafusion::logical_expr::LogicalPlan;
-use futures::StreamExt;
 use rpc::worker_api::{LockMode, Precondition};
 use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;
@@ -30,6 +27,7 @@ use txn::transaction::Transaction;
 
 use crate::prepared::Prepared;
 use crate::read::local_rows::PlanInputs;
+use crate::read::parts::{Part, identity_types};
 use crate::read::select::statement_context;
 use crate::result::{Rows, StatementResult};
 use crate::routine_calls::answering;
@@ -215,15 +213,16 @@ impl<'a> Change<'a> {
         given: &PlanInputs<'_>,
         mut wanted: impl FnMut(Oid, &Bytes) -> Result<bool, Report>,
     ) -> Result<(FoundRows, LockMode), Report> {
-        let mut batches = given.batches(session, self.source).await?;
         let new: &[SqlType] = if self.is_update { &self.visible } else { &[] };
-        let mut rows = FoundRows::new([new, &self.from].concat());
+        let types = [&identity_types(), self.visible.as_slice(), new, &self.from].concat();
+        let mut parts = given.parts(session, self.source, &types).await?;
+        let values_at = ROW_IDENTITY + self.visible.len();
+        let mut rows = FoundRows::new(types[values_at..].to_vec());
         let mut loses_key = !self.is_update;
-        while let Some(batch) = batches.next().await {
-            let batch = batch?;
-            rows.add(&batch, ROW_IDENTITY + self.visible.len(), |row, table, key| {
+        while let Some(part) = parts.next().await? {
+            rows.add(part, values_at, |part, row, table, key| {
                 let is_wanted = wanted(table, key)?;
-                loses_key = loses_key || (is_wanted && self.changes_key(&batch, row, table)?);
+                loses_key = loses_key || (is_wanted && self.changes_key(part, row, table)?);
                 Ok(is_wanted)
             })?;
         }
@@ -231,12 +230,9 @@ impl<'a> Change<'a> {
     }
 
     /// Whether a row of an UPDATE's plan gets other values in a unique key.
-    fn changes_key(&self, batch: &RecordBatch, row: usize, table: Oid) -> Result<bool, Report> {
+    fn changes_key(&self, part: &Part, row: usize, table: Oid) -> Result<bool, Report> {
         for &at in &self.assigned_keys[self.targets.position(table)?] {
-            let cell = |column: usize| {
-                columns::cell(batch.column(ROW_IDENTITY + column), row, self.visible[at])
-                    .map_err(|e| e.report())
-            };
+            let cell = |column: usize| part.cell(row, ROW_IDENTITY + column, self.visible[at]);
             if cell(at)? != cell(self.visible.len() + at)? {
                 return Ok(true);
             }

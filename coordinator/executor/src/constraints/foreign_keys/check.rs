@@ -59,6 +59,9 @@ pub(crate) fn finish_statement<'a>(
 /// Keeps the tasks that wait for the end of the transaction; gives the others.
 fn defer(session: &mut SessionState, tasks: Vec<Task>, keys: &Keys) -> Result<Vec<Task>, Report> {
     let waits = |task: &Task| session.transaction.defers(&keys[&task.constraint], task);
+    if !tasks.iter().any(waits) {
+        return Ok(tasks);
+    }
     let (deferred, now): (Vec<Task>, Vec<Task>) = tasks.into_iter().partition(waits);
     session.transaction.defer(deferred)?;
     Ok(now)
@@ -304,6 +307,9 @@ async fn check_references(
         canonical_of.push(canonical);
     }
     let is_there = parents::lock(session, key, &wanted).await?;
+    if rows.len() == 1 && is_there == [true] {
+        return Ok(None);
+    }
     if found.len() > FOUND_MAX {
         found.clear();
     }

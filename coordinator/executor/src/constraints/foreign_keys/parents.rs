@@ -5,8 +5,9 @@
 //! transaction is changing a row, its existence is checked before waiting for its lock: a row that
 //! is still being inserted does not exist.
 
-use schema::partition_routing::PartitionRouter;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::{Index, IndexScope};
@@ -19,6 +20,8 @@ use rpc::worker_api::{
 };
 use schema::foreign_keys::CompiledKey;
 use schema::isolation::concurrent_change;
+use schema::partition_routing::PartitionRouter;
+use schema::schema_view::SchemaView;
 use schema::sync_index::table_key;
 use schema::target_table::{TargetTable, position};
 use txn::coordinator::Coordinator;
@@ -52,16 +55,15 @@ pub(super) async fn lock(
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
-    let state = session.state();
+    let (view, named) = (session.view(), key.definition.referenced);
+    let whole = target_of(session, &view, named)?;
     let names =
         || -> Vec<String> { key.parent_columns.iter().map(|(_, name)| name.clone()).collect() };
-    let named = key.definition.referenced;
-    let Some(router) = state
-        .table(named)
+    let Some(router) = Some(&whole.table)
         .filter(|whole| whole.is_declaratively_partitioned())
-        .and_then(|whole| PartitionRouter::new(&state, &whole, &names()))
+        .and_then(|whole| PartitionRouter::new(view.state(), whole, &names()))
     else {
-        return lock_in(session, key, named, wanted).await;
+        return lock_in(session, key, &whole, wanted).await;
     };
     let mut by_partition: BTreeMap<Oid, Vec<usize>> = BTreeMap::new();
     for (at, wanted) in wanted.iter().enumerate() {
@@ -74,25 +76,55 @@ pub(super) async fn lock(
     let mut is_there = vec![false; wanted.len()];
     for (partition, positions) in by_partition {
         let own: Vec<ParentKey> = positions.iter().map(|at| wanted[*at].clone()).collect();
+        let target = target_of(session, &view, partition)?;
         positions
             .into_iter()
-            .zip(lock_in(session, key, partition, &own).await?)
+            .zip(lock_in(session, key, &target, &own).await?)
             .for_each(|(at, found)| is_there[at] = found);
     }
     Ok(is_there)
+}
+
+fn target_of(
+    session: &SessionState,
+    view: &SchemaView,
+    table: Oid,
+) -> Result<Arc<TargetTable>, Report> {
+    session
+        .target_table(view, table)?
+        .ok_or_else(|| Report::internal("a referenced table has gone"))
 }
 
 /// The same in a table that holds rows.
 async fn lock_in(
     session: &mut SessionState,
     key: &CompiledKey,
-    table: Oid,
+    target: &TargetTable,
     wanted: &[ParentKey],
 ) -> Result<Vec<bool>, Report> {
-    let found = session.target_table(&session.view(), table)?;
-    let target = found.ok_or_else(|| Report::internal("a referenced table has gone"))?;
     let referenced = key.referenced_in(&target.table)?;
-    let lookup = Lookup::new(key, &target, &referenced)?;
+    let lookup = Lookup::new(key, target, &referenced)?;
+    let mut rows = if lookup.is_exact() {
+        let key_of = |wanted| lookup.encoded(&target.table.partitioning.key, wanted);
+        lock_those_there(session, target, wanted.iter().map(key_of).collect::<Result<_, _>>()?)
+            .await?
+    } else {
+        Box::pin(lock_matching(session, key, (&lookup, &referenced), wanted)).await?
+    };
+    if let Some(snapshot) = session.transaction.snapshot().map(|snapshot| snapshot.at()) {
+        Box::pin(within_snapshot(session, &lookup, wanted, snapshot, &mut rows)).await?;
+    }
+    Ok(rows.iter().map(Option::is_some).collect())
+}
+
+/// Locks rows that may turn out to have other values than they were looked up by.
+async fn lock_matching(
+    session: &mut SessionState,
+    key: &CompiledKey,
+    (lookup, referenced): (&Lookup<'_>, &[i16]),
+    wanted: &[ParentKey],
+) -> Result<Vec<Option<FoundRow>>, Report> {
+    let target = lookup.target;
     let values = |stored: Vec<Datum>| -> Vec<Datum> {
         referenced.iter().map(|attnum| stored[position(*attnum)].clone()).collect()
     };
@@ -107,15 +139,14 @@ async fn lock_in(
         let there: Vec<(usize, Bytes)> =
             pending.iter().zip(keys).filter_map(|(at, key)| Some((*at, key?))).collect();
         let locked =
-            lock_those_there(session, &target, there.iter().map(|(_, key)| key.clone()).collect())
+            lock_those_there(session, target, there.iter().map(|(_, key)| key.clone()).collect())
                 .await?;
         let mut again = Vec::new();
         for ((at, _), found) in there.into_iter().zip(locked) {
             match found {
                 Some(found)
-                    if lookup.is_exact()
-                        || key.canonical(&values(target.decode(&found.row)?))?
-                            == wanted[at].canonical =>
+                    if key.canonical(&values(target.decode(&found.row)?))?
+                        == wanted[at].canonical =>
                 {
                     rows[at] = Some(found);
                 }
@@ -132,13 +163,7 @@ async fn lock_in(
         }
         pending = again;
     }
-    if !pending.is_empty() {
-        return Err(concurrent_change(false));
-    }
-    if let Some(snapshot) = session.transaction.snapshot().map(|snapshot| snapshot.at()) {
-        Box::pin(within_snapshot(session, &lookup, wanted, snapshot, &mut rows)).await?;
-    }
-    Ok(rows.into_iter().map(|row| row.is_some()).collect())
+    if pending.is_empty() { Ok(rows) } else { Err(concurrent_change(false)) }
 }
 
 /// A transaction that keeps its snapshot sees what is referenced there: what came later is not
@@ -177,7 +202,7 @@ async fn lock_those_there(
     target: &TargetTable,
     keys: Vec<Bytes>,
 ) -> Result<Vec<Option<FoundRow>>, Report> {
-    let (wait, coordinator) = (session.lock_wait(), std::sync::Arc::clone(&session.coordinator));
+    let (wait, coordinator) = (session.lock_wait(), Arc::clone(&session.coordinator));
     let none = || Report::internal("a foreign key is checked outside of a transaction");
     let transaction = session.transaction.transaction(&coordinator).await?.ok_or_else(none)?;
     let skip = wait.with_limit(WaitLimit::Skip);
@@ -240,7 +265,7 @@ struct Lookup<'a> {
     /// For each column of the key, or of the index, its position among the referenced columns.
     order: Vec<usize>,
     /// The index, unless the table's own key is referenced.
-    index: Option<std::sync::Arc<Index>>,
+    index: Option<Arc<Index>>,
 }
 
 impl<'a> Lookup<'a> {
@@ -260,15 +285,13 @@ impl<'a> Lookup<'a> {
         };
         let key_columns = &target.table.partitioning.key_columns;
         let (attnums, index) = if target.key_constraint.is_some_and(|oid| is_it(oid, key_columns)) {
-            (key_columns.clone(), None)
+            (Cow::Borrowed(key_columns.as_slice()), None)
         } else {
             let index = target
                 .unique_indexes
                 .iter()
                 .find(|index| index.predicate.is_none() && is_it(index.oid, &attnums(index)));
-            index
-                .map(|index| (attnums(index), Some(std::sync::Arc::clone(index))))
-                .ok_or_else(gone)?
+            index.map(|index| (attnums(index).into(), Some(Arc::clone(index)))).ok_or_else(gone)?
         };
         let order = attnums.iter().map(|attnum| referenced.iter().position(|a| a == attnum));
         Ok(Self { target, order: order.collect::<Option<_>>().ok_or_else(gone)?, index })
@@ -281,7 +304,10 @@ impl<'a> Lookup<'a> {
             && target.key_positions.iter().all(|at| is_lossless(target.row_types[*at]))
     }
 
-    fn ordered(&self, values: &[Datum]) -> Vec<Datum> {
+    fn ordered<'v>(&self, values: &'v [Datum]) -> Cow<'v, [Datum]> {
+        if self.order.iter().copied().eq(0..values.len()) {
+            return values.into();
+        }
         self.order.iter().map(|at| values[*at].clone()).collect()
     }
 
