@@ -29,21 +29,18 @@ use txn::pending_notifications::Listening;
 /// What is kept of a longer identifier.
 const IDENTIFIER_BYTES_MAX: usize = 63;
 
-/// The columns that a statement's result will have: EXECUTE has those of what it executes.
-pub(crate) fn described_columns(
+/// The columns of a statement that returns the rows of another: EXECUTE and FETCH.
+pub(crate) fn delegated_columns(
     session: &SessionState,
     prepared: &Prepared,
-) -> Arc<[OutputColumn]> {
+) -> Option<Arc<[OutputColumn]>> {
     if let BoundStatement::Utility(tree) = &prepared.bound.statement
         && let Statement::Execute { name: Some(name), .. } = tree.as_ref()
         && let Some(executed) = session.prepared.get(&prepared_name(name))
     {
-        return Arc::clone(executed.columns());
+        return Some(Arc::clone(executed.columns()));
     }
-    match statements::fetched(session, prepared) {
-        Some(cursor) => Arc::clone(&cursor.columns),
-        None => Arc::clone(prepared.columns()),
-    }
+    statements::fetched(session, prepared).map(|cursor| Arc::clone(&cursor.columns))
 }
 
 /// Runs a utility statement.

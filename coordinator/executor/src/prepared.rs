@@ -63,6 +63,8 @@ pub struct Binding {
     pub(crate) usage: Usage,
     pub(crate) expressions: CompiledExpressions,
     columns: Arc<[OutputColumn]>,
+    /// For the wire: the description of these columns, in its usual form.
+    pub description: OnceLock<Box<[u8]>>,
     settings_key: Arc<str>,
     /// The session's schema of temporary objects.
     temporary_schema: Option<Arc<str>>,
@@ -110,6 +112,7 @@ impl Binding {
             usage: Usage::default(),
             expressions: CompiledExpressions::default(),
             columns,
+            description: OnceLock::new(),
             settings_key: Arc::clone(session.settings.binding_key()),
             temporary_schema: settings.temporary_schema.clone(),
         };
@@ -140,6 +143,7 @@ impl Binding {
             usage: Usage::default(),
             expressions: CompiledExpressions::default(),
             columns: Arc::clone(&self.columns),
+            description: OnceLock::new(),
             settings_key: Arc::clone(&self.settings_key),
             temporary_schema: self.temporary_schema.clone(),
         }
@@ -234,13 +238,9 @@ impl Prepared {
     pub fn is_current(&self, session: &SessionState) -> bool {
         let statement_is_bound_to_nothing = matches!(self.bound.statement, BoundStatement::Empty);
         statement_is_bound_to_nothing
-            || (self.is_of(&session.view())
+            || (session.sees(&self.view)
                 && self.settings_key == *session.settings.binding_key()
                 && self.temporary_schema == session.temporary_schema)
-    }
-
-    fn is_of(&self, view: &SchemaView) -> bool {
-        self.view.state().version() == view.state().version() && self.view.number() == view.number()
     }
 
     /// Whether its result is rows, be they without columns.

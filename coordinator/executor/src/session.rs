@@ -156,6 +156,17 @@ impl SessionState {
         )
     }
 
+    /// Whether [`Self::view`] is that state of the catalog.
+    pub(crate) fn sees(&self, view: &Arc<SchemaView>) -> bool {
+        if self.schema_changes.is_none()
+            && self.connected.open_database.is_newest(view, &self.coordinator)
+        {
+            return true;
+        }
+        let own = self.view();
+        own.state().version() == view.state().version() && own.number() == view.number()
+    }
+
     /// The catalog as this session's statements see it.
     pub fn state(&self) -> Arc<CatalogState> {
         Arc::clone(self.view().state())

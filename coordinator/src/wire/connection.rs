@@ -14,7 +14,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use types::text::encodings::Charset;
 
-use crate::wire::messages::{Incoming, decode, fields};
+use crate::wire::messages::{Incoming, decode, fields, take_usual};
 use crate::wire::socket::{Hangup, Socket};
 use crate::wire::tls::{Handshake, Tls};
 
@@ -202,6 +202,12 @@ impl Connection {
     /// The next message, if it has arrived.
     #[inline]
     pub(super) fn received(&mut self) -> Result<Option<Incoming>, ConnectionError> {
+        if self.input.is_empty() {
+            return Ok(None);
+        }
+        if let Some(usual) = take_usual(&mut self.input) {
+            return Ok(Some(usual));
+        }
         self.next_frame()?.map(|frame| decode(frame, &self.decoding, self.encoding)).transpose()
     }
 

@@ -27,7 +27,7 @@ use crate::utility;
 use crate::wire::client::Client;
 use crate::wire::frames::{Bind, Describe, Execute};
 use crate::wire::guard::Failure;
-use crate::wire::portal::{Formats, Portal, describe};
+use crate::wire::portal::{Formats, Portal, describe, describe_result};
 use crate::wire::retry::Request;
 
 /// Portals that a client may have open.
@@ -215,11 +215,14 @@ impl Client {
                 ));
             }
         };
-        let columns = utility::described_columns(&self.session, prepared);
-        if columns.is_empty() && !prepared.returns_rows() {
-            self.connection.put_raw(b'n', |_| ());
-        } else {
-            describe(&mut self.connection, &columns, formats)?;
+        match utility::delegated_columns(&self.session, prepared) {
+            Some(columns) if !columns.is_empty() => {
+                describe(&mut self.connection, &columns, formats)?
+            }
+            None if prepared.returns_rows() => {
+                describe_result(&mut self.connection, prepared, formats)?
+            }
+            _ => self.connection.put_raw(b'n', |_| ()),
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use bytes::BytesMut;
+use bytes::{Buf, Bytes, BytesMut};
 use common::error::Report;
 use pgwire::messages::{DecodeContext, PgWireFrontendMessage};
 use types::error::ValueError;
@@ -19,8 +19,8 @@ const SHORT_BYTES: usize = 256;
 pub(super) enum Incoming {
     /// Their frames: see [`super::frames`].
     Bind(BytesMut),
-    Describe(BytesMut),
-    Execute(BytesMut),
+    Describe(Bytes),
+    Execute(Bytes),
     Sync,
     /// Any other.
     Message(Box<PgWireFrontendMessage>),
@@ -30,6 +30,25 @@ pub(super) enum Incoming {
         /// Whether ReadyForQuery follows at once; otherwise it follows the next Sync.
         stands_alone: bool,
     },
+}
+
+/// Takes the next message if it is one of those that follow nearly every Bind, byte for byte.
+#[inline]
+pub(super) fn take_usual(input: &mut BytesMut) -> Option<Incoming> {
+    const DESCRIBE: &[u8] = b"D\0\0\0\x06P\0";
+    const EXECUTE: &[u8] = b"E\0\0\0\x09\0\0\0\0\0";
+    const SYNC: &[u8] = b"S\0\0\0\x04";
+    let (length, message) = if input.starts_with(DESCRIBE) {
+        (DESCRIBE.len(), Incoming::Describe(Bytes::from_static(DESCRIBE)))
+    } else if input.starts_with(EXECUTE) {
+        (EXECUTE.len(), Incoming::Execute(Bytes::from_static(EXECUTE)))
+    } else if input.starts_with(SYNC) {
+        (SYNC.len(), Incoming::Sync)
+    } else {
+        return None;
+    };
+    input.advance(length);
+    Some(message)
 }
 
 /// Decodes one whole message. pgwire's decoders trust counts and lengths inside of a message; a
@@ -63,8 +82,8 @@ pub(super) fn decode(
     };
     match kind {
         b'B' => return Ok(Incoming::Bind(frame)),
-        b'D' => return Ok(Incoming::Describe(frame)),
-        b'E' => return Ok(Incoming::Execute(frame)),
+        b'D' => return Ok(Incoming::Describe(frame.freeze())),
+        b'E' => return Ok(Incoming::Execute(frame.freeze())),
         b'S' => return Ok(Incoming::Sync),
         _ => {}
     }

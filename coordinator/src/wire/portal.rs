@@ -16,6 +16,7 @@ use executor::result::{Rows, RowsTag, StatementResult};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::CommandComplete;
+use types::text::encodings::Charset;
 
 use crate::wire::client::Client;
 use crate::wire::connection::Connection;
@@ -167,25 +168,50 @@ pub(super) fn describe(
     formats: &Formats,
 ) -> Result<(), Report> {
     let encoding = connection.encoding();
+    connection.try_put_raw(b'T', |out| put_columns(columns, formats, encoding, out))
+}
+
+/// The same for the result of a query or of DML, which the binding determines.
+pub(super) fn describe_result(
+    connection: &mut Connection,
+    prepared: &Prepared,
+    formats: &Formats,
+) -> Result<(), Report> {
+    if formats.len() > 0 || connection.encoding() != Charset::UTF8 {
+        return describe(connection, prepared.columns(), formats);
+    }
     connection.try_put_raw(b'T', |out| {
-        out.extend_from_slice(&u16::to_be_bytes(u16::try_from(columns.len()).unwrap_or(u16::MAX)));
-        for (at, column) in columns.iter().enumerate() {
-            let (table, attnum) = column.origin.map_or((0, 0), |(oid, attnum)| (oid.0, attnum));
-            encoding.encode(column.name.as_bytes(), out)?;
-            out.push(0);
-            out.extend_from_slice(&u32::to_be_bytes(table));
-            out.extend_from_slice(&i16::to_be_bytes(attnum));
-            out.extend_from_slice(&u32::to_be_bytes(column.ty.reported_oid().0));
-            out.extend_from_slice(&i16::to_be_bytes(if column.ty.is_array {
-                -1
-            } else {
-                column.ty.scalar.width()
-            }));
-            out.extend_from_slice(&i32::to_be_bytes(column.ty.reported_typmod()));
-            out.extend_from_slice(&i16::to_be_bytes(i16::from(formats.is_binary(at))));
+        if let Some(known) = prepared.description.get() {
+            out.extend_from_slice(known);
+            return Ok(());
         }
+        let start = out.len();
+        put_columns(prepared.columns(), formats, Charset::UTF8, out)?;
+        prepared.description.get_or_init(|| out[start..].into());
         Ok(())
     })
+}
+
+fn put_columns(
+    columns: &[OutputColumn],
+    formats: &Formats,
+    encoding: Charset,
+    out: &mut Vec<u8>,
+) -> Result<(), Report> {
+    out.extend_from_slice(&u16::to_be_bytes(u16::try_from(columns.len()).unwrap_or(u16::MAX)));
+    for (at, column) in columns.iter().enumerate() {
+        let (table, attnum) = column.origin.map_or((0, 0), |(oid, attnum)| (oid.0, attnum));
+        let width = if column.ty.is_array { -1 } else { column.ty.scalar.width() };
+        encoding.encode(column.name.as_bytes(), out)?;
+        out.push(0);
+        out.extend_from_slice(&u32::to_be_bytes(table));
+        out.extend_from_slice(&i16::to_be_bytes(attnum));
+        out.extend_from_slice(&u32::to_be_bytes(column.ty.reported_oid().0));
+        out.extend_from_slice(&i16::to_be_bytes(width));
+        out.extend_from_slice(&i32::to_be_bytes(column.ty.reported_typmod()));
+        out.extend_from_slice(&i16::to_be_bytes(i16::from(formats.is_binary(at))));
+    }
+    Ok(())
 }
 
 impl Client {

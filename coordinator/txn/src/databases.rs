@@ -39,6 +39,12 @@ pub struct OpenDatabase {
 }
 
 impl OpenDatabase {
+    /// Whether [`Self::view`] would return this very one. It touches no shared reference count.
+    pub fn is_newest(&self, view: &Arc<SchemaView>, coordinator: &Coordinator) -> bool {
+        view.state().version() == coordinator.cache.peek().version()
+            && self.view.load().as_ref().is_some_and(|own| Arc::ptr_eq(own, view))
+    }
+
     /// The newest state of the database, with everything that is computed once for each version of
     /// the catalog.
     pub fn view(&self, coordinator: &Coordinator) -> Arc<SchemaView> {

@@ -1,10 +1,10 @@
 //! Heartbeats to the participants of open transactions; a participant that hears none aborts.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::{GroupId, TransactionId};
+use common::ids::{GroupId, IdMap, TransactionId};
 use futures::future::join_all;
 use parking_lot::Mutex;
 
@@ -15,11 +15,12 @@ const KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// The transactions that this coordinator runs, so that their participants are kept alive.
 #[derive(Debug, Default)]
-pub struct LiveTransactions(Mutex<HashMap<TransactionId, BTreeSet<GroupId>>>);
+pub struct LiveTransactions(Mutex<IdMap<TransactionId, Vec<GroupId>>>);
 
 impl LiveTransactions {
-    pub(crate) fn touch(&self, id: TransactionId, groups: impl Iterator<Item = GroupId>) {
-        self.0.lock().entry(id).or_default().extend(groups);
+    /// Adds a participant that the transaction has not had.
+    pub(crate) fn touch(&self, id: TransactionId, group: GroupId) {
+        self.0.lock().entry(id).or_default().push(group);
     }
 
     pub(crate) fn forget(&self, id: TransactionId) {

@@ -184,7 +184,7 @@ impl Transaction {
     fn participant(&mut self, group: GroupId) -> &mut Participant {
         let (coordinator, id) = (&self.coordinator, self.id);
         let participant = self.participants.entry(group).or_insert_with(|| {
-            coordinator.transactions.touch(id, std::iter::once(group));
+            coordinator.transactions.touch(id, group);
             Participant::default()
         });
         participant.stage = self.stage;
