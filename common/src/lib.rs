@@ -20,7 +20,6 @@ pub mod fail_point;
 pub mod floats;
 pub mod ids;
 pub mod interned;
-pub mod interrupt;
 pub mod interval;
 pub mod numeric;
 pub mod ranges;
@@ -32,6 +31,8 @@ pub mod tasks;
 pub mod type_aliases;
 pub mod types;
 pub mod user_types;
+
+pub use self::tasks::interrupt;
 
 /// What `server_version` reports: PostgreSQL's number, for clients that ask which features there
 /// are, and our own.

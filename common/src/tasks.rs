@@ -1,5 +1,8 @@
 //! Task spawning. All tasks start here, so that none runs unnamed and unseen.
+//!
+//! [`interrupt`] ends the long computations of a task, and `lanes` runs those of clients.
 
+pub mod interrupt;
 mod lanes;
 
 use std::future::Future;
@@ -10,7 +13,7 @@ use tokio::task::{JoinError, JoinHandle};
 use tracing::Instrument;
 
 pub use self::lanes::Lanes;
-use crate::{interrupt, simulation};
+use crate::simulation;
 
 /// Threads that a process's runtime may have besides its workers. Each long computation and each
 /// kernel that waits for another node occupies one.

@@ -5,7 +5,8 @@
 //! read, run and answered by the thread that its arrival wakes.
 //!
 //! Only the task itself runs in the lane. Its timers, and the tasks that it starts, belong to the
-//! shared runtime, and long work [releases](super::release_thread) the lane's thread like any other.
+//! shared runtime, and long work [releases](super::release_thread) the lane's thread like any
+//! other.
 //!
 //! Lanes do not steal work. Instead a busy task compares its lane with another one after each
 //! [`PERIOD`], and moves there if that evens their load.
