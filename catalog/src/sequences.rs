@@ -21,10 +21,11 @@ use crate::objects::{Sequence, SequencePosition};
 const RUN_MIN: u32 = 33;
 /// The longest run, unless CACHE asks for more.
 const RUN_MAX: u32 = 8_192;
-/// A run that was used up within this time is followed by one of twice its length.
-const QUICK: Duration = Duration::from_millis(100);
+/// How long a run should last. Storing one takes a sync, for which all who want a value wait.
+const RUN_TIME: Duration = Duration::from_secs(1);
 
-/// Decides how many values to reserve: more while they are used up quickly.
+/// Decides how many values to reserve: what lasts [`RUN_TIME`] at the pace of the last run, but
+/// no more than twice that run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RunLength {
     last: u32,
@@ -35,9 +36,10 @@ impl RunLength {
     /// The length of a run that is reserved now.
     pub fn next(&mut self, sequence: &Sequence, now: Duration) -> u32 {
         let least = RUN_MIN.max(u32::try_from(sequence.cache).unwrap_or(RUN_MAX));
-        let is_quick = now.saturating_sub(self.reserved_at) < QUICK;
-        let grown = if is_quick { self.last.saturating_mul(2).min(RUN_MAX) } else { 0 };
-        *self = Self { last: grown.max(least), reserved_at: now };
+        let lasted = now.saturating_sub(self.reserved_at).max(RUN_TIME / 2);
+        let paced = u128::from(self.last) * RUN_TIME.as_micros() / lasted.as_micros();
+        let length = u32::try_from(paced).unwrap_or(RUN_MAX).min(RUN_MAX);
+        *self = Self { last: length.max(least), reserved_at: now };
         self.last
     }
 }
@@ -199,6 +201,20 @@ pub(crate) mod tests {
         let (run, sequence_state) = take(&down, SequenceState::first(&down), 10).unwrap();
         assert_eq!((run.first, run.count), (i64::MIN + 1, 2));
         assert_eq!(take(&down, sequence_state, 1).unwrap().0.first, i64::MIN + 1);
+    }
+
+    #[test]
+    fn runs_follow_the_pace() {
+        let (s, mut length) = (sequence(1, 1, i64::MAX, false), RunLength::default());
+        let mut now = Duration::ZERO;
+        for (per_second, expected) in [(2_000, 2_000), (100_000, RUN_MAX), (500, 500), (1, RUN_MIN)]
+        {
+            for _ in 0..10 {
+                now += Duration::from_secs(length.next(&s, now).into()) / per_second;
+            }
+            assert_eq!(length.next(&s, now), expected);
+            now += Duration::from_secs(expected.into()) / per_second;
+        }
     }
 
     #[test]
