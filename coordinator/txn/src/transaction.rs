@@ -7,6 +7,7 @@
 
 mod buffer;
 mod commit;
+mod inserted;
 mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use common::error::Report;
 use common::ids::{
     CatalogVersion, GroupId, OwnWrites, PartitionId, RelationId, Timestamp, TransactionId,
@@ -28,6 +30,7 @@ use rpc::worker_api::{
 use schema::write_set::{Refusal, RefusalKind, WriteSet};
 
 use self::buffer::{Buffered, WriteBuffer};
+use self::inserted::InsertedRows;
 use self::moves::WrittenPartitions;
 use crate::coordinator::Coordinator;
 
@@ -115,6 +118,7 @@ pub struct Transaction {
     claimed: BTreeSet<PartitionId>,
     partitions: WrittenPartitions,
     buffer: WriteBuffer,
+    inserted: InsertedRows,
     serializable: Option<SerializableReads>,
     ended: bool,
 }
@@ -134,6 +138,7 @@ impl Transaction {
             claimed: BTreeSet::new(),
             partitions: WrittenPartitions::default(),
             buffer: WriteBuffer::default(),
+            inserted: InsertedRows::default(),
             serializable: None,
             ended: false,
         })
@@ -152,6 +157,16 @@ impl Transaction {
     /// Whether it has written rows (or entries) of a key space.
     pub fn has_written(&self, relation: RelationId) -> bool {
         self.relations.contains(&relation)
+    }
+
+    /// Notes a row that it has just inserted.
+    pub fn note_inserted(&mut self, relation: RelationId, key: Bytes) {
+        self.inserted.add(relation, key);
+    }
+
+    /// Whether a row that was [noted](Self::note_inserted) is known to be there still.
+    pub fn has_inserted(&self, relation: RelationId, key: &[u8]) -> bool {
+        self.inserted.contains(relation, key)
     }
 
     /// Its id.
@@ -212,6 +227,7 @@ impl Transaction {
     /// Undoes everything that was written since, and lets go of what was locked since.
     pub async fn undo(&mut self, to: &Mark) -> Result<(), Report> {
         self.stage += 1;
+        self.inserted.clear();
         let (id, coordinator, written, stage) =
             (self.id, &self.coordinator, &self.written, self.stage);
         let calls = self
@@ -252,7 +268,9 @@ impl Transaction {
         }
         self.has_written = true;
         for (group, parts) in writes.take() {
-            for PartitionWrites { relation, partition, writes, .. } in parts {
+            for part in parts {
+                self.inserted.note(&part);
+                let PartitionWrites { relation, partition, writes, .. } = part;
                 self.relations.insert(relation);
                 self.partitions.add(relation, partition);
                 writes.into_iter().for_each(|write| {
@@ -325,8 +343,11 @@ impl Transaction {
         let (stage, transaction, is_serializable) =
             (self.stage, self.id, self.serializable.is_some());
         let requests = writes.into_iter().map(|(group, partitions)| {
-            self.relations.extend(partitions.iter().map(|part| part.relation));
-            partitions.iter().for_each(|part| self.partitions.add(part.relation, part.partition));
+            for part in &partitions {
+                self.relations.insert(part.relation);
+                self.partitions.add(part.relation, part.partition);
+                self.inserted.note(part);
+            }
             let known = self.touch(group);
             let is_known = known.get();
             (

@@ -10,6 +10,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use catalog::objects::triggers::ConstraintTiming;
 use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp};
@@ -368,6 +369,19 @@ impl TransactionBlock {
     /// See [`Transaction::buffered`].
     pub fn buffered(&self, relation: RelationId, key: &[u8]) -> Option<Option<FoundRow>> {
         self.0.as_ref()?.transaction.as_ref()?.buffered(relation, key)
+    }
+
+    /// See [`Transaction::note_inserted`].
+    pub fn note_inserted(&mut self, relation: RelationId, key: Bytes) {
+        if let Some(transaction) = self.0.as_mut().and_then(|block| block.transaction.as_mut()) {
+            transaction.note_inserted(relation, key);
+        }
+    }
+
+    /// See [`Transaction::has_inserted`].
+    pub fn has_inserted(&self, relation: RelationId, key: &[u8]) -> bool {
+        let transaction = self.0.as_ref().and_then(|block| block.transaction.as_ref());
+        transaction.is_some_and(|transaction| transaction.has_inserted(relation, key))
     }
 
     /// See [`Transaction::require_unmoved`].

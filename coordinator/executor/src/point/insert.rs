@@ -163,7 +163,8 @@ impl PointInsert {
                     constraint: self.target.key_constraint,
                     existing: key.clone(),
                 };
-                Some(Refusal { relation: self.target.table.storage, key, row: None, kind })
+                let relation = self.target.table.storage;
+                Some(Refusal { relation, key: key.clone(), row: None, kind })
             }
         };
         if let Some(refusal) = refusal {
@@ -172,6 +173,9 @@ impl PointInsert {
             return Err(
                 report.unwrap_or_else(|| Report::internal("a new row was refused as changed"))
             );
+        }
+        if self.target.foreign_keys.as_ref().is_some_and(|keys| !keys.referenced_by.is_empty()) {
+            session.transaction.note_inserted(self.target.table.storage, key);
         }
         Ok(Some(done("INSERT 0 1".to_owned(), prepared, self.returning.is_some(), returned)))
     }

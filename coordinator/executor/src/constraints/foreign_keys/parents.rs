@@ -106,8 +106,11 @@ async fn lock_in(
     let lookup = Lookup::new(key, target, &referenced)?;
     let mut rows = if lookup.is_exact() {
         let key_of = |wanted| lookup.encoded(&target.table.partitioning.key, wanted);
-        lock_those_there(session, target, wanted.iter().map(key_of).collect::<Result<_, _>>()?)
-            .await?
+        let keys: Vec<Bytes> = wanted.iter().map(key_of).collect::<Result<_, _>>()?;
+        if keys.iter().all(|key| session.transaction.has_inserted(target.table.storage, key)) {
+            return Ok(vec![true; keys.len()]);
+        }
+        lock_those_there(session, target, keys).await?
     } else {
         Box::pin(lock_matching(session, key, (&lookup, &referenced), wanted)).await?
     };
