@@ -279,7 +279,7 @@ mod tests {
         let signal = Arc::clone(&stop);
         let long = async move {
             begun.send(()).unwrap();
-            let endless = || std::iter::repeat(()).for_each(|()| interrupt::check());
+            let endless = || (0..u64::MAX).for_each(|_| interrupt::check());
             ended.send(interrupt::run(signal, endless)).unwrap();
         };
         lanes.spawn(long, || ());

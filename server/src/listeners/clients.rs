@@ -66,9 +66,9 @@ impl Clients {
 
     /// Serves the connections in lanes. That suits a process whose statements call no other node:
     /// each such call would change threads twice.
-    pub(crate) fn use_lanes(&mut self) -> Result<(), ServerError> {
+    pub(crate) fn with_lanes(mut self) -> Result<Self, ServerError> {
         self.listeners.lanes = Some(Lanes::start().map_err(ServerError::Runtime)?);
-        Ok(())
+        Ok(self)
     }
 
     /// What the console needs of them.
