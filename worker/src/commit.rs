@@ -7,8 +7,8 @@
 //!
 //! The way over other threads takes as long as a sync. So a sender stamps its own job if the oracle
 //! is in this process. One that comes alone always does, and writes it too unless a write is under
-//! way. A job whose answer waits for no sync (a
-//! provisional write) is always appended by its sender.
+//! way. A job whose answer waits for no sync (a provisional write) is always appended by its
+//! sender.
 //!
 //! In a [`replicated`] group all jobs take the queue, and a task stands in for the thread.
 //!
