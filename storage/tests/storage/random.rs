@@ -90,33 +90,47 @@ fn run_to_failure(steps: &[Step], fault: Option<FaultPoint>, disk: &FaultDisk) -
     Crash { dir, possible }
 }
 
-/// Opens what the crash left, and checks that it is one of the possible states and works on.
+fn copy_directory(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
+        if entry.file_type().unwrap().is_dir() {
+            copy_directory(&entry.path(), &to.join(entry.file_name()));
+        } else {
+            std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+        }
+    }
+}
+
+/// Checks that what the crash left is one of the possible states, and works on from it. States
+/// that read alike can differ after more steps, so each is tried on its own copy of the files.
 fn check_after_crash(crash: &Crash, more: &[Step]) -> Result<(), TestCaseError> {
-    let mut engine = Engine::open(options(crash.dir.path()))
-        .map_err(|error| TestCaseError::fail(format!("opening after the crash: {error}")))?;
-    let checked: Vec<_> =
-        crash.possible.iter().map(|model| (model, model.check(&engine))).collect();
-    // The newest that fits: an older one may look the same.
-    let Some((model, _)) = checked.iter().rev().find(|(_, result)| result.is_ok()) else {
-        let what: Vec<_> = checked
-            .iter()
-            .map(|(model, result)| format!("clock {}: {:?}", model.clock(), result))
-            .collect();
-        return Err(TestCaseError::fail(format!("no possible state:\n{}", what.join("\n"))));
-    };
-    let mut model = (*model).clone();
+    let mut failures = Vec::new();
+    for model in crash.possible.iter().rev() {
+        let dir = tempfile::tempdir().unwrap();
+        copy_directory(crash.dir.path(), dir.path());
+        match continue_from(dir.path(), model.clone(), more) {
+            Ok(()) => return Ok(()),
+            Err(what) => failures.push(format!("clock {}: {what}", model.clock())),
+        }
+    }
+    Err(TestCaseError::fail(format!("no possible state:\n{}", failures.join("\n"))))
+}
+
+/// Opens `dir`, which must be in the state of `model` before and after the steps `more`.
+fn continue_from(dir: &Path, mut model: Model, more: &[Step]) -> Result<(), String> {
+    let mut engine =
+        Engine::open(options(dir)).map_err(|error| format!("opening after the crash: {error}"))?;
+    model.check(&engine)?;
     for step in more {
         let frame = model.take(step);
         if matches!(step, Step::Reopen) {
             drop(engine);
-            engine = Engine::open(options(crash.dir.path())).unwrap();
+            engine = Engine::open(options(dir)).unwrap();
         } else {
-            apply(&engine, &model, step, frame).unwrap();
+            apply(&engine, &model, step, frame).map_err(|error| format!("{step:?}: {error}"))?;
         }
     }
-    model
-        .check(&engine)
-        .map_err(|what| TestCaseError::fail(format!("some steps after the crash: {what}")))
+    model.check(&engine).map_err(|what| format!("some steps after the crash: {what}"))
 }
 
 fn crash(steps: &[Step], fault: FaultPoint, lose: u64) -> Result<bool, TestCaseError> {
@@ -258,4 +272,19 @@ fn every_operation_may_be_the_last() {
         after += 1;
     }
     assert!(after > 100, "only {after} operations");
+}
+
+/// A deletion and its undoing read alike, until the transaction is prepared.
+#[test]
+fn a_crash_may_leave_a_state_that_reads_like_a_later_one() {
+    let steps = [
+        Step::Provisional { slot: 0, rows: vec![(0, 0, true)], buffered: true },
+        Step::Undo { slot: 0, back: 1 },
+        Step::Write { rows: vec![(1, 0, false)] },
+        Step::Prepare { slot: 0 },
+    ];
+    let mut after = 0;
+    while crash(&steps, FaultPoint { after, torn_permille: 0 }, 0).unwrap() {
+        after += 1;
+    }
 }

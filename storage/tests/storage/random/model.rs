@@ -426,7 +426,7 @@ impl Model {
         out
     }
 
-    /// Whether `other` is in the same state, to see if the engine could be in both.
+    /// The time of the last step, which names a state in a failure's message.
     pub(crate) fn clock(&self) -> u64 {
         self.clock
     }
