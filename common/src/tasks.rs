@@ -1,7 +1,9 @@
 //! Task spawning. All tasks start here, so that none runs unnamed and unseen.
 //!
-//! [`interrupt`] ends the long computations of a task, and `lanes` runs those of clients.
+//! [`interrupt`] ends the long computations of a task, a [`Flag`] ends its waits, and `lanes` runs
+//! the tasks of clients.
 
+mod flag;
 pub mod interrupt;
 mod lanes;
 
@@ -12,6 +14,7 @@ use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 use tokio::task::{JoinError, JoinHandle};
 use tracing::Instrument;
 
+pub use self::flag::Flag;
 pub use self::lanes::Lanes;
 use crate::simulation;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
+use common::tasks::Flag;
 use schema::settings::Settings;
-use tokio_util::sync::CancellationToken;
 use txn::coordinator::Coordinator;
 
 use crate::dispatcher::Dispatcher;
@@ -18,7 +18,7 @@ const USER: &str = "postgres";
 pub(crate) struct OwnSession<'a> {
     coordinator: &'a Coordinator,
     pid: i32,
-    ended: CancellationToken,
+    ended: Arc<Flag>,
 }
 
 impl<'a> OwnSession<'a> {
@@ -36,7 +36,7 @@ impl<'a> OwnSession<'a> {
             application.to_owned(),
             Default::default(),
         )?;
-        let own = Self { coordinator, pid, ended: connected.statement.lock().clone() };
+        let own = Self { coordinator, pid, ended: Arc::clone(&connected.statement.lock()) };
         Ok((own, Session::new(dispatcher, connected, Settings::new(USER, database))))
     }
 
@@ -44,7 +44,7 @@ impl<'a> OwnSession<'a> {
         &self,
         work: impl Future<Output = Result<(), Report>>,
     ) -> Result<(), Report> {
-        let done = self.ended.run_until_cancelled(work).await;
+        let done = self.ended.unless_raised(work).await;
         done.unwrap_or_else(|| {
             Err(Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"))
         })

@@ -234,10 +234,10 @@ async fn serve_client(
             return drop(connection.farewell(&report).await);
         }
     };
-    let ended = registration.connected.connection.clone();
+    let ended = Arc::clone(&registration.connected.connection);
     common::tasks::spawn("client_stop", async move {
-        if ended.run_until_cancelled(stop.cancelled()).await.is_some() {
-            ended.cancel();
+        if ended.unless_raised(stop.cancelled()).await.is_some() {
+            ended.raise();
         }
     });
     if let Err(error) =

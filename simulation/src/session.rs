@@ -98,7 +98,7 @@ async fn serve(
         let _gone = answer.send(done);
     }
     drop(session);
-    connected.connection.cancel();
+    connected.connection.raise();
     coordinator.disconnect(pid);
 }
 

@@ -127,7 +127,7 @@ impl Core {
         let is_here = self
             .participants
             .get(own.transaction)
-            .is_some_and(|participant| !participant.aborting.is_cancelled());
+            .is_some_and(|participant| !participant.aborting.is_raised());
         if is_here { Ok(()) } else { Err(WorkerError::TransactionEnded(own.transaction)) }
     }
 

@@ -243,11 +243,10 @@ pub(crate) fn verify_index(system: &SystemContext, oid: Oid) -> Result<Datum, Re
     let ended = system
         .connected
         .as_ref()
-        .map(|session| session.statement.lock().clone())
+        .map(|session| Arc::clone(&session.statement.lock()))
         .unwrap_or_default();
-    let checked = async {
-        ended.run_until_cancelled(coordinator.check_index(oid, Pace::AtOnce)).await.transpose()
-    };
+    let checked =
+        async { ended.unless_raised(coordinator.check_index(oid, Pace::AtOnce)).await.transpose() };
     let cancelled =
         || Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
     let findings = txn::sequences::wait(checked)?.ok_or_else(cancelled)?;

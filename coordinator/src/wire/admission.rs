@@ -27,7 +27,7 @@ pub(super) struct Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.connected.connection.cancel();
+        self.connected.connection.raise();
         self.coordinator.disconnect(self.connected.pid);
     }
 }

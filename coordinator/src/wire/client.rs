@@ -2,6 +2,7 @@
 
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 
 use common::error::Report;
 use common::ids::CatalogVersion;
@@ -12,7 +13,6 @@ use pgwire::messages::startup::{BackendKeyData, SecretKey};
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use rpc::coordinator_api::ActivityState;
 use schema::settings::Revision;
-use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use crate::session::Session;
 use crate::wire::connection::{Connection, ConnectionError, is_wanted};
@@ -86,7 +86,8 @@ impl Client {
     }
 
     async fn serve(&mut self) -> Result<(), ConnectionError> {
-        let mut ended = pin!(self.session.connected.connection.clone().cancelled_owned());
+        let end = Arc::clone(&self.session.connected.connection);
+        let mut ended = pin!(end.raised());
         // Whether nothing has run or waited since the session was last brought up to date.
         let mut is_current = false;
         loop {
@@ -146,7 +147,7 @@ impl Client {
     /// finished work does.
     fn has_to_go(&self) -> bool {
         (self.session.transaction.is_begun() || !self.connection.next_is(SYNC))
-            && self.session.connected.connection.is_cancelled()
+            && self.session.connected.connection.is_raised()
     }
 
     /// Carries out one of the rarer messages of the extended protocol.
@@ -191,7 +192,7 @@ impl Client {
     /// The next message, unless the client is idle for too long or its connection is ended.
     async fn next_message(
         &mut self,
-        mut ended: Pin<&mut WaitForCancellationFutureOwned>,
+        mut ended: Pin<&mut impl Future<Output = ()>>,
     ) -> Result<Option<Incoming>, ConnectionError> {
         let timeouts = self.session.settings.timeouts();
         let in_block = self.session.transaction.is_explicit();
@@ -259,7 +260,7 @@ impl Client {
         self.connection.discard_unfinished();
         self.put_notices();
         let is_terminated = report.sqlstate == SqlState::ADMIN_SHUTDOWN
-            && self.session.connected.connection.is_cancelled();
+            && self.session.connected.connection.is_raised();
         if is_terminated || self.session.settings.exits_on_error() {
             return Err(report.clone().into());
         }

@@ -169,17 +169,14 @@ impl Client {
 
     /// `None` for a message that runs a statement.
     async fn next_of_copy(&mut self) -> Result<Option<PgWireFrontendMessage>, Failure> {
-        let cancelled = {
-            let token = self.session.connected.statement.lock();
-            token.clone()
-        };
+        let cancelled = Arc::clone(&self.session.connected.statement.lock());
         let message = tokio::select! {
             biased;
             message = self.connection.receive() => message?,
-            () = self.session.connected.connection.cancelled() => {
+            () = self.session.connected.connection.raised() => {
                     return Err(ConnectionError::Fatal(shut_down()).into());
                 }
-            () = cancelled.cancelled() => {
+            () = cancelled.raised() => {
                 let text = "canceling statement due to user request";
                     return Err(Report::new(SqlState::QUERY_CANCELED, text).into());
             }

@@ -17,10 +17,10 @@ use std::time::Duration;
 use common::error::Report;
 use common::interrupt::{self, Interrupted, Signal};
 use common::sqlstate::SqlState;
+use common::tasks::Flag;
 use executor::session::SessionState;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use txn::commit_phase::CommitPhase;
 use txn::coordinator::Coordinator;
 
@@ -94,8 +94,8 @@ impl Steps {
 
 /// What ends a statement, in the form that the threads which compute for it can ask.
 struct Limits {
-    cancel: CancellationToken,
-    end: CancellationToken,
+    cancel: Arc<Flag>,
+    end: Arc<Flag>,
     deadline: Option<Instant>,
     hangup: OnceLock<Hangup>,
     phase: CommitPhase,
@@ -110,9 +110,9 @@ impl Signal for Limits {
 
 impl Limits {
     fn reached(&self) -> Option<Report> {
-        if self.end.is_cancelled() {
+        if self.end.is_raised() {
             Some(shut_down())
-        } else if self.cancel.is_cancelled() {
+        } else if self.cancel.is_raised() {
             Some(Interrupted.into())
         } else {
             self.deadline.filter(|deadline| *deadline <= Instant::now()).map(|_| timed_out())
@@ -127,8 +127,8 @@ impl Limits {
             }
         };
         tokio::select! {
-            () = self.end.cancelled() => shut_down(),
-            () = self.cancel.cancelled() => Interrupted.into(),
+            () = self.end.raised() => shut_down(),
+            () = self.cancel.raised() => Interrupted.into(),
             () = too_late => timed_out(),
         }
     }
@@ -139,14 +139,14 @@ impl Guard {
     /// PostgreSQL.
     pub(super) fn new(session: &SessionState, writes: bool) -> Self {
         let cancel = {
-            let mut token = session.connected.statement.lock();
-            if token.is_cancelled() {
-                *token = CancellationToken::new();
+            let mut flag = session.connected.statement.lock();
+            if flag.is_raised() {
+                *flag = Arc::default();
             }
-            token.clone()
+            Arc::clone(&flag)
         };
         let deadline = session.settings.timeouts().statement.map(|limit| Instant::now() + limit);
-        let end = session.connected.connection.clone();
+        let end = Arc::clone(&session.connected.connection);
         let limits = Arc::new(Limits {
             cancel,
             end,
@@ -165,8 +165,7 @@ impl Guard {
 
     /// As [`Self::new`], without allocating. `None` if it was cancelled, or is still in use.
     pub(super) fn renewed(mut self, session: &SessionState) -> Option<Self> {
-        let limits =
-            Arc::get_mut(&mut self.limits).filter(|limits| !limits.cancel.is_cancelled())?;
+        let limits = Arc::get_mut(&mut self.limits).filter(|limits| !limits.cancel.is_raised())?;
         limits.deadline = session.settings.timeouts().statement.map(|limit| Instant::now() + limit);
         if let Some(hangup) = limits.hangup.get_mut() {
             hangup.renew();
@@ -292,7 +291,7 @@ impl Guard {
     fn outcome<T>(&self, result: Result<Result<T, Report>, Interrupted>) -> Result<T, Failure> {
         let error = match result.unwrap_or_else(|interrupted| Err(interrupted.into())) {
             // The statement itself may have ended its session.
-            Ok(_) if !self.writes && self.limits.end.is_cancelled() => shut_down(),
+            Ok(_) if !self.writes && self.limits.end.is_raised() => shut_down(),
             Ok(value) => return Ok(value),
             Err(error) => error,
         };
@@ -308,7 +307,7 @@ impl Guard {
 
     fn failure(&self, report: Report) -> Failure {
         // Who ends a connection ends its statement too.
-        if self.limits.end.is_cancelled() {
+        if self.limits.end.is_raised() {
             ConnectionError::Fatal(shut_down()).into()
         } else {
             report.into()

@@ -21,6 +21,7 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::{GroupId, Oid};
 use common::sqlstate::SqlState;
+use common::tasks::Flag;
 use parking_lot::Mutex;
 use rpc::coordinator_api::SessionLock;
 use rpc::locks::{AdvisoryKey, LockMode, LockWait, WaitLimit};
@@ -96,7 +97,7 @@ impl AdvisorySessions {
     pub fn collect(&self) -> Vec<SessionLock> {
         self.collections.fetch_add(1, Ordering::SeqCst);
         let mut held = Vec::new();
-        for locks in self.all().iter().filter(|locks| !locks.connection.is_cancelled()) {
+        for locks in self.all().iter().filter(|locks| !locks.connection.is_raised()) {
             let taken = locks.taken.lock();
             held.extend(taken.iter().filter_map(|(key, taken)| {
                 Some(SessionLock { session: locks.session, key: *key, mode: taken.mode()? })
@@ -113,7 +114,7 @@ pub struct SessionLocks {
     session: i32,
     database: Oid,
     /// Ends the session.
-    connection: CancellationToken,
+    connection: Arc<Flag>,
     effects: Effects,
     /// When the keeper last knew of the locks, by the monotonic clock.
     confirmed: Mutex<Duration>,
@@ -144,7 +145,7 @@ impl SessionLocks {
     pub fn new(coordinator: &Arc<Coordinator>, connected: &ConnectedSession) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
-            connection: connected.connection.clone(),
+            connection: Arc::clone(&connected.connection),
             effects: connected.effects.clone(),
             confirmed: Mutex::default(),
             coordinator: Arc::clone(coordinator),
@@ -253,13 +254,13 @@ impl SessionLocks {
         let taken = self.taken.lock();
         if !taken.is_empty()
             && now.saturating_sub(*self.confirmed.lock()) > LEASE
-            && !self.connection.is_cancelled()
+            && !self.connection.is_raised()
         {
             tracing::warn!(
                 session = self.session,
                 "ending a session: the worker that keeps its advisory locks does not confirm them"
             );
-            self.connection.cancel();
+            self.connection.raise();
         }
     }
 

@@ -14,6 +14,7 @@ use common::clock::Clock;
 use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
+use common::tasks::Flag;
 use parking_lot::Mutex;
 use query::planner::Planner;
 use rpc::catalog_api::CatalogApi;
@@ -25,7 +26,6 @@ use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
 use rpc::statistics::{Statistics, StatisticsCall};
 use rpc::worker_api::{Answer, StorageTask, WorkerApi};
 use schema::schema_view::SystemCatalog;
-use tokio_util::sync::CancellationToken;
 
 use crate::advisory_locks::AdvisorySessions;
 use crate::databases::{OpenDatabase, OpenDatabases};
@@ -71,10 +71,10 @@ pub struct ConnectedSession {
     pub client_address: String,
     /// Where the client has reached this coordinator.
     pub server_address: String,
-    /// Cancelled when the running statement shall end; replaced for each statement.
-    pub statement: Mutex<CancellationToken>,
-    /// Cancelled when the connection shall end.
-    pub connection: CancellationToken,
+    /// Raised when the running statement shall end; the next statement then replaces it.
+    pub statement: Mutex<Arc<Flag>>,
+    /// Raised when the connection shall end.
+    pub connection: Arc<Flag>,
     /// When the client came, in microseconds since 1970 UTC.
     pub started_micros: i64,
     pub activity: Mutex<Activity>,
@@ -397,8 +397,8 @@ impl Coordinator {
             application_name: Mutex::new(application_name),
             client_address,
             server_address,
-            statement: Mutex::new(CancellationToken::new()),
-            connection: CancellationToken::new(),
+            statement: Mutex::default(),
+            connection: Arc::default(),
             started_micros: now,
             tls: OnceLock::new(),
             exported_snapshots: Mutex::default(),
@@ -461,9 +461,9 @@ impl CoordinatorApi for Coordinator {
     async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool> {
         let Some(session) = self.session(pid) else { return Ok(false) };
         if end == SessionEnd::Connection {
-            session.connection.cancel();
+            session.connection.raise();
         }
-        session.statement.lock().cancel();
+        session.statement.lock().raise();
         Ok(true)
     }
 
@@ -481,7 +481,7 @@ impl CoordinatorApi for Coordinator {
 
     async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {
         if let Some(session) = self.session(pid).filter(|session| session.secret == secret) {
-            session.statement.lock().cancel();
+            session.statement.lock().raise();
         }
         Ok(())
     }

@@ -274,7 +274,7 @@ impl Coordinator {
             self.connected()
                 .iter()
                 .filter(|session| listeners.contains(&session.pid))
-                .for_each(|session| session.connection.cancel());
+                .for_each(|session| session.connection.raise());
         }
         Ok(())
     }

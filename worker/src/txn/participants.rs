@@ -20,11 +20,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::ids::{GroupId, IdMap, IdSet, PartitionId, RelationId, Timestamp, TransactionId};
+use common::tasks::Flag;
 use parking_lot::Mutex;
 use rpc::worker_api::{Outcome, PartitionWrites};
 use smallvec::SmallVec;
 use tokio::sync::Notify;
-use tokio_util::sync::CancellationToken;
 
 use crate::error::{Result, WorkerError};
 use crate::locks::announcement::AnnouncedTable;
@@ -98,8 +98,8 @@ pub(crate) struct Participant {
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
     /// Held by who asks the other participants.
     pub(crate) asking: tokio::sync::Mutex<()>,
-    /// Cancelled when it shall be aborted, for the call that waits for a lock.
-    pub(crate) aborting: CancellationToken,
+    /// Raised when it shall be aborted, for the call that waits for a lock.
+    pub(crate) aborting: Flag,
     pub(crate) dependencies: Mutex<Vec<Dependency>>,
     /// The number of the client's session that it belongs to; 0 as long as no call has named it.
     session: AtomicI32,
@@ -128,7 +128,7 @@ impl Participant {
             id,
             turn: Arc::default(),
             asking: tokio::sync::Mutex::default(),
-            aborting: CancellationToken::new(),
+            aborting: Flag::default(),
             dependencies: Mutex::default(),
             session: AtomicI32::new(0),
             phase: Mutex::new(Phase::Open),
@@ -168,7 +168,7 @@ impl Participant {
         match self.phase() {
             Phase::Open | Phase::Writing => false,
             Phase::Busy => {
-                self.aborting.is_cancelled() || !self.resources.lock().participants.is_empty()
+                self.aborting.is_raised() || !self.resources.lock().participants.is_empty()
             }
             Phase::InDoubt | Phase::Prepared(_) | Phase::Ended(_) => true,
         }
@@ -414,7 +414,7 @@ impl Participants {
             )
         };
         participant.set_phase(Phase::Ended(outcome));
-        participant.aborting.cancel();
+        participant.aborting.raise();
         drop(entered);
         drop(held);
         drop(writing);
@@ -446,9 +446,9 @@ pub(crate) async fn unless_aborted<T>(
     work: Pin<&mut impl Future<Output = Result<T>>>,
 ) -> Result<T> {
     let ended = || Err(WorkerError::TransactionEnded(participant.id));
-    let (mut work, mut aborted) = (work, std::pin::pin!(participant.aborting.cancelled()));
-    // Only work that has to wait registers with the token.
-    std::future::poll_fn(|context| match participant.aborting.is_cancelled() {
+    let (mut work, mut aborted) = (work, std::pin::pin!(participant.aborting.raised()));
+    // Only work that has to wait registers with the flag.
+    std::future::poll_fn(|context| match participant.aborting.is_raised() {
         true => Poll::Ready(ended()),
         false => match work.as_mut().poll(context) {
             Poll::Pending => aborted.as_mut().poll(context).map(|()| ended()),

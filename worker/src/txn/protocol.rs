@@ -236,7 +236,7 @@ impl Core {
             return Ok(());
         };
         if outcome == Outcome::Aborted {
-            participant.aborting.cancel();
+            participant.aborting.raise();
         }
         let _turn = participant.turn.lock().await;
         match participant.not_busy().await {
@@ -256,7 +256,7 @@ impl Core {
         self: &Arc<Self>,
         participant: &Arc<Participant>,
     ) -> Result<()> {
-        participant.aborting.cancel();
+        participant.aborting.raise();
         let _turn = participant.turn.lock().await;
         if participant.not_busy().await == Phase::Open {
             self.put_end(participant, Outcome::Aborted, false).await
@@ -303,7 +303,7 @@ impl Core {
         let phase = participant.not_busy().await;
         match phase {
             Phase::InDoubt => Err(WorkerError::InDoubt),
-            _ if participant.aborting.is_cancelled() => Err(WorkerError::TransactionEnded(id)),
+            _ if participant.aborting.is_raised() => Err(WorkerError::TransactionEnded(id)),
             Phase::Ended(_) | Phase::Writing | Phase::Busy => {
                 Err(WorkerError::TransactionEnded(id))
             }

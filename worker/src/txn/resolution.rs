@@ -69,7 +69,7 @@ impl Core {
         if let Some(answer) = outcome_in(participant.phase())? {
             return Ok(answer);
         }
-        participant.aborting.cancel();
+        participant.aborting.raise();
         let _turn = participant.turn.lock().await;
         if let Some(answer) = outcome_in(participant.not_busy().await)? {
             return Ok(answer);
