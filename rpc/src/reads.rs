@@ -22,6 +22,11 @@ pub struct ReadRequest {
     /// All lookups together; with more, the answer is [`ReadResponse::TooLarge`].
     pub rows_max: u32,
     pub bytes_max: u32,
+    /// The table of the synchronous global index that is scanned. A group that has the rows of all
+    /// entries may answer those instead, each with its [`Hit::row_key`]. A worker that does not
+    /// know the field answers the entries.
+    #[serde(default)]
+    pub rows_of: Option<RelationId>,
 }
 
 /// What is scanned, and what is answered.

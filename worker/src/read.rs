@@ -11,6 +11,7 @@
 //! map is refused, and the coordinator plans again.
 
 pub(crate) mod fragments;
+mod own_rows;
 pub(crate) mod point;
 mod reference;
 pub(crate) mod reference_copies;

@@ -19,6 +19,7 @@ use crate::core::Core;
 use crate::error::Result;
 use crate::index::entries::{PARTITION_PREFIX, partition_prefix, stored_key};
 use crate::maintenance::activity::Touched;
+use crate::read::own_rows::OwnRows;
 use crate::read::point::Reader;
 
 /// A request that may touch more rows and spans than this is read away from the runtime's threads.
@@ -66,15 +67,21 @@ impl Core {
             .map_or(usize::MAX, |limit| (limit as usize).saturating_mul(request.lookups.len()));
         let is_short = spans + limited.min(request.rows_max as usize) <= INLINE_ROWS;
         let is_trial = !is_short && spans <= TRIED_ROWS;
-        let reader = SpanReader { request, is_short, is_trial, response: ReadResponse::TooLarge };
+        let rows = request.rows_of.and_then(|table| self.own_rows(table, &context));
+        let response = ReadResponse::TooLarge;
+        let reader = SpanReader { request, rows, is_short, is_trial, response };
         let mut reader = self.run(relation, context.at, Box::new(reader)).await?;
         if is_trial && matches!(reader.response, ReadResponse::TooLarge) {
             reader.is_trial = false;
             reader = Box::pin(self.run(relation, context.at, reader)).await?;
         }
-        if let Some(index) = index {
-            let at = if let ReadAt::Snapshot(at) = context.at { at } else { Timestamp::MAX };
+        let at = if let ReadAt::Snapshot(at) = context.at { at } else { Timestamp::MAX };
+        if let Some(index) = index.or(reader.request.rows_of.map(|_| relation)) {
             self.refuse_removed_index(index, at)?;
+        }
+        if let (Some(rows), ReadResponse::Found(found)) = (&reader.rows, &reader.response) {
+            self.refuse_removed(rows.table, at)?;
+            self.count_rows(rows, found);
         }
         self.require_known(&context)?;
         Ok(reader.response)
@@ -90,6 +97,8 @@ fn index_of(source: ReadSource) -> Option<RelationId> {
 
 struct SpanReader {
     request: ReadRequest,
+    /// Where the entries of a global index lead, if they are followed.
+    rows: Option<OwnRows>,
     is_short: bool,
     is_trial: bool,
     response: ReadResponse,
@@ -106,7 +115,8 @@ impl Reader for Box<SpanReader> {
         let rows_left = if self.is_trial { TRIED_ROWS } else { request.rows_max as usize };
         let bytes_left = request.bytes_max as usize;
         let views = SmallVec::new();
-        self.response = match (Pass { request, engine, at, views, rows_left, bytes_left }).all() {
+        let pass = Pass { request, engine, at, views, rows_left, bytes_left };
+        self.response = match pass.all(self.rows.as_ref()) {
             Ok(found) => ReadResponse::Found(found),
             Err(Halt::TooLarge) => ReadResponse::TooLarge,
             Err(Halt::Undecided(transaction)) => return Ok(Some(transaction)),
@@ -178,7 +188,7 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    fn all(mut self) -> std::result::Result<Vec<Vec<Hit>>, Halt> {
+    fn all(mut self, rows: Option<&OwnRows>) -> std::result::Result<Vec<Vec<Hit>>, Halt> {
         let request = self.request;
         let follows = matches!(request.source, ReadSource::Rows(_));
         let mut found = Vec::with_capacity(request.lookups.len());
@@ -192,8 +202,13 @@ impl Pass<'_> {
             }
             found.push(own);
         }
+        let mut table = request.relation;
+        if let Some(rows) = rows {
+            table = rows.table;
+            shards = rows.shards(found.iter().flatten()).map_err(Halt::failed)?.unwrap_or_default();
+        }
         for (hit, shard) in found.iter_mut().flatten().zip(shards) {
-            self.follow(shard, hit)?;
+            self.follow((table, shard), hit)?;
         }
         Ok(found)
     }
@@ -319,9 +334,13 @@ impl Pass<'_> {
 
     /// Puts the row in place of its entry. If it is gone, its table is being dropped or moved: a
     /// scan decides what that means.
-    fn follow(&mut self, shard: ShardId, hit: &mut Hit) -> std::result::Result<(), Halt> {
+    fn follow(
+        &mut self,
+        (table, shard): (RelationId, ShardId),
+        hit: &mut Hit,
+    ) -> std::result::Result<(), Halt> {
         let key = stored_key(&hit.value).map_err(Halt::failed)?;
-        let (version, row) = self.get(shard, self.request.relation, key)?.ok_or(Halt::TooLarge)?;
+        let (version, row) = self.get(shard, table, key)?.ok_or(Halt::TooLarge)?;
         let start = key.as_ptr().addr() - hit.value.as_ptr().addr();
         let (end, mut row_key) = (start + key.len(), std::mem::replace(&mut hit.value, row));
         row_key.truncate(end);

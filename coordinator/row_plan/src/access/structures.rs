@@ -43,6 +43,8 @@ pub(crate) struct Structure {
     pub(crate) unique: Option<usize>,
     /// So many first columns choose the partition; `None` for a local index.
     pub(crate) routing: Option<usize>,
+    /// It is a synchronous global index, and one group has all its entries and all the rows.
+    pub(crate) is_beside_rows: bool,
     /// What holds for the rows of a partial index.
     pub(crate) predicate: Vec<Expr>,
     /// Of an inverted index, which is a structure for each of its columns: the column, its value
@@ -67,6 +69,7 @@ pub(crate) fn structures(
         collated: Vec::new(),
         unique: Some(partitioning.key_columns.len()),
         routing: Some(partitioning.columns.len()),
+        is_beside_rows: false,
         predicate: Vec::new(),
         searched: None,
         scope: Vec::new(),
@@ -137,10 +140,21 @@ fn of_index(
         collated,
         unique: index.unique.then_some(index.columns.len()),
         routing,
+        is_beside_rows: routing.is_some()
+            && !index.is_asynchronous()
+            && are_in_one_group(catalog, [index.storage, item.table.storage]),
         predicate: predicate.transpose()?.map(split_conjunction_owned).unwrap_or_default(),
         searched: None,
         scope: Vec::new(),
     })
+}
+
+fn are_in_one_group(catalog: &CatalogState, relations: [RelationId; 2]) -> bool {
+    let [Some((one, _)), Some((other, _))] = relations.map(|it| catalog.routes(it)) else {
+        return false;
+    };
+    let mut groups = one.partitions.iter().chain(&other.partitions).map(|it| it.group);
+    groups.next().is_some_and(|first| groups.all(|group| group == first))
 }
 
 /// What an index computes, in the form that conditions have.

@@ -1,5 +1,5 @@
 //! Lookups go to their groups: one call to each, all at once. The entries of a global index take a
-//! second round for their rows.
+//! second round for their rows, unless their own group has those.
 
 use common::error::Report;
 use rpc::worker_api::ReadContext;
@@ -23,6 +23,7 @@ use rpc::hedging::Scatter;
 use rpc::reads::{Hit, ReadOrder, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
 use rpc::worker_api::{GetRequest, ReadAt};
 
+use super::decode::row_key;
 use super::frame::position;
 use super::lookups::{Lookup, range_of, split_at};
 use super::{Run, Stop};
@@ -64,11 +65,13 @@ struct ReadOptions {
     order: ReadOrder,
     limit: Option<usize>,
     rows_max: usize,
+    /// See [`ReadRequest::rows_of`].
+    rows_of: Option<RelationId>,
 }
 
 impl ReadOptions {
     fn request(self, context: ReadContext, lookups: Vec<Vec<Span>>) -> ReadRequest {
-        let Self { relation, source, order, limit, rows_max } = self;
+        let Self { relation, source, order, limit, rows_max, rows_of } = self;
         let bytes_max =
             position(if rows_max == 1 { usize::MAX } else { BATCHES_MAX * batch_bytes() });
         ReadRequest {
@@ -80,6 +83,7 @@ impl ReadOptions {
             limit: limit.map(position),
             rows_max: position(rows_max),
             bytes_max,
+            rows_of,
         }
     }
 }
@@ -144,8 +148,14 @@ impl Run<'_> {
             _ => ReadSource::Relation,
         };
         let (order, times) = (read_order(read, path), if is_first { lookups.len() } else { 0 });
-        let asked =
-            ReadOptions { relation: structure.partitioned_by, source, order, limit, rows_max };
+        let (table, follows) =
+            (read.table().storage, structure.is_global() && read.covered.is_none());
+        // A serializable transaction notes the rows as it asks for them.
+        let rows_of =
+            (follows && structure.is_beside_rows && self.execution.reader.reads.is_none())
+                .then_some(table);
+        let relation = structure.partitioned_by;
+        let asked = ReadOptions { relation, source, order, limit, rows_max, rows_of };
         let mut found = self.call_groups(asked, lookups).await?;
         let is_scan =
             read.order.columns == 0 && path.alternatives.iter().all(|bounds| bounds.is_empty());
@@ -164,8 +174,14 @@ impl Run<'_> {
         }) {
             drop_last_ties(&mut found.hits, &structure.key, read.order.columns, order);
         }
-        if structure.is_global() && read.covered.is_none() {
-            Box::pin(self.follow(read.table().storage, &mut found)).await?;
+        if follows {
+            let hits = found.iter().flat_map(|found| &found.hits);
+            if hits.clone().any(|hit| hit.row_key.is_none()) {
+                Box::pin(self.follow(table, &mut found)).await?;
+            } else if let Some((map, bounds)) = self.execution.reader.catalog.routes(table) {
+                let partition = |hit| map.partitions[bounds.route(row_key(hit))].id.0;
+                tally::touch(hits.map(partition));
+            }
         }
         Ok(found)
     }
@@ -200,6 +216,7 @@ impl Run<'_> {
                 order: ReadOrder::default(),
                 limit: Some(limit),
                 rows_max: limit * tokens.len(),
+                rows_of: None,
             };
             let found = match self.call_groups(asked, tokens.values().cloned().collect()).await {
                 Err(Stop::TooLarge) => Vec::new(),
@@ -244,6 +261,7 @@ impl Run<'_> {
             order: ReadOrder::default(),
             limit: None,
             rows_max: lookups.len(),
+            rows_of: None,
         };
         let mut rows = self.call_groups(asked, lookups).await?.into_iter();
         for found in found {
@@ -261,7 +279,8 @@ impl Run<'_> {
         let noted = self.execution.reader.reads.map(|_| lookups.clone());
         let mut found = match lookups.as_slice() {
             [lookup]
-                if let [(group, span @ Span { end: SpanEnd::Key, .. })] = lookup.as_slice() =>
+                if let [(group, span @ Span { end: SpanEnd::Key, .. })] = lookup.as_slice()
+                    && asked.rows_of.is_none() =>
             {
                 vec![self.get(asked, *group, span).await?]
             }
