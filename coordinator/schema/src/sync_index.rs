@@ -100,6 +100,12 @@ impl SyncIndex {
         }
     }
 
+    /// Whether two forms of a row certainly have the same entry, if they have one key.
+    pub(crate) fn reads_the_same(&self, old: &[Datum], new: &[Datum]) -> bool {
+        let mut positions = self.indexed.positions().chain(self.include.iter().copied());
+        positions.all(|at| is_identical(&old[at], &new[at]))
+    }
+
     /// The entry of a stored row; `None` for a row that a partial index does not have.
     pub fn entry(&self, stored: &[Datum], table_key: &Bytes) -> Result<Option<IndexEntry>, Report> {
         if !self.indexed.covers(stored)? {
@@ -123,6 +129,12 @@ impl SyncIndex {
         row::encode_row(&self.value_types, &value, &mut out).map_err(|e| e.report())?;
         Ok(Some(IndexEntry { key: key.into(), value: out.into(), is_unique }))
     }
+}
+
+/// Equal values of other types may differ in form, as `1.0` and `1.00`, or `0` and `-0`.
+fn is_identical(old: &Datum, new: &Datum) -> bool {
+    use Datum::{Bool, Int2, Int4, Int8, Null, Text, Uuid};
+    matches!(old, Null | Bool(_) | Int2(_) | Int4(_) | Int8(_) | Text(_) | Uuid(_)) && old == new
 }
 
 /// The columns of a stored row as the expressions of indexes name them.

@@ -119,7 +119,7 @@ impl TargetTable {
             self.remove(writes, key, old, precondition)?;
             return self.put(writes, new_key, new);
         }
-        for index in &self.sync_indexes {
+        for index in self.sync_indexes.iter().filter(|index| !index.reads_the_same(old, new)) {
             let (before, after) = (index.entry(old, &key)?, index.entry(new, &key)?);
             let stays =
                 matches!((&before, &after), (Some(before), Some(after)) if before.key == after.key);
