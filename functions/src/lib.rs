@@ -52,6 +52,7 @@ pub mod user_casts;
 mod vectorised;
 mod windows;
 
+pub use aggregates::udf::ExactTotal;
 pub use effects::is_required_row;
 pub use large_values::sizes;
 pub use library::system::catalog_information::{

@@ -17,6 +17,7 @@ use common::error::{Report, SqlError};
 use common::row::decode_row;
 use common::types::SqlType;
 use futures::StreamExt;
+use row_plan::StoredColumns;
 
 use crate::copy::{copy_in, copy_out};
 use crate::result::stream::{ResultStream, batch_rows};
@@ -48,21 +49,16 @@ impl Rows {
 
 /// Stored rows and which of their columns the result shows.
 pub struct StoredRows {
-    /// Types of the stored row.
-    pub types: Arc<[SqlType]>,
-    /// What columns read as that a row is too short to have.
-    pub missing: Arc<[Datum]>,
-    /// For each output column, its position in the stored row.
-    pub outputs: Arc<[usize]>,
+    pub columns: Arc<StoredColumns>,
     pub rows: Vec<Bytes>,
 }
 
 impl StoredRows {
     fn values(&self) -> Result<VecDeque<Vec<Datum>>, Report> {
+        let StoredColumns { types, missing, outputs } = &*self.columns;
         let values = |row: &Bytes| {
-            let stored =
-                decode_row(&self.types, &self.missing, row).map_err(|error| error.report())?;
-            Ok(self.outputs.iter().map(|at| stored[*at].clone()).collect())
+            let stored = decode_row(types, missing, row).map_err(|error| error.report())?;
+            Ok(outputs.iter().map(|at| stored[*at].clone()).collect())
         };
         self.rows.iter().map(values).collect()
     }

@@ -20,7 +20,6 @@ use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::{Oid, Timestamp};
 use common::types::SqlType;
-use datafusion::config::ConfigOptions;
 use functions::context::CatalogLookup;
 use parking_lot::Mutex;
 use schema::schema_view::SchemaView;
@@ -103,7 +102,7 @@ pub struct SessionState {
     pub calls: CallStack,
     pub hosts: Hosts,
     /// See [`Self::clock_options`].
-    clock_options: Mutex<Option<Arc<ConfigOptions>>>,
+    clock_options: Mutex<Option<settings::ClockOptions>>,
 }
 
 impl SessionState {

@@ -40,4 +40,5 @@ pub use operand::Arguments;
 pub use planner::Options;
 pub use run::{BatchExecutor, Execution, FewRows, Output, Routines, Running, Started, Stop};
 pub use single_table::SingleTable;
-pub use variants::{Plan, Plans, Surroundings};
+pub use steps::StoredColumns;
+pub use variants::{Chosen, Plan, Plans, Surroundings};

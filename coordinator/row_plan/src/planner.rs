@@ -46,7 +46,7 @@ use crate::listed::ListedColumn;
 use crate::lower::lower;
 use crate::relation::{Query, Relation, Symbols, with_stack};
 use crate::slots::{Slot, SlotSet, Slots, column, slot_of};
-use crate::steps::{Apply, Branch, Limit, Pipeline, Read, RowPlan, Stage, Step};
+use crate::steps::{Apply, Branch, Limit, Pipeline, Read, RowPlan, Stage, Step, StoredColumns};
 
 /// The rows of something of which nothing is known but that they are few.
 const FEW_ROWS: f64 = 10.0;
@@ -142,7 +142,7 @@ pub(crate) fn plan<'a>(
         bound.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
     let Planner { slots, stages, .. } = planner;
     let plan = RowPlan {
-        stored: stored_positions(&root, options),
+        stored: stored_columns(&root, options),
         root,
         schema: Arc::new(Schema::new(fields.collect::<Vec<_>>())),
         has_barriers: symbols.has_barriers,
@@ -164,7 +164,7 @@ pub(crate) fn only_read(body: &[Stage]) -> Option<(&Stage, &Read, Option<&Limit>
     }
 }
 
-fn stored_positions(root: &Branch, options: &Options) -> Option<Arc<[usize]>> {
+fn stored_columns(root: &Branch, options: &Options) -> Option<Arc<StoredColumns>> {
     let (_, read, _) = only_read(&root.body).filter(|(_, read, _)| read.covered.is_none())?;
     let position = |(output, ty): (&Expression, &SqlType)| {
         let Kind::Slot(slot) = output.kind else { return None };
@@ -174,11 +174,10 @@ fn stored_positions(root: &Branch, options: &Options) -> Option<Arc<[usize]>> {
             .copied()
             .filter(|position| read.row_types[*position] == *ty)
     };
-    root.outputs
-        .iter()
-        .zip(options.shown.as_ref().filter(|shown| shown.len() == root.outputs.len())?)
-        .map(position)
-        .collect()
+    let shown = options.shown.as_ref().filter(|shown| shown.len() == root.outputs.len())?;
+    let outputs = root.outputs.iter().zip(shown).map(position).collect::<Option<_>>()?;
+    let (types, missing) = (read.row_types[..].into(), Arc::clone(&read.missing));
+    Some(Arc::new(StoredColumns { types, missing, outputs }))
 }
 
 impl Planner<'_> {

@@ -46,7 +46,6 @@ use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{GroupId, Oid, PartitionId};
-use common::types::SqlType;
 use datafusion::common::ScalarValue;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::LogicalPlan;
@@ -68,7 +67,7 @@ use crate::access::estimate::ReadId;
 use crate::operand::Arguments;
 use crate::planner::only_read;
 use crate::slots::Slot;
-use crate::steps::{RowPlan, Stage, Step};
+use crate::steps::{RowPlan, Stage, Step, StoredColumns};
 
 /// The operators of a subtree, and their rows.
 pub type Started = (Arc<dyn ExecutionPlan>, BatchStream);
@@ -105,16 +104,11 @@ pub struct Execution<'a> {
 }
 
 /// The rows of a plan.
-pub enum Output {
+pub enum Output<'p> {
     Batch(RecordBatch),
-    Few(FewRows),
-    /// Stored rows of these types, and the positions of the result's columns in them.
-    Stored {
-        types: Arc<[SqlType]>,
-        missing: Arc<[Datum]>,
-        outputs: Arc<[usize]>,
-        rows: Vec<Bytes>,
-    },
+    Few(FewRows<'p>),
+    /// Stored rows, of which the result shows these columns.
+    Stored(&'p Arc<StoredColumns>, Vec<Bytes>),
 }
 
 /// Why a step has no rows.
@@ -238,12 +232,12 @@ impl Running {
     }
 
     /// All rows as they are stored, if the plan is one read of a few.
-    pub(crate) async fn stored(
+    pub(crate) async fn stored<'p>(
         &mut self,
-        plan: &RowPlan,
+        plan: &'p RowPlan,
         execution: &Execution<'_>,
-    ) -> Result<Option<Output>, Stop> {
-        let Some((outputs, (stage, read, limit))) =
+    ) -> Result<Option<Output<'p>>, Stop> {
+        let Some((columns, (stage, read, limit))) =
             plan.stored.as_ref().zip(only_read(&plan.root.body))
         else {
             return Ok(None);
@@ -253,8 +247,7 @@ impl Running {
         let Some(rows) = run.stored_rows(stage, read, skip, end).await? else { return Ok(None) };
         limit.inspect(|_| run.traced(&plan.root.body[0], rows.len()));
         self.is_done = true;
-        let (types, missing) = (Arc::clone(&read.row_types), Arc::clone(&read.missing));
-        Ok(Some(Output::Stored { types, missing, outputs: Arc::clone(outputs), rows }))
+        Ok(Some(Output::Stored(columns, rows)))
     }
 
     /// The next batch, which may be empty if it is the last.

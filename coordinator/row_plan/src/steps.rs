@@ -30,14 +30,25 @@ use crate::operand::Operand;
 use crate::relation::{SystemItem, TableItem};
 use crate::slots::{Slot, Slots};
 
+/// The columns of a stored row that a result shows.
+#[derive(Debug)]
+pub struct StoredColumns {
+    /// Of the stored row.
+    pub types: Box<[SqlType]>,
+    /// What columns read as that a row is too short to have.
+    pub missing: Arc<[Datum]>,
+    /// For each column of the result, its position in the stored row.
+    pub outputs: Box<[usize]>,
+}
+
 /// A plan.
 #[derive(Debug)]
 pub(crate) struct RowPlan {
     pub(crate) root: Branch,
     pub(crate) slots: Slots,
     pub(crate) schema: SchemaRef,
-    /// For a result that is nothing but columns of one read: their positions in the stored row.
-    pub(crate) stored: Option<Arc<[usize]>>,
+    /// For a result that is nothing but columns of one read.
+    pub(crate) stored: Option<Arc<StoredColumns>>,
     /// EXPLAIN shows no estimates, which could reveal rows that a policy or a view hides.
     pub(crate) has_barriers: bool,
     pub(crate) stages: usize,

@@ -6,11 +6,12 @@
 //! its tables change, and when it reads ten times the rows that were estimated.
 
 use std::cell::RefCell;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use arrow::array::RecordBatch;
 use catalog::objects::{Index, Table};
 use catalog::state::CatalogState;
@@ -64,6 +65,29 @@ pub struct Surroundings<'a> {
     pub is_explained: bool,
 }
 
+/// The variant that an execution runs.
+pub enum Chosen {
+    /// One of the kept variants. Holding it changes no reference count that other threads share.
+    Known(Guard<Arc<Vec<Arc<Plan>>>>, usize),
+    New(Arc<Plan>),
+}
+
+impl Deref for Chosen {
+    type Target = Arc<Plan>;
+
+    fn deref(&self) -> &Arc<Plan> {
+        match self {
+            Self::Known(variants, at) => &variants[*at],
+            Self::New(plan) => plan,
+        }
+    }
+}
+
+/// A counter that all threads write, in a cache line apart from what they only read.
+#[derive(Default)]
+#[repr(align(64))]
+struct Counter(AtomicU64);
+
 /// One variant.
 pub struct Plan {
     steps: RowPlan,
@@ -83,7 +107,7 @@ pub struct Plan {
     observed: Vec<(ReadId, f64)>,
     overrun: std::sync::OnceLock<Vec<(ReadId, f64)>>,
     /// Since the last one that overran an estimate.
-    executions: AtomicU64,
+    executions: Counter,
 }
 
 impl Plans {
@@ -141,13 +165,14 @@ impl Plans {
     }
 
     /// The variant that serves an execution, if there is one already.
-    pub fn known(&self, execution: &Execution<'_>, view: u64) -> Option<Arc<Plan>> {
-        let serves = |plan: &&Arc<Plan>| {
+    pub fn known(&self, execution: &Execution<'_>, view: u64) -> Option<Chosen> {
+        let serves = |plan: &Arc<Plan>| {
             plan.overrun.get().is_none()
                 && plan.is_current(execution, view)
                 && plan.suits(execution)
         };
-        self.variants.load().iter().find(serves).cloned()
+        let variants = self.variants.load();
+        variants.iter().position(serves).map(|at| Chosen::Known(variants, at))
     }
 
     /// A new variant for an execution.
@@ -240,7 +265,8 @@ impl Plan {
             Step::Read(read) => {
                 for path in &read.paths {
                     reads.push((Arc::clone(&read.item.table), path.structure.index.clone()));
-                    calls += 1 + usize::from(path.structure.is_global());
+                    let structure = &path.structure;
+                    calls += 1 + usize::from(structure.is_global() && !structure.is_beside_rows);
                     scans |= path.is_whole() && !read.stops_early;
                 }
             }
@@ -268,14 +294,14 @@ impl Plan {
             needs_snapshot: AtomicBool::new(calls > 1),
             needs_context: AtomicBool::new(needs_context),
             overrun: Default::default(),
-            executions: AtomicU64::new(0),
+            executions: Counter::default(),
         })
     }
 
     fn is_current(&self, execution: &Execution<'_>, view: u64) -> bool {
         (!self.basis.has_trees || self.view == (execution.reader.catalog.version(), view))
             && self.basis.tables.values().all(|seen| seen.tracked.generation() == seen.generation)
-            && (self.observed.is_empty() || self.executions.load(Relaxed) < CORRECTED_EXECUTIONS)
+            && (self.observed.is_empty() || self.executions.0.load(Relaxed) < CORRECTED_EXECUTIONS)
     }
 
     /// Whether its assumptions hold for an execution.
@@ -326,7 +352,7 @@ impl Plan {
         running: &mut Running,
         execution: &Execution<'_>,
         may_store: bool,
-    ) -> Result<Output, Stop> {
+    ) -> Result<Output<'_>, Stop> {
         let stored = match may_store && self.steps.stored.is_some() {
             true => running.stored(&self.steps, execution).await,
             false => self.few(running, execution).await,
@@ -351,7 +377,7 @@ impl Plan {
         &self,
         running: &mut Running,
         execution: &Execution<'_>,
-    ) -> Result<Option<Output>, Stop> {
+    ) -> Result<Option<Output<'_>>, Stop> {
         let is_due = |_: &&FewPlan| {
             self.in_frames.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_err()
         };
@@ -376,11 +402,14 @@ impl Plan {
     /// Learns from an execution that has ended. An overrun counts as spread over the executions
     /// since the last one, so a rare outlier does not change the plan of all.
     pub fn finish(&self, running: &Running, reader: &Reader<'_>, statistics: &Statistics) {
-        let executions = (self.executions.fetch_add(1, Relaxed) + 1) as f64;
+        if self.reads.is_empty() && self.observed.is_empty() {
+            return;
+        }
+        let executions = (self.executions.0.fetch_add(1, Relaxed) + 1) as f64;
         if running.shared.overruns.is_empty() {
             return;
         }
-        self.executions.store(0, Relaxed);
+        self.executions.0.store(0, Relaxed);
         self.basis.tables.values().for_each(|seen| statistics.suspect(reader, &seen.table));
         let mut observed = self.observed.clone();
         for overrun in running

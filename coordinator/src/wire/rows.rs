@@ -196,6 +196,7 @@ impl ValueWriter {
         row: &[u8],
     ) -> Result<(), Report> {
         // A row's columns are read in their order in the row; the result may show them in another.
+        let rows = &*rows.columns;
         let last = rows.outputs.iter().max().map_or(0, |c| c + 1);
         let mut reader = RowReader::new(row).map_err(|e| e.report())?;
         let mut fields: smallvec::SmallVec<[Option<Field<'_>>; 16]> = smallvec::SmallVec::new();

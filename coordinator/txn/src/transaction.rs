@@ -299,7 +299,7 @@ impl Transaction {
             return Ok(());
         }
         let (version, writes) = self.buffer.take();
-        let refusal = self.requests(version, writes, wait, true).send().await?;
+        let refusal = self.requests(version, writes, wait, true).send(&self.coordinator).await?;
         refusal.map_or(Ok(()), |refusal| Err(late_refusal(&self.coordinator, &refusal)))
     }
 
@@ -314,7 +314,7 @@ impl Transaction {
             Box::pin(self.flush(wait)).await?;
         }
         let version = self.follow_moves(version, writes, wait).await?;
-        self.requests(version, writes.take(), wait, false).send().await
+        self.requests(version, writes.take(), wait, false).send(&self.coordinator).await
     }
 
     /// Begins to write provisionally; the answer comes from the task, which ends when its handle is
@@ -326,9 +326,11 @@ impl Transaction {
         wait: LockWait,
     ) -> WriteInFlight {
         assert!(self.buffer.is_empty(), "writes must not overtake buffered ones");
+        let writing = self.requests(version, writes.take(), wait, false);
+        let coordinator = Arc::clone(&self.coordinator);
         WriteInFlight(common::tasks::spawn(
             "write",
-            self.requests(version, writes.take(), wait, false).send(),
+            async move { writing.send(&coordinator).await },
         ))
     }
 
@@ -367,12 +369,7 @@ impl Transaction {
         });
         let requests = requests.collect();
         let reads = self.serializable.as_ref().map(|reads| Arc::clone(&reads.log));
-        Writing {
-            coordinator: Arc::clone(&self.coordinator),
-            requests,
-            written: Arc::clone(&self.written),
-            reads,
-        }
+        Writing { requests, written: Arc::clone(&self.written), reads }
     }
 
     /// Aborts and waits until the participants that answer have freed its locks.
@@ -438,7 +435,6 @@ impl Drop for WriteInFlight {
 
 /// Write requests, ready to go.
 struct Writing {
-    coordinator: Arc<Coordinator>,
     requests: Vec<(GroupId, Known, WriteRequest)>,
     written: Arc<AtomicU64>,
     /// Of a serializable transaction: what it has read.
@@ -446,10 +442,10 @@ struct Writing {
 }
 
 impl Writing {
-    async fn send(self) -> Result<Option<Refusal>, Report> {
+    async fn send(self, coordinator: &Coordinator) -> Result<Option<Refusal>, Report> {
         let (written, reads) = (&self.written, &self.reads);
         let mut calls = self.requests.into_iter().map(|(group, known, request)| {
-            let leader = self.coordinator.leader(group);
+            let leader = coordinator.leader(group);
             async move {
                 let sent = request.partitions.clone();
                 let response = leader?.write(request).await?;

@@ -179,7 +179,7 @@ enum Sum {
 
 /// A total that takes one value at a time.
 #[derive(Debug)]
-struct TotalState {
+pub(super) struct TotalState {
     goal: Goal,
     result: SqlType,
     sum: Option<Sum>,
@@ -187,7 +187,7 @@ struct TotalState {
 }
 
 impl TotalState {
-    fn new(goal: Goal, result: SqlType) -> Self {
+    pub(super) fn new(goal: Goal, result: SqlType) -> Self {
         Self { goal, result, sum: None, count: 0 }
     }
 

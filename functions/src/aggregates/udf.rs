@@ -8,7 +8,7 @@ use common::columns::{array_from, cell};
 use common::datum::Datum;
 use common::interrupt;
 use common::row::{decode_array, encode_array};
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::ScalarValue;
@@ -201,6 +201,38 @@ impl OwnAggregate {
             return None;
         }
         totals::TotalPlan::new(plan.kind().ok()?.total?, input?, self.result)
+    }
+}
+
+/// A `sum` or `avg` of integers or numerics, over single values. It gives what the accumulators
+/// over columns give.
+#[derive(Clone, Copy, Debug)]
+pub struct ExactTotal {
+    goal: totals::Goal,
+    result: SqlType,
+}
+
+impl ExactTotal {
+    /// `None` for any other aggregate, and for one with other types than these.
+    pub fn of(function: &AggregateUDF, argument: SqlType, result: SqlType) -> Option<Self> {
+        let plan = function.inner().downcast_ref::<OwnAggregate>()?.plan();
+        let is_exact = |ty: &SqlType| {
+            use Scalar::{Int2, Int4, Int8, Numeric};
+            !ty.is_array
+                && ty.scalar == argument.scalar
+                && matches!(ty.scalar, Int2 | Int4 | Int8 | Numeric)
+        };
+        let suits = matches!(&plan.types[..], [only] if is_exact(only))
+            && !plan.collects()
+            && plan.result == result;
+        Some(Self { goal: plan.kind().ok()?.total.filter(|_| suits)?, result })
+    }
+
+    /// `None` if it fails.
+    pub fn over<'a>(self, values: impl IntoIterator<Item = &'a Datum>) -> Option<Datum> {
+        let mut state = totals::TotalState::new(self.goal, self.result);
+        values.into_iter().try_for_each(|value| state.update(std::slice::from_ref(value))).ok()?;
+        state.evaluate().ok()
     }
 }
 

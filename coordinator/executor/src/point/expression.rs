@@ -101,7 +101,8 @@ impl PointExpression {
         match self {
             Self::Compiled(expression) => expression.evaluate(rows, values),
             Self::OfClock(expression) => {
-                expression.evaluate_in(Some(&context.session.clock_options()), rows, values)
+                let options = context.session.clock_options(context.view);
+                expression.evaluate_in(Some(&options), rows, values)
             }
             Self::Stable(expression) => expression.evaluate_in(context.config(), rows, values),
             Self::PerExecution { expr, ty, row, parameters } => {

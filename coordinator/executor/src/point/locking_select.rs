@@ -58,8 +58,8 @@ impl PointLockingSelect {
         if let Some(key) = by_key.encode(parameters)?
             && by_key.read(session, key.clone()).await?.is_some()
         {
-            let (wait, coordinator) = (session.lock_wait(), Arc::clone(&session.coordinator));
-            let transaction = session.transaction.transaction(&coordinator).await?;
+            let wait = session.lock_wait();
+            let transaction = session.transaction.transaction(&session.coordinator).await?;
             let transaction = transaction
                 .ok_or_else(|| Report::internal("a row is locked outside of a transaction"))?;
             found = RowLock {

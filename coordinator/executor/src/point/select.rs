@@ -7,6 +7,7 @@ use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
 use query::row_expression::RowExpression;
+use row_plan::StoredColumns;
 use schema::target_table::TargetTable;
 
 use crate::point::key::PointKey;
@@ -24,8 +25,8 @@ pub struct PointSelect {
 
 /// What a query shows of a stored row.
 pub(crate) enum Outputs {
-    /// All outputs are columns: positions in the stored row.
-    Stored(Arc<[usize]>),
+    /// All outputs are columns.
+    Stored(Arc<StoredColumns>),
     Computed(Vec<RowExpression>),
 }
 
@@ -55,13 +56,17 @@ impl Planner<'_> {
             let Some(output) = self.compile(expr, &visible, *ty)? else { return Ok(None) };
             computed.push(output);
         }
-        let stored: Option<Arc<[usize]>> = computed
+        let positions: Option<Box<[usize]>> = computed
             .iter()
             .map(|e| {
                 let at = target.visible[e.as_column()?];
                 (target.row_types[at] == e.ty()).then_some(at)
             })
             .collect();
+        let stored = positions.map(|outputs| {
+            let (types, missing) = (target.row_types[..].into(), Arc::clone(&target.missing));
+            Arc::new(StoredColumns { types, missing, outputs })
+        });
         Ok(Some(stored.map_or(Outputs::Computed(computed), Outputs::Stored)))
     }
 }
@@ -112,13 +117,8 @@ impl Outputs {
         parameters: &[Datum],
     ) -> Result<Rows, Report> {
         let outputs = match self {
-            Self::Stored(outputs) => {
-                return Ok(Rows::Stored(StoredRows {
-                    types: Arc::clone(&target.row_types),
-                    missing: Arc::clone(&target.missing),
-                    outputs: Arc::clone(outputs),
-                    rows: found,
-                }));
+            Self::Stored(columns) => {
+                return Ok(Rows::Stored(StoredRows { columns: Arc::clone(columns), rows: found }));
             }
             Self::Computed(outputs) => outputs,
         };

@@ -1,5 +1,6 @@
 //! One execution of a bound plan: chooses its plan ([`row_plan`]), and runs it.
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use binder::bound::BoundStatement;
@@ -12,7 +13,9 @@ use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use query::context::{Reader, StatementContext};
 use query::memory::Spool;
-use row_plan::{Arguments, Execution, Options, Output, Plan, Plans, Running, Stop, Surroundings};
+use row_plan::{
+    Arguments, Chosen, Execution, Options, Output, Plan, Plans, Running, Stop, Surroundings,
+};
 use rpc::worker_api::ReadAt;
 use telemetry::metrics::METRICS;
 use telemetry::tally;
@@ -56,9 +59,9 @@ pub(crate) enum Wanted {
 
 /// One execution of a plan of a prepared statement.
 pub(crate) struct ByRows<'a> {
-    plans: Arc<Plans>,
+    plans: Cow<'a, Arc<Plans>>,
     /// The variant that [`Self::run_alone`] has chosen.
-    chosen: Option<Arc<Plan>>,
+    chosen: Option<Chosen>,
     prepared: &'a Prepared,
     bound: &'a LogicalPlan,
     types: &'a [SqlType],
@@ -96,9 +99,10 @@ impl<'a> ByRows<'a> {
         };
         let (cache, is_it) =
             (&prepared.row_plans, |(schema, _): &&Entry| Arc::ptr_eq(schema, bound.schema()));
-        let known = cache.first.get().filter(is_it).map(|(_, plans)| Arc::clone(plans));
-        let known = known
-            .or_else(|| cache.others.lock().iter().find(is_it).map(|(_, plans)| Arc::clone(plans)));
+        let known = cache.first.get().filter(is_it).map(|(_, plans)| Cow::Borrowed(plans));
+        let known = known.or_else(|| {
+            cache.others.lock().iter().find(is_it).map(|(_, plans)| Cow::Owned(Arc::clone(plans)))
+        });
         let plans = known.unwrap_or_else(|| {
             let entry = make();
             if let Err(entry) = cache.first.set(entry.clone()) {
@@ -106,7 +110,7 @@ impl<'a> ByRows<'a> {
                 others.truncate(PLANS_MAX - 1);
                 others.insert(0, entry);
             }
-            entry.1
+            Cow::Owned(entry.1)
         });
         Self { plans, chosen: None, prepared, bound, types, parameters, wanted, value_types: None }
     }
@@ -143,7 +147,7 @@ impl<'a> ByRows<'a> {
         &mut self,
         session: &SessionState,
         execution: &Execution<'_>,
-    ) -> Result<Arc<Plan>, Report> {
+    ) -> Result<Chosen, Report> {
         let (view, is_explained) = (self.prepared.view.number(), self.wanted == Wanted::Estimates);
         let known = self
             .chosen
@@ -154,7 +158,8 @@ impl<'a> ByRows<'a> {
             return Ok(plan);
         }
         let statistics = &session.coordinator.planner.statistics;
-        Box::pin(self.plans.add(execution, Surroundings { statistics, view, is_explained })).await
+        let around = Surroundings { statistics, view, is_explained };
+        self.plans.add(execution, around).await.map(Chosen::New)
     }
 
     /// Runs it as a statement by itself; `None` if it needs a [`StatementContext`]. One call to one
@@ -227,7 +232,7 @@ impl<'a> ByRows<'a> {
     }
 
     /// The first rows of a plan as they are wanted.
-    fn rows_of(&self, output: Output, is_done: bool) -> Result<Rows, Stop> {
+    fn rows_of(&self, output: Output<'_>, is_done: bool) -> Result<Rows, Stop> {
         let may_be_any = self.wanted == Wanted::Rows && is_done;
         Ok(match output {
             Output::Batch(batch) if may_be_any => Rows::Batch(batch),
@@ -239,8 +244,8 @@ impl<'a> ByRows<'a> {
                 Some(types) => Rows::Values(rows.into_values(types.iter().copied())?),
                 None => Rows::Batch(rows.into_batch()?).streamed(),
             },
-            Output::Stored { types, missing, outputs, rows } => {
-                Rows::Stored(StoredRows { types, missing, outputs, rows })
+            Output::Stored(columns, rows) => {
+                Rows::Stored(StoredRows { columns: Arc::clone(columns), rows })
             }
         })
     }
@@ -286,10 +291,8 @@ impl<'a> ByRows<'a> {
             tracing::debug!(target: "plan_fallback", "a statement is planned without lookups");
             let (statistics, view) =
                 (&session.coordinator.planner.statistics, self.prepared.view.number());
-            plan = self.plans.without_lookups(
-                &execution,
-                Surroundings { statistics, view, is_explained: false },
-            )?;
+            let around = Surroundings { statistics, view, is_explained: false };
+            plan = Chosen::New(self.plans.without_lookups(&execution, around)?);
             begun = self.begin(session, context, &plan, &execution).await;
         }
         let (rows, running) = begun.map_err(Stop::report)?;
@@ -297,7 +300,8 @@ impl<'a> ByRows<'a> {
         if running.is_done() {
             return Ok((rows, lines));
         }
-        Ok((Rows::Batches(batches(rows)?.chain(statement.rest(plan, running)).boxed()), lines))
+        let rest = statement.rest(Arc::clone(&plan), running);
+        Ok((Rows::Batches(batches(rows)?.chain(rest).boxed()), lines))
     }
 
     /// The first rows, or all. It is [`Stop::Unsuited`] only if it may begin again.

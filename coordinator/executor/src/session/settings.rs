@@ -3,15 +3,31 @@
 use std::sync::Arc;
 
 use common::error::Report;
+use common::ids::Oid;
 use datafusion::config::ConfigOptions;
 use functions::context::SessionSettings;
 use schema::isolation::Modes;
-use schema::settings::Settings;
+use schema::schema_view::SchemaView;
+use schema::settings::{Revision, Settings};
 use types::format_settings::FormatSettings;
 
 use super::SetByFunction;
 use crate::session::{SessionState, definer};
 use crate::transaction_control;
+
+/// See [`SessionState::clock_options`].
+#[derive(Default)]
+pub(super) struct ClockOptions(Option<Basis>, Arc<ConfigOptions>);
+
+/// What [`SessionState::expression_settings`] depends on, besides the running statement.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Basis {
+    revision: Revision,
+    role: Oid,
+    catalog: u64,
+    has_temporary_schema: bool,
+    new_labels: usize,
+}
 
 impl SessionState {
     /// How texts of values are read: `now` and `today` are of the transaction's time.
@@ -32,14 +48,19 @@ impl SessionState {
         )
     }
 
-    /// The settings that expressions read, for a statement that begins now.
-    pub fn expression_settings(&self) -> SessionSettings {
+    /// When the transaction began, and when the statement did.
+    fn moments(&self) -> (i64, i64) {
         let asked = self.asked_at();
         let transaction_micros = self.transaction.began_micros().unwrap_or(asked);
         // A block begins when its first statement runs, a little after the client has asked.
-        let now = asked.max(transaction_micros);
+        (transaction_micros, asked.max(transaction_micros))
+    }
+
+    /// The settings that expressions read, for a statement that begins now.
+    pub fn expression_settings(&self) -> SessionSettings {
         let view = self.view();
         let defined = (view.state().user_types(), view.routines());
+        let (transaction_micros, now) = self.moments();
         let mut settings =
             self.settings.for_expressions(self.connected.pid, transaction_micros, now, defined);
         (settings.search_path, settings.barred_schemas) =
@@ -54,10 +75,26 @@ impl SessionState {
 
     /// What functions find that [read only the clock](query::row_expression::reads_catalog) and the
     /// settings. The options are large, so the session uses one set of them again and again.
-    pub(crate) fn clock_options(&self) -> Arc<ConfigOptions> {
+    pub(crate) fn clock_options(&self, view: &SchemaView) -> Arc<ConfigOptions> {
+        let basis = Basis {
+            revision: self.settings.revision(),
+            role: self.role(),
+            catalog: view.state().stamp(),
+            has_temporary_schema: self.temporary_schema.is_some(),
+            new_labels: self.new_labels.len(),
+        };
         let mut kept = self.clock_options.lock();
-        let options = kept.get_or_insert_default();
-        Arc::make_mut(options).extensions.insert(self.expression_settings());
+        let ClockOptions(known, options) = kept.get_or_insert_default();
+        let (is_same, extensions) =
+            (known.replace(basis) == Some(basis), &mut Arc::make_mut(options).extensions);
+        match extensions.get_mut::<SessionSettings>().filter(|_| is_same) {
+            Some(own) => {
+                (own.transaction_micros, own.statement_micros) = self.moments();
+                own.format.transaction_micros = own.transaction_micros;
+                (own.stamp, own.trigger_depth) = (self.statement.stamp, self.calls.trigger_depth);
+            }
+            None => extensions.insert(self.expression_settings()),
+        }
         Arc::clone(options)
     }
 

@@ -248,8 +248,7 @@ pub(crate) async fn transaction_of<'a>(
     if let Some(own) = own {
         return Ok(own);
     }
-    let coordinator = Arc::clone(&session.coordinator);
-    let block = session.transaction.transaction(&coordinator).await?;
+    let block = session.transaction.transaction(&session.coordinator).await?;
     block.ok_or_else(|| Report::internal("no transaction to lock rows in"))
 }
 

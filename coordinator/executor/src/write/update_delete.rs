@@ -145,7 +145,6 @@ impl<'a> Change<'a> {
         parameters: &[Datum],
     ) -> Result<StatementResult, Report> {
         let verb = if self.is_update { "UPDATE" } else { "DELETE" };
-        let coordinator = Arc::clone(&session.coordinator);
         let mut own: Option<Transaction> = None;
         for _ in 0..ATTEMPTS_MAX {
             let mut context = statement_context(session, &prepared.view).await?;
@@ -167,11 +166,11 @@ impl<'a> Change<'a> {
             }
             let wait = session.lock_wait();
             let keeps_snapshot = session.transaction.snapshot().is_some();
-            let transaction = match session.transaction.transaction(&coordinator).await? {
+            let transaction = match session.transaction.transaction(&session.coordinator).await? {
                 Some(transaction) => transaction,
                 None => {
                     if own.is_none() {
-                        own = Some(Transaction::begin(&coordinator).await?);
+                        own = Some(Transaction::begin(&session.coordinator).await?);
                     }
                     own.as_mut().expect("it was set above")
                 }

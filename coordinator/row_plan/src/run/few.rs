@@ -14,8 +14,6 @@ mod read;
 mod rows;
 mod steps;
 
-use std::sync::Arc;
-
 use common::datum::Datum;
 
 pub(crate) use self::compile::FewPlan;
@@ -42,11 +40,11 @@ struct Few<'a> {
 
 impl Running {
     /// All rows, or `None` if the plan must run in frames.
-    pub(crate) async fn few(
+    pub(crate) async fn few<'p>(
         &mut self,
-        (plan, compiled): (&RowPlan, &FewPlan),
+        (plan, compiled): (&RowPlan, &'p FewPlan),
         execution: &Execution<'_>,
-    ) -> Result<Option<FewRows>, Stop> {
+    ) -> Result<Option<FewRows<'p>>, Stop> {
         let run = Run { plan, execution, routines: None, shared: &mut self.shared };
         let invariant = |form: &ScalarForm| form.evaluate(&execution.arguments, |_| &Datum::Null);
         let Some(invariants) = compiled.invariants.iter().map(invariant).collect() else {
@@ -66,7 +64,7 @@ impl Running {
         match table.and_then(|table| few.outputs(&table)) {
             Ok(rows) => {
                 self.is_done = true;
-                Ok(Some(FewRows { shape: Arc::clone(&compiled.shape), rows }))
+                Ok(Some(FewRows { shape: &compiled.shape, rows }))
             }
             Err(Stop::TooLarge | Stop::Unsuited) => {
                 *self = Self::new(plan, self.shared.trace.is_some());

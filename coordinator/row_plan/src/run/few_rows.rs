@@ -12,12 +12,12 @@ use super::Stop;
 use crate::scalar::reads_as;
 
 /// All rows of a plan.
-pub struct FewRows {
-    pub(super) shape: Arc<(Vec<SqlType>, SchemaRef)>,
+pub struct FewRows<'p> {
+    pub(super) shape: &'p (Vec<SqlType>, SchemaRef),
     pub(super) rows: Vec<Vec<Datum>>,
 }
 
-impl FewRows {
+impl FewRows<'_> {
     /// As a reader of these types would get them from a batch.
     pub fn into_values(
         mut self,

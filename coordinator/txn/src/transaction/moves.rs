@@ -92,7 +92,7 @@ impl Transaction {
     /// has lost or aborted the transaction, and the new owner cannot know it: reads there would
     /// miss its writes. No write may be on its way.
     pub fn require_unmoved(&mut self) -> Result<(), Report> {
-        let state = self.coordinator.cache.current();
+        let state = self.coordinator.cache.peek();
         let switch = state.last_switch().0;
         if switch <= self.partitions.checked {
             return Ok(());

@@ -10,6 +10,7 @@ use common::datum::Datum;
 use common::row::width_of;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::{ColumnarValue, Expr, ExprSchemable};
+use functions::ExactTotal;
 use functions::large_values::into_datum;
 
 use super::rows::FIRST_CELL;
@@ -54,6 +55,8 @@ pub(super) struct Compiled {
     pub(super) columns: [Vec<StoredColumn>; 2],
     /// Of a limit: whether its body runs over the first rows of its source.
     pub(super) probes: bool,
+    /// Of an aggregation: for each call, whether it can be computed without columns.
+    pub(super) totals: Vec<Option<ExactTotal>>,
 }
 
 pub(crate) struct FewPlan {
@@ -66,7 +69,7 @@ pub(crate) struct FewPlan {
     pub(super) outputs: Vec<Value>,
     /// Parts of expressions that are the same for all rows, computed once for each execution.
     pub(super) invariants: Vec<ScalarForm>,
-    pub(super) shape: Arc<(Vec<SqlType>, SchemaRef)>,
+    pub(super) shape: (Vec<SqlType>, SchemaRef),
 }
 
 impl FewPlan {
@@ -94,7 +97,7 @@ impl FewPlan {
                 .zip(plan.schema.fields())
                 .all(|(ty, field)| has_form(*ty, field.data_type()));
         let Compiler { width, cells, stages, invariants, .. } = compiler;
-        let shape = Arc::new((types, Arc::clone(&plan.schema)));
+        let shape = (types, Arc::clone(&plan.schema));
         (fits && width <= CELLS_MAX).then_some(Self {
             width,
             cells,
@@ -363,6 +366,10 @@ impl Compiler<'_> {
         if ty.scalar == Scalar::Bytea && matches!(name, Some("sum" | "avg")) {
             ty = Scalar::Numeric.into();
         }
+        let argument = own.values.last().filter(|_| !call.function.is_distinct());
+        let total =
+            |(_, argument): &(Value, SqlType)| ExactTotal::of(call.function.fun(), *argument, ty);
+        own.totals.push(argument.and_then(total));
         self.opaque.extend(
             (ty.scalar == Scalar::Bytea && self.cells[call.slot].is_none()).then_some(call.slot),
         );

@@ -9,10 +9,11 @@ use common::columns::array_from;
 use common::datum::Datum;
 use common::types::SqlType;
 use datafusion::logical_expr::ColumnarValue;
+use functions::ExactTotal;
 use functions::large_values::into_datum;
 use futures::future::BoxFuture;
 
-use super::compile::{CELLS_MAX, Value};
+use super::compile::{CELLS_MAX, Compiled, Value};
 use super::read::Probe;
 use super::rows::{NULL, SEED, Table};
 use super::{Few, GIVEN_UP, ROWS_MAX};
@@ -26,6 +27,9 @@ use crate::steps::{
 
 /// A computed value counts as so many steps of an inner loop, since it may take any time.
 const COMPUTED_TICKS: usize = 64;
+
+/// For larger groups, a total costs less over a column.
+const TOTAL_ROWS_MAX: usize = 16;
 
 type Expressions = [(Value, SqlType)];
 
@@ -78,7 +82,7 @@ impl Few<'_> {
                 let own = &self.plan.stages[stage.number];
                 table = Cow::Owned(match &stage.step {
                     Step::Aggregate { keys, calls } => {
-                        self.aggregate((keys, calls), &own.values, &table, seeds)?
+                        self.aggregate((keys, calls), own, &table, seeds)?
                     }
                     _ if table.len() == 0 => continue,
                     Step::Read(read) => {
@@ -369,7 +373,7 @@ impl Few<'_> {
     fn aggregate(
         &mut self,
         (keys, calls): (&[Slot], &[Call]),
-        mut arguments: &Expressions,
+        compiled: &Compiled,
         input: &Table,
         seeds: &Table,
     ) -> Result<Table, Stop> {
@@ -397,9 +401,11 @@ impl Few<'_> {
                 }
             }
         }
-        for call in calls {
+        let mut arguments = compiled.values.as_slice();
+        for (call, total) in calls.iter().zip(&compiled.totals) {
             let own = arguments.split_off(..call.args.len()).unwrap_or_default();
-            self.accumulate(call, own, (input, &groups), &mut table).or(Err(GIVEN_UP))?;
+            let total = total.filter(|_| input.len() <= TOTAL_ROWS_MAX * groups.len());
+            self.accumulate((call, total), own, (input, &groups), &mut table).or(Err(GIVEN_UP))?;
         }
         Ok(table)
     }
@@ -407,7 +413,7 @@ impl Few<'_> {
     /// Puts the result of a call into the row of each group.
     fn accumulate(
         &mut self,
-        call: &Call,
+        (call, total): (&Call, Option<ExactTotal>),
         arguments: &Expressions,
         (input, groups): (&Table, &[Range<usize>]),
         table: &mut Table,
@@ -430,6 +436,13 @@ impl Few<'_> {
                         .filter(|it| !self.values.get(**it).is_null())
                         .count();
                     row[cell] = self.values.add(Datum::Int8(position(count).into()))?;
+                }
+                return Ok(());
+            }
+            if let Some(total) = total {
+                for (row, group) in table.rows_mut().zip(groups) {
+                    let values = numbers[group.clone()].iter().map(|it| self.values.get(*it));
+                    row[cell] = self.values.add(total.over(values).ok_or(GIVEN_UP)?)?;
                 }
                 return Ok(());
             }
