@@ -298,7 +298,7 @@ fn bind_parameterised(
         && binding.denied.is_none()
         && statement.notices.is_empty()
         && binding.bound.parameters.len() == key.declared.len()
-        && (binding.point.is_some() || looks_up());
+        && (binding.is_by_key() || looks_up());
     serves.then_some(binding)
 }
 

@@ -130,8 +130,16 @@ impl Running {
                 Vec::new()
             }
         };
-        let result =
-            execute_once(session, &self.prepared, &self.parameters, Origin::Nested).await?;
+        // Only the check of one new row looks into the transaction's write buffer.
+        let insert = self.prepared.point.as_ref().filter(|it| matches!(it, PointPlan::Insert(_)));
+        let origin = if insert.is_some() { self.origin } else { Origin::Nested };
+        let result = execute_once(session, &self.prepared, &self.parameters, origin).await?;
+        if let Some(target) = insert.and_then(PointPlan::target) {
+            if foreign_keys::new_row::check(session, &self.prepared, target).await? {
+                return Ok(result);
+            }
+            session.flush().await?;
+        }
         end_statement(session, &written).await?;
         Ok(result)
     }

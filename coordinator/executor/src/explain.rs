@@ -76,7 +76,7 @@ pub(crate) async fn execute(
         stamps_rows: prepared.bound.stamps_rows,
     };
     let point = PointPlan::plan(&bound, &prepared.view, &session.expression_settings())?
-        .filter(|point| point.target().is_some());
+        .filter(|point| point.target().is_some() && !point.has_subqueries());
     let text = match (point, source(statement)) {
         (point, _) if analyze && verb(statement).is_some() => {
             analyze_change(session, prepared, point, statement, parameters).await?

@@ -9,7 +9,8 @@
 //! - SELECT … FOR UPDATE in a block: a read, and a lock if the row is there.
 //! - INSERT of one row: one commit with `Precondition::Absent`.
 //! - UPDATE and DELETE: a lock, which answers the newest row, then a commit: no re-check is needed,
-//!   the row cannot change in between.
+//!   the row cannot change in between. Assigned values with `subqueries` are computed there, by a
+//!   plan of their own.
 //! - In a block, a write that no index can refuse is one call, which locks the row (`row_lock`).
 //!   The write stays in the transaction's buffer, where point statements find it. Any other
 //!   statement flushes the buffer first.
@@ -31,6 +32,7 @@ mod planner;
 mod row_lock;
 mod select;
 mod shape;
+mod subqueries;
 
 use std::sync::Arc;
 
@@ -106,7 +108,12 @@ impl PointPlan {
         }
     }
 
-    /// The table, for EXPLAIN; `None` when the values decide which table it is.
+    /// Whether it reads other rows too.
+    pub(crate) fn has_subqueries(&self) -> bool {
+        matches!(self, Self::Change(change) if change.subqueries.is_some())
+    }
+
+    /// The table; `None` when the values decide which table it is.
     pub fn target(&self) -> Option<&Arc<TargetTable>> {
         match self {
             Self::Select(select) => Some(&select.key.target),

@@ -20,6 +20,7 @@ use sqlparser::ast::Statement;
 use syntax::parse::ParsedStatement;
 
 use crate::constraints::foreign_keys;
+use crate::constraints::foreign_keys::new_row::Parents;
 use crate::footprint::Footprint;
 use crate::locks::{for_update, locked_value};
 use crate::point::PointPlan;
@@ -30,10 +31,23 @@ use crate::session::set_statement::shown_name;
 use crate::usage::Usage;
 use crate::{explain, triggers};
 
+/// A session makes no copies for a statement with a longer text.
+const COPIED_BYTES_MAX: usize = 2 << 10;
+
 /// A bound statement, and a state of the catalog in which the binding holds.
 pub struct Prepared {
     pub view: Arc<SchemaView>,
     binding: Arc<Binding>,
+    /// See [`Self::unshare`].
+    copies: OnceLock<Copies>,
+    /// Of an INSERT of one row; `None` if its foreign keys need the general check.
+    pub(crate) parents: OnceLock<Option<Parents>>,
+}
+
+/// What each execution takes a counted reference to.
+struct Copies {
+    text: Arc<str>,
+    columns: Arc<[OutputColumn]>,
 }
 
 impl Deref for Prepared {
@@ -127,6 +141,11 @@ impl Binding {
         Ok(binding)
     }
 
+    /// Whether it touches one row by its key, and reads no others.
+    pub fn is_by_key(&self) -> bool {
+        self.point.as_ref().is_some_and(|point| !point.has_subqueries())
+    }
+
     /// Another form of the same statement.
     fn derived(&self, bound: Bound, row_plans: Arc<RowPlanCache>) -> Self {
         Self {
@@ -153,7 +172,7 @@ impl Binding {
 impl Prepared {
     /// Pairs a binding with a state of the catalog in which it holds.
     pub fn new(view: Arc<SchemaView>, binding: Arc<Binding>) -> Self {
-        Self { view, binding }
+        Self { view, binding, copies: OnceLock::new(), parents: OnceLock::new() }
     }
 
     /// Binds.
@@ -163,10 +182,8 @@ impl Prepared {
         declared: Vec<Option<SqlType>>,
     ) -> Result<Self, Report> {
         let view = session.view();
-        Ok(Self {
-            binding: Arc::new(Binding::new(session, &view, statement, declared, None)?),
-            view,
-        })
+        let binding = Arc::new(Binding::new(session, &view, statement, declared, None)?);
+        Ok(Self::new(view, binding))
     }
 
     /// Lets a statement that [`Self::bind`] has just returned write rows whoever may not: what it
@@ -205,7 +222,7 @@ impl Prepared {
             ..self.bound
         };
         let binding = self.binding.derived(bound, row_plans);
-        Self { view: Arc::clone(&self.view), binding: Arc::new(binding) }
+        Self::new(Arc::clone(&self.view), Arc::new(binding))
     }
 
     /// Whether it has a row plan that reads tables, and scans none.
@@ -231,7 +248,23 @@ impl Prepared {
 
     /// The columns of its result; none for a statement that returns no rows.
     pub fn columns(&self) -> &Arc<[OutputColumn]> {
-        &self.columns
+        self.copies.get().map_or(&self.binding.columns, |copies| &copies.columns)
+    }
+
+    /// Its text, to be kept.
+    pub fn shared_text(&self) -> Arc<str> {
+        let copy = self.copies.get().map(|copies| Arc::clone(&copies.text));
+        copy.unwrap_or_else(|| self.statement.shared_text())
+    }
+
+    /// For a statement that its session runs again and again. The binding is shared, and counting
+    /// references to its parts would move their cache lines from core to core.
+    pub(crate) fn unshare(&self) {
+        let text = self.statement.text();
+        if text.len() <= COPIED_BYTES_MAX {
+            let columns = &self.binding.columns[..];
+            self.copies.get_or_init(|| Copies { text: text.into(), columns: columns.into() });
+        }
     }
 
     /// Whether it can run as it is: its view and its settings are the session's.

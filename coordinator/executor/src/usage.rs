@@ -154,7 +154,7 @@ impl ShapeCall {
 
 fn enter(session: &SessionState, prepared: &Prepared) -> Option<Calls> {
     let plan = match &prepared.bound.statement {
-        _ if prepared.point.is_some() => return None,
+        _ if prepared.is_by_key() => return None,
         BoundStatement::Query { query, .. } => &query.plan,
         BoundStatement::Update(update) => &update.source,
         BoundStatement::Delete(delete) => &delete.source,

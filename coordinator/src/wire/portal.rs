@@ -236,11 +236,7 @@ impl Client {
         let guard =
             portal.guard.take().unwrap_or_else(|| self.guard()).writing(writes(&portal.prepared));
         let (began, now) = (self.session.transaction.began_micros(), self.session.asked_at());
-        self.session.connected.activity.lock().begin(
-            portal.prepared.statement.shared_text(),
-            began,
-            now,
-        );
+        self.session.connected.activity.lock().begin(portal.prepared.shared_text(), began, now);
         let result = guard
             .run(&mut self.connection, pin!(self.session.execute(&portal.prepared, parameters)))
             .await?;

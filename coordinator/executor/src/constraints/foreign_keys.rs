@@ -15,6 +15,8 @@
 //!   ACTION, RESTRICT), or they are deleted or changed (`actions`), which leaves new events, until
 //!   no more are left.
 //!
+//! An INSERT of one row first tries [`new_row`], which needs no tasks.
+//!
 //! What is deferred waits in the transaction block ([`txn::deferred`]) until the commit or SET
 //! CONSTRAINTS.
 //!
@@ -51,6 +53,7 @@ use crate::session::SessionState;
 mod actions;
 pub(crate) mod check;
 mod children;
+pub(crate) mod new_row;
 mod parents;
 
 /// How often rows that others change meanwhile are looked for again.
@@ -69,14 +72,19 @@ pub fn violation_of_existing(
     Ok(if mixes { key.mixes_nulls() } else { key.not_present(values, session.settings.format()) })
 }
 
-/// Whether a statement writes tables that have foreign keys, or are referenced.
+/// Whether the writes of a statement may concern a foreign key.
 pub fn concerns(
     statement: &BoundStatement,
     view: &SchemaView,
     settings: &SessionSettings,
 ) -> Result<bool, Report> {
+    // New rows cannot take away what others reference.
+    let only_adds =
+        matches!(statement, BoundStatement::Insert(insert) if insert.on_conflict.is_none());
     let has_own = |table: Oid| -> Result<bool, Report> {
-        Ok(view.target_table(table, settings)?.is_some_and(|target| target.foreign_keys.is_some()))
+        let target = view.target_table(table, settings)?;
+        let keys = target.as_ref().and_then(|target| target.foreign_keys.as_ref());
+        Ok(keys.is_some_and(|keys| !only_adds || !keys.references.is_empty()))
     };
     let has_keys = |table: Oid| -> Result<bool, Report> {
         let has_heirs = view.state().children(table).next().is_some();

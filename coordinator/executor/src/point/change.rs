@@ -1,7 +1,5 @@
 //! UPDATE and DELETE of one row by its key.
 
-use std::sync::Arc;
-
 use binder::bound::{BoundDelete, BoundUpdate};
 use bytes::Bytes;
 use common::datum::Datum;
@@ -17,6 +15,7 @@ use crate::point::key::PointKey;
 use crate::point::planner::Planner;
 use crate::point::row_lock::{Locked, RowLock};
 use crate::point::shape::Shape;
+use crate::point::subqueries::SubqueryValues;
 use crate::point::{PointPlan, done};
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
@@ -28,6 +27,8 @@ pub struct PointChange {
     pub(super) key: PointKey,
     /// `None` deletes. (position in the visible columns, new value)
     assignments: Option<Vec<(usize, PointExpression)>>,
+    /// The other assignments.
+    pub(super) subqueries: Option<Box<SubqueryValues>>,
     lock_mode: LockMode,
     returning: Option<Returning>,
 }
@@ -49,7 +50,9 @@ impl Planner<'_> {
         let Some(key) = self.key(&target, shape.filter.as_ref())? else { return Ok(None) };
         let types = target.visible_types();
         let mut assignments = Vec::with_capacity(shape.values.len());
-        for (at, expr) in update.assigned.iter().zip(&shape.values) {
+        let queried = shape.subqueries.as_ref().map_or(&[][..], |values| &values.assigned);
+        let values = update.assigned.iter().zip(&shape.values);
+        for (at, expr) in values.filter(|(at, _)| !queried.contains(at)) {
             let planned =
                 PointExpression::plan(expr, &types, self.parameters, types[*at], self.settings)?;
             let Some(value) = planned else { return Ok(None) };
@@ -58,10 +61,15 @@ impl Planner<'_> {
         let Ok(returning) = self.returning(update.returning.as_ref(), &types)? else {
             return Ok(None);
         };
-        let lock_mode = target.lock_mode(assignments.iter().map(|(at, _)| *at));
+        let lock_mode = target.lock_mode(update.assigned.iter().copied());
+        // The new values of keys are compared with the old ones before the row is locked.
+        if lock_mode == LockMode::ForUpdate && !queried.is_empty() {
+            return Ok(None);
+        }
         Ok(Some(PointPlan::Change(PointChange {
             key,
             assignments: Some(assignments),
+            subqueries: shape.subqueries.clone().map(Box::new),
             lock_mode,
             returning,
         })))
@@ -81,6 +89,7 @@ impl Planner<'_> {
         Ok(Some(PointPlan::Change(PointChange {
             key,
             assignments: None,
+            subqueries: None,
             lock_mode: LockMode::ForUpdate,
             returning,
         })))
@@ -121,7 +130,6 @@ impl PointChange {
         {
             return Ok(None);
         }
-        let coordinator = Arc::clone(&session.coordinator);
         let keeps_keys = self.keeps_keys(session, prepared, &key, parameters).await?;
         let wait = session.lock_wait();
         let bound = session.transaction.bound();
@@ -133,9 +141,9 @@ impl PointChange {
             may_depend: self.may_depend(session),
         };
         let mut own = None;
-        let transaction = match session.transaction.transaction(&coordinator).await? {
+        let transaction = match session.transaction.transaction(&session.coordinator).await? {
             Some(transaction) => transaction,
-            None => own.insert(Transaction::begin(&coordinator).await?),
+            None => own.insert(Transaction::begin(&session.coordinator).await?),
         };
         let Locked { row, is_admitted } = self.lock(transaction, lock, keeps_keys).await?;
         let Some(found) = row else {
@@ -149,13 +157,14 @@ impl PointChange {
         };
         bound.check(found.version)?;
         let mut writes = WriteSet::default();
-        let changed = self.changed(session, prepared, (&key, &found.row), parameters, &mut writes);
+        let row = (&key, &*found.row);
+        let changed = self.changed(session, prepared, row, parameters, &mut writes).await;
         // Without a commit to follow, the answer waits until the row is durable.
         if lock.may_depend
             && found.version == Timestamp::MAX
             && !matches!(changed, Ok(Some(_)))
             && let Some(transaction) =
-                session.transaction.transaction(&coordinator).await?.or(own.as_mut())
+                session.transaction.transaction(&session.coordinator).await?.or(own.as_mut())
         {
             Box::pin(RowLock { may_depend: false, ..lock }.take(transaction, self.lock_mode))
                 .await?;
@@ -180,15 +189,16 @@ impl PointChange {
     fn may_depend(&self, session: &SessionState) -> bool {
         let is_blind = self.returning.is_none() && self.key.residual.is_none();
         self.lock_mode == LockMode::ForNoKeyUpdate
+            && self.subqueries.is_none()
             && session.statement.may_buffer
             && session.transaction.snapshot().is_none()
             && (is_blind || !session.transaction.is_open())
     }
 
     /// Adds the writes of the locked row; `None` if it does not match the condition.
-    fn changed(
+    async fn changed(
         &self,
-        session: &SessionState,
+        session: &mut SessionState,
         prepared: &Prepared,
         (key, row): (&Bytes, &[u8]),
         parameters: &[Datum],
@@ -212,6 +222,10 @@ impl PointChange {
             }));
         };
         let mut new = assigned(assignments, session, prepared, &visible, parameters)?;
+        if let Some(subqueries) = &self.subqueries {
+            let values = Box::pin(subqueries.of(session, prepared, &visible, parameters)).await?;
+            subqueries.assigned.iter().zip(values).for_each(|(at, value)| new[*at] = value);
+        }
         target.generate(&mut new)?;
         target.check(&new, session.settings.format())?;
         let returned = shown(&new)?;

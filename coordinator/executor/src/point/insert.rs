@@ -187,23 +187,17 @@ impl PointInsert {
         key: &Bytes,
         writes: &mut WriteSet,
     ) -> Result<Buffered, Report> {
-        let (coordinator, lock) = (
-            Arc::clone(&session.coordinator),
-            RowLock {
-                target: &self.target,
-                key,
-                wait: session.lock_wait(),
-                admits: true,
-                may_depend: false,
-            },
-        );
+        let (target, wait) = (&*self.target, session.lock_wait());
+        let lock = RowLock { target, key, wait, admits: true, may_depend: false };
         let keeps_snapshot = session.transaction.snapshot().is_some();
-        let Some(transaction) = session.transaction.transaction(&coordinator).await? else {
+        let Some(transaction) = session.transaction.transaction(&session.coordinator).await? else {
             return Ok(Buffered::No);
         };
-        let locked = lock.take(transaction, LockMode::ForUpdate).await?;
+        // Nobody else has a new row id, so its key needs no lock before the commit.
+        let is_new = target.row_id.is_some_and(|at| target.key_positions.contains(&at));
+        let locked = lock.request(transaction, LockMode::ForUpdate, !is_new).await?;
         Ok(match locked.row {
-            None if locked.is_admitted && transaction.buffer(self.target.version, writes) => {
+            None if locked.is_admitted && session.buffer(target.version, writes).await? => {
                 Buffered::Yes
             }
             // With a snapshot, the write decides between a duplicate and a serialization failure.

@@ -29,10 +29,20 @@ pub(super) struct Locked {
 }
 
 impl RowLock<'_> {
-    pub(super) async fn take(
+    pub(super) fn take(
         self,
         transaction: &mut Transaction,
         mode: LockMode,
+    ) -> impl Future<Output = Result<Locked, Report>> {
+        self.request(transaction, mode, true)
+    }
+
+    /// Unless it `names_row`, it only admits the write.
+    pub(super) async fn request(
+        self,
+        transaction: &mut Transaction,
+        mode: LockMode,
+        names_row: bool,
     ) -> Result<Locked, Report> {
         let Self { target, key, wait, admits, may_depend } = self;
         let (group, partition) = target.destination().route(key);
@@ -43,7 +53,7 @@ impl RowLock<'_> {
             transaction: id,
             relation: target.table.storage,
             partition,
-            keys: vec![key.clone()],
+            keys: if names_row { vec![key.clone()] } else { Vec::new() },
             mode,
             wait,
             rows_max: None,

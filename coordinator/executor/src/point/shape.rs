@@ -11,6 +11,7 @@ use query::access::table_tree::TableTree;
 use row_plan::SingleTable;
 
 use crate::locks::for_update::is_scan_of;
+use crate::point::subqueries::SubqueryValues;
 
 /// A statement on one table that looks at nothing but a row's visible columns, `t.<i>`.
 pub(super) struct Shape {
@@ -20,6 +21,8 @@ pub(super) struct Shape {
     pub(super) filter: Option<Expr>,
     /// The result's columns, or for UPDATE the values of its assigned columns.
     pub(super) values: Vec<Expr>,
+    /// Those values of an UPDATE that look at more. They are NULL among the others.
+    pub(super) subqueries: Option<SubqueryValues>,
 }
 
 impl Shape {
@@ -35,7 +38,9 @@ impl Shape {
             (BoundStatement::Delete(delete), []) => (&delete.source, Some(delete.target)),
             _ => return None,
         };
-        let SingleTable { provider, filter, outputs } = SingleTable::of(plan)?;
+        let (subqueries, rest) = split_subqueries(bound, catalog).unzip();
+        let SingleTable { provider, filter, outputs } =
+            SingleTable::of(rest.as_ref().unwrap_or(plan))?;
         let tree = provider.downcast_ref().map(TableTree::oid);
         let table = catalog.table(tree.or(provider.downcast_ref().map(PartitaTable::oid))?)?;
         let width = table.visible_columns().count();
@@ -52,11 +57,22 @@ impl Shape {
         let mut named = values.iter().chain(&filter).flat_map(Expr::column_refs);
         let suits = named.all(|column| column.name.parse().is_ok_and(|at: usize| at < width))
             && target.is_none_or(|target| target == table.oid)
-            && (tree.is_none() || table.is_declaratively_partitioned())
+            && (tree.is_none() || (table.is_declaratively_partitioned() && subqueries.is_none()))
             // A policy checks the new row in one of its values, which need not be assigned.
             && !outputs.iter().any(|output| has_part(output, is_required_row));
-        suits.then(|| Self { table: table.oid, in_partitions: tree.is_some(), filter, values })
+        let (table, in_partitions) = (table.oid, tree.is_some());
+        suits.then_some(Self { table, in_partitions, filter, values, subqueries })
     }
+}
+
+fn split_subqueries(
+    bound: &Bound,
+    catalog: &CatalogState,
+) -> Option<(SubqueryValues, LogicalPlan)> {
+    let BoundStatement::Update(update) = &bound.statement else { return None };
+    let table = catalog.table(update.target)?;
+    let columns: Vec<_> = table.visible_columns().map(|column| column.ty).collect();
+    SubqueryValues::split(bound, update, &columns)
 }
 
 /// Whether a plan returns the rows of a locking query as they are.

@@ -47,6 +47,9 @@ impl PreparedStatements {
         let Statements { by_name, last } = &mut *self.0.lock();
         let statement = by_name.get(name)?;
         name.clone_into(last);
+        if !name.is_empty() {
+            statement.prepared.unshare();
+        }
         Some(Arc::clone(&statement.prepared))
     }
 

@@ -293,12 +293,19 @@ impl SessionState {
         version: CatalogVersion,
         writes: &mut WriteSet,
     ) -> Result<bool, Report> {
-        let coordinator = Arc::clone(&self.coordinator);
-        Ok(self
-            .transaction
-            .transaction(&coordinator)
-            .await?
-            .is_some_and(|transaction| transaction.buffer(version, writes)))
+        let transaction = self.transaction.transaction(&self.coordinator).await?;
+        let is_buffered = transaction.is_some_and(|it| it.buffer(version, writes));
+        if is_buffered {
+            self.keep_events(writes);
+        }
+        Ok(is_buffered)
+    }
+
+    fn keep_events(&mut self, writes: &mut WriteSet) {
+        let mut events = writes.take_events();
+        if !self.statement.ignores_row_events {
+            self.statement.row_events.append(&mut events);
+        }
     }
 
     /// Writes a statement's rows.
@@ -308,15 +315,11 @@ impl SessionState {
         writes: &mut WriteSet,
         wait: LockWait,
     ) -> Result<Option<Refusal>, Report> {
-        let coordinator = Arc::clone(&self.coordinator);
-        let mut events = writes.take_events();
-        if !self.statement.ignores_row_events {
-            self.statement.row_events.append(&mut events);
-        }
-        if let Some(transaction) = self.transaction.transaction(&coordinator).await? {
+        self.keep_events(writes);
+        if let Some(transaction) = self.transaction.transaction(&self.coordinator).await? {
             return transaction.write(version, writes, wait).await;
         }
-        match commit_statement(&coordinator, version, writes, wait).await? {
+        match commit_statement(&self.coordinator, version, writes, wait).await? {
             Committed::At(at) => {
                 self.last_commit = self.last_commit.max(at);
                 Ok(None)

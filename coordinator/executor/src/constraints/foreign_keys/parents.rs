@@ -120,6 +120,13 @@ async fn lock_in(
     Ok(rows.iter().map(Option::is_some).collect())
 }
 
+/// If a referenced row is found by encoding the referenced values as the table's key: for each
+/// column of that key, its position among them.
+pub(super) fn order_in_own_key(key: &CompiledKey, target: &TargetTable) -> Option<Vec<usize>> {
+    let lookup = Lookup::new(key, target, &key.referenced_in(&target.table).ok()?).ok()?;
+    lookup.is_exact().then_some(lookup.order)
+}
+
 /// Locks rows that may turn out to have other values than they were looked up by.
 async fn lock_matching(
     session: &mut SessionState,
@@ -205,9 +212,9 @@ async fn lock_those_there(
     target: &TargetTable,
     keys: Vec<Bytes>,
 ) -> Result<Vec<Option<FoundRow>>, Report> {
-    let (wait, coordinator) = (session.lock_wait(), Arc::clone(&session.coordinator));
+    let (wait, coordinator) = (session.lock_wait(), &session.coordinator);
     let none = || Report::internal("a foreign key is checked outside of a transaction");
-    let transaction = session.transaction.transaction(&coordinator).await?.ok_or_else(none)?;
+    let transaction = session.transaction.transaction(coordinator).await?.ok_or_else(none)?;
     let skip = wait.with_limit(WaitLimit::Skip);
     let mut locked = try_lock_rows(transaction, target, &keys, LockMode::ForKeyShare, skip).await?;
     let skipped: Vec<usize> =
@@ -222,7 +229,7 @@ async fn lock_those_there(
         };
         let locations =
             skipped.iter().map(|at| Some(location_in(target, keys[*at].clone()))).collect();
-        let seen = get(&coordinator, &reading, target.table.storage, locations).await?;
+        let seen = get(coordinator, &reading, target.table.storage, locations).await?;
         let (waited, absent): (Vec<_>, Vec<_>) =
             skipped.into_iter().zip(seen).partition(|(_, row)| row.is_some());
         for (at, _) in absent {
