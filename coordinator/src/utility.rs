@@ -98,7 +98,8 @@ pub(crate) async fn execute(
             Ok(StatementResult::CopyIn(Box::new(copy_in::begin(session, prepared, tree)?)))
         }
         Statement::Copy { to: true, .. } => {
-            Ok(StatementResult::CopyOut(copy_out::begin(session, prepared, tree).await?))
+            let copy = copy_out::begin(session, prepared, tree).await?;
+            Ok(StatementResult::CopyOut(Box::new(copy)))
         }
         Statement::Lock(lock) => lock_table::execute(session, prepared, lock).await,
         Statement::LISTEN { .. } | Statement::UNLISTEN { .. } | Statement::NOTIFY { .. } => {

@@ -101,12 +101,13 @@ impl Tally {
 }
 
 tokio::task_local! {
-    static TALLY: RefCell<Tally>;
+    /// Boxed, because the value is swapped in and out at every poll of the task.
+    static TALLY: Box<RefCell<Tally>>;
 }
 
 /// Gives a task its tally.
 pub fn keep<F: Future>(task: F) -> impl Future<Output = F::Output> {
-    TALLY.scope(RefCell::default(), task)
+    TALLY.scope(Box::default(), task)
 }
 
 /// Works on this task's tally, if it has one.

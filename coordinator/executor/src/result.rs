@@ -126,7 +126,7 @@ pub enum StatementResult {
     /// COPY … FROM STDIN: the wire feeds the data.
     CopyIn(Box<copy_in::CopyIn>),
     /// COPY … TO STDOUT: chunks of the data.
-    CopyOut(copy_out::CopyOut),
+    CopyOut(Box<copy_out::CopyOut>),
     /// The empty statement.
     Empty,
 }

@@ -353,7 +353,7 @@ impl Client {
                     return Ok(());
                 }
                 StatementResult::CopyIn(copy) => return Box::pin(self.copy_in(*copy)).await,
-                StatementResult::CopyOut(copy) => return Box::pin(self.copy_out(copy)).await,
+                StatementResult::CopyOut(copy) => return Box::pin(self.copy_out(*copy)).await,
             },
             State::Rows { cursor, tag } => (cursor, tag),
             State::Done { was_query: true } => {

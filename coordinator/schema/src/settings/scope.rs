@@ -28,7 +28,7 @@ pub struct SetByFunction {
 pub struct SettingsScope {
     /// The block, then its savepoints; with what was there when the level began, once something was
     /// set in it.
-    levels: Vec<Option<Saved>>,
+    levels: Vec<Option<Box<Saved>>>,
     lasting: Option<Settings>,
 }
 
@@ -53,7 +53,7 @@ impl SettingsScope {
 
     fn keep_before(&mut self, before: &Saved) {
         for level in self.levels.iter_mut().filter(|level| level.is_none()) {
-            *level = Some(before.clone());
+            *level = Some(Box::new(before.clone()));
         }
     }
 
