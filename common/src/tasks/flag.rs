@@ -83,6 +83,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_waiter_is_woken_whenever_another_thread_raises_it() {
+        let (sender, flags) = std::sync::mpsc::channel::<Arc<Flag>>();
+        let raiser = std::thread::spawn(move || flags.iter().for_each(|flag| flag.raise()));
+        for round in 0..5_000 {
+            let flag = Arc::new(Flag::default());
+            sender.send(Arc::clone(&flag)).unwrap();
+            (0..round % 200).for_each(|_| std::hint::spin_loop());
+            tokio::select! {
+                biased;
+                () = tokio::time::sleep(std::time::Duration::from_secs(30)) => panic!("not woken"),
+                () = flag.raised() => {}
+            }
+        }
+        drop(sender);
+        raiser.join().unwrap();
+    }
+
+    #[tokio::test]
     async fn work_ends_with_it() {
         let flag = Flag::default();
         assert_eq!(flag.unless_raised(async { 1 }).await, Some(1));

@@ -64,6 +64,7 @@ impl Ranges<'_> {
                 prefix[..HASH_PREFIX_LEN].copy_from_slice(&hash);
             }
         }
+        debug_assert!(self.prefixes(equal).is_ok_and(|all| all == [prefix.as_slice()]));
         Some(prefix)
     }
 
