@@ -358,7 +358,7 @@ pub fn interval_of(v: IntervalMonthDayNano) -> Interval {
 /// One cell of an array as a value. The array's Arrow type decides, not a SQL type: any decimal is
 /// a numeric, Binary is a numeric when `ty` says so and bytea otherwise.
 pub fn cell(array: &dyn Array, row: usize, ty: SqlType) -> Result<Datum, RowError> {
-    crate::interrupt::tick();
+    crate::tasks::interrupt::tick();
     if array.is_null(row) {
         return Ok(Datum::Null);
     }

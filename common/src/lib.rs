@@ -32,8 +32,6 @@ pub mod type_aliases;
 pub mod types;
 pub mod user_types;
 
-pub use self::tasks::interrupt;
-
 /// What `server_version` reports: PostgreSQL's number, for clients that ask which features there
 /// are, and our own.
 pub const SERVER_VERSION: &str = "15.18 (Partita 0.1)";

@@ -23,9 +23,9 @@
 //!   catalog change, a fingerprint of their definitions decides whether the binding still holds
 //!   (`catalog::dependencies`).
 //! - Text is UTF-8 everywhere except at the socket.
-//! - Cancelling a statement unwinds from the next `common::interrupt::check` to `wire::guard`.
-//!   State that is changed around binding or evaluation must therefore be restored by `Drop`, or
-//!   before the next statement.
+//! - Cancelling a statement unwinds from the next `common::tasks::interrupt::check` to
+//!   `wire::guard`. State that is changed around binding or evaluation must therefore be restored
+//!   by `Drop`, or before the next statement.
 
 pub mod dispatcher;
 mod old_indexes;

@@ -1,7 +1,7 @@
 //! Side effects of evaluating an expression or a plan: fail, answer something else
 //! each time, run subqueries.
 
-use common::interrupt;
+use common::tasks::interrupt;
 use common::types::Scalar;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use common::composites::RowType;
 use common::datum::Datum;
-use common::interrupt;
 use common::interval::Interval;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
 use datafusion::arrow::array::{Array, AsArray, Int64Builder, ListArray, ListBuilder};
 use datafusion::error::Result as DataFusionResult;

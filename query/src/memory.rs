@@ -18,7 +18,7 @@ use std::sync::{Arc, LazyLock};
 
 use arc_swap::ArcSwap;
 use common::error::Report;
-use common::interrupt::uninterrupted;
+use common::tasks::interrupt::uninterrupted;
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};

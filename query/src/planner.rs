@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use common::error::Report;
 use common::ids::Oid;
-use common::interrupt;
+use common::tasks::interrupt;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;

@@ -6,8 +6,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 
 use crate::error::ValueError;
 use crate::json::{Json, key_order, parse_json, quote};

@@ -21,8 +21,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use regex_automata::{Anchored, Input, meta};
 use regex_syntax::hir::Hir;
 

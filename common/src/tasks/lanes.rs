@@ -236,7 +236,7 @@ mod tests {
     use tokio::sync::{mpsc, oneshot};
 
     use super::*;
-    use crate::interrupt;
+    use crate::tasks::interrupt;
 
     const LIMIT: Duration = Duration::from_secs(30);
 

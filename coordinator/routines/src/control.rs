@@ -5,8 +5,8 @@
 
 use common::datum::Datum;
 use common::error::Report;
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use common::types::Scalar;
 use plpgsql::tree::{Fragment, Loop, Over, Statement, StatementKind};
 

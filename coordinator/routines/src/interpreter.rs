@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::Report;
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
 use executor::session::SessionState;
 use executor::transaction_control;

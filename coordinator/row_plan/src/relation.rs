@@ -131,7 +131,7 @@ pub(crate) enum Compound {
 
 /// Runs one level of a recursion over relations, on a new stack if little is left.
 pub(crate) fn with_stack<T>(work: impl FnOnce() -> T) -> T {
-    common::interrupt::check();
+    common::tasks::interrupt::check();
     stacker::maybe_grow(1 << 20, 16 << 20, work)
 }
 

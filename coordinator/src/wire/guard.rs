@@ -2,7 +2,7 @@
 //! connection or of the node.
 //!
 //! A statement that waits is dropped; one that computes is ended at its next interruption point
-//! ([`common::interrupt`]).
+//! ([`common::tasks::interrupt`]).
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -15,9 +15,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use common::error::Report;
-use common::interrupt::{self, Interrupted, Signal};
 use common::sqlstate::SqlState;
 use common::tasks::Flag;
+use common::tasks::interrupt::{self, Interrupted, Signal};
 use executor::session::SessionState;
 use parking_lot::Mutex;
 use tokio::time::Instant;

@@ -40,7 +40,7 @@ pub fn begin() {
 /// came during the commit takes effect here.
 pub fn end() {
     set(false);
-    common::interrupt::check_now();
+    common::tasks::interrupt::check_now();
 }
 
 fn set(has_begun: bool) {

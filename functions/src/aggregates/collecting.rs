@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::collections::{HashSet, VecDeque};
 
 use common::datum::Datum;
-use common::interrupt;
+use common::tasks::interrupt;
 use common::types::SqlType;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::common::ScalarValue;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use common::columns::array_from;
 use common::datum::Datum;
-use common::interrupt;
+use common::tasks::interrupt;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array};
 use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::datatypes::{DataType, Int64Type};

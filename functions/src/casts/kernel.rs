@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bigdecimal::ToPrimitive;
 use common::columns::{array_from, cell};
-use common::interrupt::Pace;
 use common::numeric::Numeric;
+use common::tasks::interrupt::Pace;
 use common::types::{Scalar, SqlType};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryBuilder, Float64Array, PrimitiveArray, StringBuilder,

@@ -1,7 +1,7 @@
 //! Functions and operators over byte strings, hashes, and uuid.
 
 use common::datum::Datum;
-use common::interrupt;
+use common::tasks::interrupt;
 use sha2::digest::Digest;
 use types::text::{bytes, encodings};
 

@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use common::datum::Datum;
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
 use datafusion::arrow::compute::{filter, partition};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int64Type, Schema};

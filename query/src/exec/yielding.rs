@@ -1,4 +1,4 @@
-//! Plans that can be interrupted and that let other sessions run, by [`common::interrupt`].
+//! Plans that can be interrupted and that let other sessions run, by [`common::tasks::interrupt`].
 //!
 //! DataFusion's rules and operators have no interruption points, so they get them from outside:
 //! each optimizer rule is wrapped here, `checkpoints` puts them between operators and into the
@@ -12,7 +12,7 @@ mod tasks;
 
 use std::sync::Arc;
 
-use common::interrupt;
+use common::tasks::interrupt;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;

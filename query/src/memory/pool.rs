@@ -14,7 +14,7 @@ use common::spare_memory::SPARE;
 use std::cell::Cell;
 use std::fmt;
 
-use common::interrupt;
+use common::tasks::interrupt;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{
     MemoryLimit, MemoryPool, MemoryReservation, human_readable_size,

@@ -322,7 +322,7 @@ impl WorkerApi for FakeWorker {
                 std::future::pending().await
             }
             PANICS => panic!("a fault"),
-            IS_INTERRUPTED => common::interrupt::unwind(),
+            IS_INTERRUPTED => common::tasks::interrupt::unwind(),
             WAITS | BLOCKS => {
                 self.waiting.fetch_add(1, Ordering::SeqCst);
                 if transaction.0 == BLOCKS {

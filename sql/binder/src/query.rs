@@ -38,8 +38,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use common::error::Report;
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::provider_as_source;

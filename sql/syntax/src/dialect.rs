@@ -298,7 +298,7 @@ impl Dialect for PartitaDialect {
     }
 
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
-        common::interrupt::ticks(32);
+        common::tasks::interrupt::ticks(32);
         // In PostgreSQL a sign binds closer than `^` and all other binary operators.
         let op = match &parser.peek_token_ref().token {
             Token::Minus => UnaryOperator::Minus,

@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 
-use common::interrupt;
 use common::numeric::Numeric;
+use common::tasks::interrupt;
 
 use crate::error::ValueError;
 use crate::json::parse::{Json, parse_jsonb};

@@ -7,9 +7,9 @@
 
 use std::cmp::Ordering;
 
-use common::interrupt;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 
 use crate::datetime::moment::Moment;
 use crate::error::ValueError;

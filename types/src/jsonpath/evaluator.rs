@@ -11,9 +11,9 @@
 use std::borrow::Cow;
 
 use bigdecimal::ToPrimitive;
-use common::interrupt;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 
 use super::items::{self, Item, children, is_array, is_container, number};
 use super::object_ids::ObjectIds;

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 
 use crate::error::ValueError;
 use crate::ltree::labels::{LEVELS_MAX, Word, labels, syntax_error};

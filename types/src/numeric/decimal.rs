@@ -4,9 +4,9 @@
 //! functions that are not rational are in [`crate::numeric::transcendental`].
 
 use bigdecimal::BigDecimal;
-use common::interrupt;
 use common::numeric::{MAX_DISPLAY_SCALE, Numeric};
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use num_bigint::{BigInt, BigUint, Sign};
 use num_traits::{Signed, ToPrimitive, Zero};
 

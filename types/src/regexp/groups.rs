@@ -17,7 +17,7 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::slice::from_ref;
 
-use common::interrupt;
+use common::tasks::interrupt;
 
 use crate::error::ValueError;
 use crate::regexp::Match;

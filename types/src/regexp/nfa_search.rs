@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use common::interrupt;
+use common::tasks::interrupt;
 use regex_automata::nfa::thompson::{Compiler, NFA, State};
 use regex_automata::util::prefilter::Prefilter;
 use regex_automata::util::primitives::StateID;

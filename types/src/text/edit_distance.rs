@@ -1,6 +1,6 @@
 //! The Levenshtein distance.
 
-use common::interrupt;
+use common::tasks::interrupt;
 
 /// What the three kinds of edit cost.
 #[derive(Clone, Copy, Debug)]

@@ -1,6 +1,6 @@
 //! Small and capital letters, without a language's rules.
 
-use common::interrupt;
+use common::tasks::interrupt;
 use icu_casemap::CaseMapper;
 
 /// Which characters are letters.

@@ -2,8 +2,8 @@
 
 use std::iter::Peekable;
 
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 
 use crate::error::ValueError;
 use crate::text::letters::{Letters, characters};

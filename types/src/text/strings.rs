@@ -1,7 +1,7 @@
 //! Functions over text: positions and lengths count characters, from 1.
 
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 
 use crate::error::ValueError;
 

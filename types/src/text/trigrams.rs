@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use common::interrupt;
+use common::tasks::interrupt;
 
 use crate::text::letters::{Letters, characters};
 

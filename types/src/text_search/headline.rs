@@ -7,8 +7,8 @@
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 
 use crate::error::ValueError;
 use crate::numeric::input::parse_integer;

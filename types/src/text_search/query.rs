@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 
 use crate::error::ValueError;
 use crate::text_search::document::{WEIGHTS, WORD_NUMBER_MAX};

@@ -4,8 +4,8 @@
 //! Stop words drop out of a query, but keep their positions in a phrase: `a <-> the <-> b` is
 //! `a <2> b`.
 
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 
 use crate::error::ValueError;
 use crate::text_search::configurations::{Analyzed, Analyzer};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::f64::consts::LN_2;
 
-use common::interrupt;
+use common::tasks::interrupt;
 
 use crate::text_search::document::{Document, Lexeme, Position, WORD_NUMBER_MAX};
 use crate::text_search::matching::holds_among;

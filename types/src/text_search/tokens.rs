@@ -3,7 +3,7 @@
 //! Each recognizer takes the rest of the text and answers the length of its match. A compound (a
 //! hyphenated word, a URL) is followed by its parts.
 
-use common::interrupt;
+use common::tasks::interrupt;
 use unicode_normalization::char::is_combining_mark;
 
 /// The types of tokens, with PostgreSQL's numbers.

@@ -3,8 +3,8 @@
 
 use common::array::{Array, DIMENSIONS_MAX, Dimension, ELEMENTS_MAX, element_count};
 use common::datum::Datum;
-use common::interrupt::Pace;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt::Pace;
 
 use crate::error::ValueError;
 

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use common::collations::{Collation, folded, in_effect};
 use common::datum::Datum;
-use common::interrupt;
+use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
 
 use crate::error::ValueError;

@@ -5,8 +5,9 @@ use common::array::Array;
 use common::datum::Datum;
 use common::enums::EnumType;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
-use common::{byte_form, interrupt, object_name};
+use common::{byte_form, object_name};
 
 use crate::datetime::{input, interval_text};
 use crate::error::ValueError;

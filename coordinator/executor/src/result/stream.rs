@@ -46,7 +46,7 @@ pub(crate) fn batch_rows(
 ) -> Result<(), Report> {
     rows.reserve(batch.num_rows());
     for row in 0..batch.num_rows() {
-        common::interrupt::tick();
+        common::tasks::interrupt::tick();
         let mut values = Vec::with_capacity(types.len());
         for (array, ty) in batch.columns().iter().zip(types) {
             values.push(columns::cell(array, row, *ty).map_err(|e| e.report())?);

@@ -92,7 +92,7 @@ impl FoundRows {
         let is_small = self.is_empty() && part.len() <= SMALL_ROWS;
         let (mut keep, mut bytes) = (vec![false; part.len()], 0);
         for (row, is_kept) in keep.iter_mut().enumerate() {
-            common::interrupt::tick();
+            common::tasks::interrupt::tick();
             let Some((table, key, version)) = part.identity(row, 0)? else { continue };
             if wanted(&part, row, table, &key)? {
                 *is_kept = true;
@@ -200,7 +200,7 @@ pub(crate) struct RowToChange {
 impl LockedRows {
     /// The next row, in the plan's order.
     pub(crate) fn next_row(&mut self) -> Result<Option<RowToChange>, Report> {
-        common::interrupt::tick();
+        common::tasks::interrupt::tick();
         let Some(((table, key), old)) = self.identities.next().zip(self.old.next()) else {
             return Ok(None);
         };

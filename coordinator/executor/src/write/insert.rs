@@ -107,7 +107,7 @@ pub(crate) async fn add_row(
     named: Vec<Datum>,
     unsent: &mut Unsent,
 ) -> Result<Option<Added>, Report> {
-    common::interrupt::tick();
+    common::tasks::interrupt::tick();
     let member = targets.route(&named, session.settings.format())?;
     let target = &member.target;
     let Some(mut visible) = insert_row(session, target, member.placed(named), unsent).await? else {

@@ -177,7 +177,7 @@ impl Upsert<'_> {
             tables.insert(table, proposed);
         }
         for table in order {
-            common::interrupt::tick();
+            common::tasks::interrupt::tick();
             let Some(proposed) = tables.get_mut(&table) else { continue };
             let next = proposed.add_next(session, own.as_deref_mut(), unsent, touched);
             if let Some(added) = Box::pin(next).await? {

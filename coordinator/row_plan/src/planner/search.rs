@@ -91,7 +91,7 @@ impl<'t> Search<'t> {
             Vec::new(),
         );
         while !level.is_empty() {
-            common::interrupt::check();
+            common::tasks::interrupt::check();
             let mut longer = Vec::new();
             for sequence in std::mem::take(&mut level) {
                 match self.open(&sequence) {

@@ -37,7 +37,7 @@ struct Ended {
 
 impl Aggregating {
     fn begin_group(&mut self, calls: &[Call], seed: u32) -> Result<(), Stop> {
-        common::interrupt::tick();
+        common::tasks::interrupt::tick();
         self.accumulators = calls
             .iter()
             .map(|call| call.function.create_accumulator())

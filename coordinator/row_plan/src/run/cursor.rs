@@ -180,7 +180,7 @@ impl Run<'_> {
         Box::pin(async move {
             'next: while let Some((first, mut input)) = cursor.advance(stages) {
                 for (at, stage) in stages.iter().enumerate().skip(first) {
-                    common::interrupt::check();
+                    common::tasks::interrupt::check();
                     let is_last = at + 1 == stages.len();
                     let made = self.step(stage, (at, is_last), cursor, input).await?;
                     let mut frame = cursor.states[at].first_of(stage, made)?;

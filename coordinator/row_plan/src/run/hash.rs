@@ -52,7 +52,7 @@ impl HashTable {
         let (keys, mut groups) =
             (keys_of(hash, converter, &all)?, HashMap::<&[u8], Vec<u32>>::new());
         for (row, key) in keys.iter().enumerate() {
-            common::interrupt::tick();
+            common::tasks::interrupt::tick();
             groups.entry(key.data()).or_default().push(position(row));
         }
         let (mut order, mut ranges) =

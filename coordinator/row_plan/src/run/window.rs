@@ -95,7 +95,7 @@ impl Run<'_> {
         )?;
         for (slot, call) in window.calls.iter().filter(|_| from < end) {
             let of_partition = |rows: &[usize]| {
-                common::interrupt::tick();
+                common::tasks::interrupt::tick();
                 call.evaluate(&batch.slice(rows[0], rows[1] - rows[0]))
             };
             let parts: Vec<ArrayRef> =

@@ -110,7 +110,7 @@ fn extreme(call: &Call<'_>, args: &[&Datum], wanted: Ordering) -> Value {
 
 fn quantified(call: &Call<'_>, args: &[&Datum]) -> Value {
     let [value, Datum::Array(elements)] = args else { return Ok(Datum::Null) };
-    common::interrupt::ticks(elements.len());
+    common::tasks::interrupt::ticks(elements.len());
     Ok(one_by_one(call, value, elements)?.map_or(Datum::Null, Datum::Bool))
 }
 

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use common::datum::Datum;
-use common::interrupt;
+use common::tasks::interrupt;
 use datafusion::arrow::datatypes::{Field, FieldRef};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;

@@ -1,8 +1,8 @@
 //! pgcrypto: digests, HMAC, password hashes and random bytes.
 
 use common::datum::Datum;
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use hmac::digest::block_api::EagerHash;
 use hmac::{Hmac, KeyInit, Mac};
 use rand::RngCore;

@@ -4,8 +4,8 @@
 use std::cmp::Ordering;
 
 use common::datum::Datum;
-use common::interrupt;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
 use types::error::ValueError;
 use types::format::printf::{self, FormatArguments};

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use arrow::array::RecordBatch;
 use common::error::Report;
-use common::interrupt::{self, Interrupted, Signal, Task};
+use common::tasks::interrupt::{self, Interrupted, Signal, Task};
 use datafusion::common::runtime::{JoinSetTracer, set_join_set_tracer};
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};

@@ -16,7 +16,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::Duration;
 
-use common::interrupt::{Interrupted, Task};
+use common::tasks::interrupt::{Interrupted, Task};
 use common::tasks::{block_here, may_block_here};
 use futures::FutureExt;
 use futures::task::AtomicWaker;

@@ -76,7 +76,7 @@ impl Graph {
         let mut open: Vec<Rc<Tree>> = (0..self.inputs.len()).map(|at| self.leaf(at)).collect();
         let mut tree = open.remove(open.iter().position(|leaf| self.waits_for(leaf).is_none())?);
         while !open.is_empty() {
-            common::interrupt::check();
+            common::tasks::interrupt::check();
             let ranked = |leaf| Some((!self.is_keyed(&tree, leaf), self.joined(&tree, leaf)?));
             let (_, next) =
                 open.iter().filter_map(|leaf: &Rc<Tree>| ranked(leaf)).min_by(|one, other| {

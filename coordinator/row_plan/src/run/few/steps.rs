@@ -46,7 +46,7 @@ impl Few<'_> {
             Value::Constant(constant) => Some(Cow::Borrowed(constant)),
             Value::Parameter(at) => arguments.parameters.get(*at).map(Cow::Borrowed),
             Value::Computed(form) => {
-                common::interrupt::ticks(COMPUTED_TICKS);
+                common::tasks::interrupt::ticks(COMPUTED_TICKS);
                 let input = |cell: usize| match row.get(cell) {
                     Some(number) => self.values.get(*number),
                     None => &self.invariants[cell - CELLS_MAX],
