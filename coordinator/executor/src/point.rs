@@ -63,7 +63,7 @@ pub enum PointPlan {
     LockingSelect(PointLockingSelect),
     Insert(PointInsert),
     Change(PointChange),
-    InPartition(PointInPartition),
+    InPartition(Box<PointInPartition>),
 }
 
 impl PointPlan {
@@ -83,7 +83,9 @@ impl PointPlan {
                 planner.locking_select(&shape, &bound.locking)
             }
             Some(shape) if shape.in_partitions => {
-                Ok(PointInPartition::plan(&planner, bound, shape)?.map(Self::InPartition))
+                Ok(PointInPartition::plan(&planner, bound, shape)?
+                    .map(Box::new)
+                    .map(Self::InPartition))
             }
             Some(shape) => planner.statement(&bound.statement, &shape),
         }
