@@ -3,7 +3,8 @@
 //! A partition is counted by a scan when a caller first asks, and every commit adds its difference
 //! from then on. A write that did not read what it replaced cannot compute its difference; when
 //! such writes have become many, the partition is counted again. A count is an estimate: changes
-//! that are committed while it runs may be counted once, twice or not at all.
+//! that are committed while it runs may be counted once, twice or not at all. They count as
+//! uncertain writes too, however late their difference is added.
 //!
 //! Commits do not track local indexes. One is counted again when a caller asks for it after
 //! writes to its partition that amount to a tenth of its entries.
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::state::CatalogState;
-use common::ids::{PartitionId, RelationId};
+use common::ids::{PartitionId, RelationId, Timestamp};
 use parking_lot::Mutex;
 use rpc::worker_api::PartitionSize;
 
@@ -58,8 +59,8 @@ impl SizeChange {
 struct Known {
     size: PartitionSize,
     uncertain: u64,
-    /// Writes that were open when the last count began, which may have seen their commit.
-    open_writes: u64,
+    /// The last count has seen no commit after this.
+    counted_up_to: Timestamp,
     complete: bool,
     /// When the last count began.
     began: Duration,
@@ -91,7 +92,7 @@ pub(crate) struct Sizes {
 
 impl Sizes {
     /// Adds what a commit changed.
-    pub(crate) fn add(&self, changes: &[(PartitionId, SizeChange)]) {
+    pub(crate) fn add(&self, at: Timestamp, changes: &[(PartitionId, SizeChange)]) {
         let mut known = self.known.lock();
         if known.is_empty() {
             return;
@@ -101,14 +102,8 @@ impl Sizes {
                 own.size.rows = own.size.rows.saturating_add_signed(change.rows);
                 own.size.bytes = own.size.bytes.saturating_add_signed(change.bytes);
                 own.size.writes += change.writes;
-                // A count that is running may or may not see them.
-                let doubted = if own.size.is_counting {
-                    change.writes
-                } else {
-                    change.writes.min(own.open_writes)
-                };
-                own.open_writes = own.open_writes.saturating_sub(doubted);
-                own.uncertain += change.uncertain.max(doubted);
+                let may_be_counted = own.size.is_counting || at <= own.counted_up_to;
+                own.uncertain += if may_be_counted { change.writes } else { change.uncertain };
                 local_indexes.values_mut().for_each(|index| index.uncertain += change.writes);
             }
         }
@@ -123,13 +118,13 @@ impl Sizes {
     }
 
     /// Whether it must be counted; marks that it is being.
-    fn claim(&self, counted: Counted, now: Duration, open_writes: u64) -> bool {
+    fn claim(&self, counted: Counted, now: Duration) -> bool {
         self.update(counted, |known| {
             let tolerated = if known.size.rows < SMALL_ROWS { 0 } else { known.size.rows / 10 };
             let is_due = !known.complete || (known.uncertain > tolerated && now >= known.next);
             let claimed = is_due && !known.size.is_counting;
             if claimed {
-                (known.size.is_counting, known.began, known.open_writes) = (true, now, open_writes);
+                (known.size.is_counting, known.began) = (true, now);
             }
             claimed
         })
@@ -147,5 +142,26 @@ impl Sizes {
 
     fn get(&self, partition: PartitionId) -> Known {
         self.known.lock().get(&partition).map(|known| known.own).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_that_a_finished_count_may_have_seen_causes_another_count() {
+        let counted =
+            Counted { relation: RelationId(1), partition: PartitionId(2), local_index: None };
+        let insert = SizeChange { rows: 3_000, bytes: 90_000, writes: 3_000, uncertain: 0 };
+        for (committed, is_due) in [(9, true), (10, true), (11, false)] {
+            let sizes = Sizes::default();
+            sizes.update(counted, |known| {
+                (known.size.rows, known.complete) = (3_000, true);
+                known.counted_up_to = Timestamp(10);
+            });
+            sizes.add(Timestamp(committed), &[(counted.partition, insert)]);
+            assert_eq!(sizes.claim(counted, Duration::ZERO), is_due, "committed at {committed}");
+        }
     }
 }

@@ -9,6 +9,7 @@ use catalog::objects::IndexState;
 use catalog::state::CatalogState;
 use common::ids::{PartitionId, RelationId};
 use rpc::worker_api::PartitionSize;
+use storage::TransactionState;
 
 use super::walk::walk;
 use super::{Counted, SMALL_ROWS, SizeChange};
@@ -34,10 +35,8 @@ pub(crate) async fn sizes(
     let deadline = tokio::time::Instant::now() + FIRST_COUNT_WAIT;
     // Another asker's count may miss a commit that this one knows of, and is then repeated.
     let _late = tokio::time::timeout_at(deadline, await_counts(core, &found)).await;
-    let open = uncommitted(core);
     for (counted, owned) in located.into_iter().flatten() {
-        let open_writes = open.get(&counted.partition).map_or(0, |change| change.writes);
-        if core.sizes.claim(counted, core.clock.monotonic(), open_writes) {
+        if core.sizes.claim(counted, core.clock.monotonic()) {
             let core = Arc::clone(core);
             common::tasks::spawn("count", async move {
                 count(Arc::clone(&core), counted, owned).await;
@@ -99,15 +98,21 @@ fn locate(
     Some((counted, OwnedPartition { id: partition, shard: own.shard, range }))
 }
 
-/// The rows and bytes that open transactions have written to each partition.
+/// The rows and bytes that open transactions have written to each partition. One that is committed
+/// and has not ended yet is left out where a count may have seen it.
 fn uncommitted(core: &Core) -> HashMap<PartitionId, SizeChange> {
     let mut sums: HashMap<PartitionId, SizeChange> = HashMap::new();
     for participant in core.participants.all() {
+        let state = core.engine.transaction_state(participant.id);
         participant.visit_sizes(|(partition, change)| {
+            if let TransactionState::Committed(at) = state
+                && at <= core.sizes.get(*partition).counted_up_to
+            {
+                return;
+            }
             let sum = sums.entry(*partition).or_default();
             sum.rows += change.rows;
             sum.bytes += change.bytes.max(0);
-            sum.writes += change.writes;
         });
     }
     sums
@@ -144,11 +149,11 @@ async fn count(core: Arc<Core>, counted: Counted, partition: OwnedPartition) {
         }
     };
     publish(&size);
-    let now = core.clock.monotonic();
+    let (now, counted_up_to) = (core.clock.monotonic(), core.engine.last_timestamp());
     let pause = if size.rows < SMALL_ROWS { 0 } else { PAUSE_FACTOR };
     core.sizes.update(counted, |known| {
         known.size.is_counting = false;
-        known.complete = true;
+        (known.complete, known.counted_up_to) = (true, counted_up_to);
         known.next = now + now.saturating_sub(began) * pause;
     });
 }

@@ -394,7 +394,7 @@ impl Participants {
     }
 
     /// Ends one whose end is applied (or that left nothing in the log): its locks go, those who
-    /// wait for its outcome go on. Answers what its commit changed of partitions' sizes.
+    /// wait for its outcome go on. Answers what its writes change of partitions' sizes.
     pub(crate) fn end(
         &self,
         participant: &Participant,
@@ -419,11 +419,7 @@ impl Participants {
         drop(held);
         drop(writing);
         drop(tables);
-        if outcome == Outcome::Aborted {
-            Vec::new()
-        } else {
-            sizes.into_iter().flat_map(|(_, sizes)| sizes).collect()
-        }
+        sizes.into_iter().flat_map(|(_, sizes)| sizes).collect()
     }
 
     /// Refuses later calls of a transaction.

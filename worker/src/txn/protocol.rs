@@ -174,7 +174,7 @@ impl Core {
         let sizes = std::mem::take(&mut plan.sizes);
         let frame = plan.frame(|changes| Record::Write { at: STAMP, changes });
         let at = self.pipeline.submit(Job::stamped(frame).holding(held, writing)).await?;
-        self.sizes.add(&sizes);
+        self.sizes.add(at, &sizes);
         Ok(CommitResponse::Committed(at))
     }
 
@@ -430,7 +430,9 @@ impl Core {
 
     fn end(&self, participant: &Participant, outcome: Outcome) {
         let sizes = self.participants.end(participant, outcome);
-        self.sizes.add(&sizes);
+        if let Outcome::Committed(at) = outcome {
+            self.sizes.add(at, &sizes);
+        }
     }
 }
 

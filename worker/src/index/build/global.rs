@@ -62,8 +62,7 @@ impl Build {
                 core.admit_writes(state.version(), &parts, &mut held, LockWait::FOREVER).await?;
             let job =
                 Job::stamped(frame).holding(held, of_index).then(Box::new(move |_| drop(of_table)));
-            core.pipeline.submit(job).await?;
-            core.sizes.add(&sizes);
+            core.sizes.add(core.pipeline.submit(job).await?, &sizes);
         }
         Ok(None)
     }
