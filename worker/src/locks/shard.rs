@@ -14,6 +14,8 @@ use super::entry::{Entry, Owner, Request};
 /// Owners whose locks are lock groups, at most: each lock that is asked for is looked for in all of
 /// them.
 const LOCK_GROUPS_MAX: usize = 8;
+/// Room for so many locks is always kept.
+const KEPT_ENTRIES: usize = 28;
 
 /// Stands for a key in the table: its hash. A transaction may lock millions of rows, and keys would
 /// take several times the memory. Two keys of one hash (there are 2^64) are one lock: who wants the
@@ -57,6 +59,8 @@ struct LockGroup {
 #[derive(Debug, Default)]
 pub(super) struct Shard {
     entries: HashMap<LockId, Entry, BuildHasherDefault<IdHasher>>,
+    /// The most entries since there were none.
+    peak: usize,
     lock_groups: Vec<LockGroup>,
 }
 
@@ -104,6 +108,18 @@ impl Shard {
     /// A lock that nobody holds, for its first holder.
     pub(super) fn insert(&mut self, id: LockId, entry: Entry) {
         self.entries.insert(id, entry);
+        self.peak = self.peak.max(self.entries.len());
+    }
+
+    /// A map that one large write has grown would make each later lock miss the processor's cache.
+    fn remove(&mut self, id: LockId) {
+        self.entries.remove(&id);
+        if self.entries.is_empty() {
+            let needed = KEPT_ENTRIES.max(std::mem::take(&mut self.peak));
+            if self.entries.capacity() > 8 * needed {
+                self.entries.shrink_to(2 * needed);
+            }
+        }
     }
 
     /// Takes the lock if nobody is in the way.
@@ -128,7 +144,7 @@ impl Shard {
     /// Changes a lock; `what` answers whether nobody holds it any more.
     pub(super) fn change(&mut self, id: LockId, what: impl FnOnce(&mut Entry) -> bool) {
         if self.entry(id).is_some_and(what) {
-            self.entries.remove(&id);
+            self.remove(id);
         }
     }
 
@@ -176,5 +192,27 @@ impl Shard {
         };
         self.entries.remove(&id);
         self.lock_groups[at].ids.insert(id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::ids::TransactionId;
+
+    use super::*;
+
+    #[test]
+    fn the_memory_of_many_locks_is_returned_once_few_are_taken() {
+        let (mut shard, owner) = (Shard::default(), Owner::Transaction(TransactionId(1)));
+        let mut take_and_release = |count: u64| {
+            let ids = (0..count).map(|number| LockId(number.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+            for id in ids.clone() {
+                assert_eq!(shard.request(id, owner, LockMode::ForUpdate), Request::Granted);
+            }
+            ids.for_each(|id| shard.release(id, owner));
+            shard.entries.capacity()
+        };
+        assert!(take_and_release(10_000) > 1_000);
+        assert!(take_and_release(1) <= 8 * KEPT_ENTRIES);
     }
 }

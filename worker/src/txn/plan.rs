@@ -23,12 +23,17 @@ impl Plan {
     }
 
     pub(super) fn push(&mut self, shard: ShardId, change: Change) {
+        self.changes_of(shard).push(change);
+    }
+
+    /// The caller adds at least one.
+    pub(super) fn changes_of(&mut self, shard: ShardId) -> &mut Vec<Change> {
         let at =
             self.shards.binary_search_by_key(&shard, |(shard, _)| *shard).unwrap_or_else(|at| {
                 self.shards.insert(at, (shard, Vec::new()));
                 at
             });
-        self.shards[at].1.push(change);
+        &mut self.shards[at].1
     }
 
     fn changes(&self) -> impl Iterator<Item = &Change> {
