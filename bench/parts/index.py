@@ -35,6 +35,7 @@ PARTS = [
     loads.LOADS,
     steady.TAIL,
     steady.BEYOND_MEMORY,
+    steady.AGED_QUEUE,
     steady.ENDURANCE,
     tpch.TPCH,
     tpch.OVERHEAD,

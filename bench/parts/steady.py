@@ -2,6 +2,7 @@
 
 import contextlib
 import time
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from harness import cgroup, partita, postgres
@@ -14,6 +15,7 @@ from workloads import shop, simple
 
 TPC_B, QUEUE = "TPC-B", "job queue"
 CHECKPOINTS = 3
+AGEING_SECONDS = 600
 MEMORY_MB = 512
 # Of pgbench's tables and indexes in PostgreSQL.
 MB_PER_SCALE = 15
@@ -57,6 +59,17 @@ def beyond_memory(bench: Bench) -> None:
         bench.compare(caption, servers, Measure(TPC_B, simple.tpc_b().run))
 
 
+def aged_queue(bench: Bench) -> None:
+    seconds, clients = bench.scaled(AGEING_SECONDS), Load(shop.QUEUE)
+    with bench.pair() as servers:
+        load(servers, lambda server: server.sql(shop.QUEUE_SCHEMA))
+        with ThreadPoolExecutor() as pool:
+            works = list(pool.map(lambda server: clients.run(server, seconds), servers))
+        jobs = " and ".join(f"{work.count:,}" for work in works)
+        caption = f"Both servers have run the queue at the same time for {seconds} s: {jobs} jobs."
+        bench.compare(caption, servers, Measure(QUEUE, clients.run))
+
+
 def endurance(bench: Bench) -> None:
     for name, clients in {TPC_B: simple.tpc_b(), QUEUE: Load(shop.QUEUE)}.items():
         if not bench.wants(name):
@@ -84,6 +97,9 @@ BEYOND_MEMORY = Part(
     beyond_memory,
     rounds=3,
     seconds=10,
+)
+AGED_QUEUE = Part(
+    "aged-queue", "a job queue after ten minutes", Kind.VERSUS, [QUEUE], aged_queue, rounds=9
 )
 ENDURANCE = Part(
     "endurance",
