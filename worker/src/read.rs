@@ -18,7 +18,11 @@ pub(crate) mod reference_copies;
 pub(crate) mod scan;
 mod spans;
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
+use common::ids::Timestamp;
+use storage::{ScanRange, View};
 
 use crate::error::{Result, WorkerError};
 
@@ -41,4 +45,24 @@ pub(crate) fn after(key: &[u8]) -> Bytes {
     next.extend_from_slice(key);
     next.push(0);
     next.into()
+}
+
+/// A key above `first` and not above `last`.
+pub(crate) fn middle(first: &[u8], last: &[u8]) -> Bytes {
+    let shared = first.iter().zip(last).take_while(|(left, right)| left == right).count();
+    let number = |key: &[u8]| {
+        u64::from_be_bytes(std::array::from_fn(|at| key.get(shared + at).copied().unwrap_or(0)))
+    };
+    let middle = number(first).midpoint(number(last)) + 1;
+    [&last[..shared], &middle.to_be_bytes()].concat().min(last.to_vec()).into()
+}
+
+/// The key at which a scan of the newest rows would begin, if there is one and it is decided.
+pub(crate) fn first_key(view: &View, range: ScanRange<'_>) -> Result<Option<Bytes>> {
+    let mut found = None;
+    view.scan(range, Timestamp::MAX, None, &mut |key, _, _| {
+        found = Some(Bytes::copy_from_slice(key));
+        ControlFlow::Break(())
+    })?;
+    Ok(found)
 }

@@ -1,8 +1,8 @@
 //! Builds a new index over the rows that are there: a local one, or a synchronous global one that
 //! lies in this group with all of its table. Writers that know the index maintain it meanwhile.
 //!
-//! Many rows are read without locks, and their entries are sorted (`sorted_run`): written in order,
-//! each page of the index is written once for each run.
+//! Many rows are read without locks (`scan`), and their entries are sorted (`sorted_run`): written
+//! in order, each page of the index is written once for each run.
 //!
 //! The entries are written in chunks. While the table has had no writer since the run was read,
 //! they are written as they are, and a writer that comes waits for the chunk. Otherwise each row is
@@ -16,10 +16,10 @@
 //! snapshot must not be read through it.
 
 mod global;
+mod scan;
 mod sorted_run;
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,16 +27,15 @@ use bytes::Bytes;
 use catalog::objects::IndexScope;
 use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, Oid, RelationId, ShardId, Timestamp, TransactionId};
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use rpc::locks::LockMode;
 use rpc::worker_api::WriteOutcome;
-use storage::{Change, Frame, ReadOutcome, Record, ScanEnd, ScanRange};
+use storage::{Change, Frame, ReadOutcome, Record, ScanRange};
 
-use self::sorted_run::{Collector, SortedRun};
+use self::sorted_run::SortedRun;
 use crate::commit::{Job, STAMP};
 use crate::core::{Core, OwnedPartition};
 use crate::error::{Result, WorkerError};
-use crate::index::entries::PARTITION_PREFIX;
 use crate::index::entries::{Entry, EntryMaker, stored_key, table_key};
 use crate::locks::writers::{Watch, Writing};
 use crate::locks::{Held, LockKey};
@@ -47,13 +46,14 @@ pub(crate) const OLD_WRITERS_LIMIT: Duration = Duration::from_secs(600);
 /// Between attempts at a row that is locked, and how many there are: ten minutes.
 const LOCKED_PAUSE: Duration = Duration::from_millis(20);
 const LOCKED_ATTEMPTS: u32 = 30_000;
-/// Rows of a run, whether they have entries or not.
-const RUN_ROWS: u64 = 1 << 22;
 /// Entries of a chunk, and their bytes. A writer of one of their rows waits for the chunk.
-const CHUNK_ROWS: usize = 4_096;
+const CHUNK_ROWS: usize = 2_048;
 const CHUNK_BYTES: usize = 1 << 20;
 /// The entries of a chunk that needs no locks.
-const UNLOCKED_CHUNK_ROWS: usize = 8_192;
+const UNLOCKED_CHUNK_ROWS: usize = 4_096;
+/// Chunks of a run that are on their way: while the log takes one, the next is merged and checked.
+/// So a duplicate must show within one chunk, which [`SortedRun::take`] sees to.
+const CHUNKS_AT_ONCE: usize = 3;
 /// Partitions that are built at once: one is read while the entries of another are written.
 const PARTITIONS_AT_ONCE: usize = 2;
 
@@ -73,15 +73,6 @@ struct Build {
     global: Option<Arc<CatalogState>>,
     /// The partitions whose entries are sorted together, in order: for a local index, one.
     sources: Arc<[OwnedPartition]>,
-}
-
-/// The first rows of a range.
-struct Scanned {
-    rows: u64,
-    entries: Collector,
-    /// Where the range goes on, and the transaction whose outcome is needed there.
-    next: Option<Bytes>,
-    undecided: Option<TransactionId>,
 }
 
 /// What a chunk is made of.
@@ -157,66 +148,24 @@ impl Core {
 
 impl Build {
     async fn run(self) -> Result<Built> {
-        let (mut from, mut rows) = (Some(self.sources[0].range.lo.clone()), 0);
-        while let Some(lo) = from {
-            let (watch, build) = (self.core.writers.watch(self.table), self.clone());
-            let scanned = read(false, move || build.scan(lo)).await?;
+        let build = self.clone();
+        let (mut spans, mut rows) = (read(false, move || build.spans()).await?, 0);
+        while !spans.is_empty() {
+            let watch = self.core.writers.watch(self.table);
+            let scanned = self.scan_all(spans).await?;
             let mut later = BTreeSet::new();
-            let run = scanned.entries.sorted().await?;
-            if let Some(duplicate) = self.write_run(run, &watch, &mut later).await? {
+            if let Some(duplicate) = self.write_run(scanned.run, &watch, &mut later).await? {
                 return Ok(Err(duplicate));
             }
             if let Some(duplicate) = self.locked_rows(later).await? {
                 return Ok(Err(duplicate));
             }
-            if let Some(transaction) = scanned.undecided {
+            for transaction in scanned.undecided {
                 self.core.resolve(transaction).await?;
             }
-            (from, rows) = (scanned.next, rows + scanned.rows);
+            (spans, rows) = (scanned.rest, rows + scanned.rows);
         }
         Ok(Ok(rows))
-    }
-
-    /// Reads the rows from a key on, until a run is full. A row that is inserted meanwhile has a
-    /// writer that knows the index. Blocks.
-    fn scan(&self, lo: Bytes) -> Result<Scanned> {
-        let mut collector =
-            Collector::new(if self.global.is_some() { 0 } else { PARTITION_PREFIX });
-        let (mut rows, mut next, mut end) = (0, Some(lo), ScanEnd::Done);
-        while let Some(lo) = next.take_if(|_| end == ScanEnd::Done) {
-            let (partition, mut last, mut made) = (self.source_of(&lo), None::<Vec<u8>>, Ok(()));
-            let range = ScanRange {
-                relation: self.table,
-                lo: &lo,
-                hi: partition.range.hi.as_deref(),
-                reverse: false,
-            };
-            let mut visit = |key: &[u8], version, row: &[u8]| {
-                if rows >= RUN_ROWS || !collector.has_room() {
-                    return ControlFlow::Break(());
-                }
-                made = collector.add_row(&self.maker, partition.id, (key, version, row));
-                rows += 1;
-                key.clone_into(last.get_or_insert_default());
-                if made.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            };
-            end = self.core.engine.view(partition.shard).scan(
-                range,
-                Timestamp::MAX,
-                None,
-                &mut visit,
-            )?;
-            made?;
-            next = match end {
-                ScanEnd::Done => partition.range.hi.clone().filter(|_| self.global.is_some()),
-                ScanEnd::Stopped | ScanEnd::Undecided(_) => {
-                    Some(last.map_or(lo, |last| after(&last)))
-                }
-            };
-        }
-        let undecided =
-            if let ScanEnd::Undecided(transaction) = end { Some(transaction) } else { None };
-        Ok(Scanned { rows, entries: collector, next, undecided })
     }
 
     /// The partition of a row.
@@ -238,30 +187,33 @@ impl Build {
         Err(WorkerError::LockTimeout)
     }
 
-    /// Writes a run whose rows were read after the watch began. The next chunk is merged while one
-    /// is written.
+    /// Writes a run whose rows were read after the watch began.
     async fn write_run(
         &self,
         run: SortedRun,
         watch: &Watch,
         later: &mut BTreeSet<Bytes>,
     ) -> Result<Option<WriteOutcome>> {
-        let merge = |mut run: SortedRun| {
+        let merge = |mut run: SortedRun| async move {
             let rows = if watch.has_seen_writers() { CHUNK_ROWS } else { UNLOCKED_CHUNK_ROWS };
-            common::tasks::spawn_blocking(move || (run.take(rows, CHUNK_BYTES), run))
-        };
-        let mut next = merge(run);
-        loop {
             let (entries, rest) =
-                next.await.map_err(|error| WorkerError::Background(error.to_string()))?;
-            if entries.is_empty() {
-                return self.core.refuse_removed(self.table, Timestamp::MAX).map(|()| None);
+                read(false, move || Ok((run.take(rows, CHUNK_BYTES), run))).await?;
+            Ok((!entries.is_empty()).then_some((entries, rest)))
+        };
+        let write = |entries| async move {
+            let mut locked = BTreeSet::new();
+            let duplicate = self.write(Source::Run(entries), Some(watch), &mut locked).await?;
+            Ok::<_, WorkerError>((duplicate, locked))
+        };
+        let chunks = stream::try_unfold(run, merge).map_ok(write);
+        let mut chunks = chunks.try_buffered(CHUNKS_AT_ONCE).boxed();
+        while let Some((duplicate, locked)) = chunks.try_next().await? {
+            if duplicate.is_some() {
+                return Ok(duplicate);
             }
-            next = merge(rest);
-            if let Some(duplicate) = self.write(Source::Run(entries), Some(watch), later).await? {
-                return Ok(Some(duplicate));
-            }
+            later.extend(locked);
         }
+        self.core.refuse_removed(self.table, Timestamp::MAX).map(|()| None)
     }
 
     /// Writes all entries of a source, chunk by chunk. Where a lock is taken, the row's key is

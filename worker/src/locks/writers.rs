@@ -79,8 +79,8 @@ pub(crate) struct Writing {
 }
 
 impl Writing {
-    /// Waits until no index build counts on its rows staying as they are: for one chunk of that, at
-    /// most.
+    /// Waits until no index build counts on its rows staying as they are: for the chunks that
+    /// are on their way, at most.
     pub(crate) async fn wait_for_builds(&self, limit: Duration) -> Result<()> {
         let is_in_the_way = |_, active: &Active| {
             active.work == Work::UnlockedEntries && self.relations.contains(&active.relations[0])

@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::walk::walk;
 use crate::core::{Core, OwnedPartition};
 use crate::error::Result;
-use crate::read::{after, read};
+use crate::read::{after, first_key, read};
 
 /// No request gets more rows.
 const ROWS_MAX: usize = 8_192;
@@ -92,8 +92,7 @@ async fn by_seeks(
             for (first, last) in sampler
                 .pieces(&partition, (due as usize).min(ROWS_MAX).saturating_sub(rows.len()))?
             {
-                let Some((_, row)) =
-                    sampler.nth(&first, Some(&after(&last)), false, xxh3_64(&last) % OFFSETS)?
+                let Some(row) = sampler.nth(&first, &after(&last), xxh3_64(&last) % OFFSETS)?
                 else {
                     continue;
                 };
@@ -115,29 +114,19 @@ struct Sampler {
 }
 
 impl Sampler {
-    /// A key with its row; the last one if the range has no more.
-    fn nth(
-        &self,
-        lo: &[u8],
-        hi: Option<&[u8]>,
-        reverse: bool,
-        offset: u64,
-    ) -> Result<Option<(Bytes, Bytes)>> {
+    /// A row of a range; the last one if the range has no more.
+    fn nth(&self, lo: &[u8], hi: &[u8], offset: u64) -> Result<Option<Bytes>> {
         let (mut found, mut left) = (None, 0..offset);
-        self.view.scan(
-            ScanRange { relation: self.relation, lo, hi, reverse },
-            Timestamp::MAX,
-            None,
-            &mut |key, _, row| {
-                found = Some((Bytes::copy_from_slice(key), Bytes::copy_from_slice(row)));
-                left.next().map_or(ControlFlow::Break(()), |_| ControlFlow::Continue(()))
-            },
-        )?;
+        let range = ScanRange { relation: self.relation, lo, hi: Some(hi), reverse: false };
+        self.view.scan(range, Timestamp::MAX, None, &mut |_, _, row| {
+            found = Some(Bytes::copy_from_slice(row));
+            left.next().map_or(ControlFlow::Break(()), |_| ControlFlow::Continue(()))
+        })?;
         Ok(found)
     }
 
     fn edge(&self, lo: &[u8], hi: Option<&[u8]>, is_last: bool) -> Result<Option<Bytes>> {
-        Ok(self.nth(lo, hi, is_last, 0)?.map(|(key, _)| key))
+        first_key(&self.view, ScanRange { relation: self.relation, lo, hi, reverse: is_last })
     }
 
     /// The first and the last key of each piece.

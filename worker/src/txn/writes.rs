@@ -234,6 +234,10 @@ impl Planner {
         let mut written: HashMap<_, _> = self.dependencies.iter().map(offered).collect();
         for (part_at, part) in (0_u32..).zip(parts) {
             let target = Arc::clone(&self.targets[part_at as usize]);
+            if part.writes.len() > INLINE_ROWS {
+                let changes = part.writes.len() * (1 + target.indexes.len());
+                self.plan.changes_of(part.partition.shard).reserve(changes);
+            }
             match self.plan_part(part_at, part, &target, &mut written)? {
                 Step::Done(()) => {}
                 other => return Ok(other),
@@ -256,10 +260,6 @@ impl Planner {
         // The rows are locked: what is committed of them stays as it is.
         let (view, mut gap) = (self.engine.view(part.partition.shard), Gap::default());
         let reader = (Timestamp::MAX, self.own.map(OwnWrites::all));
-        if part.writes.len() > INLINE_ROWS {
-            let changes = part.writes.len() * (1 + target.indexes.len());
-            self.plan.changes_of(part.partition.shard).reserve(changes);
-        }
         for (write_at, write) in (0_u32..).zip(&part.writes) {
             let at = (part_at, write_at);
             let must_read = target.is_fed

@@ -60,8 +60,8 @@ fn head(key: &[u8], prefix: usize) -> u128 {
 
 /// Sorts numbers that have the start of a key above, and the entry's position in their last 4
 /// bytes. Entries that tie are then sorted by their whole keys.
-fn sorted_block(block: &[u8], prefix: usize) -> Vec<u8> {
-    let (mut order, mut start) = (Vec::new(), 0);
+fn sorted_block(block: &[u8], count: usize, prefix: usize) -> Vec<u8> {
+    let (mut order, mut start) = (Vec::with_capacity(count), 0);
     while start < block.len() {
         let record = Record::of(&block[start..]);
         order.push(head(record.key, prefix) >> 32 << 32 | start as u128);
@@ -82,31 +82,37 @@ fn sorted_block(block: &[u8], prefix: usize) -> Vec<u8> {
 /// Entries that are being collected.
 pub(super) struct Collector {
     block: Vec<u8>,
+    /// The entries of `block`.
+    count: usize,
     sorting: Vec<JoinHandle<Vec<u8>>>,
     bytes: usize,
     memory: Reservation,
-    /// The first batch is always granted.
+    /// Its share of the first batch is always granted.
     granted: usize,
+    /// How many collect for the same run.
+    sharers: usize,
     /// So many first bytes are the same in all keys.
     prefix: usize,
 }
 
 impl Collector {
-    pub(super) fn new(prefix: usize) -> Self {
+    pub(super) fn new(prefix: usize, sharers: usize) -> Self {
         Self {
             prefix,
+            sharers,
             block: Vec::new(),
+            count: 0,
             sorting: Vec::new(),
             bytes: 0,
             memory: Reservation::spillable("an index build"),
-            granted: batch_bytes(),
+            granted: batch_bytes() / sharers,
         }
     }
 
     /// Whether the entries of another row may be added.
     pub(super) fn has_room(&mut self) -> bool {
         while self.bytes >= self.granted {
-            let more = batch_bytes();
+            let more = batch_bytes() / self.sharers;
             if self.granted >= BATCHES_MAX * more || self.memory.grow(more).is_err() {
                 return false;
             }
@@ -153,7 +159,7 @@ impl Collector {
         }
         header.put_u64_le(version.0);
         header.put_u8(is_unique.into());
-        self.bytes += size;
+        (self.bytes, self.count) = (self.bytes + size, self.count + 1);
         if self.block.len() + 2 * size > BLOCK_BYTES {
             self.sort_block();
             self.block.reserve(BLOCK_BYTES);
@@ -163,21 +169,11 @@ impl Collector {
 
     fn sort_block(&mut self) {
         let (block, prefix) = (std::mem::take(&mut self.block), self.prefix);
-        if !block.is_empty() {
-            self.sorting.push(common::tasks::spawn_blocking(move || sorted_block(&block, prefix)));
+        let count = std::mem::take(&mut self.count);
+        if count > 0 {
+            let sort = move || sorted_block(&block, count, prefix);
+            self.sorting.push(common::tasks::spawn_blocking(sort));
         }
-    }
-
-    pub(super) async fn sorted(mut self) -> Result<SortedRun> {
-        self.sort_block();
-        let mut blocks = Vec::with_capacity(self.sorting.len());
-        for block in self.sorting {
-            blocks.push((
-                block.await.map_err(|error| WorkerError::Background(error.to_string()))?,
-                0,
-            ));
-        }
-        Ok(SortedRun { blocks, prefix: self.prefix, _memory: self.memory })
     }
 }
 
@@ -186,12 +182,28 @@ pub(super) struct SortedRun {
     /// Each with the position of its next entry.
     blocks: Vec<(Vec<u8>, usize)>,
     prefix: usize,
-    _memory: Reservation,
+    _memory: Vec<Reservation>,
 }
 
 impl SortedRun {
+    /// Of the entries of all collectors, which have the same prefix.
+    pub(super) async fn of(mut collectors: Vec<Collector>) -> Result<Self> {
+        collectors.iter_mut().for_each(Collector::sort_block);
+        let (mut blocks, mut memory, mut prefix) = (Vec::new(), Vec::new(), 0);
+        for collector in collectors {
+            for block in collector.sorting {
+                let block =
+                    block.await.map_err(|error| WorkerError::Background(error.to_string()))?;
+                blocks.push((block, 0));
+            }
+            memory.push(collector.memory);
+            prefix = collector.prefix;
+        }
+        Ok(Self { blocks, prefix, _memory: memory })
+    }
+
     /// Takes the next entries, with the versions of their rows, until they are so many or have so
-    /// many bytes. They keep none of the run's memory.
+    /// many bytes, and one more if it has the key of the last. They keep none of the run's memory.
     pub(super) fn take(&mut self, count_max: usize, bytes_max: usize) -> Vec<(Timestamp, Entry)> {
         let mut starts: Vec<usize> = self.blocks.iter().map(|(_, start)| *start).collect();
         let first = |number: usize, start: usize| {
@@ -204,11 +216,14 @@ impl SortedRun {
         let left = self.blocks.iter().map(|(block, start)| block.len() - start).sum::<usize>();
         let (mut bytes, mut count) =
             (Vec::with_capacity(left.min(bytes_max.saturating_add(bytes_max / 64))), 0);
-        while count < count_max
-            && bytes.len() < bytes_max
-            && let Some(mut least) = heap.peek_mut()
-        {
-            let Reverse((.., number)) = *least;
+        let mut last = None;
+        while let Some(mut least) = heap.peek_mut() {
+            let Reverse((_, key, number)) = *least;
+            let is_full = count >= count_max || bytes.len() >= bytes_max;
+            if is_full && last != Some(key) {
+                break;
+            }
+            last = (!is_full).then_some(key);
             let rest = &self.blocks[number].0[starts[number]..];
             let size = Record::of(rest).size();
             bytes.extend_from_slice(&rest[..size]);
@@ -250,16 +265,16 @@ mod tests {
             &[255],
         ]
         .map(|key| Bytes::from([&[9; PARTITION_PREFIX], key].concat()));
-        let mut collector = Collector::new(PARTITION_PREFIX);
-        for key in keys.iter().rev() {
-            collector
+        let mut collectors = [(); 2].map(|()| Collector::new(PARTITION_PREFIX, 2));
+        for (at, key) in keys.iter().rev().enumerate() {
+            collectors[at % 2]
                 .add(
                     Timestamp(key.len() as u64),
                     &Entry { key: key.clone(), value: key.slice(1..), unique: false },
                 )
                 .unwrap();
         }
-        let mut run = collector.sorted().await.unwrap();
+        let mut run = SortedRun::of(collectors.into()).await.unwrap();
         let chunks =
             [run.take(3, usize::MAX), run.take(usize::MAX, 1), run.take(usize::MAX, usize::MAX)];
         assert_eq!(run.take(1, 1), []);
@@ -269,5 +284,17 @@ mod tests {
             (Timestamp(key.len() as u64), Entry { value: key.slice(1..), key, unique: false })
         });
         assert_eq!(chunks.concat(), expected);
+    }
+
+    #[tokio::test]
+    async fn a_duplicate_shows_within_one_chunk() {
+        let mut collector = Collector::new(0, 1);
+        for key in [1, 2, 2, 2, 3] {
+            let key = Bytes::from(vec![key]);
+            collector.add(Timestamp(1), &Entry { value: key.clone(), key, unique: true }).unwrap();
+        }
+        let mut run = SortedRun::of(vec![collector]).await.unwrap();
+        let mut keys = || run.take(2, usize::MAX).iter().map(|it| it.1.key[0]).collect::<Vec<_>>();
+        assert_eq!([keys(), keys()], [vec![1, 2, 2], vec![2, 3]]);
     }
 }

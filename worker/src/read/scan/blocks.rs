@@ -16,7 +16,7 @@ use common::ids::{OwnWrites, RelationId, Timestamp, TransactionId};
 use storage::{ScanEnd, ScanRange, StorageError, View};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::read::after;
+use crate::read::{after, middle};
 
 /// A block has about two to this power rows at most.
 const BLOCK_HEIGHT: u32 = 8;
@@ -177,14 +177,4 @@ fn height(mut halves: [Span; 2], keys: &Keys<'_>) -> Result<u32, Stalled> {
 /// A span's number from 0 to below 1.
 fn random(first: &[u8], last: &[u8], seed: u64) -> f64 {
     (xxh3_64_with_seed(last, xxh3_64_with_seed(first, seed)) >> 11) as f64 / (1_u64 << 53) as f64
-}
-
-/// A key above `first` and not above `last`.
-fn middle(first: &[u8], last: &[u8]) -> Bytes {
-    let shared = first.iter().zip(last).take_while(|(left, right)| left == right).count();
-    let number = |key: &[u8]| {
-        u64::from_be_bytes(std::array::from_fn(|at| key.get(shared + at).copied().unwrap_or(0)))
-    };
-    let middle = number(first).midpoint(number(last)) + 1;
-    [&last[..shared], &middle.to_be_bytes()].concat().min(last.to_vec()).into()
 }
