@@ -202,6 +202,18 @@ impl Binder<'_> {
         given: Vec<Option<Given<'_>>>,
         overriding: Option<Overriding>,
     ) -> Result<Vec<Expr>> {
+        let row = self.given_columns(info, positions, given, overriding)?.into_iter().enumerate();
+        row.map(|(at, value)| value.map_or_else(|| self.default_value(info, at), Ok)).collect()
+    }
+
+    /// The same with `None` in place of each default.
+    fn given_columns(
+        &self,
+        info: &RelationInfo,
+        positions: &[InsertTarget],
+        given: Vec<Option<Given<'_>>>,
+        overriding: Option<Overriding>,
+    ) -> Result<Vec<Option<Expr>>> {
         let mut row: Vec<Option<Expr>> = vec![None; info.columns.len()];
         let scope = Scope::default();
         let env = Environment::new(&scope, None, None, "INSERT");
@@ -227,10 +239,23 @@ impl Binder<'_> {
                 row[at] = Some(self.assigned(value, column, tree)?);
             }
         }
-        row.into_iter()
-            .enumerate()
-            .map(|(at, value)| value.map_or_else(|| self.default_value(info, at), Ok))
-            .collect()
+        Ok(row)
+    }
+
+    /// A column's default for one of many rows. It is bound once, unless it has names of its own.
+    fn shared_default(
+        &self,
+        info: &RelationInfo,
+        at: usize,
+        known: &mut Option<Expr>,
+    ) -> Result<Expr> {
+        if let Some(known) = known {
+            return Ok(known.clone());
+        }
+        let next_id = self.next_id.get();
+        let default = self.default_value(info, at)?;
+        *known = (self.next_id.get() == next_id).then(|| default.clone());
+        Ok(default)
     }
 
     fn insert_values(
@@ -252,6 +277,7 @@ impl Binder<'_> {
         let width = given.first().map_or(0, Vec::len);
         let positions = positions(width)?;
         let mut rows = Vec::with_capacity(given.len());
+        let mut defaults = vec![None; info.columns.len()];
         for (row, given) in values.rows.iter().zip(given) {
             if given.len() != width {
                 return Err(self.of_other_length(row));
@@ -263,7 +289,12 @@ impl Binder<'_> {
                     .into_iter()
                     .fold(error, |error, tree| self.at_beginning(tree, error)));
             }
-            rows.push(self.completed(info, &positions, given, overriding)?);
+            let placed =
+                self.given_columns(info, &positions, given, overriding)?.into_iter().enumerate();
+            let row = placed.map(|(at, value)| {
+                value.map_or_else(|| self.shared_default(info, at, &mut defaults[at]), Ok)
+            });
+            rows.push(row.collect::<Result<_>>()?);
         }
         Ok(rows)
     }
