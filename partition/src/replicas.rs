@@ -3,6 +3,7 @@
 //! A group has the largest odd number of copies that the setting and the nodes allow, each on
 //! another node, spread over the zones as evenly as possible. A copy stays where it is unless one
 //! of these rules needs it elsewhere; in particular it stays on a node that is only down.
+//! [`even_out`] also moves copies to nodes that hold fewer.
 
 use common::ids::WorkerId;
 
@@ -49,6 +50,25 @@ pub fn place(current: &[WorkerId], nodes: &[Node<'_>], setting: usize) -> Vec<Wo
         chosen.push(spare.remove(next));
     }
     chosen.iter().map(|node| node.id).collect()
+}
+
+/// A better placement of a group with one copy moved, and the difference between the loads of the
+/// two nodes. The first holder keeps its copy, and the zones are used no less evenly. Here a node's
+/// load includes its copy of this group.
+pub fn even_out(current: &[WorkerId], nodes: &[Node<'_>]) -> Option<(usize, Vec<WorkerId>)> {
+    let holder = |id: &WorkerId| nodes.iter().find(|node| node.id == *id).copied();
+    let holders: Vec<Node<'_>> = current.iter().map(holder).collect::<Option<_>>()?;
+    let spare = nodes.iter().filter(|node| node.is_up && !current.contains(&node.id));
+    let moves = spare.flat_map(|to| (1..holders.len()).map(move |at| (at, to)));
+    let keeps_zones = |(at, to): &(usize, &Node<'_>)| {
+        let zone = holders[*at].zone;
+        to.zone == zone || in_zone(&holders, to.zone) < in_zone(&holders, zone)
+    };
+    let gap = |(at, to): &(usize, &Node<'_>)| holders[*at].load.saturating_sub(to.load);
+    let best = moves.filter(keeps_zones).max_by_key(gap).filter(|best| gap(best) > 1)?;
+    let mut next = current.to_vec();
+    next[best.0] = best.1.id;
+    Some((gap(&best), next))
 }
 
 fn in_zone(chosen: &[Node<'_>], zone: &str) -> usize {
@@ -107,6 +127,29 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn copies_are_evened_out_and_then_stay(zones in 1..4usize, per_zone in 2..8usize) {
+            let described = ["a", "b", "c"][..zones].iter().cycle().take(zones * per_zone);
+            let mut nodes = nodes(&described.map(|zone| (*zone, true)).collect::<Vec<_>>());
+            // Each founder has placed its copies on the oldest nodes.
+            let founded = |node: &Node<'_>| place(&[node.id], &nodes, 3);
+            let mut groups: Vec<Vec<WorkerId>> = nodes.iter().map(founded).collect();
+            loop {
+                for node in &mut nodes {
+                    node.load = groups.iter().filter(|group| group.contains(&node.id)).count();
+                }
+                let better = |at: usize| Some((even_out(&groups[at], &nodes)?, at));
+                let Some(((_, next), at)) = (0..groups.len()).filter_map(better).max() else {
+                    break;
+                };
+                prop_assert_eq!(next[0], groups[at][0]);
+                prop_assert_eq!(&place(&next, &nodes, 3), &next);
+                groups[at] = next;
+            }
+            let loads = || nodes.iter().map(|node| node.load);
+            prop_assert!(loads().max().unwrap() <= loads().min().unwrap() + 2, "{nodes:?}");
+        }
+
         #[test]
         fn copies_are_distinct_spread_over_zones_and_stable(
             zones in prop::collection::vec(prop::sample::select(vec!["a", "b", "c"]), 1..9),

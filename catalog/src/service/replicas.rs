@@ -4,15 +4,16 @@
 //! The catalog only states what it wants. A worker creates the replicas that it is given, and each
 //! group's leader changes the group's membership and reports it.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::Duration;
 
 use common::ids::{CatalogVersion, GroupId, WorkerId};
-use partition::replicas::{Node, copies, place};
+use partition::replicas::{Node, copies, even_out, place};
 use rpc::host_api::{Members, Replica};
 
 use crate::error::CatalogError;
-use crate::objects::{Group, Worker, WorkerState};
+use crate::objects::{Group, RebalanceMode, Worker, WorkerState};
 use crate::service::CatalogService;
 use crate::state::CatalogState;
 use crate::state::changes::Change;
@@ -136,7 +137,7 @@ fn placement(state: &CatalogState) -> Vec<Change> {
     let setting = state.cluster_settings().replicas as usize;
     let mut loads: HashMap<WorkerId, usize> = HashMap::new();
     state
-        .groups()
+        .all_groups()
         .flat_map(|group| &group.wanted)
         .for_each(|replica| *loads.entry(replica.worker).or_default() += 1);
     let mut changes = Vec::new();
@@ -153,16 +154,7 @@ fn placement(state: &CatalogState) -> Vec<Change> {
         if !(group.is_replicated || (is_reachable && state.is_live(group.id))) {
             continue;
         }
-        let load = |id| loads.get(&id).copied().unwrap_or(0);
-        let nodes = state.hosts().filter(|worker| worker.may_hold(group.id));
-        let nodes: Vec<Node<'_>> = nodes
-            .map(|worker| Node {
-                id: worker.id,
-                zone: &worker.zone,
-                is_up: worker.state == WorkerState::Up,
-                load: load(worker.id),
-            })
-            .collect();
+        let nodes = holders(state, group, &loads);
         let current: Vec<WorkerId> = group.wanted.iter().map(|replica| replica.worker).collect();
         let next = place(&current, &nodes, setting);
         let readers = group.readers.iter().map(|reader| reader.worker);
@@ -175,5 +167,50 @@ fn placement(state: &CatalogState) -> Vec<Change> {
             changes.push(Change::PutGroup(group.placed(&next, &readers)));
         }
     }
+    if changes.is_empty() && state.cluster_settings().rebalance == RebalanceMode::Auto {
+        changes.extend(evened_group(state, &loads).map(Change::PutGroup));
+    }
     changes
+}
+
+/// The nodes that may hold a copy of a group.
+fn holders<'a>(
+    state: &'a CatalogState,
+    group: &Group,
+    loads: &HashMap<WorkerId, usize>,
+) -> Vec<Node<'a>> {
+    let able = state.hosts().filter(|worker| worker.may_hold(group.id));
+    able.map(|worker| Node {
+        id: worker.id,
+        zone: &worker.zone,
+        is_up: worker.state == WorkerState::Up,
+        load: loads.get(&worker.id).copied().unwrap_or(0),
+    })
+    .collect()
+}
+
+/// A group with one copy moved from a node that holds many to one that holds few. Only one copy is
+/// on its way at a time, and none while anything else changes.
+fn evened_group(state: &CatalogState, loads: &HashMap<WorkerId, usize>) -> Option<Group> {
+    let is_settled = |group: &Group| {
+        let voters = &group.members.voters;
+        group.retiring.is_empty() && group.wanted.iter().all(|wanted| voters.contains(wanted))
+    };
+    let stays = |worker: &Worker| {
+        worker.is_removed || (worker.state == WorkerState::Up && !state.is_draining(worker.id))
+    };
+    if !state.all_groups().all(|group| is_settled(group)) || !state.hosts().all(|it| stays(it)) {
+        return None;
+    }
+    let better = state.all_groups().filter_map(|group| {
+        let readers: Vec<WorkerId> = group.readers.iter().map(|reader| reader.worker).collect();
+        let current: Vec<WorkerId> = group.wanted.iter().map(|replica| replica.worker).collect();
+        let mut nodes = holders(state, group, loads);
+        nodes.retain(|node| !readers.contains(&node.id));
+        let (gap, next) = even_out(&current, &nodes)?;
+        // Of equal moves, the one with least to copy. The catalog's is the last.
+        let cost = (group.id == GroupId::CATALOG, state.partitions_on(group.id));
+        Some(((gap, Reverse(cost)), group.placed(&next, &readers)))
+    });
+    better.max_by_key(|(rank, _)| *rank).map(|(_, group)| group)
 }
