@@ -33,6 +33,7 @@
 //! | `resolve` | from a step to its next handover |
 //! | `executor`, `throttle` | run plans and remove retired partitions, within `partita.rebalance_rate` |
 //! | [`policies`] | the splits and merges of `dynamic` and `per_node` relations, and the cluster's own proposals |
+//! | `spreading` | the plan that spreads the load of a busy node |
 //! | `survey` | sizes and load, asked of the groups |
 
 mod executor;
@@ -40,6 +41,7 @@ pub mod planning;
 pub mod policies;
 pub mod readers;
 mod resolve;
+mod spreading;
 mod survey;
 mod throttle;
 

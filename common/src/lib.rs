@@ -21,6 +21,7 @@ pub mod floats;
 pub mod ids;
 pub mod interned;
 pub mod interval;
+pub mod machine;
 pub mod numeric;
 pub mod ranges;
 pub mod row;

@@ -9,6 +9,7 @@
 //! 3. The workers' totals are evened out, with moves that leave every table as even as it was. This
 //!    spreads tables of few partitions.
 
+pub mod load;
 mod spread;
 
 use std::collections::HashMap;

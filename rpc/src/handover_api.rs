@@ -81,4 +81,19 @@ pub struct PartitionActivity {
     /// Bytes written since the leader began to count. It forgets a partition that is idle for two
     /// minutes.
     pub written: u64,
+    /// Its use in the last seconds. A hint, which earlier releases neither send nor read.
+    #[serde(default)]
+    pub pressure: Pressure,
+}
+
+/// What a partition has cost its node in the last seconds.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct Pressure {
+    /// In rows read a second; a write counts for several.
+    pub cost: f64,
+    /// The share of the node's processors that was in use, divided among the partitions by cost.
+    pub cpu_share: f64,
+    /// Keys in order, with about the same cost from each to the next. There are none if it costs
+    /// little, or if the requests move through its keys, as the inserts of serial keys do.
+    pub quantiles: Vec<Bytes>,
 }

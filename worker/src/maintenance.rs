@@ -6,6 +6,7 @@
 
 pub(crate) mod activity;
 mod export;
+mod pressure;
 mod verify;
 
 use std::sync::Arc;

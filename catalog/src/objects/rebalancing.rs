@@ -105,6 +105,10 @@ pub enum Action {
     Split {
         relation: RelationId,
         at: Bytes,
+        /// The partition that begins there then moves from the first group to the second. A hint:
+        /// an earlier release only splits.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        moves: Option<(GroupId, GroupId)>,
     },
     /// Takes the bound `at` away. The partition above it joins the one below, in that one's group.
     Merge {

@@ -185,7 +185,7 @@ pub async fn split_partition(
             report.with_detail("It has fewer than two different values of the partition columns.")
         );
     };
-    let step = Step { action: Action::Split { relation: map.relation, at }, bytes: 0 };
+    let step = Step { action: Action::Split { relation: map.relation, at, moves: None }, bytes: 0 };
     Ok(Draft::new(
         PlanKind::Manual,
         format!("split partition {number} of {}", name(state, map.relation)),
@@ -224,7 +224,7 @@ pub async fn merge_partitions(
 pub fn split_at(state: &CatalogState, relation: RelationId, keys: Vec<Bytes>) -> Draft {
     let steps = keys
         .into_iter()
-        .map(|at| Step { action: Action::Split { relation, at }, bytes: 0 })
+        .map(|at| Step { action: Action::Split { relation, at, moves: None }, bytes: 0 })
         .collect();
     Draft::new(PlanKind::Manual, format!("split {}", name(state, relation)), steps)
 }

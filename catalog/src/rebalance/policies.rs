@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::planning::{self, Draft};
 use super::resolve;
+use super::spreading::{Loads, Spreading};
 use super::survey::{self, Activity, Family, Sizes};
 use crate::objects::rebalancing::{Action, PlanKind, PlanState, Step};
 use crate::objects::{PartitionPolicy, RebalanceMode, WorkerState};
@@ -70,7 +71,7 @@ fn given_split_size(state: &CatalogState, relation: RelationId) -> Option<u64> {
         .and_then(|(_, value)| parse_size(value))
 }
 
-fn policy(state: &CatalogState, relation: RelationId) -> PartitionPolicy {
+pub(super) fn policy(state: &CatalogState, relation: RelationId) -> PartitionPolicy {
     state
         .partitioned(relation)
         .map_or(PartitionPolicy::Fixed, |(_, partitioning)| partitioning.policy)
@@ -90,11 +91,12 @@ struct Watcher<'a> {
     uncut: HashMap<(RelationId, PartitionId), u64>,
     seen: Option<BalanceInputs>,
     balanced: (Option<BalanceInputs>, Instant),
+    spreading: Spreading,
 }
 
 /// Looks at the cluster for ever.
 pub(super) async fn watch(service: &CatalogService, directory: &dyn WorkerDirectory) {
-    let (watched, uncut) = Default::default();
+    let (watched, uncut, spreading) = Default::default();
     let mut watcher = Watcher {
         service,
         directory,
@@ -103,12 +105,13 @@ pub(super) async fn watch(service: &CatalogService, directory: &dyn WorkerDirect
         uncut,
         seen: None,
         balanced: (None, Instant::now()),
+        spreading,
     };
     loop {
         tokio::time::sleep(PAUSE).await;
         watcher.looks += 1;
         if planning::require_protocol(&service.state()).is_ok()
-            && let Err(error) = watcher.follow_policies().await.and(watcher.balance().await)
+            && let Err(error) = watcher.look().await
         {
             tracing::debug!(%error, "the partitions could not be looked at");
         }
@@ -126,8 +129,13 @@ impl Watcher<'_> {
         Ok(())
     }
 
-    async fn follow_policies(&mut self) -> Result<(), Report> {
+    async fn look(&mut self) -> Result<(), Report> {
         let activity = Activity::ask(&self.service.state(), self.directory).await;
+        self.spreading.note(&self.service.state(), &activity);
+        self.follow_policies(&activity).await.and(self.balance(&activity).await)
+    }
+
+    async fn follow_policies(&mut self, activity: &Activity) -> Result<(), Report> {
         let state = self.service.state();
         let running = state.plans().filter(|plan| plan.state == PlanState::Running);
         let planned = running
@@ -135,12 +143,12 @@ impl Watcher<'_> {
             .filter_map(|step| step.action.relation());
         let planned: BTreeSet<RelationId> = planned.collect();
         let mut result = Ok(());
-        for family in Family::all_of(&state, self.due(&state, &activity).into_iter()) {
+        for family in Family::all_of(&state, self.due(&state, activity).into_iter()) {
             if !family.maps.iter().any(|map| {
                 planned.contains(&map.relation)
                     || !resolve::building(&state, map.relation).is_empty()
             }) {
-                result = result.and(self.follow_policy(&state, family, &activity).await);
+                result = result.and(self.follow_policy(&state, family, activity).await);
             }
         }
         result
@@ -225,7 +233,7 @@ impl Watcher<'_> {
         let at = survey::middle(state, self.directory, largest, position).await?;
         self.uncut.extend(at.is_none().then_some((id, bytes)));
         Ok(at.map(|at| Step {
-            action: Action::Split { relation: family.lead().relation, at },
+            action: Action::Split { relation: family.lead().relation, at, moves: None },
             bytes: 0,
         }))
     }
@@ -245,11 +253,14 @@ impl Watcher<'_> {
         let is_settled = |position: usize| {
             map.partitions[position].arrival.is_none_or(|arrival| arrival.at < horizon)
         };
+        let stays_spread = self.spreading.stays_spread(map.relation);
         let mut position = 0;
         while position < map.partitions.len() && steps.len() < STEPS_MAX {
             let is_small_pair = || {
                 let pair = [position, position + 1];
-                pair.into_iter().all(is_settled)
+                let [left, right] = pair.map(|position| map.partitions[position].group);
+                (left == right || !stays_spread)
+                    && pair.into_iter().all(is_settled)
                     && pair.iter().map(|position| sizes.at(family, *position)).sum::<u64>()
                         < limit / MERGE_PART
                     && pair.iter().map(|position| activity.load(family, *position)).sum::<u64>()
@@ -267,7 +278,7 @@ impl Watcher<'_> {
                     survey::split_point_near(state, map, position, Some(active.median.as_ref()?))
                 });
                 steps.extend(at.map(|at| Step {
-                    action: Action::Split { relation: map.relation, at },
+                    action: Action::Split { relation: map.relation, at, moves: None },
                     bytes: 0,
                 }));
             } else if map.partitions.get(position + 1).is_some_and(|next| next.is_split_by_policy)
@@ -320,7 +331,7 @@ impl Watcher<'_> {
     }
 
     /// Marks the proposed plans that are outgrown, and makes a new one if the cluster is uneven.
-    async fn balance(&mut self) -> Result<(), Report> {
+    async fn balance(&mut self, activity: &Activity) -> Result<(), Report> {
         self.service.change(|state| {
             let proposed = state.plans().filter(|plan| plan.state == PlanState::Proposed);
             let outgrown =
@@ -349,6 +360,15 @@ impl Watcher<'_> {
         if mode == RebalanceMode::Manual || !is_settled || is_busy || !is_steady(&state) {
             return Ok(());
         }
+        let as_state =
+            if mode == RebalanceMode::Auto { PlanState::Running } else { PlanState::Proposed };
+        let loads = Loads::of_busy_cluster(&state, activity);
+        if let Some(loads) = loads.as_ref().filter(|_| self.spreading.is_due())
+            && let Some(draft) = loads.plan(self.directory).await?
+        {
+            self.spreading.count_plan();
+            return self.submit(&draft, as_state);
+        }
         let counts = || state.homes().into_iter().map(|(_, group)| state.partitions_on(group));
         let looks_uneven = counts().max() > counts().min().map(|least| least + least / 4 + 1);
         let has_changed = self.balanced.0.as_ref().map_or(looks_uneven, |then| *then != now());
@@ -358,15 +378,9 @@ impl Watcher<'_> {
                 draft.steps.iter().map(|step| step.bytes).sum::<u64>() >= BALANCE_BYTES_MIN;
             if draft.imbalance.is_some_and(|(before, after)| before - after >= GAIN_MIN)
                 && (has_changed || is_large)
+                && !loads.is_some_and(|loads| loads.is_unsettled_by(&draft.steps))
             {
-                self.submit(
-                    &draft,
-                    if mode == RebalanceMode::Auto {
-                        PlanState::Running
-                    } else {
-                        PlanState::Proposed
-                    },
-                )?;
+                self.submit(&draft, as_state)?;
             }
             self.balanced.1 = Instant::now();
         }

@@ -54,8 +54,16 @@ pub(super) fn next(state: &CatalogState, plan: &Plan, action: &Action) -> Next {
             };
             (position, shape, true)
         }
-        Action::Split { at, .. } if map.partitions[bounds.route(at)].lower != at => {
-            (bounds.route(at), Shape::Split(at.clone()), true)
+        Action::Split { at, moves, .. } if map.partitions[bounds.route(at)].lower != at => {
+            (bounds.route(at), Shape::Split(at.clone()), moves.is_none())
+        }
+        Action::Split { at, moves: Some((from, to)), .. }
+            if map.partitions[bounds.route(at)].group == *from =>
+        {
+            let Some(shape) = move_to(state, *to) else {
+                return Next::Gone(format!("group {to} does not exist any more"));
+            };
+            (bounds.route(at), shape, true)
         }
         Action::Merge { at, .. }
             if !at.is_empty() && map.partitions[bounds.route(at)].lower == at =>
@@ -122,7 +130,7 @@ fn handover(
             Shape::Split(at) => {
                 let right = Partition {
                     lower: at.clone(),
-                    is_split_by_policy: plan.kind == PlanKind::Policy,
+                    is_split_by_policy: plan.kind != PlanKind::Manual,
                     ..own.partition.clone()
                 };
                 (

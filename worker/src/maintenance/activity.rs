@@ -17,6 +17,8 @@ use partition::range::successor;
 use rpc::handover_api::PartitionActivity;
 use rpc::maintenance_api::LoadSample;
 
+use super::pressure::{CpuMeter, pressures};
+
 /// At least one key in 2 to this power is sampled.
 const SHIFT_MAX: u64 = 9;
 /// The share is halved when so many samples come within the time, and doubled after a gap of that
@@ -104,6 +106,7 @@ pub(crate) struct Activity {
     /// One key in 2 to this power is sampled.
     shift: AtomicU64,
     samples: Mutex<Samples>,
+    cpu: Mutex<CpuMeter>,
     /// See [`rpc::maintenance_api::MaintenanceReply::Scanned`]. A coordinator takes them every few
     /// seconds.
     pub(crate) scanned: Mutex<BTreeMap<(RelationId, bool), u64>>,
@@ -211,9 +214,13 @@ impl Activity {
 
     /// All partitions that are in use; forgets the others.
     pub(crate) fn report(&self, state: &CatalogState, now: Duration) -> Vec<PartitionActivity> {
+        let (mut recent, cpu_share) = (self.recent(now), self.cpu.lock().share(now));
+        let is_current = |relation, id| state.partition(relation, id).is_some();
+        recent.retain(|sample| is_current(sample.relation, sample.partition));
+        let mut pressures = pressures(&recent, cpu_share);
         let all = &mut self.samples.lock().by_partition;
         all.retain(|id, noted| {
-            now.saturating_sub(noted.at) < IDLE && state.partition(noted.relation, *id).is_some()
+            now.saturating_sub(noted.at) < IDLE && is_current(noted.relation, *id)
         });
         let report = |(id, noted): (&PartitionId, &Noted)| {
             let mut keys: Vec<&Bytes> = noted.keys.iter().collect();
@@ -225,6 +232,7 @@ impl Activity {
                 load: noted.load_at(now) as u64,
                 median,
                 written: noted.written,
+                pressure: pressures.remove(id).unwrap_or_default(),
             }
         };
         all.iter().map(report).collect()

@@ -1,6 +1,7 @@
 //! A replicated cluster grows and shrinks: proposals, approval, the policy `per_node`, and drains.
 
-use std::process::Stdio;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tests::client::Client;
@@ -9,7 +10,7 @@ use tests::partita::{Partita, command};
 use tests::process::Signal;
 use tests::wait;
 
-use super::{await_rows, cluster, define, directory, extend_items, refusal, run};
+use super::{await_rows, cluster, define, directory, extend_items, refusal, run, text};
 
 /// The least and the most partitions of a relation that a worker leads, and how many workers lead
 /// any.
@@ -66,6 +67,67 @@ fn a_fourth_node_takes_its_share_and_gives_it_back() {
     await_rows(&mut client, &spread("tokens"), "2|2|3");
     assert_eq!(run(&mut client, "SELECT count(*) FROM tokens"), "200");
     extend_items(&mut client, 102);
+}
+
+#[test]
+fn copies_are_evened_out_only_when_the_cluster_may_rebalance() {
+    let directory = directory();
+    let nodes = cluster(&directory, 5);
+    let mut client = nodes.client(0);
+    let copies = "SELECT min(n), max(n) FROM (SELECT count(*) AS n FROM partita.replicas GROUP BY \
+                  worker) counts";
+    assert_eq!(run(&mut client, copies), "1|5");
+    run(&mut client, "ALTER SYSTEM SET partita.rebalance = 'auto'");
+    await_rows(&mut client, copies, "3|4");
+    nodes.await_health();
+    extend_items(&mut client, 101);
+}
+
+#[test]
+fn a_busy_table_without_a_partition_clause_is_spread_by_one_plan() {
+    let directory = directory();
+    let mut nodes = cluster(&directory, 3);
+    define(
+        &nodes,
+        "CREATE TABLE busy (id serial PRIMARY KEY, n int); CREATE TABLE idle (id int PRIMARY KEY); \
+         INSERT INTO busy (n) SELECT 1 FROM generate_series(1, 9000); INSERT INTO idle VALUES (1)",
+    );
+    // With one core, a few clients keep the node busy on any machine.
+    let node = nodes.process(0).id().to_string();
+    let pinned = Command::new("taskset").args(["-apc", "0", &node]).output().unwrap();
+    assert!(pinned.status.success(), "{pinned:?}");
+    let mut client = nodes.client(1);
+    let reads = "SELECT sum((SELECT n FROM busy WHERE id = wanted)) FROM (SELECT 1 + \
+                 floor(random() * 9000)::int AS wanted FROM generate_series(1, 50) OFFSET 0) keys";
+    let proposed = "SELECT plan FROM partita.rebalance_plans WHERE state = 'proposed'";
+    let is_over = AtomicBool::new(false);
+    let spread_by = std::thread::scope(|scope| {
+        for mut reader in (0..4).map(|_| nodes.client(0)) {
+            let is_over = &is_over;
+            scope.spawn(move || {
+                while !is_over.load(Ordering::Relaxed) {
+                    assert_eq!(run(&mut reader, reads), "50");
+                }
+            });
+        }
+        let mut ask = |sql: &str| client.execute(sql).ok().map(|answer| text(&answer.rows));
+        let plan =
+            wait::until(Duration::from_secs(90), || ask(proposed).filter(|it| !it.is_empty()));
+        let done = plan.filter(|plan| {
+            ask(&format!("SELECT partita.approve_plan({plan})")).is_some()
+                && ask(&format!("SELECT partita.wait_plan({plan})")).is_some()
+        });
+        is_over.store(true, Ordering::Relaxed);
+        done
+    });
+    assert!(spread_by.is_some(), "no plan has run: {}", nodes.log_end());
+    assert_eq!(run(&mut client, &spread("idle")), "1|1|1");
+    // Small neighbours would merge once the horizon has passed them.
+    wait::pass(Duration::from_secs(20));
+    assert_eq!(run(&mut client, &spread("busy")), "1|1|3");
+    let is_even = "SELECT bool_and(rows BETWEEN 2000 AND 4000), sum(rows) FROM partita.partitions \
+                   WHERE relation = 'busy'::regclass";
+    assert_eq!(run(&mut client, is_even), "t|9000");
 }
 
 #[test]

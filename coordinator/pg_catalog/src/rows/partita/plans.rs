@@ -83,6 +83,11 @@ pub(crate) fn steps(reading: &Reading<'_>) -> Vec<Row> {
                 Action::Move { partition, from, to, .. } => {
                     (format!("move partition {partition} of {name}"), worker(*from), worker(*to))
                 }
+                Action::Split { at, moves: Some((from, to)), .. } => (
+                    format!("split {}, and move the upper part", shown(at)),
+                    worker(*from),
+                    worker(*to),
+                ),
                 Action::Split { at, .. } => (format!("split {}", shown(at)), NULL, NULL),
                 Action::Merge { at, .. } => (format!("merge {}", shown(at)), NULL, NULL),
                 Action::Retire(id) => (format!("remove worker {id}"), worker_number(*id), NULL),
