@@ -27,7 +27,7 @@ use crate::codec;
 use crate::disk::{DirectoryLock, Disk};
 use crate::error::StorageError;
 use crate::log::{LogFiles, LogWriter};
-use crate::memtable::Dropped;
+use crate::memtable::{Dropped, SortedFrame};
 use crate::record::{Frame, Record, TransactionState};
 use crate::space::{Demand, Space};
 use crate::sync_marker::SyncMarker;
@@ -142,7 +142,7 @@ impl Shared {
     }
 
     /// Applies a record of the frame that ends at `end` to memory. `has` says that the shard's base
-    /// has it already.
+    /// has its rows already, or that they are added otherwise.
     pub(crate) fn apply(&self, shard: &Shard, record: &Record, end: LogPosition, has: bool) {
         self.transactions.apply(record, end);
         let newest = match record {
@@ -251,14 +251,15 @@ impl Engine {
             shared.bases.pace.note_commit();
         }
         shared.syncs.fetch_add(1, Ordering::Relaxed);
-        self.apply(writer, frames, &ends)
+        self.apply(writer, frames, &ends, None)
     }
 
     /// As [`Self::append`], but durable only with the next append: for provisional writes, which a
     /// crash may take.
     pub fn append_buffered(&self, frames: &[Frame]) -> Result<LogPosition, StorageError> {
         let demand = self.admit(frames)?;
-        self.append_by(self.shared.append.lock(), frames, demand, false)
+        let sorted = if let [only] = frames { SortedFrame::of(only) } else { None };
+        self.append_by(self.shared.append.lock(), (frames, sorted), demand, false)
     }
 
     /// As [`Self::append_buffered`] for frames that are short, if that does not have to wait:
@@ -274,19 +275,19 @@ impl Engine {
             return Ok(None);
         }
         let Some(writer) = shared.append.try_lock_for(SHORT_WAIT) else { return Ok(None) };
-        self.append_by(writer, frames, demand, are_intents(frames)).map(Some)
+        self.append_by(writer, (frames, None), demand, are_intents(frames)).map(Some)
     }
 
     fn append_by(
         &self,
         writer: MutexGuard<'_, LogWriter>,
-        frames: &[Frame],
+        (frames, sorted): (&[Frame], Option<SortedFrame<'_>>),
         demand: Demand,
         may_hold: bool,
     ) -> Result<LogPosition, StorageError> {
         let appended = self.usable(writer).and_then(|mut writer| {
             let ends = writer.write(frames, demand, may_hold)?;
-            self.apply(writer, frames, &ends)
+            self.apply(writer, frames, &ends, sorted)
         });
         self.shared.request_work(has_drop(frames));
         appended
@@ -317,18 +318,24 @@ impl Engine {
         }
     }
 
-    /// Makes frames that are written visible. Returns the position after the last.
+    /// Makes frames that are written visible; `sorted` has all their rows, if it is given. Returns
+    /// the position after the last.
     fn apply(
         &self,
         writer: MutexGuard<'_, LogWriter>,
         frames: &[Frame],
         ends: &[LogPosition],
+        sorted: Option<SortedFrame<'_>>,
     ) -> Result<LogPosition, StorageError> {
         let shared = &*self.shared;
         for (frame, end) in frames.iter().zip(ends) {
             for (shard, record) in frame {
-                shared.apply(shared.shard(*shard)?, record, *end, false);
+                shared.apply(shared.shard(*shard)?, record, *end, sorted.is_some());
             }
+        }
+        if let Some(sorted) = sorted {
+            let layers = shared.shard(sorted.shard)?.layers.load();
+            shared.active_bytes.fetch_add(sorted.add_to(&layers.active), Ordering::AcqRel);
         }
         shared.appends.fetch_add(frames.len() as u64, Ordering::Relaxed);
         Ok(ends.last().copied().unwrap_or_else(|| writer.end()))

@@ -1,6 +1,8 @@
 //! The memtable: the versions written to a shard since its last checkpoint, in one
 //! [tree](crate::tree) for each relation. Its one writer holds the engine's append mutex.
 
+mod sorted_frame;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering as Atomic};
@@ -9,6 +11,7 @@ use bytes::Bytes;
 use common::ids::{IdMap, RelationId, Timestamp, TransactionId};
 use parking_lot::{Mutex, RwLock};
 
+pub(crate) use self::sorted_frame::SortedFrame;
 use crate::dead_ranges::DeadRanges;
 use crate::record::Change;
 use crate::tree::{Leaf, Position, Seek, Tree, Version};
@@ -105,10 +108,14 @@ impl Memtable {
             drop(relations);
             common::simulation::preemption_point();
         }
+        self.note_written(at, changes);
+        grown
+    }
+
+    fn note_written(&self, at: Timestamp, changes: &[Change]) {
         self.dead_ranges.written(changes);
         self.newest.fetch_max(at.0, Atomic::AcqRel);
         self.touched.store(true, Atomic::Release);
-        grown
     }
 
     /// Drops a range: rows here go, and whatever is older than this memtable is hidden. Returns by

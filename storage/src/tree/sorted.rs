@@ -81,6 +81,20 @@ impl Sorted {
         }
     }
 
+    /// Of versions in order.
+    pub(crate) fn of(versions: &[Version<'_>]) -> Self {
+        let mut all =
+            Self::with_capacity(versions.len(), versions.iter().map(Version::bytes).sum());
+        if let Some((first, last)) = versions.first().zip(versions.last()) {
+            all.set_prefix(common_prefix(first.key, last.key));
+        }
+        for version in versions {
+            let slot = all.store(*version);
+            all.slots.push(slot);
+        }
+        all
+    }
+
     #[inline]
     pub(crate) fn len(&self) -> usize {
         self.slots.len()
@@ -209,15 +223,21 @@ impl Sorted {
         if self.data.capacity() - self.data.len() < version.bytes() {
             self.data.reserve_exact(version.bytes().max(self.data.len() / GROWTH_PART));
         }
+        let slot = self.store(version);
+        self.slots.insert(index, slot);
+    }
+
+    /// Adds the bytes of a version that has the prefix.
+    #[inline]
+    fn store(&mut self, version: Version<'_>) -> Slot {
         let head = head_of(&version.key[usize::from(self.prefix_len)..]);
-        self.slots.insert(
-            index,
-            Slot { head, start: narrow(self.data.len()), key_len: narrow(version.key.len()) },
-        );
+        let slot =
+            Slot { head, start: narrow(self.data.len()), key_len: narrow(version.key.len()) };
         self.data.extend_from_slice(&version.written.0.to_le_bytes());
         self.data.extend_from_slice(&narrow(version.content.encoded_len()).to_le_bytes());
         self.data.extend_from_slice(version.key);
         version.content.encode(&mut self.data);
+        slot
     }
 
     /// Makes the prefix one of this key too.
