@@ -109,5 +109,6 @@ def start(
         server = Partita(name, binary, folder, stack)
         for role in deployment.roles:
             server.add(role, *options)
-        server.await_health()
+        if deployment.roles:
+            server.await_health()
         yield server
