@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The unit of times in `/proc`.
-const TICK: Duration = Duration::from_millis(10);
+const TICK_MS: u64 = 10;
 
 /// The files `/proc` and `/sys` below a directory.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +48,7 @@ impl Machine<'_> {
         let status = read(self.0.join("proc/self/stat"))?;
         // The program's name, in parentheses, may have any characters.
         let times = status.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
-        times.map(|ticks| Some(TICK * ticks.parse::<u32>().ok()?)).sum()
+        times.map(|ticks| Some(Duration::from_millis(TICK_MS * ticks.parse::<u64>().ok()?))).sum()
     }
 
     /// The directories of this process's groups of a controller, of version 1 or 2, and of their
@@ -133,5 +133,7 @@ mod tests {
     fn cpu_time_is_found_whatever_the_program_is_called() {
         let status = ("proc/self/stat", "7 (a) b) S 1 7 7 0 -1 4194560 90 0 0 0 120 30 5 5 20 0");
         assert_eq!(ask(&[status], |it| it.cpu_time()), Some(Duration::from_millis(1_500)));
+        let old = ("proc/self/stat", "7 (a) S 1 7 7 0 -1 4194560 90 0 0 0 5000000000 0 5 5 20 0");
+        assert_eq!(ask(&[old], |it| it.cpu_time()), Some(Duration::from_secs(50_000_000)));
     }
 }
