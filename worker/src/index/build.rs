@@ -31,6 +31,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use rpc::locks::LockMode;
 use rpc::worker_api::WriteOutcome;
 use storage::{Change, Frame, ReadOutcome, Record, ScanRange};
+use tokio::task::JoinHandle;
 
 use self::sorted_run::SortedRun;
 use crate::commit::{Job, STAMP};
@@ -54,6 +55,8 @@ const UNLOCKED_CHUNK_ROWS: usize = 4_096;
 /// Chunks of a run that are on their way: while the log takes one, the next is merged and checked.
 /// So a duplicate must show within one chunk, which [`SortedRun::take`] sees to.
 const CHUNKS_AT_ONCE: usize = 3;
+/// The log is synced in the background after so many chunks, which leaves little for the end.
+const CHUNKS_PER_SYNC: usize = 12;
 /// Partitions that are built at once: one is read while the entries of another are written.
 const PARTITIONS_AT_ONCE: usize = 2;
 
@@ -207,11 +210,19 @@ impl Build {
         };
         let chunks = stream::try_unfold(run, merge).map_ok(write);
         let mut chunks = chunks.try_buffered(CHUNKS_AT_ONCE).boxed();
+        let (mut unsynced, mut syncing) = (0, None);
         while let Some((duplicate, locked)) = chunks.try_next().await? {
             if duplicate.is_some() {
                 return Ok(duplicate);
             }
             later.extend(locked);
+            unsynced += 1;
+            if unsynced >= CHUNKS_PER_SYNC && syncing.as_ref().is_none_or(JoinHandle::is_finished) {
+                // After a failure the last sync fails too.
+                let core = Arc::clone(&self.core);
+                let sync = async move { _ = core.pipeline.sync().await };
+                (unsynced, syncing) = (0, Some(common::tasks::spawn("index_sync", sync)));
+            }
         }
         self.core.refuse_removed(self.table, Timestamp::MAX).map(|()| None)
     }
