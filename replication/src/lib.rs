@@ -15,7 +15,7 @@
 //! | [`store`] | a process's replicas on disk |
 //! | `journal`, `log_store` | the shared log, and one replica's part of it |
 //! | `machine` | applying entries to the engine |
-//! | `network`, `snapshots` | messages to other replicas; sending and receiving snapshots |
+//! | `network`, `notices`, `snapshots` | messages to other replicas; sparing them; sending and receiving snapshots |
 //! | [`rebuild`] | replacing a damaged engine by a snapshot of another copy |
 //! | [`recovery`] | making a replica the only member of its group, offline |
 //! | `raft`, `clock` | the types, the runtime and the clock that `openraft` is given |
@@ -35,6 +35,7 @@ pub mod leadership;
 mod log_store;
 mod machine;
 mod network;
+mod notices;
 mod progress;
 mod promise;
 mod raft;

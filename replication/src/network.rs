@@ -9,11 +9,14 @@ use bytes::Bytes;
 use common::error::Report;
 use common::ids::{GroupId, ReplicaId, WorkerId};
 use common::sqlstate::SqlState;
+use futures::Stream;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::RPCOption;
+use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
@@ -25,6 +28,7 @@ use tokio::sync::watch;
 
 use crate::contacts::Contacts;
 use crate::machine::{Data, Machine};
+use crate::notices::without_notices;
 use crate::progress::Progress;
 use crate::raft::{LeaderId, LogId, Peer, SnapshotMeta, Types, Vote, pack, unpack};
 use crate::snapshots;
@@ -33,6 +37,8 @@ use crate::timing::STALL;
 /// A message is given up after this long, a round trip, and one second for each so many bytes.
 pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(2);
 const BYTES_PER_SECOND_MIN: usize = 1 << 20;
+
+type Sent<T> = Result<T, RPCError<Types>>;
 
 /// The body of a [`ReplicaMessage`]. Each has its own kind of answer.
 #[derive(Debug, Serialize, Deserialize)]
@@ -136,7 +142,7 @@ pub(crate) struct Network {
 }
 
 /// Its way to one of them.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Link {
     pub(crate) network: Network,
     pub(crate) to: u64,
@@ -169,6 +175,20 @@ impl Link {
             .await
             .map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
+
+    async fn append(
+        &self,
+        request: AppendEntriesRequest<Types>,
+    ) -> Sent<AppendEntriesResponse<Types>> {
+        let links = &self.network.links;
+        if links.contacts.borrow().is_muted {
+            let error = Report::from(RpcError::NotLeader(links.group));
+            return Err(RPCError::Unreachable(Unreachable::new(&error)));
+        }
+        // The follower may have to write a vote and a truncation first.
+        let disk_time = links.contacts.borrow().latency(self.to).allowing(0, 3);
+        self.call(Message::Append(request), disk_time).await
+    }
 }
 
 impl RaftNetworkV2<Types> for Link {
@@ -179,14 +199,24 @@ impl RaftNetworkV2<Types> for Link {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let links = &self.network.links;
-        if links.contacts.borrow().is_muted {
-            let error = Report::from(RpcError::NotLeader(links.group));
-            return Err(RPCError::Unreachable(Unreachable::new(&error)));
-        }
-        // The follower may have to write a vote and a truncation first.
-        let disk_time = links.contacts.borrow().latency(self.to).allowing(0, 3);
-        self.call(Message::Append(request), disk_time).await
+        self.append(request).await
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Sent<BoxStream<'s, Sent<StreamAppendResult<Types>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
+    {
+        let link = Arc::new(self.clone());
+        let send = move |notice| {
+            let link = Arc::clone(&link);
+            async move { Box::pin(link.append(notice)).await }
+        };
+        let requests = without_notices(requests, |request| request.entries.is_empty(), send);
+        stream_append_sequential(self, Box::pin(requests), option)
     }
 
     async fn vote(
