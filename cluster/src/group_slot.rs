@@ -155,7 +155,7 @@ impl Service for GroupSlot {
 
 async fn announce(replica: &Replica, worker: &Worker) -> std::convert::Infallible {
     loop {
-        let next = tokio::time::sleep(ANNOUNCE);
+        let next = replication::beat(ANNOUNCE);
         match worker.closed_timestamp().await {
             // A member that does not answer delays no other.
             Ok(closed) => _ = tokio::time::timeout(ANNOUNCE, replica.announce(closed)).await,
@@ -187,6 +187,10 @@ impl ReplicatedLog for TermLog {
 
     async fn confirm(&self) -> Result<(), WorkerError> {
         self.leadership.confirm().await.map_err(|_| WorkerError::Deposed(self.group))
+    }
+
+    async fn heartbeat(&self) {
+        replication::beat(replication::HEARTBEAT).await;
     }
 
     fn round_trip(&self) -> Duration {

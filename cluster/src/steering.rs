@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::view::View;
 
 /// Between looks at the membership.
-const STEP: Duration = Duration::from_millis(250);
+const STEP: Duration = Duration::from_millis(300);
 /// How long a change of the membership, and a report of it, are waited for.
 const CHANGE_WAIT: Duration = Duration::from_secs(5);
 const REPORT_WAIT: Duration = Duration::from_secs(1);
@@ -95,7 +95,7 @@ async fn follow_catalog(replica: &Replica, view: &View, drain: Drain<'_>) -> Rep
                 move_at = Instant::now() + pause;
             }
         }
-        tokio::time::sleep(STEP).await;
+        replication::beat(STEP).await;
     }
 }
 

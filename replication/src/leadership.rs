@@ -21,10 +21,11 @@ use storage::Frame;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
-use crate::clock::{Instant, TICK, tick_after};
+use crate::clock::{Instant, beat};
 use crate::contacts::Contacts;
 use crate::machine::Raft;
 use crate::raft::{Metrics, Payload, Types, Vote, is_majority};
+use crate::timing::HEARTBEAT;
 
 /// The largest frame: an entry must fit into one message.
 pub const FRAME_BYTES_MAX: usize = rpc::grpc::MESSAGE_MAX - (8 << 20);
@@ -227,8 +228,8 @@ impl Term {
     async fn watch_lease(&self) {
         let limit = || LEASE_WAIT + self.contacts.borrow().worst_latency().allowing(2, 0);
         let mut looks = 0;
-        while self.is_current(&self.metrics.borrow_watched()) && TICK * looks < limit() {
-            tick_after(tokio::time::Instant::now()).await;
+        while self.is_current(&self.metrics.borrow_watched()) && HEARTBEAT * looks < limit() {
+            beat(HEARTBEAT).await;
             // Looks are counted, and not time: a process that stood still may find that nobody has
             // missed it.
             looks = if self.has_lease() { 0 } else { looks + 1 };

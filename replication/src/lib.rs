@@ -46,9 +46,11 @@ mod snapshots;
 pub mod store;
 mod timing;
 
+pub use clock::beat;
 pub use journal::Journal;
 pub use leadership::{Deposed, Leadership};
 pub use machine::is_replica;
 pub use raft::Peer;
 pub use replica::Replica;
 pub use store::{ReplicaKey, Store};
+pub use timing::HEARTBEAT;

@@ -25,7 +25,7 @@ use storage::Engine;
 use tokio_util::sync::CancellationToken;
 
 use self::members::Commits;
-use crate::clock::Instant;
+use crate::clock::{Instant, beat};
 use crate::leadership::Leadership;
 use crate::log_store::LogStore;
 use crate::machine::{Data, Handle, Machine, Raft};
@@ -367,7 +367,7 @@ impl Replica {
     async fn tend(&self) -> Result<(), Report> {
         let mut durable = VecDeque::new();
         loop {
-            tokio::time::sleep(TRIM).await;
+            beat(TRIM).await;
             self.metrics(|now| now.running_state.clone()).map_err(failure)?;
             durable.push_back(self.metrics(|now| now.snapshot.index()));
             let long_ago =

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use rpc::identity::RunId;
 
-/// Between a leader's heartbeats: every second [tick](crate::clock::TICK).
-pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
+/// Between a leader's heartbeats.
+pub const HEARTBEAT: Duration = Duration::from_millis(100);
 /// How long a follower refuses votes after any message of its leader. Leaders of protocol 5 and
 /// earlier rely on this length without asking.
 pub(crate) const PROMISE_MIN: Duration = Duration::from_millis(320);

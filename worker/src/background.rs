@@ -21,8 +21,6 @@ use crate::locks::deadlocks;
 
 /// Between looks at transactions that are silent, and at decisions that the log has refused.
 const TEND: Duration = Duration::from_secs(1);
-/// Between looks at the transactions that keep others waiting.
-const BLOCKERS: Duration = Duration::from_millis(100);
 
 /// Starts them.
 pub(crate) fn start(core: &Arc<Core>, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
@@ -65,7 +63,7 @@ async fn write_deferred(core: Arc<Core>, stop: CancellationToken) {
 
 async fn release_unclaimed(core: Arc<Core>, stop: CancellationToken) {
     let mut claimed = HashMap::new();
-    while stop.run_until_cancelled(tokio::time::sleep(BLOCKERS)).await.is_some() {
+    while stop.run_until_cancelled(core.pipeline.heartbeat()).await.is_some() {
         stop.run_until_cancelled(core.release_unclaimed(&mut claimed)).await;
     }
 }

@@ -242,6 +242,14 @@ impl Pipeline {
         }
     }
 
+    /// See [`ReplicatedLog::heartbeat`].
+    pub(crate) async fn heartbeat(&self) {
+        match &self.log {
+            Some(log) => log.heartbeat().await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// See [`ReplicatedLog::round_trip`].
     pub(crate) fn round_trip(&self) -> std::time::Duration {
         self.log.as_ref().map(|log| log.round_trip()).unwrap_or_default()

@@ -15,7 +15,7 @@ use openraft::Instant as _;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use super::Replica;
-use crate::clock::{Instant, TICK, tick_after};
+use crate::clock::{Instant, beat};
 use crate::contacts::Contacts;
 use crate::network::{ANSWER_WAIT, HeartbeatReply, Message};
 use crate::raft::{LeaderId, Membership, Peer, Types, Vote, is_majority};
@@ -38,8 +38,7 @@ impl Replica {
                 members.nodes().map(|(id, peer)| self.send_heartbeat(leader, *id, peer.clone())),
             );
             let mut is_refused = false;
-            let mut next =
-                std::pin::pin!(tick_after(tokio::time::Instant::now() + HEARTBEAT - TICK));
+            let mut next = std::pin::pin!(beat(HEARTBEAT));
             loop {
                 tokio::select! {
                     biased;

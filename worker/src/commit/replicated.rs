@@ -25,6 +25,12 @@ pub trait ReplicatedLog: Send + Sync {
     /// proposal has failed.
     async fn confirm(&self) -> Result<(), WorkerError>;
 
+    /// Waits for the next heartbeat, so that periodic work costs no wake-up of its own. A log
+    /// without other replicas has none.
+    async fn heartbeat(&self) {
+        std::future::pending().await
+    }
+
     /// The largest frame, in bytes.
     fn frame_bytes_max(&self) -> usize;
 
