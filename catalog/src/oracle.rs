@@ -4,13 +4,23 @@
 //! Its high-water mark is durable before any timestamp below it is used; after a restart it begins
 //! at the mark. Workers report the highest timestamp in their logs when they register, and the
 //! oracle goes on above it.
+//!
+//! The leader of a replicated catalog also promises to keep to a `timeline` while its lease lasts.
+//! Other nodes derive `bounds` from that, and stamp their commits [locally](local).
+
+mod bounds;
+pub mod local;
+mod timeline;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::clock::Clock;
 use common::ids::Timestamp;
 use parking_lot::Mutex;
+use rpc::catalog_api::ClockReading;
 
+use self::timeline::{SLACK, Timeline, ticks};
 use crate::error::CatalogError;
 use crate::store::{Backend, Counter};
 
@@ -24,6 +34,9 @@ pub(crate) const WINDOW: u64 = 10_000_000 << COUNTER_BITS;
 /// and no more than cover a window.
 const READING_MICROS: i64 = 250;
 const READINGS_MAX: usize = 50_000;
+
+/// The longest promise to keep to the timeline.
+pub const PROMISE_MAX: Duration = Duration::from_millis(300);
 
 /// Hands out timestamps.
 #[derive(Debug)]
@@ -40,31 +53,42 @@ struct OracleState {
     mark: u64,
     /// See [`crate::backup::Revision::readings`].
     readings: Vec<(i64, Timestamp)>,
+    timeline: Option<Timeline>,
+    makes_promises: bool,
+}
+
+impl OracleState {
+    /// Makes sure that a later run begins above a timestamp.
+    fn cover(&mut self, store: &dyn Backend, last: u64) -> Result<(), CatalogError> {
+        if last >= self.mark {
+            store.set_mark(Counter::Oracle, last + WINDOW)?;
+            self.mark = last + WINDOW;
+        }
+        Ok(())
+    }
 }
 
 impl Oracle {
     /// An oracle that begins above everything that was ever given out.
     pub(crate) fn open(store: Arc<dyn Backend>, clock: Arc<dyn Clock>) -> Self {
         let mark = store.mark(Counter::Oracle);
-        Self {
-            store,
-            clock,
-            state: Mutex::new(OracleState { last: mark, mark, readings: Vec::new() }),
-        }
+        let (readings, timeline) = Default::default();
+        let state = OracleState { last: mark, mark, readings, timeline, makes_promises: true };
+        Self { store, clock, state: Mutex::new(state) }
     }
 
     /// The first of `count` consecutive timestamps, above all that were given before.
     pub fn take(&self, count: u32) -> Result<Timestamp, CatalogError> {
         let now = self.clock.unix_micros();
-        let physical = at_micros(now).0;
         let mut state = self.state.lock();
-        let first = physical.max(state.last + 1);
+        let physical = match state.timeline.map(|it| (it.at(self.clock.monotonic()), it.until)) {
+            Some((at, until)) if at < until => at,
+            Some((_, until)) => at_micros(now).max(until),
+            None => at_micros(now),
+        };
+        let first = physical.0.max(state.last + 1);
         let last = first + u64::from(count.max(1)) - 1;
-        if last >= state.mark {
-            let mark = last + WINDOW;
-            self.store.set_mark(Counter::Oracle, mark)?;
-            state.mark = mark;
-        }
+        state.cover(&*self.store, last)?;
         state.last = last;
         if physical_micros(Timestamp(last)) - now > READING_MICROS {
             state.readings.pop_if(|(read, _)| *read / READING_MICROS == now / READING_MICROS);
@@ -73,6 +97,46 @@ impl Oracle {
             }
         }
         Ok(Timestamp(first))
+    }
+
+    /// Reads the timeline, and promises to keep to it while no other oracle can begin. `None` while
+    /// the oracle is not at the time of day.
+    pub(crate) fn read_clock(
+        &self,
+        lease_left: impl FnOnce() -> Duration,
+    ) -> Result<Option<ClockReading>, CatalogError> {
+        let mut state = self.state.lock();
+        let (unix_micros, now) = (self.clock.unix_micros(), self.clock.monotonic());
+        let mut timeline = match state.timeline {
+            Some(timeline) if timeline.agrees(unix_micros, now) => timeline,
+            Some(old) if old.at(now).min(at_micros(unix_micros)) < old.until => return Ok(None),
+            Some(_) | None => Timeline::new(unix_micros, now),
+        };
+        // After the clock, so that a pause in between cannot lengthen the promise.
+        let (at, lasts) = (timeline.at(now), lease_left().min(PROMISE_MAX));
+        if !state.makes_promises || lasts.is_zero() || state.last > at.0 + SLACK {
+            return Ok(None);
+        }
+        let until = Timestamp(at.0 + ticks(lasts));
+        state.cover(&*self.store, until.0)?;
+        timeline.until = timeline.until.max(until);
+        state.timeline = Some(timeline);
+        Ok(Some(ClockReading { timeline: timeline.origin, at, until }))
+    }
+
+    /// How long the timestamps that were taken must be held back, because they would break a
+    /// promise.
+    pub fn overrun(&self) -> Duration {
+        let state = self.state.lock();
+        let beyond = Timestamp(state.last.saturating_sub(SLACK));
+        state.timeline.map_or(Duration::ZERO, |it| it.time_to(beyond, self.clock.monotonic()))
+    }
+
+    /// Makes no more promises. Returns the time until another oracle may begin.
+    pub fn end_promises(&self) -> Duration {
+        let mut state = self.state.lock();
+        state.makes_promises = false;
+        state.timeline.map_or(Duration::ZERO, |it| it.time_to(it.until, self.clock.monotonic()))
     }
 
     /// The readings since the last call.
@@ -84,7 +148,8 @@ impl Oracle {
     /// clock.
     pub fn return_window(&self) -> Result<(), CatalogError> {
         let mut state = self.state.lock();
-        state.mark = state.mark.min(state.last + 1);
+        let promised = state.timeline.map_or(0, |timeline| timeline.until.0);
+        state.mark = state.mark.min(state.last.max(promised) + 1);
         self.store.set_mark(Counter::Oracle, state.mark)
     }
 
@@ -106,3 +171,6 @@ pub fn physical_micros(at: Timestamp) -> i64 {
 pub fn at_micros(micros: i64) -> Timestamp {
     Timestamp(u64::try_from(micros).unwrap_or(0) << COUNTER_BITS)
 }
+
+#[cfg(test)]
+mod tests;

@@ -27,7 +27,7 @@ use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, WorkerId};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use rpc::catalog_api::{
-    CatalogApi, CatalogUpdate, Heartbeat, LeaseGrant, RegisterRequest, Registration,
+    CatalogApi, CatalogUpdate, ClockReading, Heartbeat, LeaseGrant, RegisterRequest, Registration,
     SequenceAnswer, SequenceCall, UpdateStream,
 };
 use rpc::identity::{CatalogPosition, ClusterId, RunId};
@@ -186,6 +186,23 @@ impl CatalogService {
     /// The newest state.
     pub fn state(&self) -> Arc<CatalogState> {
         self.state.load_full()
+    }
+
+    /// Its oracle.
+    pub fn oracle(&self) -> &Oracle {
+        &self.oracle
+    }
+
+    /// As [`CatalogApi::read_clock`], for a leader whose lease lasts for so long.
+    pub fn read_clock_within(
+        &self,
+        lease_left: impl FnOnce() -> Duration,
+    ) -> Answer<Option<ClockReading>> {
+        // An older leader of a group would not wait for its predecessor's timestamps.
+        if !self.state.load().all_speak(ClockReading::FIRST_PROTOCOL) {
+            return Ok(None);
+        }
+        Ok(self.oracle.read_clock(lease_left)?)
     }
 
     /// Stores what is only written from time to time; every change is durable already.

@@ -4,12 +4,16 @@
 //! each prefixed with [`PREFIX`]. The service writes behind, so each answer and each update of a
 //! watch waits here until all that the service had written by then is committed. A timestamp waits
 //! only for the oracle's own mark.
+//!
+//! The oracle's promises to follow its clock end with the lease, and a term that ends sooner waits
+//! for them: the next oracle may begin far ahead.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use catalog::oracle::PROMISE_MAX;
 use catalog::service::CatalogService;
 use catalog::state::delta::Entry;
 use catalog::store::Store as CatalogStore;
@@ -205,6 +209,12 @@ impl CatalogSlot {
             Arc::clone(&sink) as Arc<dyn Sink>,
             Arc::clone(&around.clock),
         );
+        // The only voter leads at once after a restart, and may have had peers just before.
+        let had_members =
+            service.state().group(GROUP).is_some_and(|it| it.members.version > (0, 0));
+        if had_members && leadership.lease_left().is_zero() {
+            tokio::time::sleep(PROMISE_MAX * 5 / 4).await;
+        }
         let leader = self.leader_slot.open(
             Serving { service: Arc::clone(&service), sink: Some(sink) },
             Some(Arc::clone(leadership)),
@@ -217,10 +227,12 @@ impl CatalogSlot {
         tracing::info!("this node leads the catalog");
         let steered = async {
             let context = around.joined.wait().await;
-            steering::steer(replica, &context.view, &context.leaving, &leader.stays, &|_| {
-                std::future::ready(true).boxed()
-            })
-            .await
+            let drain = |_| std::future::ready(true).boxed();
+            let successor =
+                steering::steer(replica, &context.view, &context.leaving, &leader.stays, &drain)
+                    .await;
+            wait_out(|| service.oracle().end_promises()).await;
+            successor
         };
         let successor = tokio::select! {
             biased;
@@ -229,6 +241,7 @@ impl CatalogSlot {
             successor = Box::pin(steered) => Some(successor),
         };
         self.leader_slot.close();
+        wait_out(|| service.oracle().end_promises()).await;
         service.shut_down();
         _ = tokio::time::timeout(FLUSH_WAIT, leadership.applied(leadership.propose([]))).await;
         leadership.end();
@@ -255,7 +268,8 @@ impl CatalogSlot {
     ) -> Answer<CatalogReply> {
         let leader = self.leader_slot.current()?;
         let service = &leader.service.service;
-        let is_timestamp = matches!(call, CatalogCall::Timestamps { .. });
+        let is_timestamp =
+            matches!(call, CatalogCall::Timestamps { .. } | CatalogCall::ReadClock {});
         if let Some(leadership) = leader.leadership.as_ref().filter(|_| !is_timestamp) {
             leadership.room().await.map_err(|_| RpcError::NotLeader(GROUP))?;
         }
@@ -271,6 +285,11 @@ impl CatalogSlot {
             (Err(error), _) => Err(error.into()),
             (Ok(()), CatalogCall::Propose { base, changes }) => {
                 service.propose_once(context.proposal, base, &changes).map(CatalogReply::Propose)
+            }
+            (Ok(()), CatalogCall::ReadClock {}) => {
+                let lease_left = || leader.leadership.as_ref().map(|it| it.lease_left());
+                let reading = service.read_clock_within(|| lease_left().unwrap_or_default());
+                reading.map(CatalogReply::ReadClock)
             }
             (Ok(()), call) => call.run(service.as_ref()).await,
         };
@@ -346,8 +365,16 @@ impl LeaderService<Serving> {
             if leadership.applied(ticket).await.is_err() {
                 return false;
             }
+            wait_out(|| self.service.service.oracle().overrun()).await;
         }
         self.confirm().await
+    }
+}
+
+/// Waits until no time is left.
+async fn wait_out(left: impl Fn() -> Duration) {
+    while let Some(left) = Some(left()).filter(|left| !left.is_zero()) {
+        tokio::time::sleep(left).await;
     }
 }
 

@@ -240,12 +240,9 @@ impl Host {
             journal.set(WORKER, &registered.id()).await?;
         }
         let directory = Arc::clone(&view.directory);
-        let environment = Environment {
-            catalog: view.catalog(),
-            cache: Arc::clone(&view.cache),
-            directory,
-            clock: Arc::clone(&self.around.clock),
-        };
+        let clock = Arc::clone(&self.around.clock);
+        let environment =
+            Environment::new(view.catalog(), Arc::clone(&view.cache), directory, clock);
         let context = Arc::new(Context {
             store: Arc::clone(self.store()),
             transport,

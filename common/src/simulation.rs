@@ -50,6 +50,8 @@ pub enum InjectedBug {
     LeaderServesEarly,
     /// A replica that has just started grants votes, whatever it had promised before.
     VotesAfterRestart,
+    /// A commit takes effect before the oracle has passed its timestamp.
+    CommitWaitSkipped,
 }
 
 thread_local! {

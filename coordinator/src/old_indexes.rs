@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use catalog::objects::Index;
 use common::error::Report;
-use rpc::grpc::PROTOCOL;
 use tokio_util::sync::CancellationToken;
 
 use crate::dispatcher::Dispatcher;
 use crate::own_session::OwnSession;
 
+/// The first version whose nodes maintain the entries of all these indexes.
+const PROTOCOL: u32 = 7;
 /// Between two looks; it doubles after each round that has left an index.
 const PAUSE: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(3_600);

@@ -44,6 +44,17 @@ impl Contacts {
         self.leader == Some(leader) && is_majority(members, has_promised)
     }
 
+    /// When that lease ends.
+    pub(crate) fn lease_end(&self, leader: LeaderId, members: &Membership) -> Option<Instant> {
+        let lasts = |end: &Instant| {
+            is_majority(members, |id| {
+                self.members.get(&id).is_some_and(|it| it.lease >= Some(*end))
+            })
+        };
+        let ends = self.members.values().filter_map(|contact| contact.lease);
+        ends.filter(lasts).max().filter(|_| self.leader == Some(leader))
+    }
+
     pub(crate) fn is_reachable(&self, id: u64) -> bool {
         self.members.get(&id).is_some_and(|it| it.has_answered && !it.is_silent())
     }

@@ -179,6 +179,18 @@ impl Leadership {
         self.term.has_lease() && !self.term.ended.is_cancelled()
     }
 
+    /// For how long the promises of other replicas rule out another leader, even if this one
+    /// restarts. The only voter has none.
+    pub fn lease_left(&self) -> Duration {
+        let metrics = self.term.metrics.borrow_watched();
+        let members = &metrics.membership_config;
+        if is_majority(members, |id| id == metrics.id) || !self.term.is_current(&metrics) {
+            return Duration::ZERO;
+        }
+        let end = self.term.contacts.borrow().lease_end(self.term.vote.leader_id, members);
+        end.map_or(Duration::ZERO, |end| end - Instant::now())
+    }
+
     /// The round trip to the most distant member that answers.
     pub fn round_trip(&self) -> Duration {
         self.term.contacts.borrow().worst_latency().round_trip

@@ -7,7 +7,7 @@ use rpc::identity::RunId;
 /// Between a leader's heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_millis(100);
 /// How long a follower refuses votes after any message of its leader. Leaders of protocol 5 and
-/// earlier rely on this length without asking.
+/// earlier rely on this length without asking, and so does the commit wait.
 pub(crate) const PROMISE_MIN: Duration = Duration::from_millis(320);
 /// The longest promise. Promises are not stored, so a replica keeps one of this length after its
 /// start. It must never shrink from one release to the next.

@@ -9,8 +9,8 @@ use common::ids::{
 use serde::{Deserialize, Serialize};
 
 use crate::catalog_api::{
-    CatalogApi, Heartbeat, LeaseGrant, RegisterRequest, Registration, SequenceAnswer, SequenceCall,
-    UpdateStream,
+    CatalogApi, ClockReading, Heartbeat, LeaseGrant, RegisterRequest, Registration, SequenceAnswer,
+    SequenceCall, UpdateStream,
 };
 use crate::error::RpcError;
 use crate::handover_api::{HandoverReply, HandoverRequest};
@@ -152,6 +152,7 @@ calls! {
     CatalogApi, CatalogCall, CatalogReply, Watches;
     Propose propose(base: CatalogVersion, changes: Bytes) -> CatalogVersion;
     Timestamps timestamps(count: u32) -> Timestamp;
+    ReadClock read_clock() -> Option<ClockReading>;
     AllocateIds allocate_ids(count: u32) -> u64;
     AllocateSessionNumbers allocate_session_numbers(count: u32) -> u64;
     Sequence sequence(sequence: Oid, call: SequenceCall) -> SequenceAnswer;

@@ -116,6 +116,9 @@ pub const SCHEMA_LEASE: Duration = Duration::from_secs(2);
 /// How long it lasts for all others, whose clocks may run faster.
 pub const SCHEMA_LEASE_WAIT: Duration = Duration::from_millis(2_500);
 
+/// The timestamps that a coordinator takes at once, as ids of transactions and rows.
+pub const ID_RUN: u32 = 16_384;
+
 /// Lets a coordinator trust its copy of the catalog for [`SCHEMA_LEASE`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LeaseGrant {
@@ -123,6 +126,24 @@ pub struct LeaseGrant {
     pub version: CatalogVersion,
     /// When it was granted.
     pub at: Timestamp,
+    /// So many timestamps from `at` on are the coordinator's, to use as ids. Since protocol 8.
+    #[serde(default)]
+    pub ids: u32,
+}
+
+/// The oracle's time, and its promise to let that follow its monotonic clock.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ClockReading {
+    /// Readings with the same value lie on one line.
+    pub timeline: Timestamp,
+    pub at: Timestamp,
+    /// The end of the promise.
+    pub until: Timestamp,
+}
+
+impl ClockReading {
+    /// The first version of the protocol that has it.
+    pub const FIRST_PROTOCOL: u32 = 8;
 }
 
 /// The step to a later catalog state.
@@ -150,6 +171,11 @@ pub trait CatalogApi: Send + Sync {
     /// Takes `count` timestamps, above all that were given before: the first of a run of
     /// consecutive ones.
     async fn timestamps(&self, count: u32) -> Answer<Timestamp>;
+    /// Reads the oracle's clock. Only a leader with a lease has a reading, and only for other
+    /// processes. Since protocol 8.
+    async fn read_clock(&self) -> Answer<Option<ClockReading>> {
+        Ok(None)
+    }
     /// Whether its calls are function calls, so that nothing is gained by batching them.
     fn is_in_process(&self) -> bool {
         false

@@ -42,7 +42,7 @@ pub use node::Served;
 pub use server::serve;
 
 /// The version of the messages; version 1 did not state its number.
-pub const PROTOCOL: u32 = 7;
+pub const PROTOCOL: u32 = 8;
 /// The versions that this node works with: its neighbours, from the first version that allows it.
 /// So each version must understand the one before it, and send nothing that it would misread. It
 /// ignores a field that it does not know, and refuses such a call

@@ -274,7 +274,7 @@ impl Cluster {
         let opened = Worker::open(
             options,
             format!("worker-{number}"),
-            Environment { catalog, cache, directory, clock: Arc::clone(&self.clock) },
+            Environment::new(catalog, cache, directory, Arc::clone(&self.clock)),
         );
         let worker = opened.await?;
         self.registry.set_worker(
@@ -293,7 +293,7 @@ impl Cluster {
         let directory = self.directory_of(link);
         self.serve_clients(
             (address, node),
-            Environment { catalog, cache, directory, clock: Arc::clone(&self.clock) },
+            Environment::new(catalog, cache, directory, Arc::clone(&self.clock)),
         )
         .map(drop)
     }
@@ -304,7 +304,7 @@ impl Cluster {
         (address, node): (Address, SimulatedNode),
         environment: Environment,
     ) -> Result<Arc<Dispatcher>, Report> {
-        let Environment { catalog, cache, directory, clock } = environment;
+        let Environment { catalog, cache, directory, clock, .. } = environment;
         let options = CoordinatorOptions {
             name: format!("coordinator-{}", node.0),
             // Without a port, so that nobody calls it.

@@ -42,6 +42,8 @@ pub(crate) enum InjectedBug {
     LeaderServesEarly,
     /// A replica that has just started grants votes, whatever it had promised before.
     VotesAfterRestart,
+    /// A commit takes effect before the oracle has passed its timestamp.
+    CommitWaitSkipped,
     /// The rates of the nodes' clocks differ by more than a lease allows.
     ClocksDiverge,
     /// A partition is switched although its source was not sealed.

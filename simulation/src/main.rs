@@ -25,6 +25,7 @@
 #![allow(clippy::print_stdout, reason = "this is a program for a terminal")]
 
 mod catalog_client;
+mod clocks;
 mod cluster;
 mod counters;
 mod disk;

@@ -322,13 +322,14 @@ impl Network {
     fn faults(&self, link: Link, name: &str) -> CallFaults {
         let (random, fault_rates) = (&self.random, self.random.fault_rates());
         let is_cut = self.is_cut(link.from, link.to);
+        let (there, back) = if name == "call_catalog" { fault_rates.catalog_ms } else { (0, 0) };
         CallFaults {
-            request: random.delay(),
+            request: random.delay() + Duration::from_millis(there),
             is_request_lost: is_cut || random.permille(fault_rates.lost_permille),
             answer: if name == "prepare" && random.permille(fault_rates.slow_prepare_permille) {
                 random.millis(fault_rates.slow_ms_max)
             } else {
-                random.delay()
+                random.delay() + Duration::from_millis(back)
             },
             is_answer_lost: random.permille(fault_rates.lost_permille),
             broken: random.millis(if random.permille(500) { 20 } else { BROKEN_MS_MAX }),
@@ -484,6 +485,7 @@ impl Simulation for Hooks {
             NodeBug::LeaseNeverExpires => InjectedBug::LeaseNeverExpires,
             NodeBug::LeaderServesEarly => InjectedBug::LeaderServesEarly,
             NodeBug::VotesAfterRestart => InjectedBug::VotesAfterRestart,
+            NodeBug::CommitWaitSkipped => InjectedBug::CommitWaitSkipped,
         };
         self.0.bug() == Some(injected)
     }

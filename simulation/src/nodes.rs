@@ -8,7 +8,6 @@ use std::time::Duration;
 use ::cluster::{Host, HostOptions, View};
 use catalog::state::CatalogState;
 use catalog::store::Store;
-use common::clock::{Clock, SystemClock};
 use common::error::Report;
 use common::ids::{GroupId, WorkerId};
 use common::simulation::{SimulatedNode, as_node};
@@ -20,6 +19,7 @@ use txn::peers::send_heartbeats;
 use worker::Environment;
 
 use crate::catalog_client::CatalogFile;
+use crate::clocks::FaultyClock;
 use crate::cluster::Cluster;
 use crate::host_client::{SimulatedTransport, rpc_address};
 use crate::injected_bugs::InjectedBug;
@@ -32,11 +32,9 @@ const NODES_MAX: u32 = 5;
 /// Small, so that a replica that was away needs a snapshot, and the journal is trimmed.
 const SEGMENT_BYTES: u64 = 4 << 10;
 const MEMORY_BYTES: usize = 256 << 20;
-/// The rates of clocks: the slowest has a little more than four fifths of the fastest.
+/// The rates that leases count by: the slowest has a little more than four fifths of the fastest.
 const RATES: [f64; 3] = [0.9, 1.0, 1.1];
 const DIVERGING_RATES: [f64; 2] = [0.35, 1.1];
-/// How far a wall clock is ahead, at most.
-const SKEW_MS_MAX: u64 = 2_000;
 
 /// The state of a node that survives its restarts.
 #[derive(Clone, Default)]
@@ -52,6 +50,7 @@ struct Directory {
 pub(crate) struct Life {
     pub(crate) node: SimulatedNode,
     pub(crate) host: Arc<Host>,
+    pub(crate) clock: Arc<FaultyClock>,
     /// Once it has joined.
     pub(crate) view: Option<View>,
     /// Signals it to hand over and stop.
@@ -212,23 +211,20 @@ pub(crate) async fn begin(
         cluster: Arc::clone(cluster) as _,
         from: Link { from: address, caller: node, to: address },
     });
-    let clock: Arc<dyn Clock> = Arc::new(SkewedClock {
-        truth: SystemClock::new(),
-        ahead: cluster.network.random.millis(SKEW_MS_MAX),
-    });
+    let clock = Arc::new(FaultyClock::new(&cluster.network.random));
     let opened = Box::pin(Host::open(
         options,
         transport,
         Membership::default(),
-        Arc::clone(&clock),
+        Arc::clone(&clock) as _,
         own_catalog,
     ))
     .await;
     let host = opened.inspect_err(|error| note_failure(cluster, address, node, error))?;
-    let life = Life { node, host, view: None, leave: CancellationToken::new() };
+    let life = Life { node, host, clock, view: None, leave: CancellationToken::new() };
     let before = cluster.nodes.lives.lock().insert(address, life.clone());
     drop(before);
-    common::tasks::spawn("node", live(Arc::clone(cluster), address, life, clock));
+    common::tasks::spawn("node", live(Arc::clone(cluster), address, life));
     Ok(())
 }
 
@@ -239,14 +235,14 @@ fn note_failure(cluster: &Cluster, address: Address, node: SimulatedNode, error:
     }
 }
 
-async fn live(cluster: Arc<Cluster>, address: Address, life: Life, clock: Arc<dyn Clock>) {
+async fn live(cluster: Arc<Cluster>, address: Address, life: Life) {
     let ended = tokio::select! {
         biased;
         error = life.host.failed() => {
             note_failure(&cluster, address, life.node, &error);
             Err(error)
         }
-        ended = Box::pin(serve(&cluster, address, &life, clock)) => ended,
+        ended = Box::pin(serve(&cluster, address, &life)) => ended,
     };
     if cluster.network.is_dead(life.node) {
         return;
@@ -265,12 +261,7 @@ async fn live(cluster: Arc<Cluster>, address: Address, life: Life, clock: Arc<dy
 }
 
 /// Ends as the process would.
-async fn serve(
-    cluster: &Arc<Cluster>,
-    address: Address,
-    life: &Life,
-    clock: Arc<dyn Clock>,
-) -> Result<(), Report> {
+async fn serve(cluster: &Arc<Cluster>, address: Address, life: &Life) -> Result<(), Report> {
     let view = Box::pin(life.host.join()).await?;
     if cluster.network.is_dead(life.node) {
         return Ok(());
@@ -280,7 +271,7 @@ async fn serve(
     let (cache, directory) = (Arc::clone(&view.cache), Arc::clone(&view.directory));
     let dispatcher = cluster.serve_clients(
         (address, life.node),
-        Environment { catalog: view.catalog(), cache, directory, clock },
+        Environment::new(view.catalog(), cache, directory, Arc::clone(&life.clock) as _),
     )?;
     common::tasks::spawn(
         "alive",
@@ -292,21 +283,4 @@ async fn serve(
     life.host.leave().await;
     life.host.shut_down().await;
     Ok(())
-}
-
-/// A wall clock that is set wrong.
-#[derive(Debug)]
-struct SkewedClock {
-    truth: SystemClock,
-    ahead: Duration,
-}
-
-impl Clock for SkewedClock {
-    fn unix_micros(&self) -> i64 {
-        self.truth.unix_micros() + i64::try_from(self.ahead.as_micros()).unwrap_or(0)
-    }
-
-    fn monotonic(&self) -> Duration {
-        self.truth.monotonic()
-    }
 }

@@ -15,6 +15,8 @@ pub(crate) struct FaultRates {
     /// Added to the time of every message, and of all work on a disk.
     pub(crate) distance_ms: u64,
     pub(crate) sync_ms: u64,
+    /// Added to the way of calls to the catalog, and to that of their answers.
+    pub(crate) catalog_ms: (u64, u64),
     pub(crate) delay_ms_max: u64,
     /// Messages that take up to `slow_ms_max`.
     pub(crate) slow_permille: u32,
@@ -61,12 +63,18 @@ pub(crate) enum FaultProfile {
     SlowDisks,
     /// As `failovers`, and the files of one node's copies are damaged.
     Damage,
+    /// As `failovers`, and the catalog is far away in one direction, so that bounds on its clock
+    /// are wide.
+    Clocks,
 }
 
 impl FaultProfile {
     /// Whether nodes fail one after another, and the membership and the schema stay.
     pub(crate) fn is_of_failovers(self) -> bool {
-        matches!(self, Self::Failovers | Self::SlowNetwork | Self::SlowDisks | Self::Damage)
+        matches!(
+            self,
+            Self::Failovers | Self::SlowNetwork | Self::SlowDisks | Self::Damage | Self::Clocks
+        )
     }
 }
 
@@ -113,6 +121,9 @@ impl RandomSource {
         match fault_profile {
             FaultProfile::Any | FaultProfile::Moves => any,
             FaultProfile::Failovers | FaultProfile::Damage => good,
+            FaultProfile::Clocks => {
+                FaultRates { catalog_ms: *self.pick(&[(30, 0), (30, 0), (0, 30)]), ..good }
+            }
             FaultProfile::SlowNetwork => {
                 FaultRates { distance_ms: *self.pick(&[20, 42, 100, 150]), ..good }
             }
@@ -153,6 +164,7 @@ impl RandomSource {
         FaultRates {
             distance_ms: 0,
             sync_ms: 0,
+            catalog_ms: (0, 0),
             delay_ms_max: one_of(&[0, 1, 3, 10, 40]),
             slow_permille: small(&[0, 0, 5, 30]),
             slow_prepare_permille: small(&[0, 0, 100]),

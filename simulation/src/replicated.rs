@@ -27,7 +27,7 @@ use self::relations::Relations;
 use crate::cluster::{Cluster, Topology};
 use crate::history::History;
 use crate::moves;
-use crate::random::{FaultProfile, FaultRates};
+use crate::random::{FaultProfile, FaultRates, RandomSource};
 use crate::scenario::{self, CLIENTS_LIMIT, SeedSummary};
 use crate::workload::{Client, Plan};
 
@@ -53,14 +53,20 @@ pub(crate) async fn run(
     }
 }
 
+fn choose_plan(random: &RandomSource, fault_profile: FaultProfile) -> Plan {
+    // A wrong timestamp shows only to a transaction that begins within milliseconds.
+    let is_dense = fault_profile == FaultProfile::Clocks;
+    Plan {
+        clients: 2 + random.below(3),
+        transactions: if is_dense { 20 } else { 4 + random.below(6) },
+        pause_ms_max: if is_dense { 150 } else { 800 },
+        ..Plan::choose(random, fault_profile)
+    }
+}
+
 async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<SeedSummary, String> {
     let (network, random) = (&cluster.network, &cluster.network.random);
-    let plan = Plan {
-        clients: 2 + random.below(3),
-        transactions: 4 + random.below(6),
-        pause_ms_max: 800,
-        ..Plan::choose(random, fault_profile)
-    };
+    let plan = choose_plan(random, fault_profile);
     let mut fault_rates = random.choose_fault_rates(fault_profile);
     for often in [
         &mut fault_rates.crash_per_million,
@@ -92,8 +98,11 @@ async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<See
         clients.extend(relations.start());
     }
     let operator = moves::start(cluster, fault_profile);
-    let trouble =
-        futures::future::join(nemesis::failures(cluster), nemesis::changes(cluster, fault_profile));
+    let trouble = futures::future::join3(
+        nemesis::failures(cluster),
+        nemesis::changes(cluster, fault_profile),
+        nemesis::set_clocks(cluster),
+    );
     let time = TROUBLE + random.millis(TROUBLE_MS_MORE) + 20 * latency;
     _ = tokio::time::timeout(time, Box::pin(trouble)).await;
     random.set_fault_rates(FaultRates { delay_ms_max: 1, ..FaultRates::default() });

@@ -173,10 +173,24 @@ fn a_replicated_seed_is_the_same_each_time() {
     passes("--seeds 2 --twice --cluster growing");
 }
 
-/// As [`finds`], among failovers, and for the right reason.
+#[test]
+fn commits_stay_in_order_with_drifting_and_jumping_clocks() {
+    passes("--seeds 1000 --seconds 10 --cluster replicated --climate clocks");
+}
+
+#[test]
+fn a_commit_that_does_not_wait_for_its_timestamp_is_found() {
+    finds_replicated("commit-wait-skipped", "clocks", &["acknowledged before", "of its own"]);
+}
+
 fn finds_in_failovers(bug: &str, reasons: &[&str]) {
+    finds_replicated(bug, "failovers", reasons);
+}
+
+/// As [`finds`], in a replicated cluster, and for the right reason.
+fn finds_replicated(bug: &str, fault_profile: &str, reasons: &[&str]) {
     let output = simulate(&format!(
-        "--seeds 5000 --seconds 300 --plant {bug} --cluster replicated --climate failovers"
+        "--seeds 5000 --seconds 300 --plant {bug} --cluster replicated --climate {fault_profile}"
     ));
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(

@@ -17,6 +17,8 @@ pub type Labelled = Family<[(&'static str, String); 1], Counter>;
 pub struct Metrics {
     pub one_phase_commits: Counter,
     pub two_phase_commits: Counter,
+    pub owner_commits: Counter,
+    pub local_timestamps: Counter,
     pub errors: Labelled,
     pub conflicts: Labelled,
     pub plan_fallbacks: Counter,
@@ -33,6 +35,8 @@ pub struct Metrics {
 pub static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     one_phase_commits: Counter::default(),
     two_phase_commits: Counter::default(),
+    owner_commits: Counter::default(),
+    local_timestamps: Counter::default(),
     errors: Family::default(),
     conflicts: Family::default(),
     plan_fallbacks: Counter::default(),
@@ -58,6 +62,16 @@ impl Metrics {
                 "two_phase_commits",
                 "Transactions of this coordinator that have committed in several groups",
                 &self.two_phase_commits,
+            ),
+            (
+                "owner_commits",
+                "Statements that this coordinator has had run and committed by their row's owner",
+                &self.owner_commits,
+            ),
+            (
+                "local_timestamps",
+                "Timestamps that this node's groups have taken without a call to the catalog",
+                &self.local_timestamps,
             ),
             ("plan_fallbacks", "Statements planned again without lookups", &self.plan_fallbacks),
             ("log_bytes", "Bytes appended to the logs", &self.log_bytes),

@@ -1,7 +1,7 @@
 //! The commit pipeline: many writers, one log, one sync for all that wait.
 //!
-//! Jobs come with their locks held. A task takes what is queued and asks the oracle once for all of
-//! it, which puts every timestamp after the locks of its job; a thread takes all batches that are
+//! Jobs come with their locks held. A task takes what is queued and [stamps](stamper) it at once,
+//! which puts every timestamp after the locks of its job; a thread takes all batches that are
 //! stamped, appends them with one sync, and answers everybody. While it syncs, the next batches are
 //! formed and stamped.
 //!
@@ -21,30 +21,32 @@ mod flights;
 mod job;
 mod queue;
 pub(crate) mod replicated;
+mod stamper;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
+use catalog::oracle::local::LocalOracle;
 use common::error::Report;
 use common::ids::{RelationId, Timestamp};
 use common::simulation::{self, InjectedBug};
 use rpc::catalog_api::CatalogApi;
 use rpc::worker_api::CommitProgress;
-use storage::{Engine, Frame, Record};
+use storage::{Engine, Frame};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use self::appender::Appender;
 use self::flights::{Flight, Flights};
 pub(crate) use self::job::Job;
-use self::queue::{Queue, Writer};
+use self::queue::Queue;
 use self::replicated::ReplicatedLog;
+use self::stamper::{Stamper, fill_in, form_batches};
 use crate::error::WorkerError;
 
 /// Jobs that wait to be stamped; more wait in their senders.
 const QUEUE_MAX: usize = 4_096;
-/// Jobs of one oracle request.
-const BATCH_MAX: usize = 1_024;
 
 /// So many jobs in a row that come alone show that nobody else is committing.
 const QUIET_JOBS: usize = 64;
@@ -55,7 +57,16 @@ pub(crate) const STAMP: Timestamp = Timestamp::MAX;
 struct Batch {
     /// If it was stamped.
     flight: Option<Flight>,
+    /// When the oracle will have passed its timestamps, if it has not issued them.
+    passes: Option<Duration>,
     jobs: Vec<(Job, Timestamp)>,
+}
+
+impl Batch {
+    fn unstamped(jobs: impl IntoIterator<Item = Job>) -> Self {
+        let jobs = jobs.into_iter().map(|job| (job, Timestamp::MIN)).collect();
+        Self { flight: None, passes: None, jobs }
+    }
 }
 
 /// Counts a waiting caller, until it is dropped.
@@ -101,6 +112,7 @@ impl Pipeline {
         engine: Arc<Engine>,
         log: Option<Arc<dyn ReplicatedLog>>,
         catalog: Arc<dyn CatalogApi>,
+        oracle: Arc<LocalOracle>,
     ) -> Result<Self, WorkerError> {
         let flights = Arc::new(Flights::new(engine.last_timestamp()));
         let (queue, jobs) = mpsc::channel(QUEUE_MAX);
@@ -109,7 +121,8 @@ impl Pipeline {
             [Queue::close, Queue::abandon].map(|end| QueueEnd(Arc::clone(&stamped), end));
         let (ended, stopped) = watch::channel(false);
         let stop = CancellationToken::new();
-        let appender = Arc::new(Appender::new(Arc::clone(&engine), Arc::clone(&flights)));
+        let appender =
+            Arc::new(Appender::new(Arc::clone(&engine), Arc::clone(&flights), Arc::clone(&oracle)));
         let (writer, writer_log) = (Arc::clone(&appender), log.clone());
         let append = async move {
             writer.run(writer_log, &output.0).await;
@@ -125,7 +138,8 @@ impl Pipeline {
                 .map_err(|error| WorkerError::Background(error.to_string()))?;
         }
         let stamper = Arc::new(Stamper {
-            catalog: Arc::clone(&catalog),
+            oracle,
+            appender: log.as_ref().map(|_| Arc::clone(&appender)),
             flights: Arc::clone(&flights),
             stamped,
             turn: tokio::sync::Mutex::default(),
@@ -251,7 +265,7 @@ impl Pipeline {
     }
 
     /// See [`ReplicatedLog::round_trip`].
-    pub(crate) fn round_trip(&self) -> std::time::Duration {
+    pub(crate) fn round_trip(&self) -> Duration {
         self.log.as_ref().map(|log| log.round_trip()).unwrap_or_default()
     }
 
@@ -287,6 +301,9 @@ impl Pipeline {
     /// Waits until every commit at or below `at` is applied; `at` came from the oracle before the
     /// call.
     pub(crate) async fn settle(&self, at: Timestamp) {
+        if self.log.is_some() {
+            self.flights.note_read(at);
+        }
         self.flights.settle(at).await;
     }
 
@@ -326,108 +343,5 @@ impl Pipeline {
         let mut stopped = self.stopped.clone();
         // An error: the thread is gone already.
         let _gone = stopped.wait_for(|stopped| *stopped).await;
-    }
-}
-
-/// Forms batches of what is queued.
-async fn form_batches(
-    stamper: Arc<Stamper>,
-    mut queue: mpsc::Receiver<Job>,
-    _input: QueueEnd,
-    stop: CancellationToken,
-) {
-    let mut jobs = Vec::with_capacity(BATCH_MAX);
-    loop {
-        tokio::select! {
-            biased;
-            count = queue.recv_many(&mut jobs, BATCH_MAX) => if count == 0 { return },
-            () = stop.cancelled(), if !queue.is_closed() => {
-                queue.close();
-                continue;
-            }
-        }
-        drop(stamper.enqueue(&mut jobs).await);
-    }
-}
-
-/// Gives batches their timestamps.
-struct Stamper {
-    catalog: Arc<dyn CatalogApi>,
-    flights: Arc<Flights>,
-    stamped: Arc<Queue>,
-    /// Keeps the queue in the order of the timestamps.
-    turn: tokio::sync::Mutex<()>,
-}
-
-impl Stamper {
-    /// Stamps jobs, and queues them as one batch.
-    async fn enqueue(&self, jobs: &mut Vec<Job>) -> Option<Writer<'_>> {
-        let turn = self.turn.lock().await;
-        self.stamped.room().await;
-        let mut batch = self.stamp(jobs).await?;
-        let due: Vec<_> =
-            batch.jobs.iter_mut().filter_map(|(job, _)| job.when_queued.take()).collect();
-        let writer = self.stamped.push(batch);
-        drop(turn);
-        due.into_iter().for_each(|work| work());
-        writer
-    }
-
-    /// Fills in timestamps. When the oracle does not give any, the jobs that want one end here.
-    async fn stamp(&self, jobs: &mut Vec<Job>) -> Option<Batch> {
-        let count = jobs.iter().filter(|job| job.stamped).count();
-        if count == 0 {
-            return Some(Batch {
-                flight: None,
-                jobs: jobs.drain(..).map(|job| (job, Timestamp::MIN)).collect(),
-            });
-        }
-        let flight = self.flights.begin();
-        let asked = self.catalog.timestamps(u32::try_from(count).unwrap_or(u32::MAX)).await;
-        let mut next = match asked {
-            Ok(first) => first,
-            Err(error) => {
-                drop(flight);
-                let (failed, rest): (Vec<_>, Vec<_>) = jobs.drain(..).partition(|job| job.stamped);
-                failed.into_iter().for_each(|job| job.end(Err(&error)));
-                let rest: Vec<_> = rest.into_iter().map(|job| (job, Timestamp::MIN)).collect();
-                return (!rest.is_empty()).then_some(Batch { flight: None, jobs: rest });
-            }
-        };
-        flight.stamped(next, Timestamp(next.0 + count as u64 - 1));
-        let stamped = jobs.drain(..).map(|mut job| {
-            if !job.stamped {
-                return (job, Timestamp::MIN);
-            }
-            let at = next;
-            next.0 += 1;
-            fill_in(&mut job.frame, at);
-            (job, at)
-        });
-        Some(Batch { flight: Some(flight), jobs: stamped.collect() })
-    }
-}
-
-fn fill_in(frame: &mut Frame, stamp: Timestamp) {
-    for (_, record) in frame {
-        match record {
-            Record::Write { at, .. }
-            | Record::Provisional { at, .. }
-            | Record::Undo { at, .. }
-            | Record::Prepare { at, .. }
-            | Record::Decide { outcome: Some(at), .. }
-                if *at == STAMP =>
-            {
-                *at = stamp;
-            }
-            Record::Write { .. }
-            | Record::Provisional { .. }
-            | Record::Undo { .. }
-            | Record::Prepare { .. }
-            | Record::Decide { .. }
-            | Record::Metadata { .. }
-            | Record::DropRange { .. }
-            | Record::Opaque(_) => {}
-        }
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use catalog::client::CatalogCache;
+use catalog::oracle::local::LocalOracle;
 use common::clock::Clock;
 use common::error::{Report, SqlError};
 use common::ids::{
@@ -50,6 +51,20 @@ pub struct Environment {
     pub cache: Arc<CatalogCache>,
     pub directory: Arc<dyn WorkerDirectory>,
     pub clock: Arc<dyn Clock>,
+    oracle: Arc<LocalOracle>,
+}
+
+impl Environment {
+    /// One for a process, whose workers share it.
+    pub fn new(
+        catalog: Arc<dyn CatalogApi>,
+        cache: Arc<CatalogCache>,
+        directory: Arc<dyn WorkerDirectory>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        let oracle = LocalOracle::new(Arc::clone(&catalog), Arc::clone(&clock));
+        Self { catalog, cache, directory, clock, oracle }
+    }
 }
 
 /// A worker. Dropping it without [`Worker::shut_down`] is like a crash, except that what is queued
@@ -97,6 +112,9 @@ impl Worker {
         log: Option<Arc<dyn ReplicatedLog>>,
         environment: Environment,
     ) -> Result<Arc<Self>, Report> {
+        if log.is_some() {
+            environment.oracle.start().await;
+        }
         let worker = Self::new(id, engine, log, environment)?;
         worker.core.recover_transactions().await?;
         *worker.tasks.lock() = crate::background::start(&worker.core, &worker.stop);
@@ -120,8 +138,8 @@ impl Worker {
         log: Option<Arc<dyn ReplicatedLog>>,
         environment: Environment,
     ) -> Result<Self, Report> {
-        let Environment { catalog, cache, directory, clock } = environment;
-        let pipeline = Pipeline::start(Arc::clone(&engine), log, Arc::clone(&catalog))?;
+        let Environment { catalog, cache, directory, clock, oracle } = environment;
+        let pipeline = Pipeline::start(Arc::clone(&engine), log, Arc::clone(&catalog), oracle)?;
         let locks = LockTable::new();
         let participants = Participants::new(&locks);
         let core = Arc::new(Core {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use common::clock::Clock;
 use common::ids::{CatalogVersion, Timestamp};
-use rpc::catalog_api::{LeaseGrant, SCHEMA_LEASE_WAIT};
+use rpc::catalog_api::{ID_RUN, LeaseGrant, SCHEMA_LEASE_WAIT};
 use tokio::sync::watch;
 
 use super::CatalogService;
@@ -33,10 +33,10 @@ impl CatalogService {
         seen: CatalogVersion,
     ) -> Result<LeaseGrant, CatalogError> {
         self.heard_of_coordinator(name.clone(), address)?;
-        let at = self.oracle.take(1).unwrap_or(Timestamp::MIN);
+        let (at, ids) = self.oracle.take(ID_RUN).map_or((Timestamp::MIN, 0), |at| (at, ID_RUN));
         self.leases.renew(self.clock.monotonic(), name, seen);
         // Read last: a change either is in this version, or finds the lease.
-        Ok(LeaseGrant { version: self.state().version(), at })
+        Ok(LeaseGrant { version: self.state().version(), at, ids })
     }
 }
 

@@ -30,6 +30,7 @@ use schema::schema_view::SystemCatalog;
 use crate::advisory_locks::AdvisorySessions;
 use crate::databases::{OpenDatabase, OpenDatabases};
 use crate::effects::Effects;
+use crate::ids::Ids;
 use crate::keep_alive::LiveTransactions;
 use crate::maintenance::counters::Counters;
 use crate::maintenance::frequent::FrequentStatements;
@@ -40,7 +41,6 @@ use crate::schema_lease::SchemaLease;
 use crate::sequences::supply::Sequences;
 use crate::snapshots::{Snapshot, Snapshots};
 use crate::stale_reads::StaleReads;
-use crate::transaction_ids::TransactionIds;
 
 /// How a coordinator runs.
 #[derive(Clone, Debug)]
@@ -170,7 +170,7 @@ pub struct Coordinator {
     log_min_duration: AtomicU64,
     /// The numbers of the temporary schemas that tasks keep.
     pub(crate) schema_leases: Mutex<HashSet<i32>>,
-    pub(crate) transaction_ids: TransactionIds,
+    pub(crate) ids: Ids,
     pub planner: Planner,
     pub sequences: Sequences,
     /// When it began, in microseconds since 1970 UTC.
@@ -224,7 +224,7 @@ impl Coordinator {
             counters: Counters::default(),
             log_min_duration: AtomicU64::new(log_min_duration(&public)),
             schema_leases: Mutex::default(),
-            transaction_ids: TransactionIds::default(),
+            ids: Ids::default(),
             planner,
             sequences: Sequences::default(),
             schema_changes: Mutex::default(),

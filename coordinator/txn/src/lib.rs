@@ -6,7 +6,7 @@
 //! - [`transaction`]: the work at the groups under one id, and its commit. [`transaction_block`]:
 //!   BEGIN … COMMIT and savepoints. [`deferred`]: checks and triggers that wait for the commit.
 //!   [`commit_phase`]: when a statement cannot be cancelled. [`keep_alive`]: heartbeats to
-//!   participants. `transaction_ids`: ids, taken in runs.
+//!   participants. `ids`: of transactions and rows, taken in runs.
 //! - [`snapshots`], [`exported_snapshots`] and [`transaction_numbers`]: the snapshots in use,
 //!   `pg_export_snapshot`, and `pg_xact_status`.
 //! - [`replicas`]: who leads each group, and how far its copies are. `stale_reads`: a snapshot that
@@ -40,6 +40,7 @@ pub mod databases;
 pub mod deferred;
 pub mod effects;
 pub mod exported_snapshots;
+mod ids;
 pub mod keep_alive;
 pub mod maintenance;
 mod notification_outbox;
@@ -55,5 +56,4 @@ pub mod snapshots;
 mod stale_reads;
 pub mod transaction;
 pub mod transaction_block;
-mod transaction_ids;
 pub mod transaction_numbers;

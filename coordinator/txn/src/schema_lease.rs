@@ -82,6 +82,7 @@ impl Coordinator {
         let (sent, seen) = (self.clock.monotonic(), self.cache.current().version());
         let grant = self.catalog.renew_schema_lease(name, address, seen).await?;
         self.cache.wait_for(grant.version, CATALOG_WAIT).await?;
+        self.ids.stock(grant.at.0..grant.at.0 + u64::from(grant.ids), sent);
         self.lease.granted.fetch_max(grant.at.0, Ordering::AcqRel);
         self.lease.expires.fetch_max(micros(sent + SCHEMA_LEASE), Ordering::AcqRel);
         self.lease.is_out_of_reach.store(false, Ordering::Relaxed);

@@ -126,7 +126,7 @@ pub struct Transaction {
 impl Transaction {
     /// Begins.
     pub async fn begin(coordinator: &Arc<Coordinator>) -> Result<Self, Report> {
-        let id = coordinator.transaction_ids.next(coordinator).await?;
+        let id = TransactionId(coordinator.take_ids(1).await?.start);
         Ok(Self {
             coordinator: Arc::clone(coordinator),
             id,

@@ -31,7 +31,10 @@ impl Call {
             Self::Worker {
                 call: WorkerCall::Get { .. } | WorkerCall::Range { .. } | WorkerCall::Read { .. },
                 ..
-            } | Self::Catalog { call: CatalogCall::Timestamps { .. }, .. }
+            } | Self::Catalog {
+                call: CatalogCall::Timestamps { .. } | CatalogCall::ReadClock {},
+                ..
+            }
         )
     }
 }

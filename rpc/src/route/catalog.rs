@@ -106,9 +106,9 @@ fn effect_of(call: &CatalogCall) -> Effect {
         | CatalogCall::AllocateIds { .. }
         | CatalogCall::AllocateSessionNumbers { .. }
         | CatalogCall::Sequence { .. } => Effect::None,
-        CatalogCall::RenewSchemaLease { .. } | CatalogCall::AwaitSchemaLeases { .. } => {
-            Effect::None
-        }
+        CatalogCall::RenewSchemaLease { .. }
+        | CatalogCall::AwaitSchemaLeases { .. }
+        | CatalogCall::ReadClock {} => Effect::None,
         _ => Effect::Idempotent,
     }
 }
@@ -116,10 +116,10 @@ fn effect_of(call: &CatalogCall) -> Effect {
 #[async_trait]
 impl Caller<CatalogCall, CatalogReply> for CatalogRoute {
     async fn call(&self, call: CatalogCall) -> Answer<CatalogReply> {
+        let is_local = || self.path.leaders.leader().is_some_and(|leader| leader.is_local);
         match call {
-            CatalogCall::Timestamps { count }
-                if !self.path.leaders.leader().is_some_and(|leader| leader.is_local) =>
-            {
+            CatalogCall::ReadClock {} if is_local() => Ok(CatalogReply::ReadClock(None)),
+            CatalogCall::Timestamps { count } if !is_local() => {
                 let path = Arc::clone(&self.path);
                 self.oracle
                     .timestamps(count, move |count| Arc::clone(&path).timestamps(count))

@@ -514,7 +514,7 @@ impl CatalogApi for FakeCatalog {
         seen: CatalogVersion,
     ) -> Answer<LeaseGrant> {
         self.note(format!("lease {name} {address}"));
-        Ok(LeaseGrant { version: seen, at: Timestamp::MIN })
+        Ok(LeaseGrant { version: seen, at: Timestamp::MIN, ids: 0 })
     }
 
     async fn await_schema_leases(&self, version: CatalogVersion) -> Answer<()> {

@@ -50,12 +50,12 @@ pub(crate) async fn run(
     let directory = Arc::new(LocalDirectory::default());
 
     let shared: Arc<dyn WorkerDirectory> = Arc::clone(&directory) as _;
-    let environment = Environment {
-        catalog: Arc::clone(&catalog),
-        cache: Arc::clone(&cache),
-        directory: Arc::clone(&shared),
-        clock: Arc::clone(&clock),
-    };
+    let environment = Environment::new(
+        Arc::clone(&catalog),
+        Arc::clone(&cache),
+        Arc::clone(&shared),
+        Arc::clone(&clock),
+    );
     let options = super::coordinator::options(&settings.client);
     let dispatcher = Dispatcher::new(
         options,

@@ -62,6 +62,20 @@ pub(super) async fn failures(cluster: &Arc<Cluster>) {
     }
 }
 
+/// Sets the nodes' times of day, in some seeds; for ever.
+pub(super) async fn set_clocks(cluster: &Cluster) {
+    let random = &cluster.network.random;
+    if random.permille(500) {
+        return;
+    }
+    loop {
+        tokio::time::sleep(random.millis(FAILURE_PAUSE_MS_MAX)).await;
+        if let Some(life) = nodes::life(cluster, *random.pick(&cluster.addresses())) {
+            life.clock.set(random);
+        }
+    }
+}
+
 /// The lease of the catalog's leader rests on one follower alone, which restarts at once and then
 /// hears only the others, who campaign.
 async fn restart_a_promiser(cluster: &Cluster) {

@@ -6,14 +6,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use telemetry::metrics::{METRICS, Timer};
+use std::time::Duration;
 
+use catalog::oracle::local::LocalOracle;
 use common::error::{Report, SqlError};
 use common::ids::Timestamp;
 use common::simulation::{self, InjectedBug};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use storage::{Engine, Frame, Record, StorageError};
+use telemetry::metrics::{METRICS, Timer};
 
 use super::doubts::Doubts;
 use super::flights::{Flight, Flights};
@@ -30,17 +32,30 @@ pub(super) struct Appender {
     /// At most one for each transaction that the log has as undecided.
     deferred: Mutex<Vec<Frame>>,
     has_deferred: AtomicBool,
+    oracle: Arc<LocalOracle>,
+    /// How long the last proposal of a stamped batch has taken.
+    last_round: Mutex<Duration>,
 }
 
 impl Appender {
-    pub(super) fn new(engine: Arc<Engine>, flights: Arc<Flights>) -> Self {
+    pub(super) fn new(
+        engine: Arc<Engine>,
+        flights: Arc<Flights>,
+        oracle: Arc<LocalOracle>,
+    ) -> Self {
         Self {
             engine,
             flights,
             doubts: Doubts::default(),
             deferred: Mutex::default(),
             has_deferred: AtomicBool::new(false),
+            oracle,
+            last_round: Mutex::default(),
         }
+    }
+
+    pub(super) fn last_round(&self) -> Duration {
+        *self.last_round.lock()
     }
 
     /// What the thread does: all that is stamped goes together.
@@ -100,6 +115,7 @@ impl Appender {
     /// Proposes batches after the deferred decisions, and ends their jobs.
     async fn propose(&self, log: &dyn ReplicatedLog, batches: Vec<Batch>) {
         self.assert_stamped(&batches);
+        let passes = batches.iter().filter_map(|batch| batch.passes).max();
         let (frames, mut jobs, flights) = take_apart(batches);
         let has_room = self.engine.has_room(&frames);
         let mut proposed = {
@@ -117,9 +133,19 @@ impl Appender {
             let result = admitted.map(|frame| proposed.push(frame)).map_err(Report::from);
             results.push((newest, result.inspect_err(|_| job.settle(false))));
         }
-        let _timer = Timer::start(&METRICS.raft_commits);
+        let (timer, began) = (Timer::start(&METRICS.raft_commits), self.oracle.now());
         if let Err(error) = log.append(proposed).await {
             results.iter_mut().for_each(|(_, result)| *result = Err(error.report()));
+        }
+        drop(timer);
+        if !flights.is_empty() {
+            *self.last_round.lock() = self.oracle.now().saturating_sub(began);
+        }
+        // Also after a failure: the next leader may have the frames, and serves when this one ends.
+        if let Some(passes) =
+            passes.filter(|_| !simulation::has_bug(InjectedBug::CommitWaitSkipped))
+        {
+            self.oracle.wait_until(passes).await;
         }
         self.end(jobs, results, flights);
     }

@@ -3,7 +3,7 @@
 //!
 //! A reader at timestamp T must see every commit at or below T, whole. It waits for the batches
 //! that were in flight when it came and that may be stamped at or below T. A batch that begins
-//! later asks the oracle after T was issued, and gets more than T.
+//! later is stamped after T was issued, and gets more than T.
 //!
 //! The *newest* timestamp is the highest one of any commit or prepare that has become visible here.
 //! It is raised only after a batch is applied, so a read at it normally finds every batch in flight
@@ -34,6 +34,8 @@ pub(super) struct Flights {
     /// theirs.
     lowest: AtomicU64,
     newest: AtomicU64,
+    /// The highest snapshot that was read, in a replicated group.
+    read: AtomicU64,
     /// Signals that a batch was stamped or has ended.
     changed: Notify,
 }
@@ -42,6 +44,8 @@ pub(super) struct Flights {
 pub(super) struct Flight {
     all: Arc<Flights>,
     number: u64,
+    /// Its timestamps must be higher.
+    pub(super) floor: Timestamp,
 }
 
 impl Flights {
@@ -51,6 +55,7 @@ impl Flights {
             state: Mutex::default(),
             lowest: AtomicU64::new(u64::MAX),
             newest: AtomicU64::new(newest.0),
+            read: AtomicU64::new(0),
             changed: Notify::new(),
         }
     }
@@ -69,15 +74,26 @@ impl Flights {
         self.newest.fetch_max(to.0, Ordering::SeqCst);
     }
 
-    /// Enters a batch, before it asks the oracle.
+    /// Notes a snapshot, before it is settled.
+    pub(super) fn note_read(&self, at: Timestamp) {
+        self.read.fetch_max(at.0, Ordering::SeqCst);
+    }
+
+    /// The highest timestamp that was read or written here. Commits lie above it even if this
+    /// node's clock has stalled.
+    pub(super) fn passed(&self) -> Timestamp {
+        self.newest().max(Timestamp(self.read.load(Ordering::SeqCst)))
+    }
+
+    /// Enters a batch, before it is stamped.
     pub(super) fn begin(self: &Arc<Self>) -> Flight {
-        let number = self.change(|state| {
-            let lowest = Timestamp(state.issued.max(self.newest()).0.saturating_add(1));
+        let (number, floor) = self.change(|state| {
+            let floor = state.issued.max(self.newest());
             state.last_number += 1;
-            state.batches.push_back((state.last_number, lowest));
-            state.last_number
+            state.batches.push_back((state.last_number, Timestamp(floor.0.saturating_add(1))));
+            (state.last_number, floor)
         });
-        Flight { all: Arc::clone(self), number }
+        Flight { all: Arc::clone(self), number, floor }
     }
 
     /// Waits until every commit at or below `at` is applied; the oracle has passed `at` before the

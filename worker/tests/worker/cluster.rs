@@ -147,12 +147,12 @@ impl Cluster {
     }
 
     fn environment(&self) -> Environment {
-        Environment {
-            catalog: Arc::clone(&self.service) as Arc<dyn CatalogApi>,
-            cache: Arc::clone(&self.cache),
-            directory: Arc::clone(&self.directory) as Arc<dyn WorkerDirectory>,
-            clock: Arc::clone(&self.clock) as Arc<dyn Clock>,
-        }
+        Environment::new(
+            Arc::clone(&self.service) as Arc<dyn CatalogApi>,
+            Arc::clone(&self.cache),
+            Arc::clone(&self.directory) as Arc<dyn WorkerDirectory>,
+            Arc::clone(&self.clock) as Arc<dyn Clock>,
+        )
     }
 
     /// Replaces worker 1 by an empty one that writes through this log.

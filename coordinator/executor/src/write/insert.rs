@@ -33,7 +33,7 @@ pub(crate) const WRITE_SET_BYTES_MAX: usize = 8 << 20;
 /// Triggers may send the writes before they are many. The events of so many rows are still checked
 /// against their limit.
 const ROWS_BETWEEN_SENDS_MAX: u64 = 65_536;
-/// Row ids are taken from the oracle this many at a time.
+/// Row ids are taken this many at a time.
 const ROW_IDS_AT_ONCE: u32 = 4_096;
 
 /// Numbers for the rows of tables without a primary key.
@@ -61,8 +61,7 @@ impl RowIds {
         if self.0.is_empty() {
             // A statement of one row takes one; one that goes on takes many.
             let count = if self.0.start == 0 { 1 } else { ROW_IDS_AT_ONCE };
-            let first = session.coordinator.catalog.timestamps(count).await?.0;
-            self.0 = first..first + u64::from(count);
+            self.0 = session.coordinator.take_ids(count).await?;
         }
         let id = self.0.next().ok_or_else(|| Report::internal("no row id was given"))?;
         i64::try_from(id).map_err(|_| Report::internal("row ids are used up"))

@@ -1,0 +1,120 @@
+//! Bounds on the oracle's time, from readings of its [timeline](super::timeline).
+//!
+//! A reading was taken at some moment between its request and its answer. Two readings therefore
+//! bound the mean rate of the timeline against this node's monotonic clock, so clocks of any
+//! constant rate are safe. The one assumption is that the present rate is within [`WANDER`] of that
+//! mean. Each reading checks it.
+
+use std::time::Duration;
+
+use common::ids::Timestamp;
+use rpc::catalog_api::ClockReading;
+
+use super::timeline::SLACK;
+
+const WANDER: f64 = 0.001;
+/// The mean rate is taken over at least this time, once there are such readings.
+const WINDOW: Duration = Duration::from_secs(10);
+/// Older readings are forgotten.
+const WINDOW_MAX: Duration = Duration::from_secs(60);
+/// For so long after a reading outside of the bounds there are none.
+const DISTRUST: Duration = Duration::from_secs(60);
+
+/// A reading, and when it was requested and received.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sample {
+    pub(super) reading: ClockReading,
+    pub(super) sent: Duration,
+    pub(super) received: Duration,
+}
+
+/// What a node has read. Samples do not overlap.
+#[derive(Debug, Default)]
+pub(super) struct Readings {
+    /// The sample that rates are measured from, and the one that will replace it.
+    anchors: Option<[Sample; 2]>,
+    bounds: Option<Bounds>,
+    distrusted_until: Duration,
+}
+
+/// The oracle's time after a sample.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bounds {
+    sample: Sample,
+    /// In timestamps a second.
+    slowest: f64,
+    fastest: f64,
+}
+
+impl Readings {
+    /// Returns `false` if the sample shows that a clock has changed its rate, or jumped.
+    pub(super) fn add(&mut self, sample: Sample) -> bool {
+        let anchors = self.anchors.filter(|[older, _]| {
+            older.reading.timeline == sample.reading.timeline
+                && sample.sent < older.sent + WINDOW_MAX
+        });
+        let is_sound = anchors.and(self.bounds).is_none_or(|bounds| bounds.admit(&sample));
+        if !is_sound {
+            self.distrusted_until = sample.received + DISTRUST;
+        }
+        let anchors = match anchors.filter(|_| is_sound) {
+            Some([_, newer]) if newer.received + WINDOW < sample.sent => [newer, sample],
+            Some(anchors) => anchors,
+            None => [sample; 2],
+        };
+        (self.anchors, self.bounds) = (Some(anchors), Bounds::between(&anchors[0], sample));
+        is_sound
+    }
+
+    pub(super) fn bounds(&self, now: Duration) -> Option<Bounds> {
+        self.bounds.filter(|_| now >= self.distrusted_until)
+    }
+}
+
+impl Bounds {
+    fn between(anchor: &Sample, sample: Sample) -> Option<Self> {
+        let ticks = sample.reading.at.0.checked_sub(anchor.reading.at.0)? as f64;
+        let shortest = sample.sent.checked_sub(anchor.received)?.as_secs_f64();
+        let longest = sample.received.checked_sub(anchor.sent)?.as_secs_f64();
+        (ticks > 0.0 && shortest > 0.0).then(|| Self {
+            sample,
+            slowest: ticks / longest * (1.0 - WANDER),
+            fastest: ticks / shortest * (1.0 + WANDER),
+        })
+    }
+
+    fn admit(&self, next: &Sample) -> bool {
+        (self.lowest(next.sent)..=self.highest(next.received)).contains(&next.reading.at)
+    }
+
+    fn lowest(&self, now: Duration) -> Timestamp {
+        let since = now.saturating_sub(self.sample.received).as_secs_f64();
+        Timestamp(self.sample.reading.at.0.saturating_add((since * self.slowest) as u64))
+    }
+
+    fn highest(&self, now: Duration) -> Timestamp {
+        let since = now.saturating_sub(self.sample.sent).as_secs_f64();
+        Timestamp(self.sample.reading.at.0.saturating_add((since * self.fastest).ceil() as u64))
+    }
+
+    /// A timestamp above all that the oracle has issued, if it is below [`Self::end`].
+    pub(super) fn above(&self, now: Duration) -> Timestamp {
+        Timestamp(self.highest(now).0.saturating_add(SLACK + 1))
+    }
+
+    /// The end of the oracle's promise.
+    pub(super) fn end(&self) -> Timestamp {
+        self.sample.reading.until
+    }
+
+    /// From when the oracle issues only higher timestamps than this one, which is below the end.
+    pub(super) fn passes(&self, at: Timestamp) -> Duration {
+        let ticks = (at.0 + 1).saturating_sub(self.sample.reading.at.0) as f64;
+        self.sample.received + Duration::from_secs_f64(ticks / self.slowest)
+    }
+
+    /// What a call to the oracle has taken.
+    pub(super) fn round_trip(&self) -> Duration {
+        self.sample.received - self.sample.sent
+    }
+}
