@@ -13,6 +13,7 @@
 //! | [`scan`] | what a scan reads, as plain data, and the trait through which a worker serves it |
 //! | [`direct`] | expressions over few rows, whose parameters and settings come with each evaluation |
 //! | [`row_expression`], [`stored_expression`] | expressions over one row, without a plan; those that the catalog stores for indexes |
+//! | [`row_program`] | an UPDATE or DELETE of one row, for the row's owner |
 //! | [`context`], [`freshness`], [`read_log`] | a statement's context, how fresh its index reads must be, and what a serializable transaction has read |
 //! | [`system`] | system relations |
 //! | [`sampled_table`] | a table under TABLESAMPLE SYSTEM |
@@ -34,6 +35,7 @@ pub mod optimizer;
 pub mod planner;
 pub mod read_log;
 pub mod row_expression;
+pub mod row_program;
 pub mod sampled_table;
 pub mod scan;
 pub mod statistics;

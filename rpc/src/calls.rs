@@ -18,6 +18,7 @@ use crate::host_api::Members;
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use crate::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use crate::reads::{ReadRequest, ReadResponse, Span};
+use crate::row_change::{ChangeRequest, ChangeResponse};
 use crate::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
     IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize,
@@ -120,6 +121,7 @@ calls! {
     Write write(request: WriteRequest) -> WriteResponse;
     Undo undo(request: UndoRequest) -> Timestamp;
     Commit commit(request: CommitRequest) -> CommitResponse;
+    ChangeRow change_row(request: ChangeRequest) -> ChangeResponse;
     Prepare prepare(request: PrepareRequest) -> PrepareResponse;
     Decide decide(transaction: TransactionId, outcome: Outcome) -> ();
     #[serde(rename = "VoteOf")]
@@ -201,6 +203,7 @@ impl WorkerCall {
             Self::Write { request } => Some(Some(request.transaction)),
             Self::Undo { request } => Some(Some(request.transaction)),
             Self::Prepare { request } => Some(Some(request.transaction)),
+            Self::ChangeRow { request } => Some(Some(request.lock.transaction)),
             Self::Commit { request } => Some(request.transaction),
             _ => None,
         }

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`worker_api`] | what a group's leader does for coordinators and other groups |
 //! | [`reads`] | the messages of its batched lookups |
+//! | [`row_change`] | those of an UPDATE or DELETE that it runs whole |
 //! | [`handover_api`] | what it does when partitions move, split or merge |
 //! | [`maintenance_api`] | what it does for those who look after its tables |
 //! | [`catalog_api`] | what the catalog does for everybody |
@@ -34,5 +35,6 @@ pub mod locks;
 pub mod maintenance_api;
 pub mod reads;
 pub mod route;
+pub mod row_change;
 pub mod statistics;
 pub mod worker_api;

@@ -14,13 +14,13 @@
 //! 2. One group: [`WorkerApi::commit`] appends all shards' changes as one framed record, takes the
 //!    commit timestamp after the locks are held, and answers it. Several groups:
 //!    [`WorkerApi::prepare`] at all of them in one round, each with the names of all. Each takes a
-//!    prepare timestamp from the oracle after its locks are held and makes its prepare durable. The
+//!    prepare timestamp after its locks are held and makes its prepare durable. The
 //!    transaction **is committed** once all prepares are durable; its commit timestamp is the
 //!    largest prepare timestamp. The client gets its answer then; [`WorkerApi::decide`] follows
 //!    without anyone waiting. Before that, [`WorkerApi::undo`] voids what a group was asked to
 //!    write since a timestamp: ROLLBACK TO. A savepoint itself costs no message: it is the
-//!    timestamp of the last write that was answered, because every later one gets a higher one from
-//!    the oracle. The locks that were taken since go, too ([`LockRequest::stage`]).
+//!    timestamp of the last write that was answered, because every later one gets a higher one.
+//!    The locks that were taken since go, too ([`LockRequest::stage`]).
 //! 3. Whoever meets an undecided prepare (a reader, or a participant whose coordinator is gone)
 //!    asks every named participant by [`WorkerApi::prepare_outcome_of`]; a participant that has not
 //!    prepared answers *forbidden* and will refuse that prepare for ever, so the outcome is the
@@ -57,6 +57,7 @@ use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockWaiter, WaitTicket};
 pub use crate::locks::{LockMode, LockWait, WaitLimit};
 use crate::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use crate::reads::{ReadRequest, ReadResponse, Span};
+use crate::row_change::{ChangeRequest, ChangeResponse};
 
 /// The answer to a call: an error is what the client may see.
 pub type Answer<T> = Result<T, Report>;
@@ -625,6 +626,9 @@ pub trait WorkerApi: Send + Sync {
     async fn undo(&self, request: UndoRequest) -> Answer<Timestamp>;
     /// Commits on this group alone.
     async fn commit(&self, request: CommitRequest) -> Answer<CommitResponse>;
+    /// As [`Self::lock_to_write`] and then [`Self::commit`], with the new row computed here. Since
+    /// protocol 8.
+    async fn change_row(&self, request: ChangeRequest) -> Answer<ChangeResponse>;
     /// Prepares a transaction.
     async fn prepare(&self, request: PrepareRequest) -> Answer<PrepareResponse>;
     /// Ends a transaction here and frees its locks; of an unknown transaction, does nothing.

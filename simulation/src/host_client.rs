@@ -101,7 +101,7 @@ impl HostApi for SimulatedTransport {
     async fn call(&self, to: Addressee, call: WorkerCall) -> Answer<WorkerReply> {
         let name = match call {
             WorkerCall::Write { .. } => "write",
-            WorkerCall::Commit { .. } => "commit",
+            WorkerCall::Commit { .. } | WorkerCall::ChangeRow { .. } => "commit",
             WorkerCall::Prepare { .. } => "prepare",
             WorkerCall::Decide { .. } => "decide",
             WorkerCall::PrepareOutcomeOf { .. } => "vote_of",

@@ -13,6 +13,7 @@ use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::reads::{ReadRequest, ReadResponse, Span};
+use rpc::row_change::{ChangeRequest, ChangeResponse};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
     IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize,
@@ -126,6 +127,10 @@ impl WorkerApi for Client {
         }
         self.call("lock_to_write", |worker| async move { worker.lock_to_write(request).await })
             .await
+    }
+
+    async fn change_row(&self, request: ChangeRequest) -> Answer<ChangeResponse> {
+        self.call("change_row", |worker| async move { worker.change_row(request).await }).await
     }
 
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {

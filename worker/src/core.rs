@@ -26,6 +26,7 @@ use crate::maintenance::activity::Activity;
 use crate::read::reference_copies::ReferenceCopies;
 use crate::sizes::Sizes;
 use crate::txn::participants::Participants;
+use crate::txn::programs::Programs;
 use crate::txn::targets::Targets;
 use crate::txn::validator::Validator;
 
@@ -51,6 +52,7 @@ pub(crate) struct Core {
     pub(crate) validator: Arc<Validator>,
     pub(crate) sizes: Sizes,
     pub(crate) targets: Targets,
+    pub(crate) programs: Programs,
     /// What this worker's log feeds.
     pub(crate) feeds: Feeds,
     /// How far the indexes are that others feed here.

@@ -10,12 +10,14 @@
 //! - [`participants`]: the open transactions, with their phases and locks.
 //! - [`plan`]: the changes that one write request amounts to.
 //! - [`targets`]: what writers need of the catalog, kept for each of its states.
+//! - [`programs`]: the compiled statements of [`row_change`].
 //! - [`explicit_locks`]: the locks that a prepare saves because its writes do not imply them.
 //! - [`validator`]: the read and write sets of serializable transactions that are committing.
 //!
 //! Operations:
 //! - [`row_locks`]: locks rows by key.
 //! - [`protocol`]: write, undo, commit, prepare and decide.
+//! - [`row_change`]: locks, changes and commits one row in one call.
 //! - [`dependencies`]: early lock release.
 //! - [`resolution`]: resolves a transaction without its coordinator.
 //! - [`writes`]: checks a request's preconditions and adds its local index entries.
@@ -28,9 +30,11 @@ pub(crate) mod explicit_locks;
 pub(crate) mod gone_coordinators;
 pub(crate) mod participants;
 pub(crate) mod plan;
+pub(crate) mod programs;
 pub(crate) mod protocol;
 pub(crate) mod recovery;
 mod resolution;
+mod row_change;
 pub(crate) mod row_locks;
 pub(crate) mod targets;
 pub(crate) mod validation;

@@ -20,6 +20,7 @@ use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::reads::{ReadRequest, ReadResponse, Span};
+use rpc::row_change::{ChangeRequest, ChangeResponse};
 use rpc::worker_api::{
     Answer, BatchStream, CommitProgress, CommitRequest, CommitResponse, FoundRow, FragmentRequest,
     GetRequest, IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome,
@@ -146,6 +147,7 @@ impl Worker {
             id,
             shards: engine.shards(),
             targets: Default::default(),
+            programs: Default::default(),
             feeds: Feeds::new(engine.segment_bytes()),
             fence: Fence::new(Stored::load(&engine)?),
             copies: Default::default(),
@@ -341,6 +343,10 @@ impl WorkerApi for Worker {
 
     async fn commit(&self, request: CommitRequest) -> Answer<CommitResponse> {
         Ok(self.core.commit(request).await?)
+    }
+
+    async fn change_row(&self, request: ChangeRequest) -> Answer<ChangeResponse> {
+        Ok(self.core.change_row(request).await?)
     }
 
     async fn prepare(&self, request: PrepareRequest) -> Answer<PrepareResponse> {

@@ -30,7 +30,13 @@ impl CatalogState {
 
     /// Whether every node with a directory speaks this version of the rpc protocol, or a later one.
     pub fn all_speak(&self, protocol: u32) -> bool {
-        self.hosts().all(|host| host.is_removed || host.protocol >= protocol)
+        self.protocol() >= protocol
+    }
+
+    /// The lowest version among them.
+    pub fn protocol(&self) -> u32 {
+        let versions = self.hosts().filter(|host| !host.is_removed).map(|host| host.protocol);
+        versions.min().unwrap_or(u32::MAX)
     }
 
     /// Refuses a feature that nodes of an earlier protocol would misread.

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use replication::Replica;
 use rpc::calls::{WorkerCall, WorkerReply};
 use rpc::error::RpcError;
+use rpc::row_change::ChangeResponse;
 use rpc::worker_api::{
     Answer, BatchStream, CommitResponse, FragmentRequest, PrepareResponse, ReadContext, WorkerApi,
 };
@@ -124,6 +125,7 @@ impl GroupSlot {
             Some(
                 reply @ Ok(
                     WorkerReply::Commit(CommitResponse::Committed(_))
+                    | WorkerReply::ChangeRow(ChangeResponse::Committed { .. })
                     | WorkerReply::Prepare(PrepareResponse::Prepared(_)),
                 ),
             ) => reply,

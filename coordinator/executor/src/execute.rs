@@ -133,7 +133,8 @@ impl Running {
         // Only the check of one new row looks into the transaction's write buffer.
         let insert = self.prepared.point.as_ref().filter(|it| matches!(it, PointPlan::Insert(_)));
         let origin = if insert.is_some() { self.origin } else { Origin::Nested };
-        let result = execute_once(session, &self.prepared, &self.parameters, origin).await?;
+        let is_own = self.block.as_ref().is_some_and(|block| block.is_own);
+        let result = execute_in(session, &self.prepared, &self.parameters, origin, is_own).await?;
         if let Some(target) = insert.and_then(PointPlan::target) {
             if foreign_keys::new_row::check(session, &self.prepared, target).await? {
                 return Ok(result);
@@ -243,11 +244,22 @@ pub(crate) fn execute_inside_with<'a>(
 }
 
 /// One attempt at a statement, without its triggers and constraints.
-pub(crate) async fn execute_once(
+pub(crate) fn execute_once(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     parameters: &[Datum],
     origin: Origin,
+) -> impl Future<Output = Result<StatementResult, Report>> {
+    execute_in(session, prepared, parameters, origin, false)
+}
+
+/// The same in a block that may have been opened for it alone.
+async fn execute_in(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: &[Datum],
+    origin: Origin,
+    is_own_block: bool,
 ) -> Result<StatementResult, Report> {
     cursors::statements::check(session, prepared)?;
     session.statement.stamp = prepared.bound.stamps_rows.then(|| session.transaction_stamp());
@@ -256,12 +268,13 @@ pub(crate) async fn execute_once(
         && !matches!(prepared.point, Some(PointPlan::LockingSelect(_)));
     session.statement.may_buffer =
         origin == Origin::Client && !locks_by_plan && !prepared.bound.calls_routines;
+    session.statement.may_commit = session.statement.may_buffer && is_own_block;
     if let Some(point) = prepared.point.as_ref().filter(|_| session.statement.may_buffer)
         && let Some(result) = point.execute(session, prepared, parameters).await?
     {
         return Ok(result);
     }
-    session.statement.may_buffer = false;
+    (session.statement.may_buffer, session.statement.may_commit) = (false, false);
     if !transaction_control::ends_block(&prepared.statement) {
         session.flush().await?;
     }

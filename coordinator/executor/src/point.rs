@@ -10,7 +10,7 @@
 //! - INSERT of one row: one commit with `Precondition::Absent`.
 //! - UPDATE and DELETE: a lock, which answers the newest row, then a commit: no re-check is needed,
 //!   the row cannot change in between. Assigned values with `subqueries` are computed there, by a
-//!   plan of their own.
+//!   plan of their own. An owner on another node gets the whole statement instead (`at_owner`).
 //! - In a block, a write that no index can refuse is one call, which locks the row (`row_lock`).
 //!   The write stays in the transaction's buffer, where point statements find it. Any other
 //!   statement flushes the buffer first.
@@ -22,6 +22,7 @@
 //! `shape`, `planner`, `key` and `expression`. `partitioned` picks the partition of a declaratively
 //! partitioned table first.
 
+mod at_owner;
 mod change;
 mod expression;
 mod insert;
@@ -62,7 +63,7 @@ pub enum PointPlan {
     Select(PointSelect),
     LockingSelect(PointLockingSelect),
     Insert(PointInsert),
-    Change(PointChange),
+    Change(Box<PointChange>),
     InPartition(Box<PointInPartition>),
 }
 

@@ -102,8 +102,12 @@ impl SyncIndex {
 
     /// Whether two forms of a row certainly have the same entry, if they have one key.
     pub(crate) fn reads_the_same(&self, old: &[Datum], new: &[Datum]) -> bool {
-        let mut positions = self.indexed.positions().chain(self.include.iter().copied());
-        positions.all(|at| is_identical(&old[at], &new[at]))
+        self.positions().all(|at| is_identical(&old[at], &new[at]))
+    }
+
+    /// The positions in the stored row that an entry is made of.
+    pub(crate) fn positions(&self) -> impl Iterator<Item = usize> {
+        self.indexed.positions().chain(self.include.iter().copied())
     }
 
     /// The entry of a stored row; `None` for a row that a partial index does not have.

@@ -20,6 +20,7 @@ use common::ids::{CatalogVersion, Oid};
 use common::row;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use datafusion::logical_expr::Expr;
 use functions::context::SessionSettings;
 use functions::domains::Guard;
 use functions::routines::has_call;
@@ -38,6 +39,8 @@ use crate::write_set::Destination;
 pub struct CompiledCheck {
     pub name: String,
     pub condition: RowExpression,
+    /// What that was compiled from.
+    pub bound: Expr,
 }
 
 /// What a type's domains want of its values, ready to run; `None`: nothing.
@@ -137,11 +140,12 @@ impl TargetTable {
                 binder::bind_expression(text, &names, ty, &reader).map_err(|e| e.report())?;
             calls_routines |= has_call(&bound.expr);
             RowExpression::compile(&bound.expr, &[("t", &types)], &[], ty, settings)
+                .map(|compiled| (compiled, bound.expr))
         };
         let mut checks = Vec::with_capacity(table.checks.len());
         for check in &table.checks {
-            let condition = compile(&check.expression, Scalar::Bool.into())?;
-            checks.push(CompiledCheck { name: check.name.clone(), condition });
+            let (condition, bound) = compile(&check.expression, Scalar::Bool.into())?;
+            checks.push(CompiledCheck { name: check.name.clone(), condition, bound });
         }
         let mut domains = Vec::new();
         for (at, column) in table.visible_columns().enumerate() {
@@ -154,7 +158,7 @@ impl TargetTable {
             .filter(|(_, c)| c.generated == Some(Generated::Stored))
         {
             let text = column.default.as_deref().unwrap_or("NULL");
-            generated.push((at, compile(text, column.ty)?));
+            generated.push((at, compile(text, column.ty)?.0));
         }
         let key_constraint =
             table.uniques.iter().find(|u| u.enforced_by == Enforcement::TableKey).map(|u| u.oid);
@@ -238,6 +242,20 @@ impl TargetTable {
     /// Whether two forms of a stored row may differ in index entries that their owner may refuse.
     pub fn changes_checked_entries(&self, old: &[Datum], new: &[Datum]) -> bool {
         self.checked.iter().any(|&at| old.get(at) != new.get(at))
+    }
+
+    /// Whether an UPDATE of these visible columns, or a DELETE, writes nothing but the row and its
+    /// local index entries, and has only NOT NULL and [`Self::checks`] to satisfy.
+    pub fn changes_only_row(&self, assigned: Option<&[usize]>) -> bool {
+        let is_plain = self.mirror.is_none() && !self.calls_routines && !self.fires_after_rows();
+        let Some(assigned) = assigned else { return is_plain && self.sync_indexes.is_empty() };
+        let is_assigned = |at: usize| assigned.iter().any(|visible| self.visible[*visible] == at);
+        is_plain
+            && self.generated.is_empty()
+            && self.table.partition_bound.is_none()
+            && self.assigned_keys(assigned.iter().copied()).next().is_none()
+            && !self.domains.iter().any(|(at, _)| assigned.contains(at))
+            && !self.sync_indexes.iter().flat_map(SyncIndex::positions).any(is_assigned)
     }
 
     /// Where the table's rows go.

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -180,6 +180,8 @@ pub struct Coordinator {
     public: ArcSwap<CatalogState>,
     /// Whether that state, or an earlier one, has a replicated group. Every statement asks.
     has_replicated_groups: AtomicBool,
+    /// [`CatalogState::protocol`] of that state.
+    protocol: AtomicU32,
     sessions: Mutex<HashMap<i32, Arc<ConnectedSession>>>,
     /// Session numbers that are reserved for this coordinator.
     pids: tokio::sync::Mutex<Range<u64>>,
@@ -229,6 +231,7 @@ impl Coordinator {
             sequences: Sequences::default(),
             schema_changes: Mutex::default(),
             has_replicated_groups: AtomicBool::new(is_any_replicated(&public)),
+            protocol: AtomicU32::new(public.protocol()),
             public: ArcSwap::new(public),
             sessions: Mutex::default(),
             pids: tokio::sync::Mutex::new(0..0),
@@ -249,6 +252,7 @@ impl Coordinator {
         self.stale_reads.schema_changed_by(&current);
         self.has_replicated_groups.fetch_or(is_any_replicated(&current), Ordering::Relaxed);
         self.log_min_duration.store(log_min_duration(&current), Ordering::Relaxed);
+        self.protocol.store(current.protocol(), Ordering::Relaxed);
         let public = current.public_after(&public);
         self.public.store(Arc::clone(&public));
         public
@@ -262,6 +266,13 @@ impl Coordinator {
     /// Whether any group, or the catalog, can change its leader.
     pub fn has_replicated_groups(&self) -> bool {
         self.has_replicated_groups.load(Ordering::Relaxed)
+    }
+
+    /// Whether a group's leader is on another node, and can run a statement whole.
+    pub fn sends_statements_to(&self, group: GroupId) -> bool {
+        self.runs_raft(group)
+            && !self.directory.is_local(group)
+            && self.protocol.load(Ordering::Relaxed) >= rpc::row_change::FIRST_PROTOCOL
     }
 
     /// A timestamp: a snapshot that sees every commit that was acknowledged before this call.

@@ -5,6 +5,7 @@
 //! that group is replicated. A session's state from BEGIN to COMMIT is
 //! [`crate::transaction_block`].
 
+mod at_owner;
 mod buffer;
 mod commit;
 mod inserted;
@@ -118,6 +119,8 @@ pub struct Transaction {
     claimed: BTreeSet<PartitionId>,
     partitions: WrittenPartitions,
     buffer: WriteBuffer,
+    /// Whether it has locked a row of a commit that was not durable yet.
+    has_dependencies: bool,
     inserted: InsertedRows,
     serializable: Option<SerializableReads>,
     ended: bool,
@@ -138,6 +141,7 @@ impl Transaction {
             claimed: BTreeSet::new(),
             partitions: WrittenPartitions::default(),
             buffer: WriteBuffer::default(),
+            has_dependencies: false,
             inserted: InsertedRows::default(),
             serializable: None,
             ended: false,
@@ -286,6 +290,16 @@ impl Transaction {
         self.buffer
             .get(relation, key)
             .map(|write| write.row.clone().map(|row| FoundRow { version: Timestamp::MAX, row }))
+    }
+
+    /// Notes that a lock has returned a row that may not be durable yet.
+    pub fn note_dependency(&mut self) {
+        self.has_dependencies = true;
+    }
+
+    /// Whether a client may see its buffered rows before their owners were asked again.
+    pub fn may_show_buffered(&self) -> bool {
+        !self.has_dependencies
     }
 
     /// Whether any write is buffered.

@@ -371,6 +371,17 @@ impl TransactionBlock {
         self.0.as_ref()?.transaction.as_ref()?.buffered(relation, key)
     }
 
+    /// The same, if [`Transaction::may_show_buffered`].
+    pub fn shown_buffered(&self, relation: RelationId, key: &[u8]) -> Option<Option<FoundRow>> {
+        let transaction = self.0.as_ref()?.transaction.as_ref();
+        transaction.filter(|it| it.may_show_buffered())?.buffered(relation, key)
+    }
+
+    /// Takes the work of a block that goes on without any.
+    pub fn take_work(&mut self) -> Option<Transaction> {
+        self.0.as_mut()?.transaction.take()
+    }
+
     /// See [`Transaction::note_inserted`].
     pub fn note_inserted(&mut self, relation: RelationId, key: Bytes) {
         if let Some(transaction) = self.0.as_mut().and_then(|block| block.transaction.as_mut()) {

@@ -245,7 +245,9 @@ fn may_try(target: &Target) -> bool {
 
 fn effect_of(call: &WorkerCall) -> Effect {
     match call {
-        WorkerCall::Commit { .. } | WorkerCall::Prepare { .. } => Effect::Once,
+        WorkerCall::Commit { .. } | WorkerCall::ChangeRow { .. } | WorkerCall::Prepare { .. } => {
+            Effect::Once
+        }
         // A new leader aborts a transaction whose write it finds in the log, so no write is made
         // twice.
         WorkerCall::Write { .. } | WorkerCall::Undo { .. } => Effect::OncePerLeader,

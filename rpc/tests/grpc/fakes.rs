@@ -33,6 +33,7 @@ use rpc::locks::{
 };
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::reads::{ReadRequest, ReadResponse};
+use rpc::row_change::{ChangeRequest, ChangeResponse};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest,
     GetRequest, IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome,
@@ -227,6 +228,11 @@ impl WorkerApi for FakeWorker {
 
     async fn lock_to_write(&self, request: LockRequest) -> Answer<Vec<LockedRow>> {
         self.lock(request).await
+    }
+
+    async fn change_row(&self, request: ChangeRequest) -> Answer<ChangeResponse> {
+        self.note(&request);
+        Ok(ChangeResponse::Locked(LockedRow::Missing))
     }
 
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {

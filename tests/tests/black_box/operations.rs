@@ -6,7 +6,7 @@ mod backups;
 mod connections;
 mod console;
 mod dump;
-mod monitoring;
+pub(crate) mod monitoring;
 mod object_store;
 
 use std::process::Command;

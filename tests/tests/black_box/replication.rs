@@ -17,6 +17,7 @@ mod moves;
 mod rebalancing;
 mod recipes;
 mod repair;
+mod round_trips;
 mod routing;
 mod sequences;
 mod timing;

@@ -15,14 +15,15 @@
 //!   ACTION, RESTRICT), or they are deleted or changed (`actions`), which leaves new events, until
 //!   no more are left.
 //!
-//! An INSERT of one row first tries [`new_row`], which needs no tasks.
+//! An INSERT of one row first tries [`new_row`], which needs no tasks. One that is a transaction by
+//! itself does so before it writes, and sends its row with the commit.
 //!
 //! What is deferred waits in the transaction block ([`txn::deferred`]) until the commit or SET
 //! CONSTRAINTS.
 //!
 //! # Why no orphan is missed
 //!
-//! Who inserts a child writes it first and then locks the parent; who deletes a parent locks it
+//! Who inserts a child holds the parent's lock when it commits; who deletes a parent locks it
 //! first (FOR UPDATE conflicts with KEY SHARE) and then looks for children at a timestamp that is
 //! taken under that lock. Whichever has the lock first, the other sees what it did: the deleter
 //! finds the child, which was committed before its lock was free, or the inserter finds the parent

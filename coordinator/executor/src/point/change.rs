@@ -5,11 +5,14 @@ use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Timestamp;
+use rpc::row_change::{ChangeRequest, ChangeResponse};
 use rpc::worker_api::{LockMode, Precondition};
 use schema::isolation::concurrent_change;
 use schema::write_set::WriteSet;
+use telemetry::tally::{self, Use};
 use txn::transaction::{Committed, Transaction};
 
+use crate::point::at_owner::AtOwner;
 use crate::point::expression::{ExecutionContext, PointExpression};
 use crate::point::key::PointKey;
 use crate::point::planner::Planner;
@@ -20,6 +23,7 @@ use crate::point::{PointPlan, done};
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::SessionState;
+use crate::usage::count_lookup;
 use crate::write::returning::Returning;
 
 /// `UPDATE` or `DELETE … WHERE key = …`.
@@ -31,6 +35,15 @@ pub struct PointChange {
     pub(super) subqueries: Option<Box<SubqueryValues>>,
     lock_mode: LockMode,
     returning: Option<Returning>,
+    at_owner: AtOwner,
+}
+
+/// How the row of a statement was reached.
+enum Reached {
+    /// Its owner has committed the change; with what RETURNING shows.
+    Changed(Option<Vec<Datum>>),
+    /// With the transaction of a statement by itself.
+    Locked(Locked, Option<Box<Transaction>>),
 }
 
 /// What became of a row.
@@ -66,13 +79,15 @@ impl Planner<'_> {
         if lock_mode == LockMode::ForUpdate && !queried.is_empty() {
             return Ok(None);
         }
-        Ok(Some(PointPlan::Change(PointChange {
+        let values = update.assigned.iter().copied().zip(shape.values.iter().cloned()).collect();
+        Ok(Some(PointPlan::Change(Box::new(PointChange {
+            at_owner: AtOwner::new(key.residual.as_ref().and(shape.filter.clone()), Some(values)),
             key,
             assignments: Some(assignments),
             subqueries: shape.subqueries.clone().map(Box::new),
             lock_mode,
             returning,
-        })))
+        }))))
     }
 
     pub(super) fn delete(
@@ -86,13 +101,14 @@ impl Planner<'_> {
         let Ok(returning) = self.returning(delete.returning.as_ref(), &types)? else {
             return Ok(None);
         };
-        Ok(Some(PointPlan::Change(PointChange {
+        Ok(Some(PointPlan::Change(Box::new(PointChange {
+            at_owner: AtOwner::new(key.residual.as_ref().and(shape.filter.clone()), None),
             key,
             assignments: None,
             subqueries: None,
             lock_mode: LockMode::ForUpdate,
             returning,
-        })))
+        }))))
     }
 }
 
@@ -130,22 +146,22 @@ impl PointChange {
         {
             return Ok(None);
         }
-        let keeps_keys = self.keeps_keys(session, prepared, &key, parameters).await?;
-        let wait = session.lock_wait();
         let bound = session.transaction.bound();
         let lock = RowLock {
             target: &self.key.target,
             key: &key,
-            wait,
+            wait: session.lock_wait(),
             admits: session.statement.may_buffer && session.transaction.is_open(),
             may_depend: self.may_depend(session),
         };
-        let mut own = None;
-        let transaction = match session.transaction.transaction(&session.coordinator).await? {
-            Some(transaction) => transaction,
-            None => own.insert(Transaction::begin(&session.coordinator).await?),
+        let reached = match self.is_for_owner(session, &key) {
+            true => Box::pin(self.send_to_owner(session, prepared, lock, parameters)).await?,
+            false => self.lock_row(session, prepared, lock, parameters).await?,
         };
-        let Locked { row, is_admitted } = self.lock(transaction, lock, keeps_keys).await?;
+        let (Locked { row, is_admitted }, mut own) = match reached {
+            Reached::Changed(returned) => return Ok(Some(returned)),
+            Reached::Locked(locked, own) => (locked, own.map(|own| *own)),
+        };
         let Some(found) = row else {
             if !bound.is_none() {
                 return Err(concurrent_change(true));
@@ -182,6 +198,76 @@ impl PointChange {
             return Ok(Some(returned));
         }
         self.write(session, own, writes).await.map(|()| Some(returned))
+    }
+
+    async fn lock_row(
+        &self,
+        session: &mut SessionState,
+        prepared: &Prepared,
+        lock: RowLock<'_>,
+        parameters: &[Datum],
+    ) -> Result<Reached, Report> {
+        let keeps_keys = self.keeps_keys(session, prepared, lock.key, parameters).await?;
+        let mut own = None;
+        let transaction = match session.transaction.transaction(&session.coordinator).await? {
+            Some(transaction) => transaction,
+            None => &mut **own.insert(Box::new(Transaction::begin(&session.coordinator).await?)),
+        };
+        let locked = self.lock(transaction, lock, keeps_keys).await?;
+        Ok(Reached::Locked(locked, own))
+    }
+
+    fn is_for_owner(&self, session: &SessionState, key: &[u8]) -> bool {
+        let coordinator = &session.coordinator;
+        coordinator.has_replicated_groups()
+            && session.statement.may_buffer
+            && !session.transaction.is_begun()
+            && self.subqueries.is_none()
+            && self.returning.as_ref().is_none_or(Returning::is_of_columns)
+            && coordinator.sends_statements_to(self.key.target.destination().route(key).0)
+    }
+
+    async fn send_to_owner(
+        &self,
+        session: &mut SessionState,
+        prepared: &Prepared,
+        lock: RowLock<'_>,
+        parameters: &[Datum],
+    ) -> Result<Reached, Report> {
+        let (target, deletes) = (lock.target, self.assignments.is_none());
+        let call = self.at_owner.call(
+            (target, self.assignments.as_deref().unwrap_or_default()),
+            &ExecutionContext::new(session, &prepared.view),
+            (&prepared.bound.parameters, parameters),
+        );
+        let Some((program, arguments)) = call else {
+            return self.lock_row(session, prepared, lock, parameters).await;
+        };
+        let mut own = Box::new(Transaction::begin(&session.coordinator).await?);
+        let (group, partition) = target.destination().route(lock.key);
+        let mut request = lock.without_keys(&own, partition, self.lock_mode);
+        request.keys.push(lock.key.clone());
+        let returns_row = self.returning.is_some();
+        let request = ChangeRequest { lock: request, program, arguments, returns_row };
+        let locked = match own.change_at_owner(group, request, deletes).await? {
+            Some(ChangeResponse::Committed { at, row }) => {
+                session.last_commit = session.last_commit.max(at);
+                count_lookup(target, partition, true);
+                let used = if deletes { Use::Delete } else { Use::Update };
+                tally::count(target.table.oid.0, used, 0, 1);
+                let returned = self.returning.as_ref().zip(row).map(|(returning, row)| {
+                    returning.row(&target.visible_in(&target.decode(&row)?), &[], parameters)
+                });
+                return returned.transpose().map(Reached::Changed);
+            }
+            Some(ChangeResponse::Locked(row)) => {
+                let row = row.found();
+                count_lookup(target, partition, row.is_some());
+                Locked { row, is_admitted: false }
+            }
+            None => lock.take(&mut own, self.lock_mode).await?,
+        };
+        Ok(Reached::Locked(locked, Some(own)))
     }
 
     /// Whether it can use early lock release: its answer shows nothing of the row, or comes after

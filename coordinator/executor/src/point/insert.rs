@@ -7,16 +7,20 @@ use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
+use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 use query::row_expression::RowExpression;
-use rpc::worker_api::LockMode;
+use rpc::worker_api::{LockMode, WaitLimit};
 use schema::privileges;
 use schema::target_table::TargetTable;
 use schema::write_set::{Refusal, RefusalKind, WriteSet};
+use txn::commit_phase;
+use txn::transaction::{Committed, Transaction};
 
+use crate::constraints::foreign_keys::new_row;
 use crate::point::expression::{ExecutionContext, PointExpression};
 use crate::point::planner::Planner;
 use crate::point::row_lock::RowLock;
@@ -147,25 +151,14 @@ impl PointInsert {
         let returned =
             self.returning.as_ref().map(|r| r.row(&visible, &[], parameters)).transpose()?;
         let (key, stored) = RowIds::default().stored(session, &self.target, visible).await?;
-        let mut writes = WriteSet::default();
-        self.target.add_insert(&mut writes, key.clone(), &stored)?;
-        let wait = session.lock_wait();
-        let may_buffer = session.statement.may_buffer
-            && session.transaction.is_open()
-            && !self.target.has_checked_entries();
-        let buffered =
-            if may_buffer { self.buffer(session, &key, &mut writes).await? } else { Buffered::No };
-        let refusal = match buffered {
-            Buffered::Yes => None,
-            Buffered::No => session.write(self.target.version, &mut writes, wait).await?,
-            Buffered::Duplicate => {
-                let kind = RefusalKind::Duplicate {
-                    constraint: self.target.key_constraint,
-                    existing: key.clone(),
-                };
-                let relation = self.target.table.storage;
-                Some(Refusal { relation, key: key.clone(), row: None, kind })
-            }
+        let mut committed = None;
+        if session.statement.may_commit {
+            committed = Box::pin(self.commit(session, prepared, (&key, &stored))).await?;
+        }
+        let refusal = match committed {
+            Some(Committed::At(_)) => None,
+            Some(Committed::Refused(refusal)) => Some(refusal),
+            None => self.write(session, (&key, &stored)).await?,
         };
         if let Some(refusal) = refusal {
             let state = session.state();
@@ -178,6 +171,68 @@ impl PointInsert {
             session.transaction.note_inserted(self.target.table.storage, key);
         }
         Ok(Some(done("INSERT 0 1".to_owned(), prepared, self.returning.is_some(), returned)))
+    }
+
+    /// Locks the row's parents, and sends it with the commit. `None` if that does not go without a
+    /// wait: PostgreSQL locks the row first, so waiting here could add a deadlock.
+    async fn commit(
+        &self,
+        session: &mut SessionState,
+        prepared: &Prepared,
+        (key, stored): (&Bytes, &[Datum]),
+    ) -> Result<Option<Committed>, Report> {
+        let has_parents = new_row::lock_parents(session, prepared, &self.target, stored).await?;
+        let work = match (has_parents, session.transaction.take_work()) {
+            (true, Some(work)) => work,
+            (true, None) => Transaction::begin(&session.coordinator).await?,
+            (false, Some(work)) => {
+                work.abort().await;
+                return Ok(None);
+            }
+            (false, None) => return Ok(None),
+        };
+        let mut writes = WriteSet::default();
+        self.target.add_insert(&mut writes, key.clone(), stored)?;
+        // NOWAIT would still wait for the table.
+        let wait = session.lock_wait().with_limit(WaitLimit::Millis(1));
+        let committed = match work.commit(self.target.version, &mut writes, wait).await {
+            Err(error) if error.sqlstate == SqlState::LOCK_NOT_AVAILABLE => {
+                commit_phase::end();
+                return Ok(None);
+            }
+            committed => committed?,
+        };
+        if let Committed::At(at) = committed {
+            session.last_commit = session.last_commit.max(at);
+        }
+        Ok(Some(committed))
+    }
+
+    async fn write(
+        &self,
+        session: &mut SessionState,
+        (key, stored): (&Bytes, &[Datum]),
+    ) -> Result<Option<Refusal>, Report> {
+        let mut writes = WriteSet::default();
+        self.target.add_insert(&mut writes, key.clone(), stored)?;
+        let wait = session.lock_wait();
+        let may_buffer = session.statement.may_buffer
+            && session.transaction.is_open()
+            && !self.target.has_checked_entries();
+        let buffered =
+            if may_buffer { self.buffer(session, key, &mut writes).await? } else { Buffered::No };
+        Ok(match buffered {
+            Buffered::Yes => None,
+            Buffered::No => session.write(self.target.version, &mut writes, wait).await?,
+            Buffered::Duplicate => {
+                let kind = RefusalKind::Duplicate {
+                    constraint: self.target.key_constraint,
+                    existing: key.clone(),
+                };
+                let relation = self.target.table.storage;
+                Some(Refusal { relation, key: key.clone(), row: None, kind })
+            }
+        })
     }
 
     /// Locks the key, and buffers the row if there is none.

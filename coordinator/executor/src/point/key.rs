@@ -154,6 +154,10 @@ impl PointKey {
         if let Some(reads) = session.transaction.reads() {
             reads.add_key(group, partition, target.table.storage, &key);
         }
+        if let Some(own) = session.transaction.shown_buffered(target.table.storage, &key) {
+            crate::usage::count_lookup(target, partition, own.is_some());
+            return Ok(own);
+        }
         let context =
             session.reading(target.version, session.transaction.read_at()).at_group(group);
         let (cache, stale) = (&session.coordinator.row_cache, context.follower_snapshot());
@@ -166,8 +170,7 @@ impl PointKey {
             partition,
             keys: vec![key.clone()],
         };
-        // The owner is asked even for a buffered row: it refuses a transaction that has lost its
-        // locks.
+        // The owner waits for the commits that a buffered row depends on.
         let found = session.coordinator.leader(group)?.get(request).await?.pop().flatten();
         crate::usage::count_lookup(target, partition, found.is_some());
         stale.inspect(|at| cache.put(*at, target.table.storage, &key, found.as_ref()));

@@ -3,8 +3,9 @@
 
 use bytes::Bytes;
 use common::error::Report;
+use common::ids::Timestamp;
 use rpc::error::is_unknown_call;
-use rpc::worker_api::{FoundRow, LockMode, LockRequest, LockWait, LockedRow};
+use rpc::worker_api::{FoundRow, LockMode, LockRequest, LockWait, LockedRow, PartitionRef};
 use schema::target_table::TargetTable;
 use txn::transaction::Transaction;
 
@@ -44,22 +45,13 @@ impl RowLock<'_> {
         mode: LockMode,
         names_row: bool,
     ) -> Result<Locked, Report> {
-        let Self { target, key, wait, admits, may_depend } = self;
+        let Self { target, key, admits, may_depend, .. } = self;
         let (group, partition) = target.destination().route(key);
         let (known, leader) = (transaction.touch(group), transaction.coordinator().leader(group)?);
-        let (id, stage) = (transaction.id(), transaction.stage());
         let request = || LockRequest {
-            catalog_version: target.version,
-            transaction: id,
-            relation: target.table.storage,
-            partition,
             keys: if names_row { vec![key.clone()] } else { Vec::new() },
-            mode,
-            wait,
-            rows_max: None,
-            may_depend,
             is_known: known.get(),
-            stage,
+            ..self.without_keys(transaction, partition, mode)
         };
         let admitted = if admits { Some(leader.lock_to_write(request()).await) } else { None };
         let admitted = admitted.filter(|answer| !answer.as_ref().is_err_and(is_unknown_call));
@@ -69,10 +61,34 @@ impl RowLock<'_> {
             None => leader.lock(request()).await?,
         };
         known.set();
-        let row = transaction
-            .buffered(target.table.storage, key)
-            .unwrap_or_else(|| rows.pop().and_then(LockedRow::found));
+        let stored = rows.pop().and_then(LockedRow::found);
+        if may_depend && stored.as_ref().is_some_and(|found| found.version == Timestamp::MAX) {
+            transaction.note_dependency();
+        }
+        let row = transaction.buffered(target.table.storage, key).unwrap_or(stored);
         crate::usage::count_lookup(target, partition, row.is_some());
         Ok(Locked { row, is_admitted })
+    }
+
+    /// Its request, from a transaction that is new to the group.
+    pub(super) fn without_keys(
+        &self,
+        transaction: &Transaction,
+        partition: PartitionRef,
+        mode: LockMode,
+    ) -> LockRequest {
+        LockRequest {
+            catalog_version: self.target.version,
+            transaction: transaction.id(),
+            relation: self.target.table.storage,
+            partition,
+            keys: Vec::new(),
+            mode,
+            wait: self.wait,
+            rows_max: None,
+            may_depend: self.may_depend,
+            is_known: false,
+            stage: transaction.stage(),
+        }
     }
 }

@@ -22,6 +22,8 @@ pub struct StatementState {
     pub ignores_row_events: bool,
     /// Whether the point path may leave its write in the transaction's buffer.
     pub may_buffer: bool,
+    /// Whether it is all of its block, so that the point path may commit the block's work.
+    pub(crate) may_commit: bool,
     /// The `xmin` of the rows that it writes, if it returns that.
     pub(crate) stamp: Option<u32>,
     /// What its plans need to call its locking queries.

@@ -80,6 +80,11 @@ impl Returning {
         Ok(Self { how: Evaluation::Rows(compiled.collect::<Result<_, _>>()?), inputs, outputs })
     }
 
+    /// Whether it returns columns as they are, so that it cannot fail.
+    pub(crate) fn is_of_columns(&self) -> bool {
+        matches!(&self.how, Evaluation::Rows(all) if all.iter().all(|e| e.as_column().is_some()))
+    }
+
     /// The output row of a written row and the columns of FROM or USING beside it; where the list
     /// is a plan, the row that this reads.
     pub(crate) fn row(

@@ -224,9 +224,18 @@ impl Transaction {
         if !leaves_trace {
             return Err(unknown_outcome(group, &lost));
         }
-        match Box::pin(self.ask(group, &lost)).await? {
-            PrepareOutcome::Forgotten => Err(unknown_outcome(group, &lost)),
-            outcome => self.prepared_at(group, outcome, &lost).map(Committed::At),
+        Box::pin(self.committed_at(group, &lost)).await.map(Committed::At)
+    }
+
+    /// The timestamp of a commit in one group whose answer was `lost`.
+    pub(super) async fn committed_at(
+        &self,
+        group: GroupId,
+        lost: &Report,
+    ) -> Result<Timestamp, Report> {
+        match self.ask(group, lost).await? {
+            PrepareOutcome::Forgotten => Err(unknown_outcome(group, lost)),
+            outcome => self.prepared_at(group, outcome, lost),
         }
     }
 
@@ -347,7 +356,7 @@ impl Transaction {
 }
 
 /// 40003: whether the transaction committed is not known here.
-fn unknown_outcome(group: GroupId, lost: &Report) -> Report {
+pub(super) fn unknown_outcome(group: GroupId, lost: &Report) -> Report {
     Report::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, "the outcome of the transaction is unknown")
         .with_detail(format!(
             "Group {group} stopped answering while the transaction committed: {lost}"

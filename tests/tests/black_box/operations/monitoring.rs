@@ -18,7 +18,7 @@ const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int, w int) WITH (par
 const OPEN_METRICS: [&str; 2] = ["--header", "Accept: application/openmetrics-text"];
 
 /// The sum of the series that begin so.
-fn metric(port: u16, series: &str) -> f64 {
+pub(crate) fn metric(port: u16, series: &str) -> f64 {
     let (status, text) = curl(&format!("http://127.0.0.1:{port}/metrics"), &[]);
     assert!(status == 200 && text.ends_with("# EOF\n"), "{status} {text}");
     text.lines()

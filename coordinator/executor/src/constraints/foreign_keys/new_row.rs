@@ -83,20 +83,34 @@ pub(crate) async fn check(
     prepared: &Prepared,
     child: &TargetTable,
 ) -> Result<bool, Report> {
-    let parents = prepared.parents.get_or_init(|| Parents::of(session, &prepared.view, child));
-    let (Some(Parents(parents)), false) = (parents, session.settings.is_replica()) else {
-        return Ok(false);
-    };
     let events = std::mem::take(&mut session.statement.row_events);
-    let mut is_done = false;
-    if let [RowEvent { old: None, new: Some(row), .. }] = &events[..] {
-        is_done = true;
-        for parent in parents {
-            is_done = is_done && parent.lock(session, row).await?;
+    let is_done = match &events[..] {
+        [RowEvent { old: None, new: Some(row), .. }] => {
+            lock_parents(session, prepared, child, row).await?
         }
-    }
+        _ => false,
+    };
     if !is_done {
         session.statement.row_events = events;
     }
     Ok(is_done)
+}
+
+/// Whether all that a stored row references is there, and stays.
+pub(crate) async fn lock_parents(
+    session: &mut SessionState,
+    prepared: &Prepared,
+    child: &TargetTable,
+    row: &[Datum],
+) -> Result<bool, Report> {
+    let parents = prepared.parents.get_or_init(|| Parents::of(session, &prepared.view, child));
+    let (Some(Parents(parents)), false) = (parents, session.settings.is_replica()) else {
+        return Ok(false);
+    };
+    for parent in parents {
+        if !parent.lock(session, row).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

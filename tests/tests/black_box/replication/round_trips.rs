@@ -1,0 +1,171 @@
+//! The ways around round trips: statements that a row's owner runs, and local commit timestamps.
+
+use std::time::Duration;
+
+use tests::client::{Client, ClientError};
+use tests::nodes::{Nodes, Role, client_port};
+use tests::wait;
+
+use super::{SOON, await_rows, define, directory, run};
+use crate::operations::monitoring::metric;
+
+const TABLE: &str = "
+    CREATE TABLE t (gone int, id int PRIMARY KEY, n int NOT NULL CHECK (n < 100), m numeric(5, 2),
+        s varchar(8), j jsonb, tags text[], at timestamptz, mood mood, p positive, code int);
+    CREATE UNIQUE INDEX ON t (id, lower(s));
+    CREATE INDEX ON t (m);
+    INSERT INTO t SELECT 0, g, g, g, 's' || g, '{}', '{a}', NULL, 'sad', g, g
+        FROM generate_series(1, 9) g;
+    ALTER TABLE t DROP gone, ADD late int DEFAULT 7";
+
+/// Each with whether the owner commits it.
+const STATEMENTS: [(&str, bool); 24] = [
+    ("UPDATE t SET n = n + 1 WHERE id = 1", true),
+    ("UPDATE t SET n = code, code = n RETURNING 1", false),
+    ("UPDATE t SET n = code, code = n WHERE id = 1 RETURNING n, code, id", true),
+    ("UPDATE t SET m = m / 3, s = s || 'é' WHERE id = 2 AND n > 1 RETURNING *", true),
+    ("UPDATE t SET late = late * 2 WHERE id = 3 RETURNING late", true),
+    ("UPDATE t SET j = j || '{\"a\": [1.50]}', tags = tags || 'b'::text WHERE id = 3", true),
+    ("UPDATE t SET at = now() - (now() - '2020-01-01'), s = NULL WHERE id = 4 RETURNING s", true),
+    ("UPDATE t SET mood = 'glad' WHERE id = 4 RETURNING mood", true),
+    ("UPDATE t SET n = CASE WHEN n > 4 THEN 0 ELSE 1 / 1 END WHERE id = 5", true),
+    ("UPDATE t SET n = 1 WHERE id = 6 AND s LIKE 's%'", true),
+    ("DELETE FROM t WHERE id = 7 AND m = 7 RETURNING s, late", true),
+    ("DELETE FROM t WHERE id = 8", true),
+    ("DELETE FROM t WHERE id = 8", false),
+    ("UPDATE t SET n = 0 WHERE id = 9 AND n = 0", false),
+    ("UPDATE t SET n = n / (id - 9) WHERE id = 9", false),
+    ("UPDATE t SET n = n + 100 WHERE id = 9", false),
+    ("UPDATE t SET n = nullif(n, n) WHERE id = 9", false),
+    ("UPDATE t SET m = m * 1000 WHERE id = 9", false),
+    ("UPDATE t SET s = s || 'too long' WHERE id = 9", false),
+    ("UPDATE t SET p = p - 9 WHERE id = 9", false),
+    ("UPDATE t SET n = 2 WHERE id = 9 RETURNING 1 / (n - 2)", false),
+    ("UPDATE t SET id = 1 WHERE id = 9", false),
+    ("UPDATE t SET n = 3 WHERE id = 9 RETURNING n + 1", false),
+    ("SELECT id, n, m, s, j, tags, at IS NULL, mood, p, code, late FROM t ORDER BY m, id", false),
+];
+
+/// Three nodes with their HTTP ports.
+fn observed(nodes: &mut Nodes) -> [u16; 3] {
+    let ports = [(); 3].map(|()| client_port());
+    ports.iter().for_each(|port| _ = nodes.add(Role::Node, &["--http", &port.to_string()]));
+    nodes.await_health();
+    ports
+}
+
+/// Gives a table to a worker, and waits until that leads its group.
+fn place(client: &mut Client, table: &str, worker: u32) {
+    run(client, "ALTER SYSTEM SET partita.rebalance = manual");
+    let id =
+        format!("SELECT partition_id FROM partita.partitions WHERE relation::text = '{table}'");
+    let id = run(client, &id);
+    let plan = run(client, &format!("SELECT partita.move_partition({id}, {worker})"));
+    run(client, &format!("SELECT partita.wait_plan({plan})"));
+    let leader = format!(
+        "SELECT worker FROM partita.replicas WHERE group_id = {worker} AND role = 'leader'"
+    );
+    await_rows(client, &leader, &worker.to_string());
+}
+
+#[test]
+fn a_statement_that_its_rows_owner_runs_ends_as_it_does_in_a_block() {
+    let directory = directory();
+    let mut nodes = Nodes::new(directory.path());
+    let ports = observed(&mut nodes);
+    let types = "CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE DOMAIN positive int CHECK \
+                 (VALUE > 0)";
+    define(&nodes, &format!("{types}; {TABLE}"));
+    let mut client = nodes.client(0);
+    place(&mut client, "t", 3);
+    let outcome = |client: &mut Client, sql| match client.execute(sql) {
+        Err(ClientError::Server(report)) => Err(report),
+        answer => Ok(answer.unwrap()),
+    };
+    for (sql, is_sent) in STATEMENTS {
+        let rows = "SELECT t::text FROM t ORDER BY id";
+        run(&mut client, "BEGIN");
+        let expected = outcome(&mut client, sql);
+        let mut changed = expected.is_ok().then(|| run(&mut client, rows));
+        run(&mut client, "ROLLBACK");
+        let changed = changed.get_or_insert_with(|| run(&mut client, rows));
+        let before = metric(ports[0], "partita_owner_commits");
+        assert_eq!(outcome(&mut client, sql), expected, "{sql}");
+        assert_eq!(metric(ports[0], "partita_owner_commits") > before, is_sent, "{sql}");
+        assert_eq!(&run(&mut client, rows), changed, "{sql}");
+    }
+}
+
+#[test]
+fn a_statement_that_waits_at_its_rows_owner_can_be_cancelled() {
+    let directory = directory();
+    let nodes = super::cluster(&directory, 3);
+    define(&nodes, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)");
+    let [mut holder, mut client] = [1, 0].map(|node| nodes.client(node));
+    place(&mut client, "t", 3);
+    run(&mut holder, "BEGIN; UPDATE t SET n = 10 WHERE id = 1");
+    for (limit, code) in [("statement_timeout", "57014"), ("lock_timeout", "55P03")] {
+        run(&mut client, &format!("RESET ALL; SET {limit} = 300"));
+        assert_eq!(super::refusal(&mut client, "UPDATE t SET n = n + 1 WHERE id = 1").code, code);
+    }
+    run(&mut client, "RESET ALL");
+    run(&mut holder, "COMMIT");
+    assert_eq!(run(&mut client, "UPDATE t SET n = n + 1 WHERE id = 1 RETURNING n"), "11");
+}
+
+#[test]
+fn a_row_is_returned_although_its_owner_dies_before_it_answers() {
+    let directory = directory();
+    let mut nodes = Nodes::new(directory.path()).grown_to(2);
+    let owner = nodes.declare(Role::Node, "owner", &[]);
+    let relay = nodes.delay(owner);
+    nodes.start(owner);
+    nodes.await_health();
+    define(
+        &nodes,
+        "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 5)",
+    );
+    place(&mut nodes.client(0), "t", 3);
+    let statements = [
+        "UPDATE t SET n = n + 1 WHERE id = 1 RETURNING n",
+        "DELETE FROM t WHERE id = 2 RETURNING n",
+    ];
+    let mut clients = statements.map(|_| nodes.client(0));
+    clients.iter_mut().for_each(|client| _ = run(client, "SELECT n FROM t WHERE id = 1"));
+    relay.set_millis(2 * SOON.as_millis() as u64);
+    let returned = std::thread::scope(|scope| {
+        let running = clients.iter_mut().zip(statements);
+        let running: Vec<_> =
+            running.map(|(client, sql)| scope.spawn(move || run(client, sql))).collect();
+        await_rows(&mut nodes.client(owner), "TABLE t", "1|1");
+        nodes.kill(owner);
+        drop(relay);
+        running.into_iter().map(|thread| thread.join().unwrap()).collect::<Vec<_>>()
+    });
+    assert_eq!(returned, ["1", "5"]);
+    await_rows(&mut clients[0], "TABLE t", "1|1");
+}
+
+#[test]
+fn a_commit_with_a_local_timestamp_is_in_every_later_snapshot() {
+    let directory = directory();
+    let mut nodes = Nodes::new(directory.path());
+    let catalog = nodes.declare(Role::Node, "first", &[]);
+    let relay = nodes.delay(catalog);
+    nodes.start(catalog);
+    let ports = [(); 2].map(|()| client_port());
+    ports.iter().for_each(|port| _ = nodes.add(Role::Node, &["--http", &port.to_string()]));
+    nodes.await_health();
+    define(&nodes, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)");
+    let [mut reader, mut writer] = [catalog, 2].map(|node| nodes.client(node));
+    place(&mut writer, "t", 3);
+    relay.set_millis(5);
+    let enough = wait::until(SOON + Duration::from_secs(15), || {
+        let written = run(&mut writer, "UPDATE t SET n = n + 1 WHERE id = 1 RETURNING n");
+        let read = run(&mut reader, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT sum(n) FROM t");
+        run(&mut reader, "COMMIT");
+        assert_eq!(read, written);
+        (metric(ports[1], "partita_local_timestamps") >= 20.0).then_some(())
+    });
+    assert!(enough.is_some(), "no commit was stamped locally");
+}
