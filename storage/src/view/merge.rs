@@ -1,6 +1,7 @@
 //! The layers of a shard merged: key by key in either direction, and each key's versions from new
 //! to old. Versions that nobody asks for are passed by a search, however many there are.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use common::ids::Timestamp;
@@ -139,6 +140,33 @@ impl<'a> Merge<'a> {
             }
             has_moved = true;
         }
+    }
+
+    /// After [`Self::find`]: takes the next keys without merging, as far as they are in one leaf
+    /// and in no other layer. See [`Stream::run`].
+    #[inline]
+    pub(super) fn run(
+        &mut self,
+        look: impl FnMut(Version<'_>) -> Option<ControlFlow<()>>,
+    ) -> ControlFlow<()> {
+        let Self { range, streams, key, .. } = self;
+        let (mut owner, mut bound) = (None, range.hi);
+        for stream in streams.iter_mut() {
+            if !stream.has_key {
+                bound = bound.into_iter().chain(Stream::key(stream)).min();
+            } else if owner.replace(stream).is_some() {
+                return ControlFlow::Continue(());
+            }
+        }
+        let Some(owner) =
+            owner.filter(|it| !range.reverse && it.drops == 0 && it.key() == Some(key))
+        else {
+            return ControlFlow::Continue(());
+        };
+        owner.run(bound, look)?;
+        key.clear();
+        key.extend_from_slice(owner.key().unwrap_or_default());
+        ControlFlow::Continue(())
     }
 }
 

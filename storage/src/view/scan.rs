@@ -37,6 +37,14 @@ pub(super) fn scan(
             if let Some(end) = decide(&mut merge, &mut reader, lend)? {
                 return Ok(end);
             }
+            let lend =
+                |version: Version<'_>| match reader.judge(version.written, version.content.tag) {
+                    Visibility::Visible(at) => Some(visit(version.key, at, version.content.value?)),
+                    Visibility::Skip | Visibility::Undecided(_) => None,
+                };
+            if passed == 0 && merge.run(lend).is_break() {
+                return Ok(ScanEnd::Stopped);
+            }
         }
         let start = if range.reverse { merge.key().to_vec() } else { successor(merge.key()) };
         drop(merge);

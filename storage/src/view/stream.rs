@@ -1,5 +1,6 @@
 //! A cursor over the versions that one layer has in a range of keys.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use common::ids::Timestamp;
@@ -204,6 +205,33 @@ impl<'a> Stream<'a> {
             self.step(range)?;
         }
         Ok(())
+    }
+
+    /// Goes forward through its leaf, and shows `look` the newest version of each further key below
+    /// `bound`. It stays at the last key for which `look` has an answer.
+    #[inline]
+    pub(super) fn run(
+        &mut self,
+        bound: Option<&[u8]>,
+        mut look: impl FnMut(Version<'_>) -> Option<ControlFlow<()>>,
+    ) -> ControlFlow<()> {
+        let versions = &self.leaf.versions;
+        for index in self.index + 1..versions.len() {
+            if index - self.index > STEPS_MAX {
+                break;
+            }
+            if versions.repeats_key(index) {
+                continue;
+            }
+            let version = versions.get(index);
+            if bound.is_some_and(|bound| compare_keys(version.key, bound).is_ge()) {
+                break;
+            }
+            let Some(answer) = look(version) else { break };
+            self.index = index;
+            answer?;
+        }
+        ControlFlow::Continue(())
     }
 
     pub(super) fn end(&mut self) {

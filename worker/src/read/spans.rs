@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
 use partition::range::successor;
-use rpc::reads::{Hit, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
+use rpc::reads::{Hit, ReadOrder, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
 use rpc::worker_api::ReadAt;
 use smallvec::SmallVec;
 use storage::{Engine, ReadOutcome, ScanEnd, ScanRange, View};
@@ -32,8 +32,26 @@ const BUFFER_BYTES: usize = 16 << 10;
 const FIRST_BYTES: usize = 128;
 
 type KeyBuffer = SmallVec<[u8; 64]>;
-/// What one lookup has found, and where.
-type Hits = SmallVec<[(ShardId, Hit); 2]>;
+
+/// What one lookup has found, and the shard of each.
+#[derive(Default)]
+struct Hits {
+    all: Vec<Hit>,
+    shards: SmallVec<[ShardId; 32]>,
+}
+
+impl Hits {
+    fn sort(&mut self, order: ReadOrder) {
+        if !self.all.is_sorted_by(|left, right| order.compare(&left.key, &right.key).is_le()) {
+            let mut both: Vec<_> = self.all.drain(..).zip(self.shards.drain(..)).collect();
+            both.sort_by(|(left, _), (right, _)| order.compare(&left.key, &right.key));
+            for (hit, shard) in both {
+                self.all.push(hit);
+                self.shards.push(shard);
+            }
+        }
+    }
+}
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::read`].
@@ -164,14 +182,14 @@ impl Copies {
         self.rows.push((version, self.bytes.len() - value.len(), self.bytes.len()));
     }
 
-    fn hand_out(&mut self, shard: ShardId, hits: &mut Hits) {
+    fn hand_out(&mut self, hits: &mut Vec<Hit>) {
         if self.rows.is_empty() {
             return;
         }
         let (bytes, mut start) = (Bytes::from(std::mem::take(&mut self.bytes)), 0);
         hits.extend(self.rows.iter().map(|&(version, middle, end)| {
             let key = bytes.slice(std::mem::replace(&mut start, end)..middle);
-            (shard, Hit { key, row_key: None, version, value: bytes.slice(middle..end) })
+            Hit { key, row_key: None, version, value: bytes.slice(middle..end) }
         }));
         self.rows.clear();
     }
@@ -192,15 +210,14 @@ impl Pass<'_> {
         let request = self.request;
         let follows = matches!(request.source, ReadSource::Rows(_));
         let mut found = Vec::with_capacity(request.lookups.len());
-        let (mut hits, mut shards) = (Hits::new(), SmallVec::<[ShardId; 32]>::new());
+        let (mut hits, mut shards) = (Hits::default(), SmallVec::<[ShardId; 32]>::new());
         for spans in &request.lookups {
             self.lookup(spans, &mut hits)?;
-            let mut own = Vec::with_capacity(hits.len());
-            for (shard, hit) in hits.drain(..) {
-                shards.extend(follows.then_some(shard));
-                own.push(hit);
+            if follows {
+                shards.extend_from_slice(&hits.shards);
             }
-            found.push(own);
+            hits.shards.clear();
+            found.push(std::mem::take(&mut hits.all));
         }
         let mut table = request.relation;
         if let Some(rows) = rows {
@@ -225,29 +242,26 @@ impl Pass<'_> {
     fn lookup(&mut self, spans: &[Span], hits: &mut Hits) -> std::result::Result<(), Halt> {
         let (order, limit) =
             (self.request.order, self.request.limit.map_or(usize::MAX, |limit| limit as usize));
-        let sort = |hits: &mut Hits| {
-            hits.sort_by(|(_, left), (_, right)| order.compare(&left.key, &right.key))
-        };
         let mut last = None;
         for span in spans {
-            let before = hits.len();
-            self.span(span, last.as_ref(), hits)?;
-            if hits.len() >= limit && hits.len() > before && spans.len() > 1 {
-                sort(hits);
-                self.bytes_left += hits
-                    .drain(limit..)
-                    .map(|(_, hit)| hit.key.len() + hit.value.len())
-                    .sum::<usize>();
-                last = hits.last().map(|(_, hit)| hit.key.clone());
+            let before = hits.all.len();
+            self.span(span, last.as_ref(), &mut hits.all)?;
+            hits.shards.resize(hits.all.len(), span.partition.shard);
+            if hits.all.len() >= limit && hits.all.len() > before && spans.len() > 1 {
+                hits.sort(order);
+                hits.shards.truncate(limit);
+                let dropped = hits.all.drain(limit..);
+                self.bytes_left += dropped.map(|it| it.key.len() + it.value.len()).sum::<usize>();
+                last = hits.all.last().map(|hit| hit.key.clone());
             }
-            if hits.len() > self.rows_left {
+            if hits.all.len() > self.rows_left {
                 return Err(Halt::TooLarge);
             }
         }
         if spans.len() > 1 {
-            sort(hits);
+            hits.sort(order);
         }
-        self.rows_left -= hits.len();
+        self.rows_left -= hits.all.len();
         Ok(())
     }
 
@@ -256,7 +270,7 @@ impl Pass<'_> {
         &mut self,
         span: &Span,
         last: Option<&Bytes>,
-        hits: &mut Hits,
+        hits: &mut Vec<Hit>,
     ) -> std::result::Result<(), Halt> {
         let ReadRequest { context, relation, source, order, limit, .. } = *self.request;
         let (index, shard, at) = (index_of(source), span.partition.shard, self.at);
@@ -272,9 +286,11 @@ impl Pass<'_> {
         let hi = match &span.end {
             SpanEnd::Key => {
                 let found = self.get(shard, index.unwrap_or(relation), &lo)?;
-                hits.extend(found.map(|(version, value)| {
-                    (shard, Hit { key: span.lo.clone(), row_key: None, version, value })
-                }));
+                if let Some((version, value)) = found {
+                    // Most lookups by key have one row.
+                    hits.reserve_exact(usize::from(hits.is_empty()));
+                    hits.push(Hit { key: span.lo.clone(), row_key: None, version, value });
+                }
                 return Ok(());
             }
             SpanEnd::Before(hi) => Some(whole(hi)),
@@ -299,7 +315,7 @@ impl Pass<'_> {
                 return ControlFlow::Break(());
             }
             if copies.bytes.len() + key.len() + value.len() > BUFFER_BYTES {
-                copies.hand_out(shard, hits);
+                copies.hand_out(hits);
             }
             copies.add(key, version, value);
             (rows_left, bytes) = (rows_left - 1, bytes + key.len() + value.len());
@@ -309,7 +325,7 @@ impl Pass<'_> {
                 ControlFlow::Continue(())
             }
         });
-        copies.hand_out(shard, hits);
+        copies.hand_out(hits);
         match end.map_err(Halt::failed)? {
             ScanEnd::Undecided(transaction) => Err(Halt::Undecided(transaction)),
             ScanEnd::Done | ScanEnd::Stopped => self.spend(bytes),

@@ -7,8 +7,9 @@
 //! memory budget.
 //!
 //! `compile` decides whether a plan suits, `rows` has the rows between steps, `read` the read step,
-//! and `steps` the others.
+//! `comparison` its simplest filters, and `steps` the other steps.
 
+mod comparison;
 mod compile;
 mod read;
 mod rows;

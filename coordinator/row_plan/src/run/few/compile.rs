@@ -13,6 +13,7 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ExprSchemable};
 use functions::ExactTotal;
 use functions::large_values::into_datum;
 
+use super::comparison::Comparison;
 use super::rows::FIRST_CELL;
 use crate::expression::{Computed, Expression, Kind};
 use crate::operand::Operand;
@@ -51,7 +52,9 @@ pub(super) type StoredColumn = (Option<u8>, Option<usize>);
 pub(super) struct Compiled {
     /// Its expressions, in the order in which the step names them.
     pub(super) values: Vec<(Value, SqlType)>,
-    /// Of a read: the columns that the filters after it need, and the others.
+    /// Of a read: the first filters after it, as far as they need no decoded column.
+    pub(super) comparisons: Vec<Comparison>,
+    /// Of a read: the columns that the remaining filters need, and the others.
     pub(super) columns: [Vec<StoredColumn>; 2],
     /// Of a limit: whether its body runs over the first rows of its source.
     pub(super) probes: bool,
@@ -384,10 +387,14 @@ impl Compiler<'_> {
                 own.values.push(self.value(value, Some(ty))?);
             }
         }
-        let filters = later.iter().map_while(|stage| {
-            if let Step::Filter(it) = &stage.step { Some(&it.slots) } else { None }
+        let filters = later.iter().map_while(|stage| match &stage.step {
+            Step::Filter(condition) => Some(condition),
+            _ => None,
         });
-        let (filtered, item): (SlotSet, _) = (filters.flatten().copied().collect(), &read.item);
+        let compared = |it| Comparison::compile(read, it, &self.plan.slots, self.parameters);
+        own.comparisons = filters.clone().map_while(compared).collect();
+        let remaining = filters.skip(own.comparisons.len()).flat_map(|filter| &filter.slots);
+        let (filtered, item): (SlotSet, _) = (remaining.copied().collect(), &read.item);
         for &slot in &read.gives {
             let hidden = [
                 (item.key_slot(), Scalar::Bytea),

@@ -8,6 +8,7 @@ use common::row::RowReader;
 use rpc::reads::Hit;
 use smallvec::SmallVec;
 
+use super::comparison::{BoundComparison, passes};
 use super::compile::StoredColumn;
 use super::rows::{HIT, SEED, Table};
 use super::{Few, GIVEN_UP, ROWS_MAX};
@@ -53,8 +54,20 @@ impl Few<'_> {
             self.run.trace_partitions(stage, at, &distinct);
             answers.push((self.run.fetch(read, path, distinct, amount, true).await?, of_row));
         }
-        let (mut table, hits) = paired(input, &answers, probe)?;
-        self.run.traced(stage, table.len());
+        let mut comparisons = SmallVec::<[_; 2]>::new();
+        for comparison in &own.comparisons {
+            comparisons.push(comparison.bind(&self.run.execution.arguments)?);
+        }
+        let (mut table, hits) = paired(input, &answers, &mut comparisons, probe)?;
+        let mut rows = table.len() + comparisons.iter().map(|it| it.rejected).sum::<usize>();
+        self.run.traced(stage, rows);
+        let (compared, filters) = filters.split_at(comparisons.len());
+        for (filter, comparison) in compared.iter().zip(&comparisons) {
+            if rows > 0 {
+                rows -= comparison.rejected;
+                self.run.traced(filter, rows);
+            }
+        }
         self.decode_unstored(read, &hits, &mut table)?;
         self.decode(read, &own.columns[0], &hits, &mut table)?;
         for filter in filters {
@@ -124,10 +137,12 @@ impl Few<'_> {
     }
 }
 
-/// Each row with what all paths have found for it, each once; and that, for each new row.
+/// Each row with what all paths have found for it and the comparisons let pass, each once; and
+/// that, for each new row.
 fn paired<'a>(
     input: &Table,
     answers: &'a [Answers],
+    comparisons: &mut [BoundComparison<'_>],
     mut probe: Option<&mut Probe>,
 ) -> Result<(Table, Vec<&'a Hit>), Stop> {
     let count = answers.iter().flat_map(|(found, _)| found).map(|found| found.hits.len()).sum();
@@ -141,8 +156,10 @@ fn paired<'a>(
                 .iter()
                 .filter(|hit| seen.as_mut().is_none_or(|seen| seen.insert(row_key(hit))))
             {
-                table.push(row)?[HIT] = position(hits.len());
-                hits.push(hit);
+                if passes(comparisons, &hit.value)? {
+                    table.push(row)?[HIT] = position(hits.len());
+                    hits.push(hit);
+                }
             }
             if let (Some(_), Some(probe)) = (&found.last, &mut probe) {
                 probe.truncated.push(row[SEED]);

@@ -31,6 +31,10 @@ const COMPUTED_TICKS: usize = 64;
 /// For larger groups, a total costs less over a column.
 const TOTAL_ROWS_MAX: usize = 16;
 
+/// A call costs as much as some dozens of rows. So a limit that must probe again asks for so many
+/// at least, for all its seeds together.
+const RETRY_ROWS: usize = 64;
+
 type Expressions = [(Value, SqlType)];
 
 impl Few<'_> {
@@ -294,8 +298,8 @@ impl Few<'_> {
     async fn limit(&mut self, limit: &Limit, probes: bool, seeds: &Table) -> Result<Table, Stop> {
         let (skip, end) = self.run.counts(limit).or(Err(GIVEN_UP))?;
         let end = end.unwrap_or(usize::MAX);
-        let mut probe =
-            Probe { rows: first_probe(limit, end.min(ROWS_MAX)), truncated: Vec::new() };
+        let rows = first_probe(limit, end.min(ROWS_MAX), seeds.len());
+        let mut probe = Probe { rows, truncated: Vec::new() };
         let (mut table, mut open) =
             (seeds.emptied(if probes { end } else { 0 }), (0..seeds.len()).collect::<Vec<_>>());
         while !open.is_empty() && end > 0 {
@@ -319,7 +323,8 @@ impl Few<'_> {
                     table.push(found.row(row))?[SEED] = position(seed);
                 }
             }
-            probe = Probe { rows: GROWTH * probe.rows, truncated: Vec::new() };
+            let rows = (GROWTH * probe.rows).max(RETRY_ROWS / open.len().max(1));
+            probe = Probe { rows, truncated: Vec::new() };
         }
         table.sort(|_, _| Ordering::Equal);
         Ok(table)
@@ -465,8 +470,9 @@ impl Few<'_> {
     }
 }
 
-/// How many rows of its source a limit asks for at first.
-fn first_probe(limit: &Limit, end: usize) -> usize {
+/// How many rows of its source a limit asks for at first, for each seed. Spare rows seldom save a
+/// call if there are many seeds, so these share them.
+fn first_probe(limit: &Limit, end: usize, seeds: usize) -> usize {
     let mut steps = limit.body.iter().map(|stage| &stage.step);
     let expected = steps.find_map(|step| match step {
         Step::Read(read) if read.stops_early => Some(read.rows as usize),
@@ -475,6 +481,6 @@ fn first_probe(limit: &Limit, end: usize) -> usize {
     if steps.all(|step| matches!(step, Step::Compute(_))) {
         end
     } else {
-        (end + end / 8 + 1).max(expected.unwrap_or(0))
+        (end + (end / 8 + 1) / seeds.max(1)).max(expected.unwrap_or(0))
     }
 }
