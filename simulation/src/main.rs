@@ -10,7 +10,7 @@
 //! beginning to end, [`history`] what must hold of what the clients saw, [`counters`] of what is
 //! read in the middle of a commit. [`injected_bugs`] show that the simulation finds bugs.
 //! [`replicated`] runs the same clients against nodes that replicate by Raft. In both, [`moves`]
-//! moves, splits and merges partitions.
+//! moves, splits and merges partitions. [`traffic`] counts the messages of a large cluster.
 //!
 //! It is a crate of its own, above all others, because it needs the insides of all kinds of nodes
 //! at once (`tests` sees only the finished binary), and because it is the one crate that replaces
@@ -21,6 +21,7 @@
 //! simulation --from 4711 --seeds 1 --trace         one again, with all that happens
 //! simulation --seeds 500 --plant sync-lies         with an injected bug
 //! simulation --seeds 500 --cluster replicated      with Raft
+//! simulation --traffic 100                         messages of 100 nodes
 //! ```
 #![allow(clippy::print_stdout, reason = "this is a program for a terminal")]
 
@@ -43,6 +44,7 @@ mod replicated;
 mod scenario;
 mod session;
 mod trace;
+mod traffic;
 mod worker_client;
 mod workload;
 
@@ -93,6 +95,9 @@ pub(crate) struct Arguments {
     /// The bug to inject.
     #[arg(long = "plant", value_name = "PLANT", value_enum)]
     bug: Option<InjectedBug>,
+    /// Runs no seeds, but counts the messages of so many nodes under load.
+    #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u32).range(3..))]
+    traffic: Option<u32>,
 }
 
 fn main() -> ExitCode {
@@ -105,6 +110,16 @@ fn main() -> ExitCode {
     };
     let (network, restarts) = Network::new(RandomSource::new(0), Trace::new());
     common::simulation::install(Rc::new(Hooks(Arc::clone(&network))));
+    if let Some(size) = arguments.traffic {
+        let measured = runtime.block_on(async {
+            let cluster = Cluster::start(Topology::Replicated, network, restarts).await;
+            Box::pin(traffic::measure(&cluster.map_err(|error| error.to_string())?, size)).await
+        });
+        let (Ok(text) | Err(text)) = &measured;
+        println!("{text}");
+        // As at the end of a seed, nothing is shut down.
+        interposed::exit_at_once(measured.is_err().into());
+    }
     let cluster = runtime.block_on(async {
         let cluster = Cluster::start(arguments.cluster, network, restarts)
             .await

@@ -80,6 +80,8 @@ struct Nodes {
     rates: BTreeMap<SimulatedNode, f64>,
     /// Those whose disk has failed to sync.
     broken: BTreeSet<SimulatedNode>,
+    /// See [`Network::take_messages`].
+    messages: BTreeMap<Address, u64>,
 }
 
 /// The network and the nodes that are on it.
@@ -269,6 +271,17 @@ impl Network {
         !self.is_dead(node) && !self.nodes.lock().broken.contains(&node)
     }
 
+    /// How many messages a node has sent or received since the last call. A call is two: the
+    /// request and its answer.
+    pub(crate) fn take_messages(&self, address: Address) -> u64 {
+        self.nodes.lock().messages.remove(&address).unwrap_or(0)
+    }
+
+    fn count_messages(&self, link: Link, count: u64) {
+        let messages = &mut self.nodes.lock().messages;
+        [link.from, link.to].into_iter().for_each(|end| *messages.entry(end).or_default() += count);
+    }
+
     /// At the called node: the stream that the caller gets for one of this node. It stalls over a
     /// cut, and breaks when this node dies.
     pub(crate) fn stream<T: Send + 'static>(
@@ -288,6 +301,7 @@ impl Network {
                 while network.is_cut(link.to, link.from) {
                     tokio::time::sleep(RESEND).await;
                 }
+                network.count_messages(link, 1);
                 let is_last = item.is_none();
                 if sender.send(item).await.is_err() || is_last {
                     return;
@@ -355,6 +369,7 @@ impl Network {
         }
         let numbers = [link.from.number(), link.to.number(), 0];
         self.trace.note(name, numbers, || format!("{:?} → {:?}", link.from, link.to));
+        self.count_messages(link, 2);
         let peer = format!("{:?}", link.to);
         let faults = self.faults(link, name);
         let called = self.at(link.to).filter(|_| self.is_serving(link.to));

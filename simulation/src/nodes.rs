@@ -135,11 +135,15 @@ pub(crate) async fn found(cluster: &Arc<Cluster>) -> Result<(), Report> {
 
 /// Starts one more node, unless there are enough.
 pub(crate) fn add(cluster: &Arc<Cluster>) {
+    add_up_to(cluster, NODES_MAX);
+}
+
+/// Starts one more node if there are fewer than `size`, and returns whether it has.
+pub(crate) fn add_up_to(cluster: &Arc<Cluster>, size: u32) -> bool {
     let addresses = cluster.nodes.addresses();
-    let Some(address) =
-        (1..=NODES_MAX).map(Address::Node).find(|address| !addresses.contains(address))
+    let Some(address) = (1..=size).map(Address::Node).find(|address| !addresses.contains(address))
     else {
-        return;
+        return false;
     };
     cluster
         .nodes
@@ -149,6 +153,7 @@ pub(crate) fn add(cluster: &Arc<Cluster>) {
     cluster.add_disk(address);
     cluster.network.begin_life(address);
     cluster.network.kill_for(address, Duration::ZERO);
+    true
 }
 
 /// Kills a node, and replaces its disk by an empty one.
