@@ -83,6 +83,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--scale", type=positive, default=1.0, metavar="F", help="multiplies the size of the data")
     add("--markdown", action="store_true", help="print the tables of docs/performance.md")
     add("--flame-graph", type=path, metavar="FILE.svg", help="profile one measure instead")
+    add("--picture", type=path, metavar="FILE.svg", help="draw the curves of the part `scaling`")
     return parser
 
 
@@ -116,6 +117,8 @@ def _check(options: argparse.Namespace, selected: Selection) -> None:
     require(options.partita, "run `cargo build --profile tuning`, or name a binary with --partita")
     if options.against:
         require(options.against, "--against takes a binary of Partita")
+    if options.picture and not options.picture.parent.is_dir():
+        raise Failure(f"there is no folder {options.picture.parent}")
     if options.flame_graph:
         (part, names), *others = selected
         if others or len(names) > 1 or part.kind is Kind.ALONE or options.against:
@@ -139,6 +142,7 @@ def _run(part: Part, names: list[str], options: argparse.Namespace) -> list[str]
             scale=options.scale,
             markdown=options.markdown,
             flame_graph=options.flame_graph,
+            picture=options.picture,
         )
         bench.warn_of_compiler()
         if (cores := machine.busy_cores()) > machine.BUSY_CORES:

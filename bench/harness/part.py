@@ -44,6 +44,7 @@ class Bench:
     scale: float
     markdown: bool
     flame_graph: Path | None
+    picture: Path | None
     failures: list[str] = field(default_factory=list)
     _has_warned: bool = False
 

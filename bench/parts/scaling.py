@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from harness import cgroup, client_output, machine, partita
+from harness import cgroup, client_output, machine, partita, picture
 from harness.part import Bench, Kind, Part
 from harness.partita import Deployment, Partita
 from harness.pgbench import Load
@@ -15,7 +15,7 @@ from harness.relay import Relay
 from harness.servers import HOST, sql
 
 NODES = 12
-SIZES = (3, NODES)
+SIZES = (3, 6, NODES)
 CORES_PER_NODE = 0.12
 CLIENTS_PER_NODE = 8
 PARTITIONS_PER_NODE = 4
@@ -46,6 +46,14 @@ COPIES_ARE_EVEN = """SELECT max(n) - min(n) <= 1
     FROM (SELECT count(*) AS n FROM partita.replicas GROUP BY worker) counts"""
 
 
+def even_out(cluster: Partita) -> None:
+    cluster.sql("ALTER SYSTEM SET partita.rebalance = 'auto'")
+    deadline = time.monotonic() + STEADY_SECONDS
+    while cluster.sql(COPIES_ARE_EVEN) != "t" and time.monotonic() < deadline:
+        time.sleep(0.2)
+    cluster.await_health()
+
+
 @contextlib.contextmanager
 def clusters_of(bench: Bench, size: int, tables: str) -> Iterator[list[Partita]]:
     """So many that the same number of nodes shares the machine, whatever their size."""
@@ -57,11 +65,7 @@ def clusters_of(bench: Bench, size: int, tables: str) -> Iterator[list[Partita]]
             for _ in range(NODES // size)
         ]
         for cluster in clusters:
-            cluster.sql("ALTER SYSTEM SET partita.rebalance = 'auto'")
-            deadline = time.monotonic() + STEADY_SECONDS
-            while cluster.sql(COPIES_ARE_EVEN) != "t" and time.monotonic() < deadline:
-                time.sleep(0.2)
-            cluster.await_health()
+            even_out(cluster)
             cluster.sql(TABLES.format(clause=clause, rows=bench.scaled(ROWS)))
         for pid in (pid for cluster in clusters for pid in cluster.pids()):
             stack.enter_context(cgroup.quota(pid, CORES_PER_NODE))
@@ -98,7 +102,9 @@ def adapt(clusters: Sequence[Partita], load: Load) -> None:
 def measure_scaling(bench: Bench) -> None:
     caption = f"Each node has {CORES_PER_NODE} cores and {CLIENTS_PER_NODE} clients."
     header = ["measure", *(f"{size} nodes" for size in SIZES), "gain"]
-    with bench.table(caption, *header, *(f"CPU at {size} (µs)" for size in SIZES)) as table:
+    header += [f"CPU at {size} (µs)" for size in (SIZES[0], SIZES[-1])]
+    gains = {"linear": [size / SIZES[0] for size in SIZES]}
+    with bench.table(caption, *header) as table:
         for tables in (HASHED, ORDINARY):
             variables = {"rows": bench.scaled(ROWS)}
             loads = {
@@ -116,8 +122,13 @@ def measure_scaling(bench: Bench) -> None:
                             capacity(clusters, load, bench.seconds) for _ in range(bench.rounds)
                         ]
                         found[name].append(sorted(rounds)[len(rounds) // 2])
-            for name, ((few, few_cost), (many, many_cost)) in found.items():
-                table.add(name, few, many, many / few, few_cost, many_cost)
+            for name, points in found.items():
+                rates, costs = zip(*points, strict=True)
+                gains[name] = [rate / rates[0] for rate in rates]
+                table.add(name, *rates, gains[name][-1], costs[0], costs[-1])
+    if bench.picture:
+        axes = ("nodes", f"capacity, against {SIZES[0]} nodes")
+        bench.picture.write_text(picture.curves(axes, SIZES, gains))
 
 
 ROUND_TRIP_SECONDS = 0.02
@@ -184,7 +195,7 @@ def measure_round_trips(bench: Bench) -> None:
 
 SCALING = Part(
     "scaling",
-    "the capacity of 12 nodes against 3 (needs a CPU cgroup)",
+    "the capacity of 6 and 12 nodes against 3 (needs a CPU cgroup)",
     Kind.ALONE,
     [f"{tables}, {name}" for tables in (HASHED, ORDINARY) for name in WORKLOADS],
     measure_scaling,
