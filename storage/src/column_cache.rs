@@ -23,7 +23,7 @@
 //! larger than the cache finds at least a part of it the next time.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use arrow::array::{Array, ArrayRef, BinaryArray};
@@ -46,7 +46,8 @@ const BLOCK_OVERHEAD: usize = 256;
 /// What all blocks of an engine take, and may take.
 #[derive(Debug)]
 pub(crate) struct ColumnCache {
-    bytes_max: usize,
+    /// Changes only while `bytes` is locked.
+    bytes_max: AtomicUsize,
     bytes: Mutex<usize>,
     /// Lends what exceeds the limit.
     spare: &'static Spare,
@@ -61,7 +62,7 @@ impl Borrower for ColumnCache {
     fn give_back(&self) {
         let mut blocks = self.blocks.lock();
         for _ in 0..blocks.len() {
-            if !self.spare.is_overdrawn() || self.bytes() <= self.bytes_max {
+            if !self.spare.is_overdrawn() || self.bytes() <= self.limit() {
                 return;
             }
             blocks.rotate_left(1);
@@ -73,7 +74,7 @@ impl Borrower for ColumnCache {
 impl ColumnCache {
     pub(crate) fn new(bytes_max: usize, block_rows: usize, spare: &'static Spare) -> Arc<Self> {
         let cache = Arc::new(Self {
-            bytes_max,
+            bytes_max: bytes_max.into(),
             bytes: Mutex::new(0),
             spare,
             block_rows,
@@ -84,6 +85,25 @@ impl ColumnCache {
         cache
     }
 
+    fn limit(&self) -> usize {
+        self.bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Blocks beyond the new limit give up their columns. The old limit stays if scans have filled
+    /// the cache again meanwhile.
+    pub(crate) fn set_limit(&self, bytes_max: usize) {
+        if bytes_max == self.limit() {
+            return;
+        }
+        let blocks: Vec<_> = self.blocks.lock().iter().filter_map(Weak::upgrade).collect();
+        blocks.into_iter().take_while(|_| self.bytes() > bytes_max).for_each(|block| block.empty());
+        let used = self.bytes.lock();
+        if *used <= bytes_max {
+            self.spare.repay(self.borrowed(*used, *used));
+            self.bytes_max.store(bytes_max, Ordering::Relaxed);
+        }
+    }
+
     /// The memory of all blocks.
     pub(crate) fn bytes(&self) -> usize {
         *self.bytes.lock()
@@ -91,7 +111,7 @@ impl ColumnCache {
 
     /// How much of the last `bytes` of so many is borrowed.
     fn borrowed(&self, bytes: usize, of: usize) -> usize {
-        bytes.min(of.saturating_sub(self.bytes_max))
+        bytes.min(of.saturating_sub(self.limit()))
     }
 
     fn take(&self, bytes: usize) -> bool {

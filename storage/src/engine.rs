@@ -99,7 +99,7 @@ pub(crate) struct Shared {
     pub(crate) bases: BaseFiles,
     pub(crate) space: Arc<Space>,
     pub(crate) sync_marker: SyncMarker,
-    pub(crate) memtable_bytes_max: usize,
+    pub(crate) memtable_bytes_max: AtomicUsize,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) shards: Vec<Shard>,
     pub(crate) transactions: Arc<TransactionTable>,
@@ -451,6 +451,15 @@ impl Engine {
         *self.shared.decided_up_to.write() = decided;
     }
 
+    /// Takes the limits of memtables, leaves and columns from other options. The page caches keep
+    /// their size.
+    pub fn set_memory(&self, options: &EngineOptions) {
+        self.shared.memtable_bytes_max.store(options.memtable_bytes_max, Ordering::Relaxed);
+        self.shared.bases.leaves.set_limit(options.leaf_bytes());
+        self.shared.bases.columns.set_limit(options.column_cache_bytes);
+        self.shared.request_work(false);
+    }
+
     /// What [`Self::set_decided_up_to`] said last.
     pub fn decided_up_to(&self) -> HashMap<GroupId, Timestamp> {
         self.shared.decided_up_to.read().clone()
@@ -479,7 +488,7 @@ impl Engine {
     /// one of memory.
     pub fn flush_soon(&self) {
         if self.shared.active_bytes.load(Ordering::Acquire)
-            > self.shared.memtable_bytes_max / WORTH_FLUSHING
+            > self.shared.memtable_limit() / WORTH_FLUSHING
         {
             self.shared.wake(|control| control.wanted = true);
         }

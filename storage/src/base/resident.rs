@@ -32,7 +32,7 @@ const PASSED_MAX: usize = 64;
 /// The memory for the resident leaves of all bases of an engine.
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
-    bytes_max: usize,
+    bytes_max: AtomicUsize,
     bytes: AtomicUsize,
     misses: AtomicU64,
     /// Held while leaves are evicted. Locked before any base's leaves.
@@ -43,7 +43,16 @@ pub(crate) struct Budget {
 
 impl Budget {
     pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
-        Arc::new(Self { bytes_max, ..Self::default() })
+        Arc::new(Self { bytes_max: bytes_max.into(), ..Self::default() })
+    }
+
+    fn limit(&self) -> usize {
+        self.bytes_max.load(Relaxed)
+    }
+
+    pub(crate) fn set_limit(&self, bytes_max: usize) {
+        self.bytes_max.store(bytes_max, Relaxed);
+        self.evict();
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -51,18 +60,18 @@ impl Budget {
     }
 
     pub(super) fn is_half_empty(&self) -> bool {
-        self.bytes() < self.bytes_max / 2
+        self.bytes() < self.limit() / 2
     }
 
     /// Whether a miss should load a leaf.
     fn admits(&self) -> bool {
-        self.bytes() + self.bytes_max / SLACK_PART < self.bytes_max
-            || (self.bytes_max > 0
+        self.bytes() + self.limit() / SLACK_PART < self.limit()
+            || (self.limit() > 0
                 && self.misses.fetch_add(1, Relaxed).is_multiple_of(MISSES_PER_LOAD))
     }
 
     fn evict(&self) {
-        while self.bytes() > self.bytes_max {
+        while self.bytes() > self.limit() {
             let bases = self.bases.lock();
             let largest =
                 bases.iter().filter_map(Weak::upgrade).max_by_key(|base| base.state.read().bytes);

@@ -92,6 +92,10 @@ impl Shared {
         self.files.end().0.saturating_sub(self.frozen_end.load(Ordering::Acquire))
     }
 
+    pub(super) fn memtable_limit(&self) -> usize {
+        self.memtable_bytes_max.load(Ordering::Relaxed)
+    }
+
     fn memtable_bytes(&self) -> usize {
         self.active_bytes.load(Ordering::Acquire) + self.frozen_bytes.load(Ordering::Acquire)
     }
@@ -99,7 +103,7 @@ impl Shared {
     pub(super) fn wants_checkpoint(&self) -> bool {
         let log_bytes_max = (self.space.available() / AVAILABLE_PART)
             .clamp(LOG_BYTES_MIN, LOG_BYTES_PER_CHECKPOINT);
-        self.active_bytes.load(Ordering::Acquire) > self.memtable_bytes_max
+        self.active_bytes.load(Ordering::Acquire) > self.memtable_limit()
             || self.log_growth() > log_bytes_max
     }
 
@@ -125,8 +129,8 @@ impl Shared {
     fn is_full(&self) -> bool {
         let unflushed =
             self.files.end().0.saturating_sub(self.checkpoint_position.load(Ordering::Acquire));
-        self.active_bytes.load(Ordering::Acquire) > MEMTABLES_HELD / 2 * self.memtable_bytes_max
-            || self.memtable_bytes() > MEMTABLES_HELD * self.memtable_bytes_max
+        self.active_bytes.load(Ordering::Acquire) > MEMTABLES_HELD / 2 * self.memtable_limit()
+            || self.memtable_bytes() > MEMTABLES_HELD * self.memtable_limit()
             || unflushed > MEMTABLES_HELD as u64 * LOG_BYTES_PER_CHECKPOINT
     }
 
@@ -194,7 +198,7 @@ impl Shared {
                 (Some(_), Demand::Control) => return Ok(()),
                 (Some(_), Demand::Deletions)
                     if self.memtable_bytes()
-                        <= MEMTABLES_HELD_FOR_DELETIONS * self.memtable_bytes_max =>
+                        <= MEMTABLES_HELD_FOR_DELETIONS * self.memtable_limit() =>
                 {
                     return Ok(());
                 }

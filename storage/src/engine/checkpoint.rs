@@ -168,7 +168,7 @@ impl Shared {
             position,
             oldest,
             space: &self.space,
-            memtable_bytes_max: self.memtable_bytes_max,
+            memtable_bytes_max: self.memtable_limit(),
         }
     }
 

@@ -77,7 +77,7 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
         directory,
         bases,
         sync_marker,
-        memtable_bytes_max: options.memtable_bytes_max,
+        memtable_bytes_max: options.memtable_bytes_max.into(),
         disk,
         shards: opened.shards,
         transactions: Arc::new(transactions),
@@ -182,7 +182,7 @@ fn replay(shared: &Shared, from: LogPosition, applied: &[LogPosition]) -> Result
                 };
                 shared.apply(shard, record, end, end <= applied[number]);
             }
-            if shared.active_bytes.load(Ordering::Acquire) > 2 * shared.memtable_bytes_max {
+            if shared.active_bytes.load(Ordering::Acquire) > 2 * shared.memtable_limit() {
                 let mut checkpointer = shared.checkpointer.lock();
                 let state = shared.freeze(&mut checkpointer, end);
                 if let Err(error) = shared.finish_checkpoint(&mut checkpointer, state) {

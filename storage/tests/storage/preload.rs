@@ -7,10 +7,10 @@ use std::time::Duration;
 use common::ids::Timestamp;
 use storage::ReadOutcome;
 
-use crate::basics::{SHARD, TABLE, open, put, write};
+use crate::basics::{SHARD, TABLE, open, options, put, write};
 
 #[test]
-fn a_few_misses_make_a_table_resident() {
+fn a_few_misses_make_a_table_resident_until_the_memory_is_taken_away() {
     let directory = tempfile::tempdir().unwrap();
     let (engine, rows, row_bytes) = (open(directory.path()), 5_000, 400);
     let (key, value) = (|n| format!("{n:05}"), |n| format!("{n:row_bytes$}"));
@@ -30,4 +30,8 @@ fn a_few_misses_make_a_table_resident() {
     };
     assert!((0..6_000).any(is_resident));
     (0..rows).for_each(read);
+    let less = rows * row_bytes / 2;
+    engine.set_memory(&options(directory.path()).within(less));
+    (0..rows).for_each(read);
+    assert!((engine.stats().leaf_bytes as usize) < less);
 }
