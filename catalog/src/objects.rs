@@ -36,7 +36,9 @@ pub use constraints::{Check, Enforcement, ForeignKey, ReferentialAction, UniqueC
 pub use indexes::{
     Damage, Index, IndexColumn, IndexScope, IndexState, Maintenance, RowComputation,
 };
-pub use nodes::{ClusterSettings, Coordinator, Group, RebalanceMode, Worker, WorkerState};
+pub use nodes::{
+    ClusterSettings, Coordinator, Group, RebalanceMode, TimestampSource, Worker, WorkerState,
+};
 pub use partitioning::{
     Arrival, FIRST_EPOCH, Origin, Partition, PartitionMap, PartitionMethod, PartitionPolicy,
     Partitioning,

@@ -74,7 +74,7 @@ pub(crate) fn place_restored(
 }
 
 fn loads(state: &CatalogState, groups: &[&Arc<Group>]) -> Vec<usize> {
-    groups.iter().map(|group| state.partitions_on(group.id)).collect()
+    groups.iter().map(|group| group.home().map_or(0, |home| state.partitions_at(home))).collect()
 }
 
 /// The live groups that take new partitions: one for each worker that stays, or else any.
@@ -84,7 +84,7 @@ fn open_groups(state: &CatalogState) -> Vec<&Arc<Group>> {
         .live_groups()
         .filter(|group| homes.iter().any(|(_, home)| *home == group.id))
         .collect();
-    if open.is_empty() { state.live_groups().collect() } else { open }
+    if open.is_empty() { state.live_groups().filter(|it| !it.is_closed).collect() } else { open }
 }
 
 fn place_in(

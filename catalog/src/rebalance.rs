@@ -34,8 +34,10 @@
 //! | `executor`, `throttle` | run plans and remove retired partitions, within `partita.rebalance_rate` |
 //! | [`policies`] | the splits and merges of `dynamic` and `per_node` relations, and the cluster's own proposals |
 //! | `spreading` | the plan that spreads the load of a busy node |
+//! | `division` | which partitions of a worker go to further groups |
 //! | `survey` | sizes and load, asked of the groups |
 
+mod division;
 mod executor;
 pub mod planning;
 pub mod policies;

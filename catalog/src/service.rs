@@ -2,9 +2,11 @@
 //!
 //! Proposals go one after another: apply, make durable, publish. Everything else reads the
 //! published state. [`workers`] has the workers' registration, [`replicas`] the placement of
-//! copies, [`horizon`] the oldest snapshot, and [`backups`] what backups and restores ask for.
+//! copies, [`groups`] the groups that come and go, [`horizon`] the oldest snapshot, and [`backups`]
+//! what backups and restores ask for.
 
 mod backups;
+mod groups;
 mod horizon;
 mod leases;
 mod replicas;
@@ -41,7 +43,7 @@ use self::leases::Leases;
 
 use self::workers::{Nodes, WORKER_SILENCE};
 use crate::error::{CatalogError, Mismatch};
-use crate::objects::{ClusterSettings, Coordinator};
+use crate::objects::{ClusterSettings, Coordinator, TimestampSource};
 use crate::oracle::Oracle;
 use crate::state::CatalogState;
 use crate::state::changes::{self, Change};
@@ -105,8 +107,8 @@ pub struct CatalogService {
     heard: Mutex<HashMap<WorkerId, Duration>>,
     /// When coordinators were heard of, and when this node looked last for silent ones.
     heard_coordinators: Mutex<(HashMap<String, Duration>, Duration)>,
-    /// The point up to which each group's prepares are decided.
-    decided: Mutex<HashMap<GroupId, Timestamp>>,
+    /// Locked after `proposals`.
+    groups: Mutex<groups::Reports>,
     horizon: Mutex<Horizon>,
     leases: Leases,
     /// The last horizon, before handovers held it back.
@@ -156,7 +158,7 @@ impl CatalogService {
             sequences: sequences::Counters::new(sequence_states),
             heard: Mutex::default(),
             heard_coordinators: Mutex::default(),
-            decided: Mutex::default(),
+            groups: Mutex::default(),
             coordinators: Mutex::default(),
             store,
             clock,
@@ -198,11 +200,15 @@ impl CatalogService {
         &self,
         lease_left: impl FnOnce() -> Duration,
     ) -> Answer<Option<ClockReading>> {
+        let state = self.state.load();
         // An older leader of a group would not wait for its predecessor's timestamps.
-        if !self.state.load().all_speak(ClockReading::FIRST_PROTOCOL) {
+        if !state.all_speak(ClockReading::FIRST_PROTOCOL)
+            || state.cluster_settings().timestamps == TimestampSource::Oracle
+        {
             return Ok(None);
         }
-        Ok(self.oracle.read_clock(lease_left)?)
+        let is_crowded = state.commits_spare_oracle();
+        Ok(self.oracle.read_clock(lease_left)?.map(|it| ClockReading { is_crowded, ..it }))
     }
 
     /// Stores what is only written from time to time; every change is durable already.
@@ -341,12 +347,15 @@ impl CatalogService {
 
     /// Looks for silent workers and coordinators until `stop`.
     pub async fn watch_workers(self: Arc<Self>, stop: tokio_util::sync::CancellationToken) {
-        while stop.run_until_cancelled(tokio::time::sleep(WORKER_SILENCE / 3)).await.is_some() {
+        while stop.run_until_cancelled(rpc::beat::beat(WORKER_SILENCE / 3)).await.is_some() {
             if let Err(error) = self.mark_silent_workers() {
                 tracing::warn!(%error, "could not mark silent workers");
             }
             if let Err(error) = self.remove_dead_workers().and_then(|()| self.place_replicas()) {
                 tracing::warn!(%error, "could not place replicas");
+            }
+            if let Err(error) = self.retire_groups() {
+                tracing::warn!(%error, "could not retire empty groups");
             }
             if let Err(error) = self.store.repair().and_then(|()| self.save_nodes()) {
                 tracing::warn!(%error, "could not write to the catalog's disk");
@@ -490,18 +499,7 @@ impl CatalogApi for CatalogService {
         group: GroupId,
         up_to: Timestamp,
     ) -> Answer<Vec<(GroupId, Timestamp)>> {
-        let state = self.state();
-        let mut decided = self.decided.lock();
-        decided.insert(group, up_to);
-        // A group that was dropped asks nobody any more.
-        let dropped = state
-            .contents()
-            .workers
-            .values()
-            .map(|worker| GroupId::founded_by(worker.id))
-            .filter(|id| state.group(*id).is_none());
-        decided.extend(dropped.map(|id| (id, Timestamp::MAX)));
-        Ok(decided.iter().map(|(group, up_to)| (*group, *up_to)).collect())
+        Ok(self.note_decided(group, up_to))
     }
 
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp> {

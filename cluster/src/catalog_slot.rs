@@ -28,7 +28,7 @@ use replication::replica::Options;
 use replication::store::Stored;
 use replication::{Leadership, Peer, Replica, ReplicaKey, Store};
 use rpc::calls::{CatalogCall, CatalogReply};
-use rpc::catalog_api::{CatalogApi, SequenceCall, UpdateStream};
+use rpc::catalog_api::{CatalogApi, ClockReading, SequenceCall, UpdateStream};
 use rpc::error::RpcError;
 use rpc::host_api::{CatalogContext, Transport};
 use rpc::worker_api::Answer;
@@ -287,9 +287,7 @@ impl CatalogSlot {
                 service.propose_once(context.proposal, base, &changes).map(CatalogReply::Propose)
             }
             (Ok(()), CatalogCall::ReadClock {}) => {
-                let lease_left = || leader.leadership.as_ref().map(|it| it.lease_left());
-                let reading = service.read_clock_within(|| lease_left().unwrap_or_default());
-                reading.map(CatalogReply::ReadClock)
+                read_clock(service, leader.leadership.as_deref()).await.map(CatalogReply::ReadClock)
             }
             (Ok(()), call) => call.run(service.as_ref()).await,
         };
@@ -369,6 +367,23 @@ impl LeaderService<Serving> {
         }
         self.confirm().await
     }
+}
+
+/// The oracle makes no promise while it is ahead of its clock, as it is for a moment when many
+/// nodes have taken ids together. They would all call for their timestamps for a while.
+async fn read_clock(
+    service: &CatalogService,
+    leadership: Option<&Leadership>,
+) -> Answer<Option<ClockReading>> {
+    const ATTEMPTS: u32 = 4;
+    let Some(leadership) = leadership else { return Ok(None) };
+    for _ in 0..ATTEMPTS {
+        if let Some(reading) = service.read_clock_within(|| leadership.lease_left())? {
+            return Ok(Some(reading));
+        }
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    Ok(None)
 }
 
 /// Waits until no time is left.

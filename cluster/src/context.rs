@@ -42,7 +42,7 @@ impl Context {
         }
     }
 
-    /// The memory of a replica that is opened now.
+    /// The memory of each replica.
     pub(crate) fn memory_share(&self) -> usize {
         memory_share(&self.view, Some(self.peer.worker), self.memory_bytes)
     }

@@ -108,7 +108,7 @@ pub(crate) async fn run(
         let done = tokio::select! {
             Some(message) = inbox.recv() => gossip.foca.handle_data(&message, &mut gossip.wanted),
             Some(timer) = timers.next() => gossip.foca.handle_timer(timer, &mut gossip.wanted),
-            () = tokio::time::sleep_until(last_round + pause) => {
+            () = rpc::beat::beat_after(pause, last_round) => {
                 last_round = Instant::now();
                 gossip.round(load())
             }

@@ -10,9 +10,11 @@ use async_trait::async_trait;
 use common::error::Report;
 use common::ids::GroupId;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use replication::replica::Options;
 use replication::store::Stored;
 use replication::{Leadership, Replica, ReplicaKey};
+use rpc::beat::{BEAT, beat, before_beat};
 use storage::{Engine, Frame};
 use tokio_util::sync::CancellationToken;
 use worker::{ReplicatedLog, Worker, WorkerError};
@@ -24,7 +26,7 @@ use crate::replica_slot::{ReplicaSlot, Service};
 use crate::steering::{self, DRAIN_FIRST, MOVE_PAUSE, MOVE_PAUSE_MAX};
 
 /// Between closed timestamps.
-const ANNOUNCE: Duration = Duration::from_millis(250);
+const ANNOUNCE: Duration = Duration::from_millis(400);
 /// How long a leader that hands over may take to write its deferred decisions.
 const FLUSH_WAIT: Duration = Duration::from_millis(300);
 
@@ -155,13 +157,11 @@ impl Service for GroupSlot {
 
 async fn announce(replica: &Replica, worker: &Worker) -> std::convert::Infallible {
     loop {
-        let next = replication::beat(ANNOUNCE);
-        match worker.closed_timestamp().await {
-            // A member that does not answer delays no other.
-            Ok(closed) => _ = tokio::time::timeout(ANNOUNCE, replica.announce(closed)).await,
+        match worker.recent_closed_timestamp(BEAT).await {
+            Ok(closed) => replica.announce_with_heartbeats(closed),
             Err(error) => tracing::debug!(%error, "no timestamp could be closed"),
         }
-        next.await;
+        before_beat(ANNOUNCE).await;
     }
 }
 
@@ -173,16 +173,18 @@ struct TermLog {
 
 #[async_trait]
 impl ReplicatedLog for TermLog {
-    async fn append(&self, frames: Vec<Frame>) -> Result<(), WorkerError> {
+    async fn propose<'a>(&'a self, frames: Vec<Frame>) -> BoxFuture<'a, Result<(), WorkerError>> {
         let mut frames = frames.into_iter();
         while !frames.as_slice().is_empty() {
-            self.leadership.room().await.map_err(|_| WorkerError::Deposed(self.group))?;
+            if self.leadership.room().await.is_err() {
+                return std::future::ready(Err(WorkerError::Deposed(self.group))).boxed();
+            }
             let portion =
                 std::iter::from_fn(|| self.leadership.has_room().then(|| frames.next())?);
             self.leadership.propose(portion.filter(|frame| !frame.is_empty()));
         }
-        let ticket = self.leadership.propose([]);
-        self.leadership.applied(ticket).await.map_err(|_| WorkerError::Deposed(self.group))
+        let applied = self.leadership.applied(self.leadership.propose([]));
+        applied.map(|applied| applied.map_err(|_| WorkerError::Deposed(self.group))).boxed()
     }
 
     async fn confirm(&self) -> Result<(), WorkerError> {
@@ -190,11 +192,15 @@ impl ReplicatedLog for TermLog {
     }
 
     async fn heartbeat(&self) {
-        replication::beat(replication::HEARTBEAT).await;
+        beat(BEAT).await;
     }
 
     fn round_trip(&self) -> Duration {
         self.leadership.round_trip()
+    }
+
+    fn distance(&self) -> Option<Duration> {
+        self.leadership.distance()
     }
 
     fn frame_bytes_max(&self) -> usize {

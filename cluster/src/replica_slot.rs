@@ -176,7 +176,7 @@ impl Sources<'_> {
         let (replica, mut pause) = (self.key, RETRY_PAUSE);
         loop {
             let Some(damage) = damage() else {
-                tokio::time::sleep(LOOK).await;
+                rpc::beat::beat(LOOK).await;
                 pause = RETRY_PAUSE;
                 continue;
             };

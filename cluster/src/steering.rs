@@ -19,8 +19,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::view::View;
 
-/// Between looks at the membership.
-const STEP: Duration = Duration::from_millis(300);
+/// Between looks at the membership, and the same while it is to change.
+const STEP: Duration = Duration::from_millis(400);
+const CHANGING_STEP: Duration = Duration::from_millis(100);
 /// How long a change of the membership, and a report of it, are waited for.
 const CHANGE_WAIT: Duration = Duration::from_secs(5);
 const REPORT_WAIT: Duration = Duration::from_secs(1);
@@ -95,7 +96,10 @@ async fn follow_catalog(replica: &Replica, view: &View, drain: Drain<'_>) -> Rep
                 move_at = Instant::now() + pause;
             }
         }
-        replication::beat(STEP).await;
+        let is_changing = state.group(replica.key().group).is_some_and(|group| {
+            !group.retiring.is_empty() || group.wanted.len() != group.members.voters.len()
+        });
+        rpc::beat::beat(if is_changing { CHANGING_STEP } else { STEP }).await;
     }
 }
 

@@ -10,8 +10,8 @@
 //! - [`dispatcher`]: the steps that every statement goes through, and the choice of the crate that
 //!   runs it.
 //! - `statement_cache`: parsed and bound statements by text, shared by all sessions.
-//! - `own_session`: internal sessions. In them `salting` salts keys, and `old_indexes`
-//!   fills the GIN indexes of earlier releases.
+//! - `own_session`: internal sessions. In them `salting` salts keys, `hashing` hashes tables, and
+//!   `old_indexes` fills the GIN indexes of earlier releases.
 //! - `utility`: SET, SHOW, PREPARE, DISCARD, LISTEN and the other statements that are neither
 //!   queries nor DML.
 //!
@@ -28,6 +28,7 @@
 //!   by `Drop`, or before the next statement.
 
 pub mod dispatcher;
+mod hashing;
 mod old_indexes;
 mod own_session;
 mod salting;

@@ -12,6 +12,7 @@ use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
 use executor::hosts::SaltChange;
 use partition::hot_keys::Kind;
+use rpc::beat::beat;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use txn::maintenance::load::Load;
@@ -54,7 +55,7 @@ struct Watch {
 /// `stop`.
 pub(crate) async fn watch(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
     let (coordinator, mut watch) = (&dispatcher.coordinator, Watch::default());
-    while stop.run_until_cancelled(tokio::time::sleep(LOOK_PAUSE)).await.is_some() {
+    while stop.run_until_cancelled(beat(LOOK_PAUSE)).await.is_some() {
         let state = coordinator.state();
         if watch.tables.0 != state.schema_version() {
             watch.tables = (

@@ -142,6 +142,10 @@ async fn accept_clients(
     );
     common::tasks::spawn("auto_salt", crate::salting::watch(Arc::clone(&dispatcher), stop.clone()));
     common::tasks::spawn(
+        "hashing",
+        crate::hashing::follow_plans(Arc::clone(&dispatcher), stop.clone()),
+    );
+    common::tasks::spawn(
         "old_indexes",
         crate::old_indexes::fill(Arc::clone(&dispatcher), stop.clone()),
     );

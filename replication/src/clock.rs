@@ -5,31 +5,16 @@
 //! counted by the node's clock.
 
 use std::ops::{Add, AddAssign, Sub, SubAssign};
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use common::simulation::clock_rate;
 
-/// Periodic timers of all replicas of a process fire together, this far apart. An idle process then
-/// wakes once for all its groups, and their heartbeats share packets.
+/// The timers of elections and of Raft fire together, this far apart.
 const TICK: Duration = Duration::from_millis(50);
-
-static FIRST_TICK: LazyLock<tokio::time::Instant> = LazyLock::new(tokio::time::Instant::now);
 
 /// Sleeps until the first tick after a deadline.
 pub(crate) fn tick_after(deadline: tokio::time::Instant) -> tokio::time::Sleep {
-    multiple_after(TICK, deadline)
-}
-
-/// Sleeps until the next multiple of a period. With a multiple of [`HEARTBEAT`](crate::HEARTBEAT),
-/// periodic work shares the wake-ups of heartbeats.
-pub fn beat(period: Duration) -> tokio::time::Sleep {
-    multiple_after(period, tokio::time::Instant::now())
-}
-
-fn multiple_after(period: Duration, deadline: tokio::time::Instant) -> tokio::time::Sleep {
-    let past = deadline.saturating_duration_since(*FIRST_TICK).as_nanos() % period.as_nanos();
-    tokio::time::sleep_until(deadline + period - Duration::from_nanos(past as u64))
+    rpc::beat::beat_after(TICK, deadline)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -1,6 +1,7 @@
 //! What a leader knows of the members from their answers to its heartbeats, itself included.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::clock::Instant;
 use crate::raft::{LeaderId, Membership, is_majority};
@@ -8,7 +9,7 @@ use crate::timing::{HEARTBEAT, Latency};
 
 /// A member is unreachable after so many heartbeats without an answer, and those of one round trip
 /// more. Heartbeats are counted, and not time, because the leader itself may have stood still.
-const UNANSWERED_MAX: u32 = 5;
+const UNANSWERED_MAX: u32 = 3;
 
 /// One member.
 #[derive(Clone, Copy, Debug, Default)]
@@ -59,8 +60,20 @@ impl Contacts {
         self.members.get(&id).is_some_and(|it| it.has_answered && !it.is_silent())
     }
 
+    pub(crate) fn is_silent(&self, id: u64) -> bool {
+        self.members.get(&id).is_some_and(Contact::is_silent)
+    }
+
     pub(crate) fn latency(&self, id: u64) -> Latency {
         self.members.get(&id).map(|it| it.latency).unwrap_or_default()
+    }
+
+    /// The round trip to the nearest distant member, unless a majority is near.
+    pub(crate) fn distance(&self, members: &Membership) -> Option<Duration> {
+        let latencies = self.members.values().map(|it| it.latency);
+        let nearest = latencies.filter(|it| it.is_distant()).map(|it| it.round_trip).min()?;
+        let is_near = |id| self.is_reachable(id) && !self.latency(id).is_distant();
+        (!is_majority(members, is_near)).then_some(nearest)
     }
 
     /// The worst latency among the members that answer.

@@ -4,10 +4,14 @@
 //! committed. It ends for good when the vote changes, the lease stays lost, a proposal is not known
 //! to be committed, or its owner says so. It ends *before* any caller hears of such a failure.
 //!
-//! One entry is in flight at a time, and what is proposed meanwhile becomes the next one. Callers
-//! wait for [room](Leadership::room) in that queue.
+//! While a majority is near, one entry is in flight at a time, and what is proposed meanwhile
+//! becomes the next one. Otherwise entries overlap. Callers wait for [room](Leadership::room) in
+//! the queue.
 
+use futures::StreamExt;
+use futures::stream::FuturesOrdered;
 use openraft::type_config::alias;
+use rpc::beat::beat;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -21,9 +25,10 @@ use storage::Frame;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
-use crate::clock::{Instant, beat};
+use crate::clock::Instant;
 use crate::contacts::Contacts;
 use crate::machine::Raft;
+use crate::pipelining::DEPTH;
 use crate::raft::{Metrics, Payload, Types, Vote, is_majority};
 use crate::timing::HEARTBEAT;
 
@@ -39,6 +44,9 @@ const QUEUE_BYTES_MAX: usize = 2 * QUEUE_BYTES + FRAME_BYTES_MAX;
 const LEASE_WAIT: Duration = Duration::from_secs(1);
 /// Between attempts to propose an entry that Raft refuses.
 const PROPOSE_PAUSE: Duration = Duration::from_millis(10);
+/// Raft refuses entries until a majority has answered it, and again minutes after the last answer.
+/// Entries overlap only this long after a commit, so that none is accepted behind a refused one.
+const OVERLAP_TIME: Duration = Duration::from_secs(60);
 
 /// The term has ended. What was proposed and not answered may still be committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -196,6 +204,11 @@ impl Leadership {
         self.term.contacts.borrow().worst_latency().round_trip
     }
 
+    /// The round trip to a majority, if that is so far away that entries overlap.
+    pub fn distance(&self) -> Option<Duration> {
+        self.term.distance()
+    }
+
     /// Ends the term.
     pub fn end(&self) {
         self.term.ended.cancel();
@@ -236,6 +249,11 @@ impl Term {
             || simulation::has_bug(InjectedBug::LeaseNeverExpires)
     }
 
+    fn distance(&self) -> Option<Duration> {
+        let metrics = self.metrics.borrow_watched();
+        self.contacts.borrow().distance(&metrics.membership_config)
+    }
+
     /// Returns when the vote has changed, or the lease has lapsed for too long.
     async fn watch_lease(&self) {
         let limit = || LEASE_WAIT + self.contacts.borrow().worst_latency().allowing(2, 0);
@@ -253,45 +271,79 @@ impl Term {
         mut frames: mpsc::UnboundedReceiver<(Frame, usize)>,
         applied: watch::Sender<Ticket>,
     ) -> Result<(), Deposed> {
-        while let Some(first) = frames.recv().await {
-            let (mut body, mut count, mut bytes, mut next) = (Vec::new(), 0, 0, Some(first));
-            while let Some((frame, size)) = next {
-                storage::encode_body(&frame, &mut body);
-                (count, bytes) = (count + 1, bytes + size);
-                next = if body.len() < ENTRY_BYTES { frames.try_recv().ok() } else { None };
-            }
-            self.write(Payload(body.into())).await?;
+        let (mut overlapping, mut committed) = (FuturesOrdered::new(), None::<Instant>);
+        loop {
+            let (count, bytes) = tokio::select! {
+                biased;
+                Some(written) = overlapping.next() => written?,
+                Some(first) = frames.recv(), if overlapping.len() < DEPTH => {
+                    let (payload, size) = entry_from(first, &mut frames);
+                    let may_overlap = self.distance().is_some()
+                        && committed.is_some_and(|at| at.elapsed() < OVERLAP_TIME);
+                    if may_overlap || !overlapping.is_empty() {
+                        let written = self.submit(payload).await?;
+                        overlapping.push_back(async move {
+                            written.await?.then_some(size).ok_or(Deposed)
+                        });
+                        continue;
+                    }
+                    while !self.submit(payload.clone()).await?.await? {
+                        tokio::time::sleep(PROPOSE_PAUSE).await;
+                    }
+                    size
+                }
+                else => return Ok(()),
+            };
+            committed = Some(Instant::now());
             self.queued_bytes.fetch_sub(bytes, Ordering::SeqCst);
             applied.send_modify(|applied| applied.0 += count);
         }
-        Ok(())
     }
 
-    async fn write(&self, payload: Payload) -> Result<(), Deposed> {
-        loop {
-            // An entry that no majority hears of would leave its outcome open for no reason.
-            let mut changes = self.contacts.clone();
-            while !self.has_lease() {
-                changes.changed().await.map_err(|_| Deposed)?;
-            }
-            let (responder, written) = ProgressResponder::complete_only();
-            self.raft
-                .write(payload.clone())
-                .with_leader(self.vote.leader_id)
-                .responder(responder)
-                .await
-                .map_err(|_| Deposed)?;
-            match written.await {
-                Ok(Ok(_)) => return Ok(()),
-                // Under the same vote Raft discards nothing: it has refused the entry, because no
-                // majority has answered it yet.
-                Ok(Err(ClientWriteError::ForwardToLeader(_)))
-                    if self.is_current(&self.metrics.borrow_watched()) => {}
-                Ok(Err(_)) | Err(_) => return Err(Deposed),
-            }
-            tokio::time::sleep(PROPOSE_PAUSE).await;
+    /// Gives Raft an entry. What it returns says whether that is applied, or else was refused.
+    async fn submit(
+        &self,
+        payload: Payload,
+    ) -> Result<impl Future<Output = Result<bool, Deposed>>, Deposed> {
+        // An entry that no majority hears of would leave its outcome open for no reason.
+        let mut changes = self.contacts.clone();
+        while !self.has_lease() {
+            changes.changed().await.map_err(|_| Deposed)?;
         }
+        let (responder, written) = ProgressResponder::complete_only();
+        self.raft
+            .write(payload)
+            .with_leader(self.vote.leader_id)
+            .responder(responder)
+            .await
+            .map_err(|_| Deposed)?;
+        Ok(async move {
+            match written.await {
+                Ok(Ok(_)) => Ok(true),
+                // Under the same vote Raft discards nothing: no majority has answered it yet.
+                Ok(Err(ClientWriteError::ForwardToLeader(_)))
+                    if self.is_current(&self.metrics.borrow_watched()) =>
+                {
+                    Ok(false)
+                }
+                Ok(Err(_)) | Err(_) => Err(Deposed),
+            }
+        })
     }
+}
+
+/// An entry of a frame and those that are queued behind it, with their number and their bytes.
+fn entry_from(
+    first: (Frame, usize),
+    frames: &mut mpsc::UnboundedReceiver<(Frame, usize)>,
+) -> (Payload, (u64, usize)) {
+    let (mut body, mut count, mut bytes, mut next) = (Vec::new(), 0, 0, Some(first));
+    while let Some((frame, size)) = next {
+        storage::encode_body(&frame, &mut body);
+        (count, bytes) = (count + 1, bytes + size);
+        next = if body.len() < ENTRY_BYTES { frames.try_recv().ok() } else { None };
+    }
+    (Payload(body.into()), (count, bytes))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@
 //! | [`store`] | a process's replicas on disk |
 //! | `journal`, `log_store` | the shared log, and one replica's part of it |
 //! | `machine` | applying entries to the engine |
-//! | `network`, `notices`, `snapshots` | messages to other replicas; sparing them; sending and receiving snapshots |
+//! | `network`, `notices`, `pipelining`, `snapshots` | messages to other replicas; sparing them; overlapping them; sending and receiving snapshots |
 //! | [`rebuild`] | replacing a damaged engine by a snapshot of another copy |
 //! | [`recovery`] | making a replica the only member of its group, offline |
 //! | `raft`, `clock` | the types, the runtime and the clock that `openraft` is given |
@@ -36,6 +36,7 @@ mod log_store;
 mod machine;
 mod network;
 mod notices;
+mod pipelining;
 mod progress;
 mod promise;
 mod raft;
@@ -46,11 +47,9 @@ mod snapshots;
 pub mod store;
 mod timing;
 
-pub use clock::beat;
 pub use journal::Journal;
 pub use leadership::{Deposed, Leadership};
 pub use machine::is_replica;
 pub use raft::Peer;
 pub use replica::Replica;
 pub use store::{ReplicaKey, Store};
-pub use timing::HEARTBEAT;

@@ -9,14 +9,14 @@ use bytes::Bytes;
 use common::error::Report;
 use common::ids::{GroupId, ReplicaId, WorkerId};
 use common::sqlstate::SqlState;
-use futures::Stream;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use futures::{FutureExt, Stream, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, stream_append_sequential};
+use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
+    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
@@ -29,11 +29,15 @@ use tokio::sync::watch;
 use crate::contacts::Contacts;
 use crate::machine::{Data, Machine};
 use crate::notices::without_notices;
+use crate::pipelining::in_order;
 use crate::progress::Progress;
 use crate::raft::{LeaderId, LogId, Peer, SnapshotMeta, Types, Vote, pack, unpack};
 use crate::snapshots;
 use crate::timing::STALL;
 
+/// Entries for a member that answers no heartbeats wait so long, or until it does. Each attempt
+/// costs the leader a read of its journal and a connection.
+const SILENT_PAUSE: Duration = Duration::from_secs(1);
 /// A message is given up after this long, a round trip, and one second for each so many bytes.
 pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(2);
 const BYTES_PER_SECOND_MIN: usize = 1 << 20;
@@ -82,6 +86,9 @@ pub(crate) struct HeartbeatReply {
     pub(crate) promised: Option<Duration>,
     /// How long the member's journal takes to sync.
     pub(crate) sync: Duration,
+    /// The last entry that it has applied. Since protocol 9.
+    #[serde(default)]
+    pub(crate) applied: Option<u64>,
 }
 
 /// The way to the other replicas of one group.
@@ -181,6 +188,12 @@ impl Link {
         request: AppendEntriesRequest<Types>,
     ) -> Sent<AppendEntriesResponse<Types>> {
         let links = &self.network.links;
+        let is_silent = |contacts: &Contacts| contacts.is_silent(self.to);
+        if is_silent(&links.contacts.borrow()) {
+            let mut changes = links.contacts.subscribe();
+            let answers = async { changes.wait_for(|contacts| !is_silent(contacts)).await.is_ok() };
+            _ = tokio::time::timeout(SILENT_PAUSE, answers).await;
+        }
         if links.contacts.borrow().is_muted {
             let error = Report::from(RpcError::NotLeader(links.group));
             return Err(RPCError::Unreachable(Unreachable::new(&error)));
@@ -188,6 +201,15 @@ impl Link {
         // The follower may have to write a vote and a truncation first.
         let disk_time = links.contacts.borrow().latency(self.to).allowing(0, 3);
         self.call(Message::Append(request), disk_time).await
+    }
+
+    async fn append_in_stream(
+        &self,
+        request: AppendEntriesRequest<Types>,
+    ) -> Sent<StreamAppendResult<Types>> {
+        let before = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id).or(before);
+        Ok(self.append(request).await?.into_stream_result(before, last))
     }
 }
 
@@ -205,18 +227,21 @@ impl RaftNetworkV2<Types> for Link {
     fn stream_append<'s, S>(
         &'s mut self,
         requests: S,
-        option: RPCOption,
+        _: RPCOption,
     ) -> BoxFuture<'s, Sent<BoxStream<'s, Sent<StreamAppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
-        let link = Arc::new(self.clone());
-        let send = move |notice| {
-            let link = Arc::clone(&link);
-            async move { Box::pin(link.append(notice)).await }
-        };
+        let link = &*self;
+        let send = move |request| link.append_in_stream(request).boxed();
         let requests = without_notices(requests, |request| request.entries.is_empty(), send);
-        stream_append_sequential(self, Box::pin(requests), option)
+        let answers = in_order(
+            requests.boxed(),
+            send,
+            move || link.network.links.contacts.borrow().latency(link.to).is_distant(),
+            |answer| matches!(answer, Ok(Err(StreamAppendError::Conflict(_)))),
+        );
+        std::future::ready(Ok(answers.boxed())).boxed()
     }
 
     async fn vote(

@@ -1,6 +1,6 @@
 //! Commit notices: requests without entries, by which Raft tells a follower of a commit.
 //!
-//! Requests to a follower go one after another, so a notice would hold up the next entry for a
+//! Requests to a near follower go one after another, so a notice would hold up the next entry for a
 //! round trip, and double the messages. The next entry carries the commit too. So a notice waits a
 //! moment for one, and is then sent beside the stream. If it is lost, Raft's heartbeat replaces it.
 

@@ -19,13 +19,14 @@ use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, LogIdOptionExt, RaftLogReader, ServerState, Snapshot};
 use parking_lot::Mutex;
+use rpc::beat::beat;
 use rpc::error::RpcError;
 use rpc::host_api::{Closed, Transport};
 use storage::Engine;
 use tokio_util::sync::CancellationToken;
 
 use self::members::Commits;
-use crate::clock::{Instant, beat};
+use crate::clock::Instant;
 use crate::leadership::Leadership;
 use crate::log_store::LogStore;
 use crate::machine::{Data, Handle, Machine, Raft};
@@ -48,7 +49,7 @@ const SENDING_FACTOR: u64 = 16;
 /// lag a little.
 const FOLLOWER_ROUNDS: usize = 10;
 /// One in so many announcements carries the decisions.
-const DECISIONS_EVERY: u64 = 20;
+const DECISIONS_EVERY: u64 = 12;
 const ANNOUNCE_WAIT: Duration = Duration::from_millis(500);
 
 /// How to open a replica.
@@ -73,6 +74,8 @@ pub struct Replica {
     links: Arc<Links>,
     opened: Instant,
     promise: Mutex<Promise>,
+    /// Signals a heartbeat.
+    heard: tokio::sync::Notify,
     /// The term for which it sends no more heartbeats.
     resigned: Mutex<Option<LeaderId>>,
     /// It does not want to lead any more.
@@ -82,6 +85,7 @@ pub struct Replica {
     outgoing: tokio::sync::Mutex<Option<Outgoing>>,
     announced: Mutex<Announced>,
     announcements: AtomicU64,
+    next_progress: Mutex<Option<Message>>,
     commits: Mutex<Commits>,
     /// Held by the task of a [`Leadership`], so that no proposal of one term comes after the first
     /// entry of the next.
@@ -155,7 +159,9 @@ impl Replica {
             links,
             opened,
             promise: Promise::new(vote, if is_free { opened } else { opened + PROMISE_MAX }).into(),
+            heard: tokio::sync::Notify::new(),
             resigned: Mutex::default(),
+            next_progress: Mutex::default(),
             outgoing: tokio::sync::Mutex::default(),
             is_leaving,
             incoming,
@@ -206,6 +212,11 @@ impl Replica {
         self.machine.problem.lock().clone().or_else(|| self.machine.store.journal().problem())
     }
 
+    /// Gives its engine another memory budget.
+    pub fn set_memory(&self, bytes: usize) {
+        self.engine().inspect(|engine| self.machine.store.set_memory(engine, bytes));
+    }
+
     /// Says where workers are now.
     pub fn set_addresses(&self, addresses: HashMap<WorkerId, String>) {
         *self.links.addresses.lock() = addresses;
@@ -251,18 +262,31 @@ impl Replica {
     /// Sends all members a closed timestamp that this replica has confirmed as their leader, and
     /// its horizons.
     pub async fn announce(&self, closed: Timestamp) {
-        let Some((engine, applied)) = self.engine().zip(self.machine.applied()) else { return };
+        let message = self.progress(closed).map(Arc::new);
+        let members = self.metrics(|now| Arc::clone(&now.membership_config));
+        let send =
+            |(id, peer): (&u64, &Peer)| self.send_progress(*id, peer.clone(), message.clone());
+        futures::future::join_all(members.nodes().map(send)).await;
+    }
+
+    /// The same with the next heartbeats.
+    pub fn announce_with_heartbeats(&self, closed: Timestamp) {
+        *self.next_progress.lock() = self.progress(closed);
+    }
+
+    fn progress(&self, closed: Timestamp) -> Option<Message> {
+        let (engine, applied) = self.engine().zip(self.machine.applied())?;
         let with_decisions =
             self.announcements.fetch_add(1, Ordering::Relaxed).is_multiple_of(DECISIONS_EVERY);
         let progress = Progress::of(&engine, applied.index, closed, with_decisions);
         self.announced.lock().add(progress.clone(), applied.index, None);
-        let (message, members) =
-            (Message::Progress(progress), self.metrics(|now| Arc::clone(&now.membership_config)));
-        let others = members.nodes().filter(|(id, _)| **id != self.key.id.0);
-        futures::future::join_all(
-            others.map(|(id, peer)| self.links.send::<()>(*id, peer, &message, ANNOUNCE_WAIT)),
-        )
-        .await;
+        Some(Message::Progress(progress))
+    }
+
+    async fn send_progress(&self, to: u64, peer: Peer, message: Option<Arc<Message>>) {
+        if let Some(message) = message.filter(|_| to != self.key.id.0) {
+            _ = self.links.send::<()>(to, &peer, &message, ANNOUNCE_WAIT).await;
+        }
     }
 
     /// The snapshots that it can serve without a leader.

@@ -135,6 +135,23 @@ impl Store {
         self.journal.set(&format!("replica/{}", stored.key), &stored).await
     }
 
+    /// Makes the empty engine that a new group begins with, before its replica is [put](Self::put).
+    pub async fn create(&self, stored: Stored) -> Result<(), Report> {
+        let path = stored.path(self.root()).unwrap_or_default();
+        if self.exists(&path) {
+            self.discard(path.clone()).await;
+        }
+        let (group, disk) = (stored.key.group, Arc::clone(self.disk()));
+        let engine =
+            self.open_engine(group, path.clone(), stored.shards, SMALL_MEMORY_BYTES).await?;
+        blocking(move || {
+            engine.shut_down()?;
+            let synced = path.ancestors().skip(1).take(2).try_for_each(|dir| disk.sync_dir(dir));
+            synced.map_err(|source| StorageError::Io { action: "sync", path, source })
+        })
+        .await
+    }
+
     /// Removes a replica that is closed, with its log and its engine.
     pub async fn remove(&self, stored: Stored) -> Result<(), Report> {
         let mut frame = LogStore::removal(stored.key);
@@ -164,6 +181,11 @@ impl Store {
             engine.hold_log(LogPosition(u64::MAX));
         }
         Ok(engine)
+    }
+
+    pub(crate) fn set_memory(&self, engine: &Engine, bytes: usize) {
+        let options = EngineOptions { shards: engine.shards(), ..self.template.clone() };
+        engine.set_memory(&options.within(bytes));
     }
 
     /// Opens the engine of a replica, if it has one.

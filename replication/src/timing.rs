@@ -5,7 +5,9 @@ use std::time::Duration;
 use rpc::identity::RunId;
 
 /// Between a leader's heartbeats.
-pub const HEARTBEAT: Duration = Duration::from_millis(100);
+pub(crate) const HEARTBEAT: Duration = rpc::beat::BEAT;
+/// The promise that a heartbeat asks of a near member.
+const PROMISE_NEAR: Duration = Duration::from_millis(450);
 /// How long a follower refuses votes after any message of its leader. Leaders of protocol 5 and
 /// earlier rely on this length without asking, and so does the commit wait.
 pub(crate) const PROMISE_MIN: Duration = Duration::from_millis(320);
@@ -18,8 +20,12 @@ pub(crate) const STALL: Duration = Duration::from_secs(5);
 pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
 pub(crate) const SYNC_MAX: Duration = Duration::from_millis(1_500);
 /// The bounds of the random time before a campaign.
-const CAMPAIGN_MIN_MS: u64 = 100;
-const CAMPAIGN_MAX_MS: u64 = 320;
+const CAMPAIGN_MIN_MS: u64 = 60;
+const CAMPAIGN_MAX_MS: u64 = 200;
+/// A member is distant when so many heartbeats in a row have taken this long. A node that is only
+/// busy answers quickly now and then.
+const DISTANT_HEARTBEATS: u32 = 10;
+const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(4);
 
 /// What was measured of a member.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,6 +34,8 @@ pub(crate) struct Latency {
     pub(crate) round_trip: Duration,
     /// Of its journal.
     pub(crate) sync: Duration,
+    /// Heartbeats since the last quick one.
+    slow_heartbeats: u32,
 }
 
 impl Latency {
@@ -35,11 +43,25 @@ impl Latency {
     pub(crate) fn note(&mut self, round_trip: Duration, sync: Duration) {
         self.round_trip = (self.round_trip + round_trip.min(ROUND_TRIP_MAX)) / 2;
         self.sync = sync.min(SYNC_MAX);
+        self.slow_heartbeats = if round_trip < DISTANT_ROUND_TRIP {
+            0
+        } else {
+            self.slow_heartbeats.saturating_add(1)
+        };
+    }
+
+    /// Whether the network, and not the work, makes up most of the time of a message.
+    pub(crate) fn is_distant(self) -> bool {
+        self.slow_heartbeats >= DISTANT_HEARTBEATS
     }
 
     /// The worse of both in each respect.
     pub(crate) fn worse(self, other: Self) -> Self {
-        Self { round_trip: self.round_trip.max(other.round_trip), sync: self.sync.max(other.sync) }
+        Self {
+            round_trip: self.round_trip.max(other.round_trip),
+            sync: self.sync.max(other.sync),
+            slow_heartbeats: self.slow_heartbeats.max(other.slow_heartbeats),
+        }
     }
 
     /// The time to allow for so many round trips and writes. A write may wait for the sync before
@@ -50,7 +72,7 @@ impl Latency {
 
     /// The promise to ask for: its lease must last until the next heartbeat is answered.
     pub(crate) fn promise(self) -> Duration {
-        PROMISE_MAX.min(PROMISE_MIN + self.allowing(2, 0))
+        PROMISE_MAX.min(PROMISE_NEAR + self.allowing(2, 0))
     }
 }
 
@@ -71,11 +93,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_outlasts_a_lost_heartbeat_at_every_supported_round_trip() {
+    fn a_lease_outlasts_a_late_heartbeat_at_every_supported_round_trip() {
         for round_trip in (0..=300).map(Duration::from_millis) {
             let mut latency = Latency::default();
             (0..3).for_each(|_| latency.note(round_trip, Duration::ZERO));
-            assert!(lease(latency.promise()) > round_trip + 2 * HEARTBEAT, "{round_trip:?}");
+            assert!(lease(latency.promise()) > round_trip + HEARTBEAT * 5 / 3, "{round_trip:?}");
         }
+    }
+
+    #[test]
+    fn one_quick_answer_shows_that_a_member_is_near() {
+        let mut latency = Latency::default();
+        (0..DISTANT_HEARTBEATS).for_each(|_| latency.note(DISTANT_ROUND_TRIP, Duration::ZERO));
+        assert!(latency.is_distant());
+        latency.note(DISTANT_ROUND_TRIP / 2, Duration::ZERO);
+        latency.note(ROUND_TRIP_MAX, Duration::ZERO);
+        assert!(!latency.is_distant());
     }
 }

@@ -139,6 +139,10 @@ pub struct ClockReading {
     pub at: Timestamp,
     /// The end of the promise.
     pub until: Timestamp,
+    /// Nodes are to wait for their timestamps even where a call would be a little faster. Since
+    /// protocol 9.
+    #[serde(default)]
+    pub is_crowded: bool,
 }
 
 impl ClockReading {
@@ -216,7 +220,8 @@ pub trait CatalogApi: Send + Sync {
     async fn await_schema_leases(&self, version: CatalogVersion) -> Answer<()>;
     /// Reports that every prepare of a group below `up_to` has its decision there; learns the same
     /// of all groups that have reported since the catalog began. A group that has committed below
-    /// them all needs to remember that no more.
+    /// them all needs to remember that no more. A closed group reports [`Timestamp::MAX`] once it
+    /// will never prepare again.
     async fn prepares_decided(
         &self,
         group: GroupId,

@@ -41,12 +41,15 @@ pub use membership::Membership;
 pub use node::Served;
 pub use server::serve;
 
-/// The version of the messages; version 1 did not state its number.
-pub const PROTOCOL: u32 = 8;
-/// The versions that this node works with: its neighbours, from the first version that allows it.
-/// So each version must understand the one before it, and send nothing that it would misread. It
-/// ignores a field that it does not know, and refuses such a call
-/// ([`crate::error::is_unknown_call`]).
+/// The version of the messages. Nodes report it to the catalog, and use what a version has added
+/// once all speak it.
+pub const PROTOCOL: u32 = 9;
+/// The version that a node states on a connection: the highest that a node of version 5 accepts.
+/// Version 1 did not state one.
+pub const STATED_PROTOCOL: u32 = 6;
+/// The versions that this node works with. So each version must understand the earlier ones, and
+/// send nothing that they would misread. A node ignores a field that it does not know, and refuses
+/// such a call ([`crate::error::is_unknown_call`]).
 const COMPATIBLE: std::ops::RangeInclusive<u32> = 3..=PROTOCOL + 1;
 /// A message between replicas that is larger does not share the connection of their heartbeats.
 const BULK_BYTES: usize = 256 << 10;

@@ -96,4 +96,7 @@ pub struct Pressure {
     /// Keys in order, with about the same cost from each to the next. There are none if it costs
     /// little, or if the requests move through its keys, as the inserts of serial keys do.
     pub quantiles: Vec<Bytes>,
+    /// Most requests are writes that move through its keys. Since protocol 9.
+    #[serde(default)]
+    pub is_tail: bool,
 }

@@ -15,12 +15,14 @@
 //! | [`route`] | finds the leader of a group or of the catalog, and repeats calls after a failover |
 //! | [`directory`] | from a group's id to something that can be called |
 //! | [`hedging`] | sends a late request of a scatter to a follower too |
+//! | [`beat`] | the timers of periodic messages |
 //! | [`identity`] | how nodes recognise each other |
 //! | [`grpc`] | hosts and coordinators over the network; inside one process they are called directly, without a copy |
 //!
 //! Errors cross as [`common::error::Report`], so that a worker's code, detail and hint survive the
 //! trip.
 
+pub mod beat;
 pub mod calls;
 pub mod catalog_api;
 pub mod coordinator_api;

@@ -2,6 +2,7 @@
 //! reads rows for backups, and waits for old transactions.
 
 use bytes::Bytes;
+use common::ids::GroupId;
 use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +19,13 @@ pub enum MaintenanceRequest {
     /// A reader waits for the asynchronous index with that key space: its feed should not pause.
     /// Since protocol 5 the answer is [`MaintenanceReply::Untouched`] instead if the reader need
     /// not wait for this group.
-    Hurry { storage: RelationId, unless: Option<FeedProbe> },
+    Hurry {
+        storage: RelationId,
+        unless: Option<FeedProbe>,
+        /// The group that needs the watermark; all of them before protocol 9.
+        #[serde(default)]
+        owner: Option<GroupId>,
+    },
     /// Waits for the transactions that have written the relation, or locked rows of it, without
     /// knowing that version.
     AwaitUsers { version: CatalogVersion, relation: RelationId },

@@ -1,17 +1,18 @@
 //! An operator who moves, splits and merges partitions, and sometimes cancels that, while the
-//! clients work and things go wrong.
+//! clients work and things go wrong. In a replicated cluster some moves go to new groups.
 //!
-//! In the end no plan may be left running. What the moves do to rows and indexes is for the other
-//! checks to find.
+//! In the end no plan may be left running, and no created group empty. What the moves do to rows
+//! and indexes is for the other checks to find.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use catalog::objects::Group;
 use catalog::objects::rebalancing::{PlanId, PlanState};
 use catalog::rebalance::planning::{self, Draft};
 use catalog::state::CatalogState;
 use common::datum::Datum;
-use common::ids::RelationId;
+use common::ids::{GroupId, RelationId};
 use coordinator::dispatcher::Dispatcher;
 use tokio::task::JoinHandle;
 
@@ -83,6 +84,11 @@ async fn request(
             vec![key.key(&[Datum::Int4(i32::try_from(random.below(VALUES)).ok()?)]).ok()?.into()],
         ),
         1 => planning::merge_at(&state, relation, vec![partition.lower.clone()]),
+        2 if state.group(partition.group)?.is_replicated => {
+            let homes = Some(state.homes()).filter(|homes| !homes.is_empty())?;
+            let new = state.worker(random.pick(&homes).0)?.future_groups().next()?;
+            planning::move_to_group(&state, partition.number(), new, 0).ok()?
+        }
         _ => {
             let homes = Some(state.homes()).filter(|homes| !homes.is_empty())?;
             planning::move_partition(
@@ -112,14 +118,24 @@ pub(crate) async fn end(cluster: &Cluster, operator: Option<JoinHandle<()>>) -> 
             Some(cluster.coordinator(address)?.1.coordinator.cache.current())
         });
         let state = states.max_by_key(|state| state.version())?;
-        Some((running(&state), state.handovers().cloned().collect::<Vec<_>>()))
+        let homes = state.homes();
+        let is_spare = |id: &GroupId| {
+            Group::is_created(*id)
+                && state.partitions_on(*id) == 0
+                && homes.iter().all(|(_, home)| home != id)
+        };
+        let spare: Vec<_> = state.groups().map(|group| group.id).filter(is_spare).collect();
+        Some((running(&state), spare, state.handovers().cloned().collect::<Vec<_>>()))
     };
     let ended = async {
-        while left().is_none_or(|(running, _)| !running.is_empty()) {
+        while left().is_none_or(|(running, spare, _)| !running.is_empty() || !spare.is_empty()) {
             tokio::time::sleep(Duration::from_millis(PAUSE_MS_MAX)).await;
         }
     };
-    tokio::time::timeout(END_LIMIT, ended)
-        .await
-        .map_err(|_| format!("plans still run {END_LIMIT:?} after the last fault: {:?}", left()))
+    tokio::time::timeout(END_LIMIT, ended).await.map_err(|_| {
+        format!(
+            "plans still run, or empty groups stay, {END_LIMIT:?} after the last fault: {:?}",
+            left()
+        )
+    })
 }

@@ -221,13 +221,12 @@ fn a_leader_that_serves_before_it_has_caught_up_is_found() {
 }
 
 #[test]
-fn the_mean_messages_of_a_transaction_hardly_grow_with_the_cluster() {
-    let [few, many] = [6, 18].map(|nodes| {
+fn the_messages_of_the_busiest_node_hardly_grow_with_the_cluster() {
+    let [few, many] = [6, 30].map(|nodes| {
         let output = simulate(&format!("--traffic {nodes}"));
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "{text}");
-        let (mean, _) = text.split_once("mean ").unwrap().1.split_once(',').unwrap();
-        mean.parse::<f64>().unwrap()
+        text.split_once("busiest ").unwrap().1.trim().parse::<f64>().unwrap()
     });
-    assert!(few > 10.0 && many <= 1.5 * few, "{few} with 6 nodes, {many} with 18");
+    assert!(few > 10.0 && many <= 1.5 * few, "{few} with 6 nodes, {many} with 30");
 }

@@ -16,7 +16,7 @@ use rand::Rng;
 
 use self::network::Network;
 use crate::client::{Address, Client};
-use crate::partita::command;
+use crate::partita::{binary, command_of};
 use crate::process::{PROCESS_LIMIT, Process, Signal};
 use crate::wait;
 
@@ -72,6 +72,7 @@ pub struct Nodes {
     subnet: String,
     members: Vec<Member>,
     network: Option<Network>,
+    program: PathBuf,
 }
 
 impl Nodes {
@@ -94,6 +95,7 @@ impl Nodes {
             subnet: subnet.to_owned(),
             members: Vec::new(),
             network: None,
+            program: binary().to_owned(),
         }
     }
 
@@ -165,7 +167,7 @@ impl Nodes {
     pub fn spawn(&mut self, at: usize) {
         let Member { role, data, rpc, address, arguments, process, worker, .. } = &self.members[at];
         assert!(process.is_none(), "process {at} is running");
-        let mut started = command(&[role.name(), "--rpc", rpc]);
+        let mut started = command_of(&self.program, &[role.name(), "--rpc", rpc]);
         started.args(arguments);
         started.envs(self.members[at].preload.iter().map(|library| ("LD_PRELOAD", library)));
         if *role != Role::Coordinator {
@@ -244,6 +246,11 @@ impl Nodes {
         compiler.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(file);
         assert!(compiler.status().unwrap().success());
         self.members[at].preload = Some(library);
+    }
+
+    /// From now on, processes start as another build of the server.
+    pub fn use_program(&mut self, program: PathBuf) {
+        self.program = program;
     }
 
     /// Where the clients of a process connect.

@@ -48,7 +48,12 @@ pub fn binary() -> &'static Path {
 
 /// The program with these arguments, and without the settings of the test's own environment.
 pub fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(binary());
+    command_of(binary(), arguments)
+}
+
+/// The same for another build.
+pub(crate) fn command_of(program: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(program);
     command.args(arguments);
     let is_setting =
         |name: &str| ["PARTITA_", "PG", "AWS_"].iter().any(|own| name.starts_with(own));

@@ -12,6 +12,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rpc::beat::beat;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -49,14 +50,14 @@ async fn tend_transactions(core: Arc<Core>, stop: CancellationToken) {
         if stop.run_until_cancelled(core.tend_transactions()).await.is_none() {
             return;
         }
-        if stop.run_until_cancelled(tokio::time::sleep(TEND)).await.is_none() {
+        if stop.run_until_cancelled(beat(TEND)).await.is_none() {
             return;
         }
     }
 }
 
 async fn write_deferred(core: Arc<Core>, stop: CancellationToken) {
-    while stop.run_until_cancelled(tokio::time::sleep(TEND)).await.is_some() {
+    while stop.run_until_cancelled(beat(TEND)).await.is_some() {
         stop.run_until_cancelled(core.pipeline.write_deferred()).await;
     }
 }

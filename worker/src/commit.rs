@@ -21,6 +21,7 @@ mod flights;
 mod job;
 mod queue;
 pub(crate) mod replicated;
+mod rounds;
 mod stamper;
 
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use std::time::Duration;
 
 use catalog::oracle::local::LocalOracle;
 use common::error::Report;
-use common::ids::{RelationId, Timestamp};
+use common::ids::{LogPosition, RelationId, Timestamp};
 use common::simulation::{self, InjectedBug};
 use rpc::catalog_api::CatalogApi;
 use rpc::worker_api::CommitProgress;
@@ -235,6 +236,11 @@ impl Pipeline {
             Some(_) => self.submit(Job::plain(Frame::new())).await.map(drop),
             None => self.blocking(Appender::sync).await,
         }
+    }
+
+    /// Waits until the log has grown beyond a position. Only a stamped batch ends the wait.
+    pub(crate) async fn grown_beyond(&self, position: LogPosition) {
+        self.flights.until(|| self.engine.log_end() > position).await;
     }
 
     /// Whether the group is replicated.

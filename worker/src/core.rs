@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use catalog::client::CatalogCache;
 use catalog::objects::IndexScope;
+use catalog::oracle::local::LocalOracle;
 use catalog::state::CatalogState;
 use common::clock::Clock;
 use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId, ShardId, Timestamp};
@@ -25,6 +26,7 @@ use crate::locks::writers::Writers;
 use crate::maintenance::activity::Activity;
 use crate::read::reference_copies::ReferenceCopies;
 use crate::sizes::Sizes;
+use crate::txn::closing::Closing;
 use crate::txn::participants::Participants;
 use crate::txn::programs::Programs;
 use crate::txn::targets::Targets;
@@ -40,6 +42,7 @@ pub(crate) struct Core {
     pub(crate) shards: u32,
     pub(crate) engine: Arc<Engine>,
     pub(crate) catalog: Arc<dyn CatalogApi>,
+    pub(crate) oracle: Arc<LocalOracle>,
     pub(crate) cache: Arc<CatalogCache>,
     pub(crate) directory: Arc<dyn WorkerDirectory>,
     pub(crate) coordinators: CoordinatorDirectory,
@@ -48,6 +51,7 @@ pub(crate) struct Core {
     pub(crate) locks: Arc<LockTable>,
     pub(crate) writers: Arc<Writers>,
     pub(crate) participants: Participants,
+    pub(crate) closing: Closing,
     pub(crate) advisory: Advisory,
     pub(crate) validator: Arc<Validator>,
     pub(crate) sizes: Sizes,

@@ -19,6 +19,7 @@ use catalog::error::MISMATCH;
 use common::error::{Report, SqlError};
 use common::ids::{CatalogVersion, GroupId, LogPosition, ShardId, WorkerId};
 use common::sqlstate::SqlState;
+use rpc::beat::beat;
 use rpc::catalog_api::{CatalogApi, CatalogRole, Heartbeat, RegisterRequest};
 use rpc::identity::{CatalogPosition, ClusterId, NodeId, RunId};
 use serde::{Deserialize, Serialize};
@@ -33,8 +34,10 @@ const ID_KEY: &[u8] = b"worker_id";
 const IDENTITY_KEY: &[u8] = b"identity";
 /// Between signs of life; the catalog waits for three of them.
 const HEARTBEAT: Duration = Duration::from_secs(2);
-/// Between signs of life while the log grows, and how long the last one may take.
-const PROGRESS: Duration = Duration::from_millis(250);
+/// Between signs of life while the log grows.
+const PROGRESS: Duration = Duration::from_secs(1);
+/// How long the last one may take.
+const LAST_WAIT: Duration = Duration::from_millis(250);
 
 /// What a directory says of itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -251,8 +254,8 @@ impl Registered {
         stop: CancellationToken,
     ) {
         let (mut sent, mut due) = (self.heartbeat(), Instant::now() + HEARTBEAT);
-        while stop.run_until_cancelled(tokio::time::sleep(PROGRESS)).await.is_some() {
-            if Instant::now() >= due {
+        while stop.run_until_cancelled(beat(PROGRESS)).await.is_some() {
+            if Instant::now() + PROGRESS / 2 >= due {
                 due = Instant::now() + HEARTBEAT;
             } else if self.heartbeat() == sent {
                 continue;
@@ -267,7 +270,7 @@ impl Registered {
             }
         }
         if let Ok(Err(error)) =
-            tokio::time::timeout(PROGRESS, catalog.heartbeat(self.heartbeat())).await
+            tokio::time::timeout(LAST_WAIT, catalog.heartbeat(self.heartbeat())).await
         {
             tracing::debug!(%error, "the catalog does not hear where this worker has stopped");
         }
@@ -277,7 +280,7 @@ impl Registered {
     /// [`Self::beat`], since an append may have to wait.
     async fn note_catalog(self: Arc<Self>, cache: Arc<CatalogCache>, stop: CancellationToken) {
         while !stop.is_cancelled() {
-            stop.run_until_cancelled(tokio::time::sleep(HEARTBEAT)).await;
+            stop.run_until_cancelled(beat(HEARTBEAT)).await;
             if let Err(error) = self.note_seen(cache.position()).await {
                 tracing::debug!(%error, "the catalog's position was not noted");
             }

@@ -35,8 +35,8 @@ impl Core {
             MaintenanceRequest::Learn { version } => {
                 self.learn(version).await.map(|()| MaintenanceReply::Done)
             }
-            MaintenanceRequest::Hurry { storage, unless } => {
-                Ok(self.hurry_feed(storage, unless).await)
+            MaintenanceRequest::Hurry { storage, unless, owner } => {
+                Ok(self.hurry_feed(storage, unless, owner).await)
             }
             MaintenanceRequest::AwaitUsers { version, relation } => {
                 self.await_users(version, relation).await.map(|()| MaintenanceReply::Done)

@@ -23,8 +23,10 @@
 //! - [`writes`]: checks a request's preconditions and adds its local index entries.
 //! - [`validation`]: the commit check of serializable transactions.
 //! - [`recovery`]: transactions that were undecided at a restart.
+//! - [`closing`]: refuses prepares in a group that is to be dropped.
 //! - [`gone_coordinators`]: finds the sessions whose coordinator has died.
 
+pub(crate) mod closing;
 mod dependencies;
 pub(crate) mod explicit_locks;
 pub(crate) mod gone_coordinators;

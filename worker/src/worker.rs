@@ -4,6 +4,7 @@ mod maintenance;
 
 use crate::txn::row_locks::Purpose;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use catalog::client::CatalogCache;
@@ -43,6 +44,7 @@ use crate::locks::LockTable;
 use crate::locks::advisory_holders::Advisory;
 use crate::read::scan::StorageScan;
 use crate::sizes::Sizes;
+use crate::txn::closing::Closing;
 use crate::txn::participants::Participants;
 
 /// What a worker needs of the rest of the cluster.
@@ -140,7 +142,8 @@ impl Worker {
         environment: Environment,
     ) -> Result<Self, Report> {
         let Environment { catalog, cache, directory, clock, oracle } = environment;
-        let pipeline = Pipeline::start(Arc::clone(&engine), log, Arc::clone(&catalog), oracle)?;
+        let pipeline =
+            Pipeline::start(Arc::clone(&engine), log, Arc::clone(&catalog), Arc::clone(&oracle))?;
         let locks = LockTable::new();
         let participants = Participants::new(&locks);
         let core = Arc::new(Core {
@@ -150,6 +153,8 @@ impl Worker {
             programs: Default::default(),
             feeds: Feeds::new(engine.segment_bytes()),
             fence: Fence::new(Stored::load(&engine)?),
+            closing: Closing::load(&engine),
+            oracle,
             copies: Default::default(),
             activity: Default::default(),
             references: Default::default(),
@@ -212,10 +217,19 @@ impl Worker {
         self.core.participants.is_empty()
     }
 
-    /// A recent timestamp at or below which every commit of the group is in the log, with its
+    /// The latest timestamp at or below which every commit of the group is in the log, with its
     /// decision.
     pub async fn closed_timestamp(&self) -> Result<Timestamp, Report> {
-        Ok(Timestamp(self.core.decided_up_to().await?.0.saturating_sub(1)))
+        self.close_below(self.core.timestamp().await?).await
+    }
+
+    /// One that may be so much older, which spares the oracle a call.
+    pub async fn recent_closed_timestamp(&self, age_max: Duration) -> Result<Timestamp, Report> {
+        self.close_below(self.core.oracle.recent(age_max).await?).await
+    }
+
+    async fn close_below(&self, passed: Timestamp) -> Result<Timestamp, Report> {
+        Ok(Timestamp(self.core.decided_up_to(passed).await?.0.saturating_sub(1)))
     }
 
     /// Who reads this worker's rows for plans in this process.

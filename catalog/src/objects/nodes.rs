@@ -30,6 +30,9 @@ pub struct Worker {
     /// The version of the rpc protocol that it has reported last; 0 before version 4.
     #[serde(default)]
     pub protocol: u32,
+    /// The number of the last group that the catalog has created for it.
+    #[serde(default)]
+    pub groups_created: u32,
 }
 
 impl Worker {
@@ -46,7 +49,21 @@ impl Worker {
             runs_catalog: false,
             is_removed: false,
             protocol: 0,
+            groups_created: 0,
         }
+    }
+
+    /// The groups that it has founded or that were created for it, also those that are gone.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> {
+        let founded = (self.shards > 0).then(|| GroupId::founded_by(self.id));
+        founded
+            .into_iter()
+            .chain((1..=self.groups_created).filter_map(|n| Group::created_id(self.id, n)))
+    }
+
+    /// The ids of the next groups that can be created for it.
+    pub fn future_groups(&self) -> impl Iterator<Item = GroupId> {
+        (self.groups_created + 1..).map_while(|number| Group::created_id(self.id, number))
     }
 
     /// Whether it may hold replicas of that group.
@@ -78,9 +95,32 @@ pub struct Group {
     /// The read replicas that it should have: they follow the log and never vote.
     #[serde(default)]
     pub readers: Vec<Replica>,
+    /// It is empty for good, and will be dropped.
+    #[serde(default)]
+    pub is_closed: bool,
 }
 
 impl Group {
+    /// The first version of the protocol in which the catalog creates groups.
+    pub const CREATION_PROTOCOL: u32 = 9;
+    /// Workers that store partitions have lower numbers.
+    const WORKERS: u32 = 1_000_000;
+
+    /// The id of the group with that number, from 1, that is created for a worker.
+    pub(crate) fn created_id(worker: WorkerId, number: u32) -> Option<GroupId> {
+        number.checked_mul(Self::WORKERS)?.checked_add(worker.0).map(GroupId)
+    }
+
+    /// That worker and that number. The number is 0 for a group that its worker has founded.
+    pub(crate) fn origin(id: GroupId) -> (WorkerId, u32) {
+        (WorkerId(id.0 % Self::WORKERS), id.0 / Self::WORKERS)
+    }
+
+    /// Whether the catalog has created it. Its first replica begins empty.
+    pub fn is_created(id: GroupId) -> bool {
+        Self::origin(id).1 > 0
+    }
+
     /// A group with one copy.
     pub fn founded(id: GroupId, worker: WorkerId, shards: u32) -> Self {
         let wanted = vec![Replica { id: ReplicaId::FIRST, worker }];
@@ -96,6 +136,7 @@ impl Group {
             members,
             last_replica: ReplicaId::FIRST,
             readers,
+            is_closed: false,
         }
     }
 
@@ -159,6 +200,11 @@ pub struct ClusterSettings {
     /// Kilobytes a second that all handovers together may copy; 0 for no limit.
     #[serde(default = "default_rebalance_rate")]
     pub rebalance_rate_kb: u64,
+    /// Kilobytes that a group should have at least before a worker gets more; 0 for one group.
+    #[serde(default = "default_group_size")]
+    pub group_size_kb: u64,
+    #[serde(default)]
+    pub timestamps: TimestampSource,
     /// Between two checks of all indexes; 0 for none.
     #[serde(default = "default_verify_interval")]
     pub verify_interval_ms: u64,
@@ -187,11 +233,17 @@ impl Default for ClusterSettings {
             dead_after_ms: 300_000,
             rebalance: RebalanceMode::default(),
             rebalance_rate_kb: default_rebalance_rate(),
+            group_size_kb: default_group_size(),
+            timestamps: TimestampSource::default(),
             verify_interval_ms: default_verify_interval(),
             log_min_duration_ms: None,
             revision: 0,
         }
     }
+}
+
+fn default_group_size() -> u64 {
+    32 << 10
 }
 
 fn default_verify_interval() -> u64 {
@@ -212,6 +264,18 @@ pub enum RebalanceMode {
     Auto,
     /// Nothing.
     Manual,
+}
+
+/// Where nodes get their timestamps.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum TimestampSource {
+    /// A small cluster takes the faster way, and a large one spares the oracle.
+    #[default]
+    Auto,
+    /// From their clocks, whenever those allow it.
+    Local,
+    /// From the oracle alone.
+    Oracle,
 }
 
 /// A coordinator that is alive.

@@ -2,7 +2,7 @@
 //! those leave behind. See [`crate::rebalance`].
 
 use bytes::Bytes;
-use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId, Timestamp, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, WorkerId};
 use partition::range::KeyRange;
 use serde::{Deserialize, Serialize};
 
@@ -115,6 +115,13 @@ pub enum Action {
         relation: RelationId,
         at: Bytes,
     },
+    /// Partitions a table by the hash of its key, which gives it a new key space. A coordinator
+    /// does that. Since protocol 9.
+    Hash {
+        table: Oid,
+        relation: RelationId,
+        partitions: u32,
+    },
     /// Moves away what the worker has got since the plan was made, and removes it from the cluster.
     Retire(WorkerId),
 }
@@ -125,10 +132,22 @@ impl Action {
         match self {
             Self::Move { relation, .. }
             | Self::Split { relation, .. }
-            | Self::Merge { relation, .. } => Some(*relation),
+            | Self::Merge { relation, .. }
+            | Self::Hash { relation, .. } => Some(*relation),
             Self::Retire(_) => None,
         }
     }
+
+    /// The group that it names as a destination. That may have to be created first.
+    pub fn target(&self) -> Option<GroupId> {
+        match self {
+            Self::Move { to, .. } | Self::Split { moves: Some((_, to)), .. } => Some(*to),
+            Self::Split { .. } | Self::Merge { .. } | Self::Hash { .. } | Self::Retire(_) => None,
+        }
+    }
+
+    /// The first version of the protocol that has [`Self::Hash`].
+    pub const HASH_PROTOCOL: u32 = 9;
 }
 
 /// A partition with its upper bound.

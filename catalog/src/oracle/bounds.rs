@@ -4,6 +4,9 @@
 //! bound the mean rate of the timeline against this node's monotonic clock, so clocks of any
 //! constant rate are safe. The one assumption is that the present rate is within [`WANDER`] of that
 //! mean. Each reading checks it.
+//!
+//! A reading that was held up on its way says little, so each bound comes from the best of the
+//! last second.
 
 use std::time::Duration;
 
@@ -15,6 +18,8 @@ use super::timeline::SLACK;
 const WANDER: f64 = 0.001;
 /// The mean rate is taken over at least this time, once there are such readings.
 const WINDOW: Duration = Duration::from_secs(10);
+/// A bound rests on a sample for this long at most.
+const SAMPLE_AGE_MAX: Duration = Duration::from_secs(1);
 /// Older readings are forgotten.
 const WINDOW_MAX: Duration = Duration::from_secs(60);
 /// For so long after a reading outside of the bounds there are none.
@@ -40,7 +45,10 @@ pub(super) struct Readings {
 /// The oracle's time after a sample.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
+    /// The latest, and those that give the tightest bounds.
     sample: Sample,
+    lower: Sample,
+    upper: Sample,
     /// In timestamps a second.
     slowest: f64,
     fastest: f64,
@@ -53,7 +61,8 @@ impl Readings {
             older.reading.timeline == sample.reading.timeline
                 && sample.sent < older.sent + WINDOW_MAX
         });
-        let is_sound = anchors.and(self.bounds).is_none_or(|bounds| bounds.admit(&sample));
+        let earlier = anchors.and(self.bounds);
+        let is_sound = earlier.is_none_or(|bounds| bounds.admit(&sample));
         if !is_sound {
             self.distrusted_until = sample.received + DISTRUST;
         }
@@ -62,7 +71,8 @@ impl Readings {
             Some(anchors) => anchors,
             None => [sample; 2],
         };
-        (self.anchors, self.bounds) = (Some(anchors), Bounds::between(&anchors[0], sample));
+        let bounds = Bounds::between(&anchors[0], sample);
+        (self.anchors, self.bounds) = (Some(anchors), bounds.map(|it| it.tightened(earlier)));
         is_sound
     }
 
@@ -78,9 +88,23 @@ impl Bounds {
         let longest = sample.received.checked_sub(anchor.sent)?.as_secs_f64();
         (ticks > 0.0 && shortest > 0.0).then(|| Self {
             sample,
+            lower: sample,
+            upper: sample,
             slowest: ticks / longest * (1.0 - WANDER),
             fastest: ticks / shortest * (1.0 + WANDER),
         })
+    }
+
+    fn tightened(mut self, earlier: Option<Self>) -> Self {
+        let Some(Self { lower, upper, .. }) = earlier else { return self };
+        let (now, mixed) = (self.sample.received, Self { lower, upper, ..self });
+        if lower.sent + SAMPLE_AGE_MAX > now && mixed.lowest(now) > self.lowest(now) {
+            self.lower = lower;
+        }
+        if upper.sent + SAMPLE_AGE_MAX > now && mixed.highest(now) < self.highest(now) {
+            self.upper = upper;
+        }
+        self
     }
 
     fn admit(&self, next: &Sample) -> bool {
@@ -88,13 +112,13 @@ impl Bounds {
     }
 
     fn lowest(&self, now: Duration) -> Timestamp {
-        let since = now.saturating_sub(self.sample.received).as_secs_f64();
-        Timestamp(self.sample.reading.at.0.saturating_add((since * self.slowest) as u64))
+        let since = now.saturating_sub(self.lower.received).as_secs_f64();
+        Timestamp(self.lower.reading.at.0.saturating_add((since * self.slowest) as u64))
     }
 
     fn highest(&self, now: Duration) -> Timestamp {
-        let since = now.saturating_sub(self.sample.sent).as_secs_f64();
-        Timestamp(self.sample.reading.at.0.saturating_add((since * self.fastest).ceil() as u64))
+        let since = now.saturating_sub(self.upper.sent).as_secs_f64();
+        Timestamp(self.upper.reading.at.0.saturating_add((since * self.fastest).ceil() as u64))
     }
 
     /// A timestamp above all that the oracle has issued, if it is below [`Self::end`].
@@ -109,8 +133,13 @@ impl Bounds {
 
     /// From when the oracle issues only higher timestamps than this one, which is below the end.
     pub(super) fn passes(&self, at: Timestamp) -> Duration {
-        let ticks = (at.0 + 1).saturating_sub(self.sample.reading.at.0) as f64;
-        self.sample.received + Duration::from_secs_f64(ticks / self.slowest)
+        let ticks = (at.0 + 1).saturating_sub(self.lower.reading.at.0) as f64;
+        self.lower.received + Duration::from_secs_f64(ticks / self.slowest)
+    }
+
+    /// See [`ClockReading::is_crowded`].
+    pub(super) fn is_crowded(&self) -> bool {
+        self.sample.reading.is_crowded
     }
 
     /// What a call to the oracle has taken.

@@ -157,6 +157,15 @@ fn a_clock_that_changes_its_rate_is_distrusted_for_a_while() {
 }
 
 #[test]
+fn a_reading_that_was_held_up_does_not_lengthen_the_wait() {
+    let mut scene = Scene::new(1.0);
+    scene.settle();
+    assert!(scene.read(40 * MILLISECOND, 40 * MILLISECOND));
+    let bounds = scene.readings.bounds(scene.now).unwrap();
+    assert!(bounds.passes(bounds.above(scene.now)) < scene.now + 8 * MILLISECOND);
+}
+
+#[test]
 fn the_oracle_follows_the_time_of_day_once_its_promise_has_ended() {
     let mut scene = Scene::new(1.0);
     scene.settle();

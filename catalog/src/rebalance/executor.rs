@@ -155,6 +155,15 @@ impl Executor {
                 self.change(id, |_| Some(failure(id, why)))
             }
             Next::Done | Next::Gone(_) => self.change(id, |_| Some(PlanChange::Skip(id))),
+            Next::Create(group) => Ok(self.service.create_group(group)?),
+            Next::Unready(group) => Err(Report::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                format!("the new group {group} does not get its copies"),
+            )),
+            Next::Delegated => {
+                sleep(PAUSE).await;
+                Ok(())
+            }
             Next::Remove(worker) => self.remove(state, id, worker).await,
             Next::Handover(handover) => {
                 let Some(handover) = self.begin(state, handover).await? else {
@@ -347,7 +356,7 @@ impl Executor {
 
     pub(super) async fn remove_retired(&self) {
         loop {
-            sleep(EXPIRY_PAUSE).await;
+            rpc::beat::beat(EXPIRY_PAUSE).await;
             if let Err(error) = self.expire() {
                 tracing::warn!(%error, "former partitions could not be marked as expired");
             }

@@ -1,6 +1,6 @@
 //! The plans that users ask for. Bad input is refused here, before anything is stored.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,9 +12,10 @@ use rpc::directory::WorkerDirectory;
 use rpc::error::Named;
 use rpc::handover_api::FIRST_PROTOCOL;
 
+use super::division::{self, Holding};
 use super::survey::{self, Activity, Family, Sizes};
 use crate::objects::rebalancing::{Action, Plan, PlanId, PlanKind, PlanState, Step, Steps};
-use crate::objects::{PartitionMap, PartitionPolicy, WorkerState};
+use crate::objects::{Group, PartitionMap, PartitionPolicy, WorkerState};
 use crate::state::CatalogState;
 use crate::state::changes::Change;
 use crate::state::rebalancing::PlanChange;
@@ -157,15 +158,26 @@ pub async fn move_partition(
         return Err(unfit("is down"));
     }
     let from = map.partitions[position].group;
-    let bytes = if from == to { 0 } else { bytes_at(state, directory, map, position).await? };
-    let step = Step {
-        action: Action::Move { relation: map.relation, partition: number, from, to },
-        bytes,
-    };
+    if state.home_of(from) == Some(worker) {
+        return move_to_group(state, number, from, 0);
+    }
+    move_to_group(state, number, to, bytes_at(state, directory, map, position).await?)
+}
+
+/// Moves a partition of so many bytes to a group, which may be one that is yet to be created.
+pub fn move_to_group(
+    state: &CatalogState,
+    number: PartitionId,
+    to: GroupId,
+    bytes: u64,
+) -> Result<Draft, Report> {
+    let (map, position) = find(state, number)?;
+    let (relation, from) = (map.relation, map.partitions[position].group);
+    let worker = state.home_of(to).unwrap_or_default();
     Ok(Draft::new(
         PlanKind::Manual,
-        format!("move partition {number} of {} to worker {worker}", name(state, map.relation)),
-        vec![step],
+        format!("move partition {number} of {} to worker {worker}", name(state, relation)),
+        vec![Step { action: Action::Move { relation, partition: number, from, to }, bytes }],
     ))
 }
 
@@ -289,18 +301,33 @@ impl Spread {
                 if only.bytes < AT_HOME_BYTES_MAX && only.load == 0)
     }
 
+    fn step(&self, table: usize, position: usize, to: GroupId) -> Step {
+        let map = self.families[table].lead();
+        let (relation, own) = (map.relation, &map.partitions[position]);
+        let action = Action::Move { relation, partition: own.number(), from: own.group, to };
+        Step { action, bytes: self.units[table][position].bytes }
+    }
+
+    /// What each open group holds. The units are families and positions.
+    fn holdings(&self, state: &CatalogState) -> BTreeMap<GroupId, Holding<(usize, usize)>> {
+        let open = state.groups().filter(|group| !group.is_closed);
+        let mut holdings: BTreeMap<_, _> = open.map(|it| (it.id, Holding::new(it.id))).collect();
+        for (table, family) in self.families.iter().enumerate() {
+            let stays = self.stays_at_home(state, table);
+            for (position, partition) in family.lead().partitions.iter().enumerate() {
+                let bytes = self.units[table][position].bytes;
+                match holdings.get_mut(&partition.group) {
+                    Some(holding) if stays => holding.fixed += bytes,
+                    Some(holding) => holding.units.push(((table, position), bytes)),
+                    None => {}
+                }
+            }
+        }
+        holdings
+    }
+
     fn draft(&self, kind: PlanKind, reason: String, moves: &[Move]) -> Draft {
-        let step = |step: &Move| {
-            let map = self.families[step.table].lead();
-            let partition = &map.partitions[step.partition];
-            let action = Action::Move {
-                relation: map.relation,
-                partition: partition.number(),
-                from: partition.group,
-                to: self.homes[step.to].1,
-            };
-            Step { action, bytes: self.units[step.table][step.partition].bytes }
-        };
+        let step = |step: &Move| self.step(step.table, step.partition, self.homes[step.to].1);
         let imbalance = |moves| balance::imbalance(&self.units, self.homes.len(), moves);
         Draft {
             kind,
@@ -315,8 +342,45 @@ fn all_families(state: &CatalogState) -> Vec<Family> {
     Family::all_of(state, state.partition_maps().map(|map| map.relation))
 }
 
-/// Evens the workers out. Relations with the policy `per_node` see to that themselves.
+/// Evens the workers out, or if they are even, divides their groups.
 pub async fn rebalance(
+    state: &CatalogState,
+    directory: &dyn WorkerDirectory,
+) -> Result<Draft, Report> {
+    let even = even_out(state, directory).await?;
+    let divided = if even.steps.is_empty() { divide_groups(state, directory).await? } else { None };
+    Ok(divided.unwrap_or(even))
+}
+
+/// See [`division`]. `None` if no worker needs it, or all groups have their copies on all nodes.
+pub(super) async fn divide_groups(
+    state: &CatalogState,
+    directory: &dyn WorkerDirectory,
+) -> Result<Option<Draft>, Report> {
+    let (homes, settings) = (state.homes(), state.cluster_settings());
+    let gains = |group: &Arc<Group>| (2..homes.len()).contains(&group.wanted.len());
+    if settings.group_size_kb == 0
+        || !state.all_speak(Group::CREATION_PROTOCOL)
+        || !homes.iter().all(|(_, home)| state.group(*home).is_some_and(gains))
+    {
+        return Ok(None);
+    }
+    let spread = Spread::survey(state, directory, homes, all_families(state)).await?;
+    let (mut holdings, mut steps) = (spread.holdings(state), Vec::new());
+    for (worker, home) in &spread.homes {
+        let mut own = Vec::from_iter(holdings.remove(home));
+        let others = holdings.extract_if(.., |group, _| state.home_of(*group) == Some(*worker));
+        own.extend(others.map(|(_, holding)| holding));
+        let new = state.worker(*worker).into_iter().flat_map(|worker| worker.future_groups());
+        let moves = division::divide(own, settings.group_size_kb << 10, new);
+        steps.extend(moves.into_iter().map(|((table, at), to)| spread.step(table, at, to)));
+    }
+    let reason = format!("divide the data of {} workers among groups", spread.homes.len());
+    Ok((!steps.is_empty()).then(|| Draft::new(PlanKind::Balance, reason, steps)))
+}
+
+/// Relations with the policy `per_node` even themselves out.
+pub(super) async fn even_out(
     state: &CatalogState,
     directory: &dyn WorkerDirectory,
 ) -> Result<Draft, Report> {

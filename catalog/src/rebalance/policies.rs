@@ -17,7 +17,7 @@ use super::resolve;
 use super::spreading::{Loads, Spreading};
 use super::survey::{self, Activity, Family, Sizes};
 use crate::objects::rebalancing::{Action, PlanKind, PlanState, Step};
-use crate::objects::{PartitionPolicy, RebalanceMode, WorkerState};
+use crate::objects::{ClusterSettings, PartitionPolicy, RebalanceMode, WorkerState};
 use crate::service::CatalogService;
 use crate::state::CatalogState;
 use crate::state::rebalancing::PlanChange;
@@ -79,7 +79,7 @@ pub(super) fn policy(state: &CatalogState, relation: RelationId) -> PartitionPol
 
 /// What the balance was last looked at for.
 #[derive(PartialEq)]
-struct BalanceInputs(Vec<(WorkerId, GroupId)>, CatalogVersion, RebalanceMode);
+struct BalanceInputs(Vec<(WorkerId, GroupId)>, CatalogVersion, RebalanceMode, u64);
 
 struct Watcher<'a> {
     service: &'a CatalogService,
@@ -108,7 +108,7 @@ pub(super) async fn watch(service: &CatalogService, directory: &dyn WorkerDirect
         spreading,
     };
     loop {
-        tokio::time::sleep(PAUSE).await;
+        rpc::beat::beat(PAUSE).await;
         watcher.looks += 1;
         if planning::require_protocol(&service.state()).is_ok()
             && let Err(error) = watcher.look().await
@@ -348,8 +348,8 @@ impl Watcher<'_> {
             Ok(outgrown.map(outdate).collect())
         })?;
         let state = self.service.state();
-        let mode = state.cluster_settings().rebalance;
-        let now = || BalanceInputs(state.homes(), state.last_switch().0, mode);
+        let ClusterSettings { rebalance: mode, group_size_kb, .. } = state.cluster_settings();
+        let now = || BalanceInputs(state.homes(), state.last_switch().0, mode, group_size_kb);
         // Nodes often join one soon after the other.
         let is_settled = self.seen.replace(now()) == Some(now());
         let is_in_the_way = |plan: &PlanState| {
@@ -369,17 +369,19 @@ impl Watcher<'_> {
             self.spreading.count_plan();
             return self.submit(&draft, as_state);
         }
-        let counts = || state.homes().into_iter().map(|(_, group)| state.partitions_on(group));
+        let counts = || state.homes().into_iter().map(|(worker, _)| state.partitions_at(worker));
         let looks_uneven = counts().max() > counts().min().map(|least| least + least / 4 + 1);
         let has_changed = self.balanced.0.as_ref().map_or(looks_uneven, |then| *then != now());
         if counts().count() > 1 && (has_changed || self.balanced.1.elapsed() >= BALANCE_PAUSE) {
-            let draft = planning::rebalance(&state, self.directory).await?;
+            let draft = planning::even_out(&state, self.directory).await?;
             let is_large =
                 draft.steps.iter().map(|step| step.bytes).sum::<u64>() >= BALANCE_BYTES_MIN;
             if draft.imbalance.is_some_and(|(before, after)| before - after >= GAIN_MIN)
                 && (has_changed || is_large)
                 && !loads.is_some_and(|loads| loads.is_unsettled_by(&draft.steps))
             {
+                self.submit(&draft, as_state)?;
+            } else if let Some(draft) = planning::divide_groups(&state, self.directory).await? {
                 self.submit(&draft, as_state)?;
             }
             self.balanced.1 = Instant::now();

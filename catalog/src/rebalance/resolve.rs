@@ -6,7 +6,7 @@ use common::ids::{
 };
 
 use crate::objects::rebalancing::{Action, Handover, Part, Placed, Plan, PlanKind};
-use crate::objects::{IndexState, Partition, PartitionMap};
+use crate::objects::{Group, IndexState, Partition, PartitionMap};
 use crate::state::CatalogState;
 
 /// What a step needs now.
@@ -18,6 +18,12 @@ pub(super) enum Next {
     Gone(String),
     /// Its targets have no ids yet.
     Handover(Handover),
+    /// Its destination does not exist yet.
+    Create(GroupId),
+    /// Its destination is new, and lacks copies.
+    Unready(GroupId),
+    /// A coordinator carries it out.
+    Delegated,
     /// The worker has no partitions left.
     Remove(WorkerId),
 }
@@ -35,6 +41,10 @@ pub(super) fn next(state: &CatalogState, plan: &Plan, action: &Action) -> Next {
         Action::Move { relation, .. }
         | Action::Split { relation, .. }
         | Action::Merge { relation, .. } => *relation,
+        Action::Hash { relation, .. } if state.partition_map(*relation).is_some() => {
+            return Next::Delegated;
+        }
+        Action::Hash { .. } => return Next::Done,
         Action::Retire(worker) => return retire(state, plan, *worker),
     };
     let Some((map, bounds)) = state.partition_map(relation).zip(state.bounds(relation)) else {
@@ -49,9 +59,7 @@ pub(super) fn next(state: &CatalogState, plan: &Plan, action: &Action) -> Next {
             if group == *to || (group != *from && plan.kind != PlanKind::Manual) {
                 return Next::Done;
             }
-            let Some(shape) = move_to(state, *to) else {
-                return Next::Gone(format!("group {to} does not exist any more"));
-            };
+            let Some(shape) = move_to(state, *to) else { return obstacle(state, *to) };
             (position, shape, true)
         }
         Action::Split { at, moves, .. } if map.partitions[bounds.route(at)].lower != at => {
@@ -60,9 +68,7 @@ pub(super) fn next(state: &CatalogState, plan: &Plan, action: &Action) -> Next {
         Action::Split { at, moves: Some((from, to)), .. }
             if map.partitions[bounds.route(at)].group == *from =>
         {
-            let Some(shape) = move_to(state, *to) else {
-                return Next::Gone(format!("group {to} does not exist any more"));
-            };
+            let Some(shape) = move_to(state, *to) else { return obstacle(state, *to) };
             (bounds.route(at), shape, true)
         }
         Action::Merge { at, .. }
@@ -76,15 +82,30 @@ pub(super) fn next(state: &CatalogState, plan: &Plan, action: &Action) -> Next {
                 left => (position, Shape::Move(left.group, left.shard), false),
             }
         }
-        Action::Split { .. } | Action::Merge { .. } | Action::Retire(_) => return Next::Done,
+        Action::Split { .. } | Action::Merge { .. } | Action::Hash { .. } | Action::Retire(_) => {
+            return Next::Done;
+        }
     };
     Next::Handover(handover(state, plan, &map, position, &shape, ends_step))
 }
 
+/// `None` unless the group can take a partition now. A new one gets its copies before any rows.
 fn move_to(state: &CatalogState, to: GroupId) -> Option<Shape> {
-    let shard =
-        u32::try_from(state.partitions_on(to)).unwrap_or(0) % state.group(to)?.shards.max(1);
-    Some(Shape::Move(to, ShardId(shard)))
+    let (group, held) = (state.group(to).filter(|it| !it.is_closed)?, state.partitions_on(to));
+    let nodes = state.hosts().filter(|host| host.may_hold(to)).count();
+    let copies = partition::replicas::copies(state.cluster_settings().replicas as usize, nodes);
+    let has_copies = group.members.version > (0, 0) && group.members.voters.len() >= copies;
+    let shard = ShardId(u32::try_from(held).unwrap_or(0) % group.shards.max(1));
+    (held > 0 || has_copies || !Group::is_created(to)).then_some(Shape::Move(to, shard))
+}
+
+/// Why it cannot.
+fn obstacle(state: &CatalogState, to: GroupId) -> Next {
+    match state.group(to) {
+        None if state.founder_of_future(to).is_some() => Next::Create(to),
+        Some(group) if !group.is_closed => Next::Unready(to),
+        _ => Next::Gone(format!("group {to} does not exist any more")),
+    }
 }
 
 fn retire(state: &CatalogState, plan: &Plan, worker: WorkerId) -> Next {
@@ -98,10 +119,10 @@ fn retire(state: &CatalogState, plan: &Plan, worker: WorkerId) -> Next {
     else {
         return Next::Remove(worker);
     };
-    let homes = state.homes().into_iter().map(|(_, group)| group);
+    let homes = state.homes().into_iter();
     match homes
-        .min_by_key(|group| (!state.is_live(*group), state.partitions_on(*group)))
-        .and_then(|to| move_to(state, to))
+        .min_by_key(|(worker, group)| (!state.is_live(*group), state.partitions_at(*worker)))
+        .and_then(|(_, to)| move_to(state, to))
     {
         Some(shape) => Next::Handover(handover(state, plan, map, position, &shape, false)),
         None => Next::Gone("no other worker can take its partitions".to_owned()),
@@ -190,7 +211,7 @@ pub(super) fn is_current(state: &CatalogState, handover: &Handover) -> bool {
             && state.local_indexes(part.relation) == part.indexes
     };
     let relations: Vec<RelationId> = handover.parts.iter().map(|part| part.relation).collect();
-    state.group(handover.to).is_some()
+    state.group(handover.to).is_some_and(|group| !group.is_closed)
         && handover.parts.iter().all(is_unchanged)
         && relations.first().is_some_and(|first| state.family(*first) == relations)
 }

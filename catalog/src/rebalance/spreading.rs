@@ -1,5 +1,6 @@
 //! Spreads the load of a node that is short of CPU time: one plan cuts its busy partitions where
-//! their load divides, and moves the pieces to the nodes that have least.
+//! their load divides, and moves the pieces to the nodes that have least. No cut divides the
+//! inserts of a serial key, so the plan hashes such a table if nobody has chosen its partitions.
 //!
 //! Tables that lie in one group commit there in one round, so nothing is spread while every node
 //! has time to spare.
@@ -34,6 +35,12 @@ const BUSY_TIME: Duration = Duration::from_secs(10);
 const PROMPT_PLANS: u32 = 3;
 const DOUBLINGS_MAX: u32 = 7;
 const SERIES_GAP: Duration = Duration::from_secs(3_600);
+/// A tail is hashed when it costs this share of what each node would have in an even cluster.
+const TAIL_SHARE: f64 = 0.5;
+/// Requests that cost more on average are a bulk load, which ends by itself.
+const TAIL_REQUEST_COST_MAX: f64 = 200.0;
+/// The partitions of a hashed table, for each worker.
+const HASHED_PER_WORKER: usize = 2;
 /// A plan must lower the highest load to this share of what it was.
 const RELIEF_MIN: f64 = 0.85;
 /// After a plan. Its proposal may have been cancelled.
@@ -187,11 +194,18 @@ impl<'a> Loads<'a> {
         families.retain(|family| {
             !matches!(policy(self.state, family.lead().relation), PartitionPolicy::PerNode(_))
         });
-        let all = families.iter().flat_map(|family| {
+        let (mut totals, mut hashed) = (self.totals.clone(), Vec::new());
+        let mut all = Vec::new();
+        for family in &families {
+            match self.hash(family, &mut totals) {
+                Some(action) => hashed.push((family, action)),
+                None => all.push(family),
+            }
+        }
+        let all = all.into_iter().flat_map(|family| {
             (0..family.lead().partitions.len()).filter_map(move |at| self.candidate(family, at))
         });
         let (candidates, loaded): (Vec<_>, Vec<_>) = all.unzip();
-        let mut totals = self.totals.clone();
         let pieces = relieve(&loaded, &mut totals);
         if highest(&totals) > highest(&self.totals) * RELIEF_MIN {
             return Ok(None);
@@ -203,11 +217,39 @@ impl<'a> Loads<'a> {
             let bytes = (sizes.at(own.family, own.position) as f64 * share) as u64;
             Step { action: own.action(piece.first, self.homes[piece.to].1), bytes }
         };
+        let hash = |(family, action): (&Family, Action)| {
+            let bytes = (0..family.lead().partitions.len()).map(|at| sizes.at(family, at)).sum();
+            Step { action, bytes }
+        };
+        let steps = pieces.iter().map(step).chain(hashed.into_iter().map(hash)).collect();
         let reason = format!("spread the load over {} workers", self.homes.len());
         Ok(Some(Draft {
             imbalance: Some((imbalance(&self.totals), imbalance(&totals))),
-            ..Draft::new(PlanKind::Balance, reason, pieces.iter().map(step).collect())
+            ..Draft::new(PlanKind::Balance, reason, steps)
         }))
+    }
+
+    /// The step for a table whose tail is hot. `totals` get its load in equal parts.
+    fn hash(&self, family: &Family, totals: &mut [f64]) -> Option<Action> {
+        let [map] = &family.maps[..] else { return None };
+        let tail = self.activity.0.get(&map.partitions.last()?.id)?;
+        let table = self.state.table_of_storage(map.relation)?;
+        let even = self.totals.iter().sum::<f64>() / self.totals.len() as f64;
+        let hot = TAIL_SHARE * even..=TAIL_REQUEST_COST_MAX * tail.load as f64;
+        let is_hot = tail.pressure.is_tail && hot.contains(&tail.pressure.cost);
+        let is_free = table.storage == map.relation && table.partitioning.is_unasked();
+        if !is_hot || !is_free || !self.state.all_speak(Action::HASH_PROTOCOL) {
+            return None;
+        }
+        for (position, partition) in map.partitions.iter().enumerate() {
+            let cost: f64 = self.pressures(family, position).map(|it| it.cost).sum();
+            if let Some(owner) = self.owner(partition.group) {
+                totals[owner] -= cost;
+                totals.iter_mut().for_each(|total| *total += cost / self.homes.len() as f64);
+            }
+        }
+        let partitions = u32::try_from(HASHED_PER_WORKER * self.homes.len()).ok()?;
+        Some(Action::Hash { table: table.oid, relation: map.relation, partitions })
     }
 
     /// Co-located partitions are cut by the keys of the busiest.

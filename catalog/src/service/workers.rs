@@ -150,6 +150,7 @@ fn registration(
         is_removed: known.is_some_and(|known| known.is_removed),
         // Its first heartbeat settles this. Until then a new worker does not stop the plans.
         protocol: known.map_or(rpc::grpc::PROTOCOL, |known| known.protocol),
+        groups_created: known.map_or(0, |known| known.groups_created),
         ..Worker::new(id, request.address, request.shards)
     };
     changes

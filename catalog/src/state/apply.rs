@@ -76,7 +76,7 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         Change::CreateIndex(index) => create_index(next, index)?,
         Change::AlterIndex(index) => alter_index(next, index)?,
         Change::DropIndex(oid) => drop_index(next, *oid)?,
-        Change::PutPartitionMap(map) => put_partition_map(next, map),
+        Change::PutPartitionMap(map) => put_partition_map(next, map)?,
         Change::RaiseEpochs(relation) => raise_epochs(next, *relation),
         Change::OfTransaction(transaction, step) => pending::take_step(next, *transaction, step)?,
         Change::DropStorage(relation) => next.drop_storage(*relation),
@@ -134,10 +134,10 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
     Ok(())
 }
 
-fn put_partition_map(next: &mut Contents, map: &PartitionMap) {
+fn put_partition_map(next: &mut Contents, map: &PartitionMap) -> Result<(), CatalogError> {
     let raised_at =
         if next.maps.contains_key(&map.relation) { next.made_at } else { map.raised_at };
-    next.maps.insert(map.relation, PartitionMap { raised_at, ..map.clone() });
+    cluster::put_map(next, PartitionMap { raised_at, ..map.clone() })
 }
 
 fn raise_epochs(next: &mut Contents, relation: RelationId) {

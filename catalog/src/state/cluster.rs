@@ -7,12 +7,16 @@ use common::ids::{CatalogVersion, GroupId, WorkerId};
 use common::sqlstate::SqlState;
 
 use crate::error::CatalogError;
-use crate::objects::{ClusterSettings, Group, Worker, WorkerState};
+use crate::objects::{ClusterSettings, Group, PartitionMap, TimestampSource, Worker, WorkerState};
 use crate::state::CatalogState;
 use crate::state::contents::Contents;
 
 /// The key of the cluster's settings.
 const SETTINGS: &str = "cluster";
+/// With more nodes than this, commits wait for their timestamps rather than call the oracle, and
+/// with more than the second, snapshots do. A wait takes a millisecond or two.
+const NODES_FOR_COMMIT_CALLS: usize = 5;
+const NODES_FOR_SNAPSHOT_CALLS: usize = 24;
 
 impl CatalogState {
     /// A worker by id: also a removed one, and a node that only runs the catalog.
@@ -86,6 +90,47 @@ impl CatalogState {
         self.groups().filter(|group| self.is_live(group.id))
     }
 
+    /// The worker for which a group of that id would be created, and its number there.
+    pub(crate) fn founder_of_future(&self, id: GroupId) -> Option<(&Arc<Worker>, u32)> {
+        let (worker, number) = Group::origin(id);
+        let worker = self.worker(worker).filter(|it| it.may_hold(id) && it.groups_created < number);
+        Some((worker?, number))
+    }
+
+    /// The worker that leads a group while all is well, or will once the group is created.
+    pub fn home_of(&self, id: GroupId) -> Option<WorkerId> {
+        let future = || self.founder_of_future(id).map(|(worker, _)| worker.id);
+        self.group(id).map_or_else(future, |group| group.home())
+    }
+
+    /// The partitions in the groups that are at home on a worker.
+    pub(crate) fn partitions_at(&self, worker: WorkerId) -> usize {
+        let own = self.groups().filter(|group| group.home() == Some(worker));
+        own.map(|group| self.partitions_on(group.id)).sum()
+    }
+
+    /// Whether the catalog has created that group, and then closed it or dropped it.
+    pub fn is_closed(&self, id: GroupId) -> bool {
+        is_closed(self.contents(), id)
+    }
+
+    /// Whether commits are to wait for their timestamps even where a call would be a little faster.
+    pub(crate) fn commits_spare_oracle(&self) -> bool {
+        self.spares_oracle(NODES_FOR_COMMIT_CALLS)
+    }
+
+    /// The same for snapshots.
+    pub fn snapshots_spare_oracle(&self) -> bool {
+        self.spares_oracle(NODES_FOR_SNAPSHOT_CALLS)
+    }
+
+    fn spares_oracle(&self, nodes: usize) -> bool {
+        match self.cluster_settings().timestamps {
+            TimestampSource::Auto => self.hosts().nth(nodes).is_some(),
+            source => source == TimestampSource::Local,
+        }
+    }
+
     /// The cluster's settings.
     pub fn cluster_settings(&self) -> ClusterSettings {
         self.contents()
@@ -96,6 +141,25 @@ impl CatalogState {
     }
 }
 
+fn is_closed(contents: &Contents, id: GroupId) -> bool {
+    Group::is_created(id) && contents.groups.get(&id).is_none_or(|group| group.is_closed)
+}
+
+/// Adds or replaces a map, unless it was planned for a group that has been closed since.
+pub(super) fn put_map(contents: &mut Contents, map: PartitionMap) -> Result<(), CatalogError> {
+    if map.partitions.iter().any(|partition| is_closed(contents, partition.group)) {
+        return Err(stale(contents));
+    }
+    contents.maps.insert(map.relation, map);
+    Ok(())
+}
+
+/// The proposer has worked from another state.
+pub(super) fn stale(contents: &Contents) -> CatalogError {
+    let current = CatalogVersion(contents.version.0.saturating_sub(1));
+    CatalogError::Stale { proposed_on: CatalogVersion(current.0.saturating_sub(1)), current }
+}
+
 /// Replaces the settings, unless they have changed since the proposer read them.
 pub(crate) fn put_settings(
     contents: &mut Contents,
@@ -104,11 +168,7 @@ pub(crate) fn put_settings(
     if contents.settings.get(&SETTINGS.to_owned()).map_or(0, |known| known.revision)
         != settings.revision
     {
-        let current = CatalogVersion(contents.version.0.saturating_sub(1));
-        return Err(CatalogError::Stale {
-            proposed_on: CatalogVersion(current.0.saturating_sub(1)),
-            current,
-        });
+        return Err(stale(contents));
     }
     contents.settings.insert(
         SETTINGS.to_owned(),

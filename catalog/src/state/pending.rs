@@ -268,7 +268,7 @@ fn put(
         contents.pending.insert(storage, PendingStorage { transaction });
     }
     for map in &uncommitted.maps {
-        contents.maps.insert(map.relation, map.clone());
+        super::cluster::put_map(contents, map.clone())?;
     }
     for table in &uncommitted.tables {
         contents.tables.insert(table.oid, table.clone());

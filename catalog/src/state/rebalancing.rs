@@ -15,6 +15,7 @@ use crate::objects::rebalancing::{
 use crate::objects::{Arrival, IndexScope, Partition, Partitioning, Table};
 use crate::state::CatalogState;
 use crate::state::changes::Change;
+use crate::state::cluster::stale;
 use crate::state::contents::Contents;
 use crate::state::terms::Term;
 
@@ -177,7 +178,8 @@ impl CatalogState {
         let staying =
             self.workers().filter(|worker| !worker.is_removed && !self.is_draining(worker.id));
         let home = |worker: WorkerId| {
-            let own = self.groups().filter(|group| group.home() == Some(worker));
+            let own =
+                self.groups().filter(|group| group.home() == Some(worker) && !group.is_closed);
             own.map(|group| group.id)
                 .min_by_key(|group| *group != GroupId::founded_by(worker))
                 .map(|group| (worker, group))
@@ -267,12 +269,6 @@ impl CatalogState {
 
 fn next_plan(contents: &Contents) -> PlanId {
     PlanId(contents.plans.values().last().map_or(0, |plan| plan.id.0) + 1)
-}
-
-/// The proposer has worked from another state.
-fn stale(contents: &Contents) -> CatalogError {
-    let current = CatalogVersion(contents.version.0.saturating_sub(1));
-    CatalogError::Stale { proposed_on: CatalogVersion(current.0.saturating_sub(1)), current }
 }
 
 pub(crate) fn apply(next: &mut Contents, change: &PlanChange) -> Result<(), CatalogError> {

@@ -10,6 +10,7 @@ use common::error::Report;
 use common::ids::{GroupId, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use replication::Replica;
 use rpc::calls::{WorkerCall, WorkerReply};
@@ -249,8 +250,8 @@ struct ReadOnly(GroupId);
 
 #[async_trait]
 impl ReplicatedLog for ReadOnly {
-    async fn append(&self, _: Vec<Frame>) -> Result<(), WorkerError> {
-        Err(WorkerError::Deposed(self.0))
+    async fn propose<'a>(&'a self, _: Vec<Frame>) -> BoxFuture<'a, Result<(), WorkerError>> {
+        Box::pin(std::future::ready(Err(WorkerError::Deposed(self.0))))
     }
 
     async fn confirm(&self) -> Result<(), WorkerError> {

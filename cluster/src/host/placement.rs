@@ -2,6 +2,7 @@
 //! given, and removes the ones that are gone.
 
 use std::collections::{BTreeMap, HashMap};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -100,9 +101,8 @@ impl Host {
             if let Err(error) = self.store().trim().await {
                 tracing::warn!(%error, "the journal could not be trimmed");
             }
-            self.stop_tasks
-                .run_until_cancelled(tokio::time::timeout(LOOK, versions.changed()))
-                .await;
+            let (look, changed) = (pin!(rpc::beat::beat(LOOK)), pin!(versions.changed()));
+            self.stop_tasks.run_until_cancelled(futures::future::select(look, changed)).await;
         }
     }
 
@@ -154,8 +154,16 @@ impl Host {
                     id: ReplicaId::FIRST,
                 };
             let generation = (is_founded && store.exists(&store.root().join(FOUNDED))).then_some(0);
-            let stored = known.unwrap_or(Stored { key, shards, generation });
+            let mut stored = known.unwrap_or(Stored { key, shards, generation });
             if known.is_none() {
+                if key.id == ReplicaId::FIRST && Group::is_created(key.group) {
+                    stored.generation = Some(1);
+                    // Only the plan that needs the group waits, as for a full disk.
+                    if let Err(error) = store.create(stored).await {
+                        tracing::warn!(replica = %key, %error, "a new group could not be created");
+                        continue;
+                    }
+                }
                 store.put(stored).await?;
             }
             if key.group == GroupId::CATALOG {
@@ -168,6 +176,9 @@ impl Host {
                 );
             }
         }
+        let bytes = context.memory_share();
+        let groups = self.groups.load_full();
+        groups.values().filter_map(|slot| slot.replica.get()).for_each(|it| it.set_memory(bytes));
         self.note_addresses(context, state).await
     }
 

@@ -1,5 +1,6 @@
 //! ALTER SYSTEM, for the settings of the whole cluster.
 
+use catalog::objects::Group;
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::CatalogVersion;
@@ -29,11 +30,15 @@ pub(crate) async fn alter(session: &SessionState, change: &Statement) -> Result<
     loop {
         // All settings are stored together, and another coordinator may just have changed one.
         coordinator.catch_up().await?;
-        let settings = cluster::changed(
-            coordinator.cache.current().cluster_settings(),
-            &name,
-            value.as_deref(),
-        )?;
+        let state = coordinator.cache.current();
+        let before = state.cluster_settings();
+        let settings = cluster::changed(before.clone(), &name, value.as_deref())?;
+        // An earlier release would drop these without a word.
+        if (settings.group_size_kb, settings.timestamps)
+            != (before.group_size_kb, before.timestamps)
+        {
+            state.require_protocol(Group::CREATION_PROTOCOL, &name)?;
+        }
         // It depends on no schema, so no version is too old for it.
         match coordinator
             .propose(CatalogVersion(u64::MAX), &[Change::PutClusterSettings(settings)])

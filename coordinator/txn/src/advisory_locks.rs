@@ -23,6 +23,7 @@ use common::ids::{GroupId, Oid};
 use common::sqlstate::SqlState;
 use common::tasks::Flag;
 use parking_lot::Mutex;
+use rpc::beat::beat;
 use rpc::coordinator_api::SessionLock;
 use rpc::locks::{AdvisoryKey, LockMode, LockWait, WaitLimit};
 use rpc::worker_api::WorkerApi;
@@ -377,7 +378,7 @@ impl Drop for SessionLocks {
 pub async fn keep_sessions(coordinator: Arc<Coordinator>, stop: CancellationToken) {
     let renew = async {
         loop {
-            tokio::time::sleep(KEEP_SESSIONS).await;
+            beat(KEEP_SESSIONS).await;
             if let Err(error) = renew_leases(&coordinator).await {
                 tracing::debug!(%error, "the keeper of advisory locks does not answer");
             }
@@ -385,7 +386,7 @@ pub async fn keep_sessions(coordinator: Arc<Coordinator>, stop: CancellationToke
     };
     let expire = async {
         loop {
-            tokio::time::sleep(KEEP_SESSIONS / 2).await;
+            beat(KEEP_SESSIONS * 2 / 5).await;
             let now = coordinator.clock.monotonic();
             coordinator.advisory_sessions.all().iter().for_each(|locks| locks.end_if_expired(now));
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use catalog::client::CatalogCache;
+use catalog::oracle::local::LocalOracle;
 use catalog::state::CatalogState;
 use common::clock::Clock;
 use common::error::Report;
@@ -182,6 +183,9 @@ pub struct Coordinator {
     has_replicated_groups: AtomicBool,
     /// [`CatalogState::protocol`] of that state.
     protocol: AtomicU32,
+    /// [`CatalogState::snapshots_spare_oracle`] of that state.
+    spares_oracle: AtomicBool,
+    oracle: Arc<LocalOracle>,
     sessions: Mutex<HashMap<i32, Arc<ConnectedSession>>>,
     /// Session numbers that are reserved for this coordinator.
     pids: tokio::sync::Mutex<Range<u64>>,
@@ -211,6 +215,8 @@ impl Coordinator {
         Ok(Arc::new(Self {
             options,
             started_micros: clock.unix_micros(),
+            oracle: LocalOracle::new(Arc::clone(&catalog), Arc::clone(&clock)),
+            spares_oracle: public.snapshots_spare_oracle().into(),
             catalog,
             cache,
             peers: directory.coordinators(),
@@ -253,6 +259,7 @@ impl Coordinator {
         self.has_replicated_groups.fetch_or(is_any_replicated(&current), Ordering::Relaxed);
         self.log_min_duration.store(log_min_duration(&current), Ordering::Relaxed);
         self.protocol.store(current.protocol(), Ordering::Relaxed);
+        self.spares_oracle.store(current.snapshots_spare_oracle(), Ordering::Relaxed);
         let public = current.public_after(&public);
         self.public.store(Arc::clone(&public));
         public
@@ -277,6 +284,9 @@ impl Coordinator {
 
     /// A timestamp: a snapshot that sees every commit that was acknowledged before this call.
     pub async fn timestamp(&self) -> Result<Timestamp, Report> {
+        if self.spares_oracle.load(Ordering::Relaxed) {
+            return Box::pin(self.oracle.snapshot()).await;
+        }
         self.catalog.timestamps(1).await
     }
 

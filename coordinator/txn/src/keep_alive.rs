@@ -7,6 +7,7 @@ use std::time::Duration;
 use common::ids::{GroupId, IdMap, TransactionId};
 use futures::future::join_all;
 use parking_lot::Mutex;
+use rpc::beat::beat;
 
 use crate::coordinator::Coordinator;
 
@@ -46,7 +47,7 @@ pub async fn keep_transactions_alive(
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(KEEP_ALIVE) => {}
+            () = beat(KEEP_ALIVE) => {}
         }
         let calls = coordinator.transactions.by_group().into_iter().map(|(group, transactions)| {
             let leader = coordinator.leader(group);

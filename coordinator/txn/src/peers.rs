@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use rpc::beat::beat;
 use rpc::coordinator_api::{CoordinatorApi, SessionEnd, SessionInfo};
 use rpc::grpc::CoordinatorClient;
 use rpc::worker_api::Answer;
@@ -35,7 +36,7 @@ pub async fn send_heartbeats(coordinator: Arc<Coordinator>, stop: CancellationTo
                 tracing::debug!(%error, "the catalog does not hear this coordinator")
             }
         }
-        if stop.run_until_cancelled(tokio::time::sleep(ALIVE)).await.is_none() {
+        if stop.run_until_cancelled(beat(ALIVE)).await.is_none() {
             return;
         }
     }

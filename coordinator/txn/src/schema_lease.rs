@@ -17,6 +17,7 @@ use catalog::state::changes::Change;
 use catalog::state::pending::Step;
 use common::error::Report;
 use common::ids::{CatalogVersion, Timestamp};
+use rpc::beat::before_beat;
 use rpc::catalog_api::{SCHEMA_LEASE, SCHEMA_LEASE_WAIT};
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +25,7 @@ use crate::coordinator::{CATALOG_WAIT, Coordinator};
 
 const FIRST_PROTOCOL: u32 = 6;
 /// Between renewals while the catalog does not change.
-const RENEWAL_PAUSE: Duration = Duration::from_millis(400);
+const RENEWAL_PAUSE: Duration = Duration::from_millis(800);
 /// After a call that has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long a client's message waits for a renewal before it is bound without one.
@@ -52,8 +53,11 @@ pub async fn keep_schema_lease(coordinator: Arc<Coordinator>, stop: Cancellation
             versions.mark_unchanged();
             let has_failed =
                 coordinator.uses_schema_leases() && coordinator.renew_schema_lease().await.is_err();
-            let pause = if has_failed { RETRY_PAUSE } else { RENEWAL_PAUSE };
-            _ = tokio::time::timeout(pause, versions.changed()).await;
+            tokio::select! {
+                biased;
+                Ok(()) = versions.changed() => {}
+                () = before_beat(if has_failed { RETRY_PAUSE } else { RENEWAL_PAUSE }) => {}
+            }
         }
     };
     stop.run_until_cancelled(renewing).await;

@@ -80,12 +80,17 @@ impl Replica {
             let mut due = std::pin::pin!(async move {
                 let mut since = Instant::now();
                 loop {
-                    tick_after((since + delay).0).await;
+                    // A heartbeat moves the timer on, so that it wakes no idle node.
+                    let is_due = tokio::select! {
+                        biased;
+                        () = tick_after((since + delay).0) => true,
+                        () = self.heard.notified() => false,
+                    };
                     let vacant_from = self.promise.lock().vacant_from();
-                    if vacant_from <= since {
+                    if is_due && vacant_from <= since {
                         return;
                     }
-                    since = vacant_from;
+                    since = since.max(vacant_from);
                 }
             });
             polls.push(self.stand());

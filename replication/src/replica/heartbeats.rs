@@ -3,6 +3,9 @@
 //! They are answered from memory, and several may be in flight. So the length of a lease depends on
 //! the round trip alone, and a slow disk costs no leader its lease. Raft's own heartbeats wait for
 //! the follower's disk, and only spread the commit index and the term.
+//!
+//! [Progress](crate::progress) goes out at the same moment, so an idle group costs one packet and
+//! its answer for each member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,42 +16,53 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::Instant as _;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use rpc::beat::beat;
 
 use super::Replica;
-use crate::clock::{Instant, beat};
+use crate::clock::Instant;
 use crate::contacts::Contacts;
 use crate::network::{ANSWER_WAIT, HeartbeatReply, Message};
 use crate::raft::{LeaderId, Membership, Peer, Types, Vote, is_majority};
 use crate::timing::{HEARTBEAT, PROMISE_MAX, PROMISE_MIN, lease};
 
-/// One in so many heartbeats is accompanied by one of Raft's.
-const RAFT_HEARTBEAT_EVERY: u64 = 5;
+/// One in so many heartbeats is accompanied by one of Raft's: while a member may not know of a
+/// commit, and otherwise. Raft takes no entries without answers to its own messages.
+const RAFT_HEARTBEAT_EVERY: u64 = 3;
+const IDLE_RAFT_HEARTBEAT_EVERY: u64 = 50;
 
 impl Replica {
     /// Sends heartbeats until it is dropped, or the replica has resigned from this term.
     pub(super) async fn send_heartbeats(&self, leader: LeaderId) {
         self.links.contacts.send_replace(Contacts { leader: Some(leader), ..Contacts::default() });
         let mut in_flight = FuturesUnordered::new();
-        let mut round = 0_u64;
+        let (mut round, mut lags) = (0_u64, false);
         while *self.resigned.lock() != Some(leader) {
             round += 1;
             let members = self.metrics(|now| Arc::clone(&now.membership_config));
             self.count_heartbeat(&members);
-            in_flight.extend(
-                members.nodes().map(|(id, peer)| self.send_heartbeat(leader, *id, peer.clone())),
-            );
+            let progress = self.next_progress.lock().take().map(Arc::new);
+            in_flight.extend(members.nodes().map(|(id, peer)| {
+                futures::future::join(
+                    self.send_heartbeat(leader, *id, peer.clone()),
+                    self.send_progress(*id, peer.clone(), progress.clone()),
+                )
+            }));
+            let applied = self.machine.applied().map(|id| id.index);
             let mut is_refused = false;
             let mut next = std::pin::pin!(beat(HEARTBEAT));
             loop {
                 tokio::select! {
                     biased;
-                    Some(reply) = in_flight.next() => {
+                    Some((reply, ())) = in_flight.next() => {
                         is_refused |= Option::is_some_and(reply, |it| it.promised.is_none());
+                        lags |= Option::is_some_and(reply, |it| it.applied < applied);
                     }
                     () = &mut next => break,
                 }
             }
-            if is_refused || round.is_multiple_of(RAFT_HEARTBEAT_EVERY) {
+            let every = if lags { RAFT_HEARTBEAT_EVERY } else { IDLE_RAFT_HEARTBEAT_EVERY };
+            if is_refused || round.is_multiple_of(every) {
+                lags = false;
                 _ = self.raft.trigger().heartbeat().await;
             }
         }
@@ -89,7 +103,7 @@ impl Replica {
                     let has_promised =
                         promise.is_some() && self.append_nothing(leader, to, &peer).await.ok()?;
                     let promised = has_promised.then_some(PROMISE_MIN);
-                    HeartbeatReply { promised, sync: Duration::ZERO }
+                    HeartbeatReply { promised, sync: Duration::ZERO, applied: None }
                 }
                 reply => reply.ok()?,
             }
@@ -128,6 +142,8 @@ impl Replica {
             .filter(|_| !journal.is_stalled())
             .map(|asked| asked.min(PROMISE_MAX))
             .filter(|length| self.promise.lock().give(leader, Instant::now() + *length).is_ok());
-        HeartbeatReply { promised, sync: journal.sync_time() }
+        self.heard.notify_waiters();
+        let applied = self.machine.applied().map(|id| id.index);
+        HeartbeatReply { promised, sync: journal.sync_time(), applied }
     }
 }

@@ -29,7 +29,7 @@ use crate::grpc::calls::Call;
 use crate::grpc::envelope::{Envelope, decode};
 use crate::grpc::frames::{Inbox, Kind, Message, Outbox, Packet};
 use crate::grpc::node::Node;
-use crate::grpc::{CALLS_MAX, PROTOCOL};
+use crate::grpc::{CALLS_MAX, STATED_PROTOCOL};
 use crate::identity::ClusterId;
 
 /// A short read that takes longer has held up the other calls.
@@ -91,7 +91,7 @@ impl Answers {
             .err()
             .map(|report| Envelope::error(&report).error);
         self.phase = if refusal.is_some() { Phase::Ended } else { Phase::Open };
-        Packet::greeting(PROTOCOL, refusal.unwrap_or_default())
+        Packet::greeting(STATED_PROTOCOL, refusal.unwrap_or_default())
     }
 
     fn receive(&mut self, packet: Packet) -> Result<(), RpcError> {

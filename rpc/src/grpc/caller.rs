@@ -25,7 +25,8 @@ use crate::error::RpcError;
 use crate::grpc::envelope::Envelope;
 use crate::grpc::frames::{Inbox, Kind, Message, Outbox, PACKET_MAX, Packet, PacketCodec};
 use crate::grpc::{
-    CALLS_MAX, CALLS_PATH, Membership, PROTOCOL, incompatibility, root_cause, status_cause,
+    CALLS_MAX, CALLS_PATH, Membership, PROTOCOL, STATED_PROTOCOL, incompatibility, root_cause,
+    status_cause,
 };
 use crate::identity::ClusterId;
 
@@ -244,8 +245,8 @@ impl Driver {
         let link = Arc::clone(&self.0);
         let requests =
             futures::stream::poll_fn(move |context| link.poll_packet(context, &membership));
-        let requests =
-            futures::stream::iter([Packet::greeting(PROTOCOL, Bytes::new())]).chain(requests);
+        let requests = futures::stream::iter([Packet::greeting(STATED_PROTOCOL, Bytes::new())])
+            .chain(requests);
         let opened = grpc
             .streaming(
                 Request::new(requests),

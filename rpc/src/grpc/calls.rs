@@ -23,8 +23,7 @@ pub(crate) enum Call {
 }
 
 impl Call {
-    /// Whether it is a read that usually takes microseconds, and never waits without yielding its
-    /// thread.
+    /// Whether it usually answers or waits within microseconds, and never blocks its thread.
     pub(crate) fn is_short(&self) -> bool {
         matches!(
             self,
@@ -34,7 +33,7 @@ impl Call {
             } | Self::Catalog {
                 call: CatalogCall::Timestamps { .. } | CatalogCall::ReadClock {},
                 ..
-            }
+            } | Self::Deliver(_)
         )
     }
 }

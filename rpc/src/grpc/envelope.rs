@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::RpcError;
-use crate::grpc::{MESSAGE_MAX, PROTOCOL};
+use crate::grpc::{MESSAGE_MAX, STATED_PROTOCOL};
 use crate::identity::ClusterId;
 use crate::worker_api::Answer;
 
@@ -54,7 +54,7 @@ impl Envelope {
 
     /// With the sender's protocol version and cluster.
     pub(crate) fn signed(self, cluster: Option<ClusterId>) -> Self {
-        Self { protocol: PROTOCOL, cluster: cluster_to_bytes(cluster), ..self }
+        Self { protocol: STATED_PROTOCOL, cluster: cluster_to_bytes(cluster), ..self }
     }
 
     /// The sender's protocol version.

@@ -13,7 +13,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use rpc::calls::{WorkerCall, WorkerReply};
 use rpc::error::REFUSED;
-use rpc::grpc::PROTOCOL;
+use rpc::grpc::{PROTOCOL, STATED_PROTOCOL};
 use rpc::host_api::Addressee;
 use rpc::worker_api::{Answer, PrepareOutcome, WorkerApi};
 use tokio::net::TcpListener;
@@ -105,10 +105,11 @@ fn prepare_outcome_of() -> Packet {
 }
 
 #[tokio::test]
-async fn callers_of_this_version_and_the_next_are_served() {
-    for version in [PROTOCOL, PROTOCOL + 1] {
+async fn callers_from_version_5_to_the_next_are_served() {
+    for version in 5..=PROTOCOL + 1 {
         let mut answers = send(CALLS, vec![Packet::greeting(version), prepare_outcome_of()]).await;
-        assert_eq!(answers.message().await.unwrap(), Some(Packet::greeting(PROTOCOL)));
+        // The highest that a node of version 5 accepts.
+        assert_eq!(answers.message().await.unwrap(), Some(Packet::greeting(6)));
         let Frame { id, kind, data } = answers.message().await.unwrap().unwrap().frames.remove(0);
         assert!(matches!(
             (id, kind, rmp_serde::from_slice(&data).unwrap()),
@@ -135,7 +136,7 @@ async fn callers_of_other_versions_get_the_reason_for_the_refusal() {
                     "the called node speaks protocol version {PROTOCOL}, not version {version}"
                 )
             );
-            assert_eq!(answer.protocol, PROTOCOL);
+            assert_eq!(answer.protocol, STATED_PROTOCOL);
         }
     }
 }
@@ -236,7 +237,8 @@ async fn call_a_node_of(version: u32) -> Answer<PrepareOutcome> {
 }
 
 #[tokio::test]
-async fn only_nodes_of_this_version_and_the_next_are_called() {
+async fn only_nodes_of_compatible_versions_are_called() {
+    assert_eq!(call_a_node_of(5).await, Ok(PrepareOutcome::Forbidden));
     assert_eq!(call_a_node_of(PROTOCOL).await, Ok(PrepareOutcome::Forbidden));
     assert_eq!(call_a_node_of(PROTOCOL + 1).await, Ok(PrepareOutcome::Forbidden));
     for (version, named) in

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::objects::ClusterSettings;
+use catalog::objects::{ClusterSettings, TimestampSource};
 use catalog::state::CatalogState;
 use catalog::state::changes::{self, Change};
 use common::ids::{GroupId, WorkerId};
@@ -62,9 +62,15 @@ pub(super) async fn failures(cluster: &Arc<Cluster>) {
     }
 }
 
-/// Sets the nodes' times of day, in some seeds; for ever.
+/// In some seeds, makes snapshots and all commits use the nodes' clocks; in some, sets their times
+/// of day, for ever.
 pub(super) async fn set_clocks(cluster: &Cluster) {
     let random = &cluster.network.random;
+    if let Some(state) = cluster.nodes.state().ok().filter(|_| random.permille(500)) {
+        let local =
+            ClusterSettings { timestamps: TimestampSource::Local, ..state.cluster_settings() };
+        _ = configure(cluster, &state, local).await;
+    }
     if random.permille(500) {
         return;
     }
@@ -176,13 +182,20 @@ pub(super) async fn set_replicas(cluster: &Arc<Cluster>, replicas: u32) -> Resul
         return Ok(());
     }
     cluster.network.trace.note("replicas", [u64::from(replicas), 0, 0], || replicas.to_string());
-    let change = changes::serialize(&[Change::PutClusterSettings(ClusterSettings {
-        replicas,
-        ..state.cluster_settings()
-    })]);
-    ask(cluster, move |catalog| async move { catalog.propose(state.version(), change).await })
-        .await?;
+    configure(cluster, &state, ClusterSettings { replicas, ..state.cluster_settings() }).await?;
     Err(format!("no node has seen the setting of {replicas} copies"))
+}
+
+async fn configure(
+    cluster: &Cluster,
+    state: &CatalogState,
+    settings: ClusterSettings,
+) -> Result<(), String> {
+    let (version, change) =
+        (state.version(), changes::serialize(&[Change::PutClusterSettings(settings)]));
+    ask(cluster, move |catalog| async move { catalog.propose(version, change).await })
+        .await
+        .map(drop)
 }
 
 /// Calls the catalog from some node.

@@ -7,6 +7,7 @@
 mod damage;
 mod failover;
 mod fixtures;
+mod groups;
 mod growth;
 mod handover_kills;
 mod hot_spots;

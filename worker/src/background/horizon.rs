@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use common::error::Report;
 use common::ids::Timestamp;
+use rpc::beat::beat;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
@@ -27,7 +28,12 @@ impl Core {
 /// Reports how far the prepares of this worker have their decisions, and learns the same of the
 /// others: what was committed below that may be forgotten.
 async fn exchange_decisions(core: &Arc<Core>) -> Result<(), Report> {
-    let up_to = core.decided_up_to().await?;
+    let is_closed = core.cache.current().group(core.id).is_some_and(|group| group.is_closed)
+        && core.closing.close(&core.engine, &core.pipeline, &core.participants).await?;
+    let up_to = match is_closed {
+        true => Timestamp::MAX,
+        false => core.decided_up_to(core.oracle.recent(SNAPSHOTS / 10).await?).await?,
+    };
     let all = core.catalog.prepares_decided(core.id, up_to).await?;
     core.engine.set_decided_up_to(all.into_iter().collect());
     Ok(())
@@ -35,7 +41,7 @@ async fn exchange_decisions(core: &Arc<Core>) -> Result<(), Report> {
 
 /// Learns what may be forgotten, until `stop`.
 pub(crate) async fn exchange_snapshots(core: Arc<Core>, stop: CancellationToken) {
-    while stop.run_until_cancelled(tokio::time::sleep(SNAPSHOTS)).await.is_some() {
+    while stop.run_until_cancelled(beat(SNAPSHOTS)).await.is_some() {
         match stop.run_until_cancelled(core.learn_horizon()).await {
             Some(Ok(())) => {}
             Some(Err(error)) => tracing::debug!(%error, "the oldest snapshot is not known"),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::ids::{CatalogVersion, RelationId, ShardId};
+use rpc::beat::beat;
 use storage::{Engine, Frame, Record};
 use tokio_util::sync::CancellationToken;
 
@@ -26,7 +27,7 @@ pub(crate) async fn run(core: Arc<Core>, stop: CancellationToken) {
     let mut done = CatalogVersion(stored(&core));
     // The oldest snapshot at the last look, unless that look failed.
     let mut seen = None;
-    while stop.run_until_cancelled(tokio::time::sleep(PAUSE)).await.is_some() {
+    while stop.run_until_cancelled(beat(PAUSE)).await.is_some() {
         // A snapshot from before a drop still reads what was there; below the oldest one nobody is
         // let in.
         let oldest = core.engine.oldest_snapshot();

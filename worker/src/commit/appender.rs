@@ -15,7 +15,6 @@ use common::simulation::{self, InjectedBug};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use storage::{Engine, Frame, Record, StorageError};
-use telemetry::metrics::{METRICS, Timer};
 
 use super::doubts::Doubts;
 use super::flights::{Flight, Flights};
@@ -26,15 +25,15 @@ use crate::error::WorkerError;
 
 /// Writes to the log.
 pub(super) struct Appender {
-    engine: Arc<Engine>,
+    pub(super) engine: Arc<Engine>,
     flights: Arc<Flights>,
     pub(super) doubts: Doubts,
     /// At most one for each transaction that the log has as undecided.
-    deferred: Mutex<Vec<Frame>>,
-    has_deferred: AtomicBool,
-    oracle: Arc<LocalOracle>,
+    pub(super) deferred: Mutex<Vec<Frame>>,
+    pub(super) has_deferred: AtomicBool,
+    pub(super) oracle: Arc<LocalOracle>,
     /// How long the last proposal of a stamped batch has taken.
-    last_round: Mutex<Duration>,
+    pub(super) last_round: Mutex<Duration>,
 }
 
 impl Appender {
@@ -60,17 +59,17 @@ impl Appender {
 
     /// What the thread does: all that is stamped goes together.
     pub(super) async fn run(&self, log: Option<Arc<dyn ReplicatedLog>>, queue: &Queue) {
+        if let Some(log) = log {
+            return self.replicate(log.as_ref(), queue).await;
+        }
         while let Some(writer) = queue.next().await {
             simulation::blocking_time().await;
-            match &log {
-                Some(log) => self.propose(log.as_ref(), writer.take()).await,
-                None => self.write(writer),
-            }
+            self.write(writer);
         }
     }
 
     /// Asserts what readers rely on, before any frame of the batches is written.
-    fn assert_stamped(&self, batches: &[Batch]) {
+    pub(super) fn assert_stamped(&self, batches: &[Batch]) {
         for batch in batches {
             let mut previous: Option<Timestamp> = None;
             for (job, at) in batch.jobs.iter().filter(|(job, _)| job.stamped) {
@@ -112,67 +111,8 @@ impl Appender {
         self.end(jobs, frames.iter().map(newest_in).zip(results).collect(), flights);
     }
 
-    /// Proposes batches after the deferred decisions, and ends their jobs.
-    async fn propose(&self, log: &dyn ReplicatedLog, batches: Vec<Batch>) {
-        self.assert_stamped(&batches);
-        let passes = batches.iter().filter_map(|batch| batch.passes).max();
-        let (frames, mut jobs, flights) = take_apart(batches);
-        let has_room = self.engine.has_room(&frames);
-        let mut proposed = {
-            let mut deferred = self.deferred.lock();
-            self.has_deferred.store(false, Ordering::SeqCst);
-            std::mem::take(&mut *deferred)
-        };
-        let mut results = Vec::with_capacity(frames.len());
-        for (frame, (job, _)) in frames.into_iter().zip(&mut jobs) {
-            let newest = newest_in(&frame);
-            let admitted = match job.has_failed_dependency() {
-                true => Err(WorkerError::DependencyFailed),
-                false => self.admit(log, frame, has_room).await,
-            };
-            let result = admitted.map(|frame| proposed.push(frame)).map_err(Report::from);
-            results.push((newest, result.inspect_err(|_| job.settle(false))));
-        }
-        let (timer, began) = (Timer::start(&METRICS.raft_commits), self.oracle.now());
-        if let Err(error) = log.append(proposed).await {
-            results.iter_mut().for_each(|(_, result)| *result = Err(error.report()));
-        }
-        drop(timer);
-        if !flights.is_empty() {
-            *self.last_round.lock() = self.oracle.now().saturating_sub(began);
-        }
-        // Also after a failure: the next leader may have the frames, and serves when this one ends.
-        if let Some(passes) =
-            passes.filter(|_| !simulation::has_bug(InjectedBug::CommitWaitSkipped))
-        {
-            self.oracle.wait_until(passes).await;
-        }
-        self.end(jobs, results, flights);
-    }
-
-    /// The frame, once this replica has room for it. Nothing can refuse it after it is proposed.
-    async fn admit(
-        &self,
-        log: &dyn ReplicatedLog,
-        frame: Frame,
-        has_room: bool,
-    ) -> Result<Frame, WorkerError> {
-        let (bytes, limit) = (storage::body_bound(&frame), log.frame_bytes_max());
-        if bytes > limit {
-            return Err(StorageError::FrameTooLarge { bytes, limit }.into());
-        }
-        if has_room {
-            return Ok(frame);
-        }
-        let engine = Arc::clone(&self.engine);
-        let wait = move || engine.wait_for_room(std::slice::from_ref(&frame)).map(|()| frame);
-        Ok(common::tasks::blocking(wait)
-            .await
-            .map_err(|error| WorkerError::Background(error.to_string()))??)
-    }
-
     /// Ends jobs. Each result comes with the highest timestamp that its frame has made visible.
-    fn end(
+    pub(super) fn end(
         &self,
         jobs: Vec<(Job, Timestamp)>,
         results: Vec<(Timestamp, Result<(), Report>)>,
@@ -283,7 +223,7 @@ impl Appender {
     }
 }
 
-fn take_apart(batches: Vec<Batch>) -> (Vec<Frame>, Vec<(Job, Timestamp)>, Vec<Flight>) {
+pub(super) fn take_apart(batches: Vec<Batch>) -> (Vec<Frame>, Vec<(Job, Timestamp)>, Vec<Flight>) {
     let (mut frames, mut jobs, mut flights) = (Vec::new(), Vec::new(), Vec::new());
     for batch in batches {
         flights.extend(batch.flight);
@@ -317,7 +257,7 @@ fn certain(error: &StorageError) -> Report {
 }
 
 /// The highest timestamp at which the frame commits or prepares anything.
-fn newest_in(frame: &Frame) -> Timestamp {
+pub(super) fn newest_in(frame: &Frame) -> Timestamp {
     let timestamps = frame.iter().filter_map(|(_, record)| match record {
         Record::Write { at, .. } | Record::Prepare { at, .. } => Some(*at),
         Record::Decide { outcome, .. } => *outcome,

@@ -103,15 +103,15 @@ impl Flights {
             return;
         }
         let last = self.state.lock().last_number;
+        let is_in_the_way = |(number, lowest): &(u64, Timestamp)| *number <= last && *lowest <= at;
+        self.until(|| !self.state.lock().batches.iter().any(is_in_the_way)).await;
+    }
+
+    /// Waits for a condition, which is asked whenever a batch was stamped or has ended.
+    pub(super) async fn until(&self, holds: impl Fn() -> bool) {
         loop {
             let changed = self.changed.notified();
-            if !self
-                .state
-                .lock()
-                .batches
-                .iter()
-                .any(|(number, lowest)| *number <= last && *lowest <= at)
-            {
+            if holds() {
                 return;
             }
             changed.await;

@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use storage::Frame;
 
 use crate::error::WorkerError;
@@ -17,9 +18,9 @@ use crate::error::WorkerError;
 /// A group's Raft log during one term of this replica's leadership.
 #[async_trait]
 pub trait ReplicatedLog: Send + Sync {
-    /// Proposes frames, in order, and waits until they and all earlier ones are applied to the
-    /// engine. An error means that the term has ended.
-    async fn append(&self, frames: Vec<Frame>) -> Result<(), WorkerError>;
+    /// Proposes frames, in order. What it returns waits until they and all earlier ones are applied
+    /// to the engine; an error of that means that the term has ended.
+    async fn propose<'a>(&'a self, frames: Vec<Frame>) -> BoxFuture<'a, Result<(), WorkerError>>;
 
     /// Succeeds if no other replica has led the group at any moment up to this call, and no
     /// proposal has failed.
@@ -36,4 +37,9 @@ pub trait ReplicatedLog: Send + Sync {
 
     /// The measured round trip to the most distant replica.
     fn round_trip(&self) -> Duration;
+
+    /// The round trip to a majority, if that is so far away that proposals should overlap.
+    fn distance(&self) -> Option<Duration> {
+        None
+    }
 }

@@ -61,7 +61,7 @@ impl Core {
             .all(|index| self.feeds.reached(*index).is_some_and(|reached| reached.watermark >= now))
         {
             if tokio::time::Instant::now() >= earliest {
-                indexes.iter().for_each(|index| self.feeds.hurry(*index));
+                indexes.iter().for_each(|index| self.feeds.hurry(*index, None));
                 earliest = tokio::time::Instant::now() + HURRY_PAUSE;
             }
             // The sender lives as long as this worker.

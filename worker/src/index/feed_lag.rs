@@ -32,7 +32,7 @@ impl Core {
             let mut changes = vec![0; map.partitions.len()];
             // A feed that waits for its rebuild has let go of the log.
             let start = reached.position.max(self.engine.log_start());
-            let mut log = LogReader::new(start, reached.watermark);
+            let mut log = LogReader::new(start, reached.sent);
             let end = self.engine.log_end().min(LogPosition(start.0 + COUNTED_BYTES_MAX));
             while log.position() < end {
                 let (engine, from) = (Arc::clone(&self.engine), log.position());
@@ -49,9 +49,10 @@ impl Core {
                     Ok(())
                 })?;
             }
-            let late =
-                self.clock.unix_micros() - catalog::oracle::physical_micros(reached.watermark);
-            let lag_ms = u64::try_from(late).unwrap_or(0) / 1_000;
+            let late = self.clock.unix_micros() - catalog::oracle::physical_micros(reached.sent);
+            // A feed with nothing to send takes few steps.
+            let is_level = self.feeds.is_built(index.storage) && reached.position >= end;
+            let lag_ms = if is_level { 0 } else { u64::try_from(late).unwrap_or(0) / 1_000 };
             let own = map
                 .partitions
                 .iter()
@@ -60,7 +61,7 @@ impl Core {
             lags.extend(own.map(|(partition, changes)| IndexLag {
                 index: index.oid,
                 source: partition.id,
-                watermark: reached.watermark,
+                watermark: reached.sent,
                 lag_ms,
                 changes,
             }));

@@ -5,7 +5,7 @@
 //! which the last milliseconds of the log have not touched. The probe is a step of the feed that
 //! sends nothing: if it finds no change of those entries, they are as fresh as after a real step.
 
-use common::ids::{CatalogVersion, LogPosition, PartitionId, RelationId};
+use common::ids::{CatalogVersion, GroupId, LogPosition, PartitionId, RelationId};
 use rpc::maintenance_api::{FeedProbe, MaintenanceReply};
 use storage::Change;
 
@@ -23,6 +23,7 @@ impl Core {
         &self,
         storage: RelationId,
         unless: Option<FeedProbe>,
+        owner: Option<GroupId>,
     ) -> MaintenanceReply {
         // The feed meets the same errors, and deals with them.
         if let Some(probe) = unless
@@ -30,7 +31,7 @@ impl Core {
         {
             return MaintenanceReply::Untouched(version);
         }
-        self.feeds.hurry(storage);
+        self.feeds.hurry(storage, owner);
         MaintenanceReply::Done
     }
 

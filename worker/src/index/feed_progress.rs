@@ -5,14 +5,19 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
-use common::ids::{LogPosition, RelationId, Timestamp};
+use common::ids::{GroupId, LogPosition, RelationId, Timestamp};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 /// So many segments of the log are kept for a feed that fails.
 pub(super) const BACKLOG_SEGMENTS: u64 = 4;
+
+/// An owner gets a watermark with each step for so long after it has asked.
+const DEMAND_TIME: Duration = Duration::from_secs(1);
 
 /// Stands for the snapshot of an index while one is being chosen; the log is held meanwhile.
 const NOT_CHOSEN: Timestamp = Timestamp::MAX;
@@ -46,26 +51,46 @@ pub(crate) struct Feeds {
     pub(super) reached: Mutex<HashMap<RelationId, Reached>>,
     /// Signals that one has reached more.
     pub(super) progress: watch::Sender<()>,
-    /// What ends the pause of each.
-    pub(super) wakers: Mutex<HashMap<RelationId, Arc<Notify>>>,
+    pub(super) demands: Mutex<HashMap<RelationId, Arc<Demand>>>,
+}
+
+/// Who waits for the watermarks of a feed.
+#[derive(Debug, Default)]
+pub(super) struct Demand {
+    /// Ends the feed's pause.
+    pub(super) waker: Notify,
+    /// The owners, and when each has asked last. `None` stands for all.
+    asked: Mutex<BTreeMap<Option<GroupId>, Instant>>,
+}
+
+impl Demand {
+    /// Those that have asked lately. One answer may not do: a prepare can hold the watermark back.
+    pub(super) fn owners(&self) -> Vec<Option<GroupId>> {
+        let mut asked = self.asked.lock();
+        asked.retain(|_, at| at.elapsed() < DEMAND_TIME);
+        asked.keys().copied().collect()
+    }
 }
 
 impl Feeds {
     /// For a log with segments of this size.
     pub(crate) fn new(segment_bytes: u64) -> Self {
-        let (kept, reached, progress, wakers) = Default::default();
+        let (kept, reached, progress, demands) = Default::default();
         Self {
             backlog_bytes_max: segment_bytes.saturating_mul(BACKLOG_SEGMENTS),
             kept,
             reached,
             progress,
-            wakers,
+            demands,
         }
     }
 
-    /// Makes a feed take its next step at once.
-    pub(crate) fn hurry(&self, storage: RelationId) {
-        self.wakers.lock().get(&storage).inspect(|waker| waker.notify_one());
+    /// Makes a feed take its next step at once, and send its watermark to an owner, or to all.
+    pub(crate) fn hurry(&self, storage: RelationId, owner: Option<GroupId>) {
+        if let Some(demand) = self.demands.lock().get(&storage) {
+            demand.asked.lock().insert(owner, Instant::now());
+            demand.waker.notify_one();
+        }
     }
 
     /// Whether the feed of an index follows the log from a durable position.
@@ -103,7 +128,9 @@ impl Feeds {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reached {
     /// All owners of entries have every commit at or below it.
+    pub(crate) sent: Timestamp,
+    /// They all know that up to here.
     pub(crate) watermark: Timestamp,
-    /// Every commit above it is after this position of the log.
+    /// Every commit that is not sent is after this position of the log.
     pub(crate) position: LogPosition,
 }

@@ -164,11 +164,21 @@ impl Sender {
 
     /// Sends what was added; with it, or alone, the receivers' new watermark.
     pub(crate) async fn send(&mut self, up_to: Option<Timestamp>) -> Result<()> {
+        self.send_to(up_to, |_| true).await
+    }
+
+    /// The same, but of the receivers without changes only to those that want it.
+    pub(crate) async fn send_to(
+        &mut self,
+        up_to: Option<Timestamp>,
+        wants: impl Fn(GroupId) -> bool,
+    ) -> Result<()> {
         let taken = self.receivers.iter_mut().map(|(owner, receiver)| {
-            (*owner, receiver.watermark, std::mem::take(&mut receiver.changes))
+            let up_to = up_to.filter(|_| !receiver.changes.is_empty() || wants(*owner));
+            (*owner, receiver.watermark, up_to, std::mem::take(&mut receiver.changes))
         });
         let (taken, this): (Vec<_>, _) = (taken.collect(), &*self);
-        let sent = taken.into_iter().map(|(owner, mut watermark, mut rest)| async move {
+        let sent = taken.into_iter().map(|(owner, mut watermark, up_to, mut rest)| async move {
             while !rest.is_empty() {
                 let message = take_message(&mut rest);
                 let reached = up_to

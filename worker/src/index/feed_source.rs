@@ -10,6 +10,9 @@
 //! the log has been read as far as it was when the timestamp's commits were all applied. Every
 //! commit at or below it has been sent, so it is the receivers' new watermark.
 //!
+//! A receiver gets the watermark with its changes, when its readers ask for it, and otherwise only
+//! every few seconds. So the messages follow the writes, and not the number of pairs of groups.
+//!
 //! # A new index
 //!
 //! First every writer that does not know the index must end (only then do all changes in the log
@@ -40,8 +43,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use catalog::state::changes;
 use common::error::SqlError;
-use common::ids::{CatalogVersion, LogPosition, Oid, RelationId, ShardId};
+use common::ids::{CatalogVersion, GroupId, LogPosition, Oid, RelationId, ShardId, Timestamp};
 use common::sqlstate::SqlState;
+use rpc::beat::beat;
 use rpc::worker_api::ReadAt;
 use storage::{Frame, Record};
 use tokio_util::sync::CancellationToken;
@@ -57,6 +61,8 @@ use crate::read::read;
 /// From one look at the log to the next, unless a reader waits. Each costs the owners a sync, so
 /// writers gain from large batches.
 const PERIOD: Duration = Duration::from_millis(20);
+/// All receivers get the watermark at least this often.
+const QUIET_PERIOD: Duration = Duration::from_secs(5);
 /// After a failure.
 const RETRY: Duration = Duration::from_millis(500);
 /// How long writers from before an index may take to end; then they are waited for again.
@@ -135,7 +141,7 @@ pub(crate) async fn supervise(core: Arc<Core>, stop: CancellationToken) {
             .extract_if(.., |storage, _| !wanted.contains_key(storage))
             .collect();
         core.feeds.reached.lock().retain(|storage, _| wanted.contains_key(storage));
-        core.feeds.wakers.lock().retain(|storage, _| wanted.contains_key(storage));
+        core.feeds.demands.lock().retain(|storage, _| wanted.contains_key(storage));
         if !unwanted.is_empty() && !stop.is_cancelled() {
             hold(&core);
         }
@@ -196,11 +202,14 @@ impl Feed {
         let saved = if saved.built { saved } else { self.build(saved, &mut sender).await? };
         let mut log =
             LogReader::new(saved.position, saved.snapshot.max(self.core.delivered(self.storage)));
-        let (mut saved, waker) =
-            (saved, Arc::clone(self.core.feeds.wakers.lock().entry(self.storage).or_default()));
+        let (mut saved, demand) =
+            (saved, Arc::clone(self.core.feeds.demands.lock().entry(self.storage).or_default()));
+        let (mut versions, mut tells_all) = (self.core.cache.subscribe(), true);
+        let mut quiet = std::pin::pin!(beat(QUIET_PERIOD));
         loop {
             let next = tokio::time::Instant::now() + PERIOD;
-            self.step(&mut log, &mut sender).await?;
+            let owners = if tells_all { vec![None] } else { demand.owners() };
+            self.step(&mut log, &mut sender, &owners).await?;
             let position = log.restart_position();
             if position.0.saturating_sub(saved.position.0)
                 >= SAVE_BYTES.min(self.core.feeds.backlog_bytes_max / BACKLOG_SEGMENTS)
@@ -209,7 +218,24 @@ impl Feed {
                 self.save(saved).await?;
                 hold(&self.core);
             }
-            _ = tokio::time::timeout_at(next, waker.notified()).await;
+            let is_needed = log.has_prepares() || !demand.owners().is_empty();
+            let paused = async {
+                tokio::time::sleep_until(next).await;
+                tokio::select! {
+                    biased;
+                    () = &mut quiet => quiet.set(beat(QUIET_PERIOD)),
+                    // Entries may have moved.
+                    Ok(()) = versions.changed() => {}
+                    () = std::future::ready(()), if is_needed => return false,
+                    () = self.core.pipeline.grown_beyond(log.position()) => return false,
+                }
+                true
+            };
+            tells_all = tokio::select! {
+                biased;
+                tells_all = paused => tells_all,
+                () = demand.waker.notified() => false,
+            };
         }
     }
 
@@ -318,12 +344,17 @@ impl Feed {
         Ok(built)
     }
 
-    /// Reads the log to its end and sends what it says.
-    async fn step(&self, log: &mut LogReader, sender: &mut Sender) -> Result<()> {
+    /// Reads the log to its end and sends what it says. `owners` want the watermark.
+    async fn step(
+        &self,
+        log: &mut LogReader,
+        sender: &mut Sender,
+        owners: &[Option<GroupId>],
+    ) -> Result<()> {
         let core = &self.core;
         if !sender.is_open() {
             sender.open().await?;
-            self.note_reached(log, sender);
+            self.note_reached(log, sender, Timestamp::MIN);
         }
         let closing = core.timestamp().await?;
         core.pipeline.settle(closing).await;
@@ -355,13 +386,16 @@ impl Feed {
                 sender.send(None).await?;
             }
         }
-        sender.send(Some(closing.min(log.below_prepares()))).await?;
-        self.note_reached(log, sender);
+        let closed = closing.min(log.below_prepares());
+        let wants = |owner| owners.contains(&None) || owners.contains(&Some(owner));
+        sender.send_to(Some(closed), wants).await?;
+        self.note_reached(log, sender, closed);
         Ok(())
     }
 
-    fn note_reached(&self, log: &LogReader, sender: &Sender) {
-        let reached = Reached { watermark: sender.watermark(), position: log.restart_position() };
+    fn note_reached(&self, log: &LogReader, sender: &Sender, closed: Timestamp) {
+        let (watermark, position) = (sender.watermark(), log.restart_position());
+        let reached = Reached { sent: watermark.max(closed), watermark, position };
         self.core.feeds.reached.lock().insert(self.storage, reached);
         self.core.feeds.progress.send_replace(());
     }

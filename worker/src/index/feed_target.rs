@@ -296,24 +296,25 @@ impl Core {
             .sources(&state, &known)
             .into_iter()
             .map(|source| (source, self.mark(storage, source).watermark));
-        let hurried =
-            marks.filter(|(_, after)| *after < at).map(|(source, after)| async move {
-                // Before its first watermark the index is not complete.
-                let unless = keys
-                    .clone()
-                    .filter(|_| after > Timestamp::MIN)
-                    .map(|keys| FeedProbe { index, after, at, keys });
-                if let MaintenanceReply::Untouched(version) = self
-                    .directory
-                    .leader(source.0)?
-                    .maintenance(MaintenanceRequest::Hurry { storage, unless })
-                    .await?
-                {
-                    self.state(version).await?;
-                    vouch.send_modify(|vouched| _ = vouched.insert(source));
-                }
-                Ok::<_, WorkerError>(())
+        let hurried = marks.filter(|(_, after)| *after < at).map(|(source, after)| async move {
+            // Before its first watermark the index is not complete.
+            let unless = keys.clone().filter(|_| after > Timestamp::MIN).map(|keys| FeedProbe {
+                index,
+                after,
+                at,
+                keys,
             });
+            if let MaintenanceReply::Untouched(version) = self
+                .directory
+                .leader(source.0)?
+                .maintenance(MaintenanceRequest::Hurry { storage, unless, owner: Some(self.id) })
+                .await?
+            {
+                self.state(version).await?;
+                vouch.send_modify(|vouched| _ = vouched.insert(source));
+            }
+            Ok::<_, WorkerError>(())
+        });
         join_all(hurried).await;
     }
 

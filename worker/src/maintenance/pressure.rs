@@ -54,8 +54,12 @@ pub(super) fn pressures(samples: &[LoadSample], cpu_share: f64) -> BTreeMap<Part
     let pressure = |own: Vec<&LoadSample>| {
         let cost: f64 = own.iter().copied().map(cost).sum();
         let cpu_share = cpu_share * cost / total;
-        let has_keys = cpu_share >= SHARE_MIN && !is_moving(&own);
-        Pressure { cost, cpu_share, quantiles: if has_keys { quantiles(own) } else { Vec::new() } }
+        let (is_costly, writes) =
+            (cpu_share >= SHARE_MIN, own.iter().filter(|it| it.is_write).count());
+        let moves = is_costly && is_moving(&own);
+        let is_tail = moves && 2 * writes > own.len();
+        let quantiles = if is_costly && !moves { quantiles(own) } else { Vec::new() };
+        Pressure { cost, cpu_share, quantiles, is_tail }
     };
     by_partition.into_iter().map(|(id, own)| (id, pressure(own))).collect()
 }
@@ -112,5 +116,6 @@ mod tests {
         assert_eq!(scattered.quantiles.len(), QUANTILES_MAX);
         assert_eq!(scattered.quantiles[QUANTILES_MAX / 2], 200_u32.to_be_bytes()[..]);
         assert_eq!(ascending.quantiles, Vec::<Bytes>::new());
+        assert!(ascending.is_tail && !scattered.is_tail);
     }
 }

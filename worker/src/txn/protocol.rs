@@ -192,6 +192,7 @@ impl Core {
     ) -> Result<PrepareResponse> {
         let (participant, _turn) =
             self.turn(request.transaction, request.wait.session, request.is_known).await?;
+        self.closing.admit_prepare(request.transaction)?;
         let entry = Admission {
             version: request.catalog_version,
             stage: LAST_STAGE,

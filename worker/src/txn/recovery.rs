@@ -92,9 +92,9 @@ impl Core {
         );
     }
 
-    /// A timestamp below which every prepare of this worker has a durable decision.
-    pub(crate) async fn decided_up_to(&self) -> Result<Timestamp> {
-        let now = self.timestamp().await?;
+    /// A timestamp below which every prepare of this worker has a durable decision. The oracle has
+    /// passed `now`.
+    pub(crate) async fn decided_up_to(&self, now: Timestamp) -> Result<Timestamp> {
         // Prepares at or below it are applied then; later ones are above it.
         self.pipeline.settle(now).await;
         let undecided = self.participants.all().into_iter().filter_map(|participant| {

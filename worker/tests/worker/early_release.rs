@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use common::ids::TransactionId;
 use common::sqlstate::SqlState;
+use futures::future::BoxFuture;
 use rpc::worker_api::*;
 use storage::{Engine, Frame};
 use tokio::sync::{Mutex, MutexGuard};
@@ -30,11 +31,13 @@ struct GatedLog {
 
 #[async_trait]
 impl ReplicatedLog for GatedLog {
-    async fn append(&self, frames: Vec<Frame>) -> Result<(), WorkerError> {
-        self.waiting.fetch_add(1, Ordering::SeqCst);
-        let _open = self.gate.lock().await;
-        self.waiting.fetch_sub(1, Ordering::SeqCst);
-        Ok(self.engine.append(&frames).map(drop)?)
+    async fn propose<'a>(&'a self, frames: Vec<Frame>) -> BoxFuture<'a, Result<(), WorkerError>> {
+        Box::pin(async move {
+            self.waiting.fetch_add(1, Ordering::SeqCst);
+            let _open = self.gate.lock().await;
+            self.waiting.fetch_sub(1, Ordering::SeqCst);
+            Ok(self.engine.append(&frames).map(drop)?)
+        })
     }
 
     async fn confirm(&self) -> Result<(), WorkerError> {

@@ -79,6 +79,25 @@ async fn an_index_over_rows_that_are_there_is_built_and_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_feed_without_writes_rests_until_a_reader_asks() {
+    let cluster = Cluster::start(2).await;
+    let table = cluster.table(2).await;
+    let index = cluster.index(&table, false, Some(Maintenance::Async)).await;
+    fresh(&cluster, &index, cluster.now().await, 2).await;
+    let lag = async || cluster.worker(1).index_lag().await.unwrap().remove(0);
+    until(async || {
+        let before = lag().await;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let after = lag().await;
+        after.watermark == before.watermark && after.lag_ms == 0
+    })
+    .await;
+    let now = cluster.now().await;
+    fresh(&cluster, &index, now, 2).await;
+    until(async || lag().await.watermark >= now).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_are_fed_when_they_are_decided() {
     let cluster = Cluster::start(2).await;
     let table = cluster.table(2).await;

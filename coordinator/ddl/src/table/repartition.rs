@@ -16,18 +16,22 @@ use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use executor::result::StatementResult;
 use executor::session::SessionState;
 use partition::hash::buckets_for;
+use rpc::worker_api::LockMode;
 use schema::names::folded;
 use schema::storage_parameters::{
-    COLOCATE_WITH, COLOCATION_GROUP, IndexShape, OF_POLICIES, OF_TABLES, POLICY, Parameter, SCOPE,
-    SWITCHES, colocation, value,
+    COLOCATE_WITH, COLOCATION_GROUP, IndexShape, OF_POLICIES, OF_TABLES, PARTITIONS, POLICY,
+    Parameter, SCOPE, SWITCHES, colocation, value,
 };
 use sqlparser::ast::{Expr, Ident};
 use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{propose_now, redefine};
+use crate::change::table_locks::locked_in;
+use crate::change::transaction::end_alone;
 use crate::definition::index_builder::IndexDraft;
 use crate::definition::partition_policy::{self, can_be_set};
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
@@ -142,6 +146,27 @@ pub(crate) async fn partition_by(
     options: &Options,
 ) -> Result<(), Report> {
     repartition(session, table, Some(clause), options).await
+}
+
+/// Hashes a table for a plan, in a session that has no transaction, unless it has changed its
+/// partitioning since `seen`. Its partitions go on splitting as they grow.
+pub async fn hash_table(
+    session: &mut SessionState,
+    seen: &Table,
+    partitions: u32,
+) -> Result<(), Report> {
+    let option =
+        |name: &str, value: String| (Ident::new(name), Some(Expr::Identifier(Ident::new(value))));
+    let options =
+        [option(PARTITIONS, partitions.to_string()), option(POLICY, "dynamic".to_owned())];
+    let is_alone = session.open_block(true);
+    let done = match locked_in(session, seen.oid, LockMode::ShareUpdateExclusive).await {
+        Ok(Some(table)) if table.storage == seen.storage => {
+            Box::pin(repartition(session, &table, None, &options)).await
+        }
+        locked => locked.map(drop),
+    };
+    end_alone(session, is_alone, done.map(|()| StatementResult::Empty)).await.map(drop)
 }
 
 fn refuse_declarative(table: &Table) -> Result<(), Report> {

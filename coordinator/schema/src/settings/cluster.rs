@@ -1,7 +1,7 @@
 //! The settings of the whole cluster. The catalog keeps them, ALTER SYSTEM changes them, and
 //! sessions only show them.
 
-use catalog::objects::{ClusterSettings, RebalanceMode};
+use catalog::objects::{ClusterSettings, RebalanceMode, TimestampSource};
 use catalog::rebalance::policies::parse_size;
 use common::error::Report;
 use types::format_settings::FormatSettings;
@@ -15,6 +15,8 @@ const PREFERRED_ZONE: &str = "partita.preferred_zone";
 const DEAD_AFTER: &str = "partita.dead_after";
 const REBALANCE: &str = "partita.rebalance";
 const REBALANCE_RATE: &str = "partita.rebalance_rate";
+const GROUP_SIZE: &str = "partita.group_size";
+const TIMESTAMPS: &str = "partita.timestamps";
 const VERIFY_INTERVAL: &str = "partita.verify_interval";
 /// A session may override this one.
 pub(super) const LOG_MIN_DURATION: &str = "log_min_duration_statement";
@@ -23,12 +25,33 @@ const MODES: [(&str, RebalanceMode); 3] = [
     ("auto", RebalanceMode::Auto),
     ("manual", RebalanceMode::Manual),
 ];
+const SOURCES: [(&str, TimestampSource); 3] = [
+    ("auto", TimestampSource::Auto),
+    ("local", TimestampSource::Local),
+    ("oracle", TimestampSource::Oracle),
+];
+
+fn word_for<T: PartialEq>(choices: &[(&str, T)], value: &T) -> Option<String> {
+    choices.iter().find(|(_, choice)| choice == value).map(|(word, _)| (*word).to_owned())
+}
+
+fn choice<T: Copy>(choices: &[(&str, T)], name: &str, value: &str) -> Result<T, Report> {
+    let found = choices.iter().find(|(word, _)| *word == value);
+    found.map(|(_, choice)| *choice).ok_or_else(|| invalid(name, value))
+}
 
 /// Whether the setting with this listed name is one of the cluster's.
 pub(super) fn has(name: &str) -> bool {
     matches!(
         name,
-        REPLICAS | PREFERRED_ZONE | DEAD_AFTER | REBALANCE | REBALANCE_RATE | VERIFY_INTERVAL
+        REPLICAS
+            | PREFERRED_ZONE
+            | DEAD_AFTER
+            | REBALANCE
+            | REBALANCE_RATE
+            | GROUP_SIZE
+            | TIMESTAMPS
+            | VERIFY_INTERVAL
     )
 }
 
@@ -40,10 +63,11 @@ pub(super) fn shown(cluster: &ClusterSettings, name: &str) -> Option<String> {
         DEAD_AFTER => {
             Some(print_integer(i64::try_from(cluster.dead_after_ms).unwrap_or(i64::MAX), "ms"))
         }
-        REBALANCE => MODES
-            .iter()
-            .find(|(_, mode)| *mode == cluster.rebalance)
-            .map(|(word, _)| (*word).to_owned()),
+        REBALANCE => word_for(&MODES, &cluster.rebalance),
+        TIMESTAMPS => word_for(&SOURCES, &cluster.timestamps),
+        GROUP_SIZE => {
+            Some(print_integer(i64::try_from(cluster.group_size_kb).unwrap_or(i64::MAX), "kB"))
+        }
         REBALANCE_RATE => {
             Some(print_integer(i64::try_from(cluster.rebalance_rate_kb).unwrap_or(i64::MAX), "kB"))
         }
@@ -71,12 +95,10 @@ pub fn changed(
         DEAD_AFTER => {
             cluster.dead_after_ms = parse_duration(&value).ok_or_else(|| invalid(name, &value))?
         }
-        REBALANCE => {
-            cluster.rebalance = MODES
-                .iter()
-                .find(|(word, _)| *word == value)
-                .ok_or_else(|| invalid(name, &value))?
-                .1
+        REBALANCE => cluster.rebalance = choice(&MODES, name, &value)?,
+        TIMESTAMPS => cluster.timestamps = choice(&SOURCES, name, &value)?,
+        GROUP_SIZE => {
+            cluster.group_size_kb = parse_size(&value).ok_or_else(|| invalid(name, &value))? >> 10
         }
         REBALANCE_RATE => {
             cluster.rebalance_rate_kb =
@@ -110,6 +132,8 @@ mod tests {
             dead_after_ms: 1,
             rebalance: RebalanceMode::Auto,
             rebalance_rate_kb: 0,
+            group_size_kb: 0,
+            timestamps: TimestampSource::Oracle,
             verify_interval_ms: 1,
             log_min_duration_ms: Some(1),
             revision: 0,
@@ -121,6 +145,8 @@ mod tests {
                 DEAD_AFTER,
                 REBALANCE,
                 REBALANCE_RATE,
+                GROUP_SIZE,
+                TIMESTAMPS,
                 VERIFY_INTERVAL,
                 LOG_MIN_DURATION
             ]

@@ -12,6 +12,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use query::access::paths::partition_ref;
 use query::inverted::is_inverted;
+use rpc::beat::beat;
 use rpc::maintenance_api::{IndexFault, MaintenanceReply, MaintenanceRequest, VerifyRequest};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -207,7 +208,7 @@ impl Coordinator {
 /// `stop`.
 pub async fn check_indexes(coordinator: Arc<Coordinator>, stop: CancellationToken) {
     let (mut since, mut longest) = (Instant::now(), FIRST_CHECK);
-    while stop.run_until_cancelled(tokio::time::sleep(LOOK_PAUSE)).await.is_some() {
+    while stop.run_until_cancelled(beat(LOOK_PAUSE)).await.is_some() {
         let interval = Duration::from_millis(
             coordinator.cache.current().cluster_settings().verify_interval_ms,
         );

@@ -97,15 +97,23 @@ impl Coordinator {
 
     /// Ends a plan; the steps that are done stay done. One that has ended is left alone.
     pub async fn cancel_plan(&self, id: PlanId) -> Result<(), Report> {
+        self.end_plan(id, PlanState::Cancelled, None).await
+    }
+
+    /// The same because a step has failed.
+    pub async fn fail_plan(&self, id: PlanId, why: String) -> Result<(), Report> {
+        self.end_plan(id, PlanState::Failed, Some(why)).await
+    }
+
+    async fn end_plan(
+        &self,
+        plan: PlanId,
+        to: PlanState,
+        error: Option<String>,
+    ) -> Result<(), Report> {
         self.change_plans(|state| {
-            let from = find(state, id)?.state;
-            Ok((
-                (),
-                from.is_open().then(|| {
-                    PlanChange::Advance { plan: id, from, to: PlanState::Cancelled, error: None }
-                        .into()
-                }),
-            ))
+            let (from, error) = (find(state, plan)?.state, error.clone());
+            Ok(((), from.is_open().then(|| PlanChange::Advance { plan, from, to, error }.into())))
         })
         .await
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use catalog::state::pending::Step;
 use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, TransactionId};
+use rpc::beat::beat;
 use rpc::worker_api::{Outcome, PrepareOutcome};
 
 use super::conclude;
@@ -25,7 +26,7 @@ pub async fn tend_schema_changes(
     stop: tokio_util::sync::CancellationToken,
 ) {
     let mut prepared_since: HashMap<TransactionId, Duration> = HashMap::new();
-    while stop.run_until_cancelled(tokio::time::sleep(LOOK_PAUSE)).await.is_some() {
+    while stop.run_until_cancelled(beat(LOOK_PAUSE)).await.is_some() {
         drop_abandoned(&coordinator).await;
         let ids: Vec<TransactionId> =
             coordinator.cache.current().pending_changes().map(|(id, _)| id).collect();

@@ -71,6 +71,16 @@ impl Transaction {
             self.touch(group);
         }
         let (version, reads) = self.reads_to_validate(version, writes, wait).await?;
+        // A group that has only refused it, long ago, may be gone.
+        self.participants.retain(|group, participant| {
+            participant.known.get()
+                || writes.groups().any(|written| written == *group)
+                || reads
+                    .as_ref()
+                    .and_then(|reads| reads.get(group))
+                    .is_some_and(|it| !it.reads.is_empty())
+                || !self.coordinator.cache.peek().is_closed(*group)
+        });
         if self.participants.is_empty() {
             self.finish();
             return Ok(Committed::At(Timestamp(self.id.0)));

@@ -9,7 +9,7 @@ use tests::process::Signal;
 
 use super::load::under_load;
 use super::{
-    ATTEMPTS, SERIALIZATION_FAILURE, await_rows, cluster, define, directory,
+    ATTEMPTS, ITEMS, SERIALIZATION_FAILURE, await_rows, cluster, define, directory, extend_items,
     is_serialization_failure, others, refusal, run,
 };
 
@@ -273,16 +273,41 @@ fn transfer(client: &mut Client, total: &Mutex<i64>) -> Result<(), ClientError> 
 #[test]
 fn a_rolling_restart_gives_no_error_to_the_clients_of_other_nodes() {
     let directory = directory();
-    let mut nodes = Nodes::new(directory.path()).grown_to(3);
+    restart_under_transfers(&mut Nodes::new(directory.path()).grown_to(3));
+}
+
+#[test]
+fn a_rolling_upgrade_loses_nothing() {
+    let Some(program) = std::env::var_os("PARTITA_OLD_BIN") else {
+        return tests::skip("the rolling upgrade, since PARTITA_OLD_BIN is not set");
+    };
+    let directory = directory();
+    let mut nodes = Nodes::new(directory.path());
+    nodes.use_program(program.into());
+    let mut nodes = nodes.grown_to(3);
+    let index = "CREATE INDEX lagging ON items (id, v) WITH (scope = global, maintenance = async)";
+    define(&nodes, &format!("{ITEMS}; {index}"));
+    nodes.use_program(tests::partita::binary().into());
+    restart_under_transfers(&mut nodes);
+    let mut client = nodes.client(0);
+    extend_items(&mut client, 101);
+    await_rows(&mut client, "SELECT count(*) FROM partita.verify_index('lagging')", "0");
+    // Refused until all nodes have reported the new protocol.
+    await_rows(&mut client, "ALTER SYSTEM SET partita.timestamps = local", "");
+    extend_items(&mut client, 102);
+}
+
+/// Restarts each of three nodes, while the clients of the others transfer.
+fn restart_under_transfers(nodes: &mut Nodes) {
     define(
-        &nodes,
+        nodes,
         "CREATE TABLE accounts (id int PRIMARY KEY, balance int) WITH (partitions = 6); INSERT \
          INTO accounts SELECT generate_series(1, 100), 0; CREATE TABLE tellers (id int PRIMARY \
          KEY, balance int) WITH (partitions = 6); INSERT INTO tellers SELECT generate_series(1, \
          10), 0; CREATE TABLE history (delta int) WITH (partitions = 6)",
     );
     let total = Mutex::new(0);
-    for_each_node(&mut nodes, |nodes, node| {
+    for_each_node(nodes, |nodes, node| {
         let mut restart = || {
             let clients = (0..4).map(|at| nodes.client(others(node)[at % 2])).collect();
             let tallies = under_load(

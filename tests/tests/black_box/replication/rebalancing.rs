@@ -1,11 +1,11 @@
 //! A replicated cluster grows and shrinks: proposals, approval, the policy `per_node`, and drains.
 
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tests::client::Client;
-use tests::nodes::Role;
+use tests::nodes::{Nodes, Role};
 use tests::partita::{Partita, command};
 use tests::process::Signal;
 use tests::wait;
@@ -83,30 +83,21 @@ fn copies_are_evened_out_only_when_the_cluster_may_rebalance() {
     extend_items(&mut client, 101);
 }
 
-#[test]
-fn a_busy_table_without_a_partition_clause_is_spread_by_one_plan() {
-    let directory = directory();
-    let mut nodes = cluster(&directory, 3);
-    define(
-        &nodes,
-        "CREATE TABLE busy (id serial PRIMARY KEY, n int); CREATE TABLE idle (id int PRIMARY KEY); \
-         INSERT INTO busy (n) SELECT 1 FROM generate_series(1, 9000); INSERT INTO idle VALUES (1)",
-    );
+/// Keeps the first node busy until the plan that the cluster proposes for that has run.
+fn run_plan_under(nodes: &mut Nodes, transaction: impl Fn(&mut Client) + Sync) -> String {
     // With one core, a few clients keep the node busy on any machine.
     let node = nodes.process(0).id().to_string();
     let pinned = Command::new("taskset").args(["-apc", "0", &node]).output().unwrap();
     assert!(pinned.status.success(), "{pinned:?}");
     let mut client = nodes.client(1);
-    let reads = "SELECT sum((SELECT n FROM busy WHERE id = wanted)) FROM (SELECT 1 + \
-                 floor(random() * 9000)::int AS wanted FROM generate_series(1, 50) OFFSET 0) keys";
     let proposed = "SELECT plan FROM partita.rebalance_plans WHERE state = 'proposed'";
     let is_over = AtomicBool::new(false);
     let spread_by = std::thread::scope(|scope| {
-        for mut reader in (0..4).map(|_| nodes.client(0)) {
-            let is_over = &is_over;
+        for mut busy in (0..4).map(|_| nodes.client(0)) {
+            let (is_over, transaction) = (&is_over, &transaction);
             scope.spawn(move || {
                 while !is_over.load(Ordering::Relaxed) {
-                    assert_eq!(run(&mut reader, reads), "50");
+                    transaction(&mut busy);
                 }
             });
         }
@@ -120,7 +111,43 @@ fn a_busy_table_without_a_partition_clause_is_spread_by_one_plan() {
         is_over.store(true, Ordering::Relaxed);
         done
     });
-    assert!(spread_by.is_some(), "no plan has run: {}", nodes.log_end());
+    spread_by.unwrap_or_else(|| panic!("no plan has run: {}", nodes.log_end()))
+}
+
+#[test]
+fn a_table_whose_serial_key_keeps_one_node_busy_is_hashed() {
+    let directory = directory();
+    let mut nodes = cluster(&directory, 3);
+    define(&nodes, "CREATE TABLE events (id bigserial PRIMARY KEY, n bigint)");
+    // Most of its time goes into the value, so that the table stays small.
+    let insert = "INSERT INTO events (n) SELECT sum(length(md5(g::text))) FROM \
+                  generate_series(1, 200) g";
+    let inserted = AtomicU64::new(0);
+    let plan = run_plan_under(&mut nodes, |client| {
+        run(client, insert);
+        inserted.fetch_add(1, Ordering::Relaxed);
+    });
+    let mut client = nodes.client(1);
+    let steps = format!("SELECT what FROM partita.rebalance_steps WHERE plan = {plan}");
+    assert_eq!(run(&mut client, &steps), "hash events into 6 partitions");
+    assert_eq!(run(&mut client, &spread("events")), "2|2|3");
+    let counts = "SELECT count(*), count(DISTINCT id) FROM events";
+    assert_eq!(run(&mut client, counts), format!("{0}|{0}", inserted.into_inner()));
+}
+
+#[test]
+fn a_busy_table_without_a_partition_clause_is_spread_by_one_plan() {
+    let directory = directory();
+    let mut nodes = cluster(&directory, 3);
+    define(
+        &nodes,
+        "CREATE TABLE busy (id serial PRIMARY KEY, n int); CREATE TABLE idle (id int PRIMARY KEY); \
+         INSERT INTO busy (n) SELECT 1 FROM generate_series(1, 9000); INSERT INTO idle VALUES (1)",
+    );
+    let reads = "SELECT sum((SELECT n FROM busy WHERE id = wanted)) FROM (SELECT 1 + \
+                 floor(random() * 9000)::int AS wanted FROM generate_series(1, 50) OFFSET 0) keys";
+    run_plan_under(&mut nodes, |client| assert_eq!(run(client, reads), "50"));
+    let mut client = nodes.client(1);
     assert_eq!(run(&mut client, &spread("idle")), "1|1|1");
     // Small neighbours would merge once the horizon has passed them.
     wait::pass(Duration::from_secs(20));

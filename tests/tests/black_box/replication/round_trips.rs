@@ -169,3 +169,29 @@ fn a_commit_with_a_local_timestamp_is_in_every_later_snapshot() {
     });
     assert!(enough.is_some(), "no commit was stamped locally");
 }
+
+#[test]
+fn snapshots_from_the_clocks_of_other_nodes_have_every_acknowledged_commit() {
+    let directory = directory();
+    let mut nodes = Nodes::new(directory.path());
+    let ports = observed(&mut nodes);
+    define(&nodes, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)");
+    let [mut reader, mut writer] = [1, 2].map(|node| nodes.client(node));
+    place(&mut writer, "t", 3);
+    let mut stamped_locally = |source: &str, commits: usize| {
+        run(&mut writer, &format!("ALTER SYSTEM SET partita.timestamps = {source}"));
+        // Until the promises of the last readings have ended.
+        wait::pass(Duration::from_secs(1));
+        let before = metric(ports[2], "partita_local_timestamps");
+        for _ in 0..commits {
+            let written = run(&mut writer, "UPDATE t SET n = n + 1 WHERE id = 1 RETURNING n");
+            let read = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT sum(n) FROM t";
+            assert_eq!(run(&mut reader, read), written);
+            run(&mut reader, "COMMIT");
+        }
+        metric(ports[2], "partita_local_timestamps") - before
+    };
+    let most = || (stamped_locally("local", 200) > 100.0).then_some(());
+    assert!(wait::until(SOON, most).is_some(), "most commits call the oracle");
+    assert_eq!(stamped_locally("oracle", 50), 0.0);
+}

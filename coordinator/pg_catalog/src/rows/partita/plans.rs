@@ -61,9 +61,7 @@ pub(crate) fn plans(reading: &Reading<'_>) -> Vec<Row> {
 /// `partita.rebalance_steps`.
 pub(crate) fn steps(reading: &Reading<'_>) -> Vec<Row> {
     let Some(state) = newest(reading) else { return Vec::new() };
-    let worker = |group: GroupId| {
-        state.group(group).and_then(|group| group.home()).map_or(NULL, worker_number)
-    };
+    let worker = |group: GroupId| state.home_of(group).map_or(NULL, worker_number);
     // The keys of a table are not for everybody to see.
     let shows_keys = reading.catalog.is_superuser(reading.system.settings.role);
     let mut rows = Vec::new();
@@ -80,6 +78,14 @@ pub(crate) fn steps(reading: &Reading<'_>) -> Vec<Row> {
                 _ => name.to_owned(),
             };
             let (what, from, to) = match &step.action {
+                Action::Move { partition, from, to, .. } if worker(*from) == worker(*to) => {
+                    let what = format!("move partition {partition} of {name} to group {to}");
+                    (what, worker(*from), worker(*to))
+                }
+                Action::Hash { table, partitions, .. } => {
+                    let name = state.table(*table).map_or(name.to_owned(), |it| it.name.clone());
+                    (format!("hash {name} into {partitions} partitions"), NULL, NULL)
+                }
                 Action::Move { partition, from, to, .. } => {
                     (format!("move partition {partition} of {name}"), worker(*from), worker(*to))
                 }
