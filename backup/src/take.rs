@@ -294,7 +294,7 @@ impl Run<'_> {
                 };
             frame.extend_from_slice(&exported.frame);
             next = exported.next;
-            self.pace.pay(exported.scanned).await;
+            self.pace.pay_for(exported.scanned, exported.has_clients).await;
         }
         Ok(Ok(Piece { at: range.to, lo, frame: frame.into(), next }))
     }

@@ -95,6 +95,9 @@ pub struct Exported {
     pub scanned: u64,
     /// Where the rest begins.
     pub next: Option<Bytes>,
+    /// The group is busy. Since protocol 9.
+    #[serde(default)]
+    pub has_clients: bool,
 }
 
 /// Asks whether the commits in `(after, at]` leave some entries of an asynchronous index as they

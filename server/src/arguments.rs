@@ -129,7 +129,7 @@ pub(crate) struct BackupArguments {
     /// [default: 4].
     #[arg(long, value_name = "HOURS", value_parser = clap::value_parser!(u64).range(..=24 * 366))]
     pub(crate) hold_hours: Option<u64>,
-    /// Megabytes a second; 0 for no limit [default: 64].
+    /// Megabytes a second; 0 for no limit [default: 64, and 16 beside clients].
     #[arg(long, value_name = "MB")]
     pub(crate) rate_mb: Option<u32>,
     /// Partitions that are read at once [default: 4].

@@ -14,6 +14,8 @@ use crate::error::ServerError;
 
 const JOBS: u16 = 4;
 const BACKUP_RATE_MB: u32 = 64;
+/// Bytes a second from groups that have clients, unless a rate is given.
+const BUSY_RATE: u64 = 16_000_000;
 const HOLD_HOURS: u64 = 4;
 /// Between two reports of progress on a terminal, and elsewhere.
 const TERMINAL_PAUSE: Duration = Duration::from_millis(250);
@@ -32,10 +34,11 @@ pub(super) async fn backup(arguments: BackupArguments) -> Result<(), ServerError
         )
         .await;
     }
-    let (connector, pace) = (
-        connector(&arguments.connection)?,
-        pace(arguments.jobs, arguments.rate_mb.unwrap_or(BACKUP_RATE_MB)),
-    );
+    let connector = connector(&arguments.connection)?;
+    let pace = match arguments.rate_mb {
+        Some(rate_mb) => pace(arguments.jobs, rate_mb),
+        None => pace(arguments.jobs, BACKUP_RATE_MB).beside_clients(BUSY_RATE),
+    };
     let (location, hours) = (
         Location::open(&arguments.to.unwrap_or_default(), true)?,
         arguments.hold_hours.unwrap_or(HOLD_HOURS),

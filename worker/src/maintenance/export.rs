@@ -16,8 +16,10 @@ use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::read::read;
 
-/// One call looks at about so many bytes. A client's statement may have to wait for that long.
+/// One call looks at about so many bytes, and at the second beside clients, whose statements may
+/// have to wait for that long.
 const SCANNED_BYTES: u64 = 128 << 10;
+const BUSY_SCANNED_BYTES: u64 = 48 << 10;
 /// What a version counts for beside its key and value.
 const VERSION_BYTES: usize = 16;
 
@@ -32,8 +34,10 @@ impl Core {
         self.state(version).await?;
         self.settle(wanted.relation, ReadAt::Snapshot(wanted.to)).await?;
         let (engine, asked) = (Arc::clone(&self.engine), wanted.clone());
+        let has_clients = self.activity.is_busy(self.clock.monotonic());
+        let bytes = if has_clients { BUSY_SCANNED_BYTES } else { SCANNED_BYTES };
         let (exported, undecided) =
-            read(false, move || gather(&engine, partition.shard, &asked)).await?;
+            read(false, move || gather(&engine, partition.shard, &asked, bytes)).await?;
         self.refuse_old(wanted.from)?;
         let state = self.cache.current();
         if state.partition_map(wanted.relation).is_some() {
@@ -46,7 +50,7 @@ impl Core {
             self.resolve(transaction).await?;
         }
         telemetry::metrics::METRICS.backup_bytes.inc_by(exported.frame.len() as u64);
-        Ok(exported)
+        Ok(Exported { has_clients, ..exported })
     }
 }
 
@@ -55,6 +59,7 @@ fn gather(
     engine: &Engine,
     shard: ShardId,
     wanted: &Versions,
+    bytes: u64,
 ) -> Result<(Exported, Option<TransactionId>)> {
     let (mut exported, mut frame, mut undecided) = (Exported::default(), Frame::new(), None);
     let may_be_in_time = |id: &TransactionId| match engine.transaction_state(*id) {
@@ -72,7 +77,7 @@ fn gather(
     // committed.
     engine.view(shard).histories(range, common::ids::Timestamp::MIN, &mut |history| {
         undecided = history.undecided.iter().copied().find(may_be_in_time);
-        if undecided.is_some() || exported.scanned >= SCANNED_BYTES {
+        if undecided.is_some() || exported.scanned >= bytes {
             exported.next = Some(history.key);
             return ControlFlow::Break(());
         }
