@@ -280,6 +280,11 @@ impl<'a> Check<'a> {
                  {record:?}"
             ));
         }
+        // Its own version of a row hides all others. There is a later one only if it has lost its
+        // lock, and then it must not commit.
+        if !own.is_empty() && record.outcome == Outcome::Aborted {
+            return Ok(());
+        }
         // At the snapshot, or at the statement.
         let since = if record.level == Level::ReadCommitted { began } else { record.began };
         let missed = list[seen.len()..].iter().find(|value| {
