@@ -84,7 +84,9 @@ async fn a_feed_without_writes_rests_until_a_reader_asks() {
     let table = cluster.table(2).await;
     let index = cluster.index(&table, false, Some(Maintenance::Async)).await;
     fresh(&cluster, &index, cluster.now().await, 2).await;
-    let lag = async || cluster.worker(1).index_lag().await.unwrap().remove(0);
+    let lags = async || cluster.worker(1).index_lag().await.unwrap();
+    until(async || !lags().await.is_empty()).await;
+    let lag = async || lags().await.remove(0);
     until(async || {
         let before = lag().await;
         tokio::time::sleep(Duration::from_millis(500)).await;
