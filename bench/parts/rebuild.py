@@ -1,23 +1,40 @@
 """How long a cluster takes to rebuild the copies of a node that is lost."""
 
 import contextlib
+import statistics
 import time
 
 from harness import cgroup, partita
 from harness.part import Bench, Kind, Part
-from harness.partita import Deployment
+from harness.partita import Deployment, Partita
 from harness.processes import wait_until
 from workloads import simple
 
-from parts.scaling import CORES_PER_NODE, PARTITIONS_PER_NODE, even_out
+from parts.scaling import CORES_PER_NODE, PLANS, even_out
 
 SIZES = (4, 12)
 ROWS_PER_NODE = 100_000
 NOTE_BYTES = 200
+PARTITIONS_PER_NODE = 8
 # Each look costs the node that answers it a part of its quota.
 LOOK_SECONDS = 0.25
+GROUPS = "SELECT count(DISTINCT group_id) FROM partita.partitions"
 STATE = "SELECT state FROM partita.workers WHERE worker = {worker}"
 IS_LISTED = "SELECT count(*) FROM partita.workers WHERE worker = {worker}"
+
+
+def divide(cluster: Partita) -> None:
+    """Gives the workers the groups that they would have with more data."""
+    cluster.sql("ALTER SYSTEM SET partita.group_size = '64kB'")
+    cluster.sql("ALTER SYSTEM SET partita.rebalance_rate = 0")
+    wait_until(
+        "the groups",
+        lambda: (
+            int(cluster.sql(GROUPS)) > len(cluster.processes) and cluster.sql(PLANS)[-2:] == "|0"
+        ),
+        step_seconds=LOOK_SECONDS,
+    )
+    even_out(cluster)
 
 
 def seconds_to_rebuild(bench: Bench, size: int) -> float:
@@ -29,6 +46,7 @@ def seconds_to_rebuild(bench: Bench, size: int) -> float:
         even_out(cluster)
         rows = size * bench.scaled(ROWS_PER_NODE)
         simple.load_items(cluster, size * PARTITIONS_PER_NODE, rows, NOTE_BYTES)
+        divide(cluster)
         cluster.processes.pop().kill()
         wait_until("the loss of a node", lambda: cluster.sql(STATE.format(worker=size)) == "down")
         for pid in cluster.pids():
@@ -47,9 +65,13 @@ def seconds_to_rebuild(bench: Bench, size: int) -> float:
 
 def measure(bench: Bench) -> None:
     rows = bench.scaled(ROWS_PER_NODE)
-    caption = f"Each node has {CORES_PER_NODE} cores, and leads {rows:,} rows."
+    caption = f"Each node has {CORES_PER_NODE} cores, and leads {rows:,} rows"
+    caption += f" in {PARTITIONS_PER_NODE} groups."
     with bench.table(caption, "measure", *(f"{size} nodes (s)" for size in SIZES), "gain") as table:
-        few, many = (seconds_to_rebuild(bench, size) for size in SIZES)
+        few, many = (
+            statistics.median(seconds_to_rebuild(bench, size) for _ in range(bench.rounds))
+            for size in SIZES
+        )
         table.add("rebuild", few, many, few / many)
 
 

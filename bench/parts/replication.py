@@ -1,12 +1,13 @@
-"""Three replicated nodes: how long a failover takes, and what they cost when idle."""
+"""Replicated nodes: how long a failover takes, and what they cost when idle."""
 
 import signal
+import statistics
 import subprocess
 import time
 
-from harness import partita
+from harness import machine, partita
 from harness.part import Bench, Kind, Part
-from harness.partita import THREE_NODES, Partita, Process
+from harness.partita import THREE_NODES, Deployment, Partita, Process
 from harness.processes import Failure, wait_until
 from harness.servers import psql
 from harness.summary import Spread
@@ -25,6 +26,7 @@ LEADING_NODES = """SELECT count(DISTINCT worker) FROM partita.replicas
     WHERE group_id > 0 AND role = 'leader'"""
 # Replaced rows are removed once no snapshot can see them, which takes about this long.
 CLEANUP_SECONDS = 18
+IDLE_SIZES = {f"{size} nodes": size for size in (3, 12)}
 
 
 def seconds_to_commit(victim: Process, observer: Process, fault: signal.Signals) -> float:
@@ -79,22 +81,37 @@ def measure_failover(bench: Bench) -> None:
                 table.add(name, spread.lowest, spread.median, spread.highest)
 
 
-def measure_idle(bench: Bench) -> None:
-    tables = bench.scaled(1000)
+def idle_shares(bench: Bench, size: int, tables: int) -> list[float]:
+    """The percentage of a core that each node uses."""
     create = "CREATE TABLE t{0} (id int PRIMARY KEY, v text); INSERT INTO t{0} VALUES (1, 'a');\n"
-    with (
-        partita.start(bench.binary, THREE_NODES) as cluster,
-        bench.table(f"Three idle nodes with {tables:,} tables.", "measure", "value") as table,
-    ):
+    with partita.start(bench.binary, Deployment(f"{size} nodes", ["node"] * size)) as cluster:
         cluster.sql("".join(map(create.format, range(tables))))
         time.sleep(CLEANUP_SECONDS)
-        before = cluster.cpu_seconds()
+        before = [machine.tree_cpu_seconds(pid) for pid in cluster.pids()]
         time.sleep(bench.seconds)
-        share = (cluster.cpu_seconds() - before) / bench.seconds
-        table.add("CPU of all three (% of one core)", 100 * share)
+        return [
+            100 * (machine.tree_cpu_seconds(pid) - then) / bench.seconds
+            for pid, then in zip(cluster.pids(), before, strict=True)
+        ]
+
+
+def measure_idle(bench: Bench) -> None:
+    tables = bench.scaled(1000)
+    caption = f"The CPU time of idle nodes with {tables:,} tables, in % of one core."
+    with bench.table(caption, "cluster", "median node", "busiest node") as table:
+        for name, size in IDLE_SIZES.items():
+            if bench.wants(name):
+                shares = idle_shares(bench, size, tables)
+                table.add(name, statistics.median(shares), max(shares))
 
 
 FAILOVER = Part("failover", "failover times", Kind.ALONE, list(FAULTS), measure_failover)
 IDLE = Part(
-    "idle", "the CPU time of an idle cluster", Kind.ALONE, ["idle"], measure_idle, 1, seconds=20
+    "idle",
+    "the CPU time of an idle cluster",
+    Kind.ALONE,
+    list(IDLE_SIZES),
+    measure_idle,
+    1,
+    seconds=20,
 )
