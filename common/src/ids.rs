@@ -56,8 +56,8 @@ id! {
 }
 id! {
     /// A self-contained set of partitions with one log, one lock table and one transaction table:
-    /// the unit of replication and of two-phase commit. A group has the number of the worker that
-    /// founded it.
+    /// the unit of replication and of two-phase commit. A group that a worker has founded has
+    /// that worker's number; those that the catalog creates have higher ones.
     GroupId(u32)
 }
 id! {
