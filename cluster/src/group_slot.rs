@@ -3,7 +3,9 @@
 
 mod calls;
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,7 +16,7 @@ use futures::future::BoxFuture;
 use replication::replica::Options;
 use replication::store::Stored;
 use replication::{Leadership, Replica, ReplicaKey};
-use rpc::beat::{BEAT, beat, before_beat};
+use rpc::beat::{BEAT, REPORT, beat, before_beat};
 use storage::{Engine, Frame};
 use tokio_util::sync::CancellationToken;
 use worker::{ReplicatedLog, Worker, WorkerError};
@@ -27,6 +29,9 @@ use crate::steering::{self, DRAIN_FIRST, MOVE_PAUSE, MOVE_PAUSE_MAX};
 
 /// Between closed timestamps.
 const ANNOUNCE: Duration = Duration::from_millis(400);
+/// After so many of those without a client's call, they come with the node's reports to the
+/// catalog.
+const IDLE_ANNOUNCEMENTS: u32 = 25;
 /// How long a leader that hands over may take to write its deferred decisions.
 const FLUSH_WAIT: Duration = Duration::from_millis(300);
 
@@ -39,6 +44,8 @@ pub(crate) struct GroupSlot {
     /// Empty until the group is replicated.
     pub(crate) replica: ReplicaSlot,
     follower: Follower,
+    /// Whether a client has called since the last closed timestamp.
+    is_used: AtomicBool,
 }
 
 impl GroupSlot {
@@ -49,6 +56,7 @@ impl GroupSlot {
             leader_slot: LeaderSlot::new(key.group),
             replica: ReplicaSlot::default(),
             follower: Follower::default(),
+            is_used: AtomicBool::new(false),
         })
     }
 
@@ -124,7 +132,7 @@ impl Service for GroupSlot {
             successor = Box::pin(
                 steering::steer(replica, view, leaving, &leader.stays, &drain)
             ) => Some(successor),
-            never = announce(replica, &worker) => match never {},
+            never = announce(replica, &worker, &self.is_used) => match never {},
         };
         self.leader_slot.close();
         let mut stopped = std::pin::pin!(worker.stop());
@@ -155,13 +163,15 @@ impl Service for GroupSlot {
     }
 }
 
-async fn announce(replica: &Replica, worker: &Worker) -> std::convert::Infallible {
+async fn announce(replica: &Replica, worker: &Worker, is_used: &AtomicBool) -> Infallible {
+    let mut idle = 0_u32;
     loop {
         match worker.recent_closed_timestamp(BEAT).await {
             Ok(closed) => replica.announce_with_heartbeats(closed),
             Err(error) => tracing::debug!(%error, "no timestamp could be closed"),
         }
-        before_beat(ANNOUNCE).await;
+        idle = if is_used.swap(false, Ordering::Relaxed) { 0 } else { idle.saturating_add(1) };
+        before_beat(if idle < IDLE_ANNOUNCEMENTS { ANNOUNCE } else { REPORT }).await;
     }
 }
 

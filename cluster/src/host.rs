@@ -33,8 +33,8 @@ use parking_lot::Mutex;
 use replication::store::{FOUNDED, Stored};
 use replication::{Peer, ReplicaKey, Store};
 use rpc::catalog_api::CatalogRole;
-use rpc::grpc::Membership;
 use rpc::host_api::Transport;
+use rpc::identity::Membership;
 use storage::{Engine, EngineOptions, StorageError};
 use tokio::sync::{SetOnce, mpsc};
 use tokio::task::JoinHandle;
@@ -216,14 +216,8 @@ impl Host {
     async fn register_and_start(self: &Arc<Self>) -> Result<View, Report> {
         let (options, journal) = (&self.options, self.store().journal());
         let (transport, stop) = (Arc::clone(&self.around.transport), self.stop_view.clone());
-        let view = View::join(
-            Arc::clone(&transport),
-            self.membership.clone(),
-            self.seeds()?,
-            options.zone.clone(),
-            stop,
-        )
-        .await?;
+        let view =
+            View::join(Arc::clone(&transport), self.seeds()?, options.zone.clone(), stop).await?;
         self.adopt().await?;
         let founded = self.open_founded(&view).await?;
         let keepers = match &founded {

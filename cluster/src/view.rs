@@ -12,7 +12,6 @@ use common::ids::{GroupId, WorkerId};
 use rpc::calls::ByValue;
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::{ClusterDirectory, Placement};
-use rpc::grpc::Membership;
 use rpc::host_api::{Rumour, Transport};
 use rpc::route::{CatalogRoute, Member};
 use tokio_util::sync::CancellationToken;
@@ -31,7 +30,6 @@ impl View {
     /// Waits for the catalog, which is looked for at `seeds`, and follows it until `stop`.
     pub async fn join(
         transport: Arc<dyn Transport>,
-        membership: Membership,
         seeds: Vec<String>,
         zone: String,
         stop: CancellationToken,
@@ -41,7 +39,7 @@ impl View {
             CatalogCache::start(Arc::clone(&route) as Arc<dyn CatalogApi>, stop.clone()).await?;
         let view = Self {
             cache,
-            directory: Arc::new(ClusterDirectory::new(transport, membership, zone)),
+            directory: Arc::new(ClusterDirectory::new(transport, zone)),
             route,
             rumours: Arc::default(),
         };

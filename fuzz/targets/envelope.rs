@@ -1,4 +1,4 @@
 //! Messages between nodes.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| rpc::grpc::fuzzing::envelope(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| transport::fuzzing::envelope(input));

@@ -33,7 +33,7 @@ use crate::raft::{Metrics, Payload, Types, Vote, is_majority};
 use crate::timing::HEARTBEAT;
 
 /// The largest frame: an entry must fit into one message.
-pub const FRAME_BYTES_MAX: usize = rpc::grpc::MESSAGE_MAX - (8 << 20);
+pub const FRAME_BYTES_MAX: usize = rpc::MESSAGE_MAX - (8 << 20);
 /// An entry takes no further frames beyond this size.
 const ENTRY_BYTES: usize = 1 << 20;
 /// The queue has room while its frames, with those in flight, have fewer bytes than this.

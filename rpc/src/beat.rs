@@ -10,6 +10,9 @@ use tokio::time::{Instant, Sleep};
 /// Periods are multiples of this, which is the time between the heartbeats of a group.
 pub const BEAT: Duration = Duration::from_millis(200);
 
+/// A node's periodic calls of the catalog are made at multiples of this, [`before_beat`].
+pub const REPORT: Duration = BEAT.saturating_mul(4);
+
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Sleeps until the next multiple of a period.

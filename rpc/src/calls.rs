@@ -109,6 +109,7 @@ calls! {
     Read read(request: ReadRequest) -> ReadResponse;
     Lock lock(request: LockRequest) -> Vec<LockedRow>;
     LockToWrite lock_to_write(request: LockRequest) -> Vec<LockedRow>;
+    Admit admit(request: LockRequest, lease_ms: u32) -> u32;
     LockTable lock_table(request: LockTableRequest) -> ();
     AdvisoryLock advisory_lock(key: AdvisoryKey, mode: LockMode, wait: LockWait) -> bool;
     AdvisoryUnlock advisory_unlock(session: i32, key: AdvisoryKey, keep: Option<LockMode>) -> ();
@@ -196,9 +197,9 @@ impl WorkerCall {
     /// one.
     pub fn locker(&self) -> Option<Option<TransactionId>> {
         match self {
-            Self::Lock { request } | Self::LockToWrite { request } => {
-                Some(Some(request.transaction))
-            }
+            Self::Lock { request }
+            | Self::LockToWrite { request }
+            | Self::Admit { request, .. } => Some(Some(request.transaction)),
             Self::LockTable { request } => Some(Some(request.transaction)),
             Self::Write { request } => Some(Some(request.transaction)),
             Self::Undo { request } => Some(Some(request.transaction)),

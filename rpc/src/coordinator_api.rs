@@ -156,3 +156,15 @@ pub trait CoordinatorApi: Send + Sync {
     /// Reads or resets what it has counted. Since protocol 5.
     async fn statistics(&self, call: StatisticsCall) -> Answer<Statistics>;
 }
+
+/// A coordinator of another process.
+#[async_trait]
+pub trait RemoteCoordinator: CoordinatorApi + std::fmt::Debug {
+    /// Its name in the catalog.
+    fn name(&self) -> &str;
+    /// Where it listens.
+    fn address(&self) -> &str;
+    /// Whether nobody listens there any more, or a call has found another node. For one that only
+    /// stands still its machine goes on to take connections.
+    async fn is_gone(&self) -> bool;
+}

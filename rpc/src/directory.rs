@@ -9,8 +9,8 @@ use common::ids::{GroupId, IdMap};
 use parking_lot::Mutex;
 
 use crate::calls::ByValue;
+use crate::coordinator_api::RemoteCoordinator;
 use crate::error::RpcError;
-use crate::grpc::{CoordinatorClient, Membership};
 use crate::hedging::Budget;
 use crate::host_api::{HostApi, Transport};
 use crate::route::{GroupRoute, Member};
@@ -108,15 +108,14 @@ pub struct Placement {
 pub struct ClusterDirectory {
     routes: ArcSwap<HashMap<GroupId, Arc<ByValue<GroupRoute>>>>,
     transport: Arc<dyn Transport>,
-    membership: Membership,
     zone: String,
     hedges: Budget,
 }
 
 impl ClusterDirectory {
     /// A directory of nothing, for a node in that zone.
-    pub fn new(transport: Arc<dyn Transport>, membership: Membership, zone: String) -> Self {
-        Self { routes: ArcSwap::default(), transport, membership, zone, hedges: Budget::default() }
+    pub fn new(transport: Arc<dyn Transport>, zone: String) -> Self {
+        Self { routes: ArcSwap::default(), transport, zone, hedges: Budget::default() }
     }
 
     /// These are the groups now. One caller at a time.
@@ -167,15 +166,19 @@ impl WorkerDirectory for ClusterDirectory {
     }
 
     fn coordinators(&self) -> CoordinatorDirectory {
-        CoordinatorDirectory { clients: Mutex::default(), membership: self.membership.clone() }
+        CoordinatorDirectory {
+            clients: Mutex::default(),
+            transport: Some(Arc::clone(&self.transport)),
+        }
     }
 }
 
 /// Connections to coordinators, by name.
 #[derive(Debug, Default)]
 pub struct CoordinatorDirectory {
-    clients: Mutex<HashMap<String, Arc<CoordinatorClient>>>,
-    membership: Membership,
+    clients: Mutex<HashMap<String, Arc<dyn RemoteCoordinator>>>,
+    /// None in a database of one process.
+    transport: Option<Arc<dyn Transport>>,
 }
 
 impl CoordinatorDirectory {
@@ -184,13 +187,14 @@ impl CoordinatorDirectory {
     pub fn clients<'a>(
         &self,
         known: impl Iterator<Item = (&'a str, &'a str)>,
-    ) -> Vec<Arc<CoordinatorClient>> {
+    ) -> Vec<Arc<dyn RemoteCoordinator>> {
+        let Some(transport) = &self.transport else { return Vec::new() };
         let mut clients = self.clients.lock();
         let old = std::mem::take(&mut *clients);
         for (name, address) in known.filter(|(_, address)| !address.is_empty()) {
             let client = match old.get(name).filter(|client| client.address() == address) {
                 Some(client) => Ok(Arc::clone(client)),
-                None => CoordinatorClient::new(name, address, &self.membership).map(Arc::new),
+                None => transport.coordinator(name, address),
             };
             match client {
                 Ok(client) => _ = clients.insert(name.to_owned(), client),

@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use crate::catalog_api::UpdateStream;
+use crate::coordinator_api::RemoteCoordinator;
+use crate::error::RpcError;
 use crate::identity::CatalogPosition;
 use crate::worker_api::{Answer, BatchStream, FragmentRequest};
 
@@ -178,10 +180,15 @@ pub trait HostApi: Send + Sync + Debug {
     async fn peer(&self, call: PeerCall) -> Answer<Vec<Rumour>>;
 }
 
-/// Reaches hosts. Two implementations: gRPC, and the simulated network.
+/// Reaches hosts. Two implementations: the network, and its simulation.
 pub trait Transport: Send + Sync + Debug {
     /// The host that listens at an address; nothing is sent yet.
     fn host(&self, address: &str) -> Answer<Arc<dyn HostApi>>;
+
+    /// The coordinator of that name, which listens at an address.
+    fn coordinator(&self, _name: &str, _address: &str) -> Answer<Arc<dyn RemoteCoordinator>> {
+        Err(RpcError::NotServed("client of coordinators").into())
+    }
 
     /// Whether the host at that address is this process.
     fn is_local(&self, address: &str) -> bool;

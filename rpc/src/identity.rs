@@ -10,6 +10,7 @@
 //! | an old copy of the catalog | [`CatalogPosition`] |
 
 use std::fmt;
+use std::sync::{Arc, OnceLock};
 
 use common::ids::CatalogVersion;
 use serde::{Deserialize, Serialize};
@@ -56,4 +57,21 @@ pub struct CatalogPosition {
     /// The run of the catalog that published the version.
     pub run: RunId,
     pub version: CatalogVersion,
+}
+
+/// A node's membership of a cluster. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct Membership(Arc<OnceLock<ClusterId>>);
+
+impl Membership {
+    /// The cluster; `None` until the node has joined one.
+    pub fn cluster(&self) -> Option<ClusterId> {
+        self.0.get().copied()
+    }
+
+    /// Joins a cluster for good, unless the node belongs to one; returns the one that it belongs
+    /// to.
+    pub fn join(&self, cluster: ClusterId) -> ClusterId {
+        *self.0.get_or_init(|| cluster)
+    }
 }

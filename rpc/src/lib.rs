@@ -17,7 +17,9 @@
 //! | [`hedging`] | sends a late request of a scatter to a follower too |
 //! | [`beat`] | the timers of periodic messages |
 //! | [`identity`] | how nodes recognise each other |
-//! | [`grpc`] | hosts and coordinators over the network; inside one process they are called directly, without a copy |
+//!
+//! The crate `transport` carries these calls over the network. Inside one process they are made
+//! directly, without a copy.
 //!
 //! Errors cross as [`common::error::Report`], so that a worker's code, detail and hint survive the
 //! trip.
@@ -28,7 +30,6 @@ pub mod catalog_api;
 pub mod coordinator_api;
 pub mod directory;
 pub mod error;
-pub mod grpc;
 pub mod handover_api;
 pub mod hedging;
 pub mod host_api;
@@ -40,3 +41,9 @@ pub mod route;
 pub mod row_change;
 pub mod statistics;
 pub mod worker_api;
+
+/// The version of the messages. Nodes report it to the catalog, and use what a version has added
+/// once all speak it.
+pub const PROTOCOL: u32 = 10;
+/// The largest message, in bytes; a larger answer or request is an error.
+pub const MESSAGE_MAX: usize = 256 << 20;

@@ -59,6 +59,9 @@ use crate::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use crate::reads::{ReadRequest, ReadResponse, Span};
 use crate::row_change::{ChangeRequest, ChangeResponse};
 
+/// The first version of the protocol that has [`WorkerApi::admit`].
+pub const ADMIT_PROTOCOL: u32 = 10;
+
 /// The answer to a call: an error is what the client may see.
 pub type Answer<T> = Result<T, Report>;
 
@@ -326,6 +329,10 @@ pub struct WriteRequest {
     /// checked again.
     #[serde(default)]
     pub is_admitted: bool,
+    /// The exceptions: partitions with a lease whose [admission](WorkerApi::admit) has no answer
+    /// yet. Since protocol 10.
+    #[serde(default)]
+    pub leased: Vec<(RelationId, PartitionRef)>,
 }
 
 /// The answer to a write.
@@ -387,6 +394,9 @@ pub struct CommitRequest {
     /// transaction with provisional writes is.
     #[serde(default)]
     pub is_admitted: bool,
+    /// As [`WriteRequest::leased`].
+    #[serde(default)]
+    pub leased: Vec<(RelationId, PartitionRef)>,
 }
 
 /// The answer to a commit.
@@ -413,6 +423,9 @@ pub struct PrepareRequest {
     /// As [`WriteRequest::is_admitted`].
     #[serde(default)]
     pub is_admitted: bool,
+    /// As [`WriteRequest::leased`].
+    #[serde(default)]
+    pub leased: Vec<(RelationId, PartitionRef)>,
 }
 
 /// The answer to a prepare.
@@ -594,6 +607,11 @@ pub trait WorkerApi: Send + Sync {
     /// Locks rows, and admits the transaction as a writer of their partition, as a write does:
     /// schema changes, LOCK TABLE and index builds wait for it. Since protocol 4.
     async fn lock_to_write(&self, request: LockRequest) -> Answer<Vec<LockedRow>>;
+    /// As [`Self::lock_to_write`] without keys. It also asks for a lease of so many milliseconds,
+    /// and answers the length of the one that it gets: an admission to the partition that is sent
+    /// in that time neither waits nor is refused, unless the leader changes. Since
+    /// [`ADMIT_PROTOCOL`].
+    async fn admit(&self, request: LockRequest, lease_ms: u32) -> Answer<u32>;
     /// Locks a table until the transaction ends, against what others do at this group.
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()>;
     /// Locks an advisory key for the session that `wait` names; answers whether it has it (a wait

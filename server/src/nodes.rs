@@ -15,9 +15,9 @@ use std::time::Duration;
 use catalog::store::{Store, Stored};
 use common::clock::{Clock, SystemClock};
 use common::error::Report;
-use rpc::grpc::Membership;
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
+use transport::Credentials;
 
 use crate::data_directory::DataDirectory;
 use crate::error::ServerError;
@@ -47,9 +47,9 @@ fn limit_statements(
 }
 
 /// How a node talks to others.
-fn membership(cluster_tls: Option<&Path>) -> Result<Membership, ServerError> {
-    let Some(directory) = cluster_tls else { return Ok(Membership::default()) };
-    Membership::with_tls(directory)
+fn credentials(cluster_tls: Option<&Path>) -> Result<Credentials, ServerError> {
+    let Some(directory) = cluster_tls else { return Ok(Credentials::default()) };
+    Credentials::with_tls(directory)
         .map_err(|error| ServerError::part("cannot use cluster TLS")(error.into()))
 }
 

@@ -1,4 +1,4 @@
-//! The network, as gRPC over TCP behaves: a call arrives once or not at all, whatever order calls
+//! The network, as calls over TCP behave: a call arrives once or not at all, whatever order calls
 //! were made in; its answer may be lost; who stops waiting cancels the call, unless the other side
 //! does not hear of that either; a node that dies takes its calls with it. Nothing arrives twice,
 //! but a request can arrive long after its caller has given up, beside the one that the caller made

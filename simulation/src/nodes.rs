@@ -12,7 +12,7 @@ use common::error::Report;
 use common::ids::{GroupId, WorkerId};
 use common::simulation::{SimulatedNode, as_node};
 use parking_lot::Mutex;
-use rpc::grpc::Membership;
+use rpc::identity::Membership;
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 use txn::peers::send_heartbeats;

@@ -22,6 +22,7 @@ use crate::index::feed_progress::Feeds;
 use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
 use crate::locks::advisory_holders::Advisory;
+use crate::locks::leases::Leases;
 use crate::locks::writers::Writers;
 use crate::maintenance::activity::Activity;
 use crate::read::reference_copies::ReferenceCopies;
@@ -50,6 +51,7 @@ pub(crate) struct Core {
     pub(crate) pipeline: Pipeline,
     pub(crate) locks: Arc<LockTable>,
     pub(crate) writers: Arc<Writers>,
+    pub(crate) leases: Arc<Leases>,
     pub(crate) participants: Participants,
     pub(crate) closing: Closing,
     pub(crate) advisory: Advisory,

@@ -19,7 +19,7 @@ use catalog::error::MISMATCH;
 use common::error::{Report, SqlError};
 use common::ids::{CatalogVersion, GroupId, LogPosition, ShardId, WorkerId};
 use common::sqlstate::SqlState;
-use rpc::beat::beat;
+use rpc::beat::{REPORT, beat, before_beat};
 use rpc::catalog_api::{CatalogApi, CatalogRole, Heartbeat, RegisterRequest};
 use rpc::identity::{CatalogPosition, ClusterId, NodeId, RunId};
 use serde::{Deserialize, Serialize};
@@ -33,9 +33,9 @@ use crate::error::WorkerError;
 const ID_KEY: &[u8] = b"worker_id";
 const IDENTITY_KEY: &[u8] = b"identity";
 /// Between signs of life; the catalog waits for three of them.
-const HEARTBEAT: Duration = Duration::from_secs(2);
+const HEARTBEAT: Duration = REPORT.saturating_mul(2);
 /// Between signs of life while the log grows.
-const PROGRESS: Duration = Duration::from_secs(1);
+const PROGRESS: Duration = REPORT;
 /// How long the last one may take.
 const LAST_WAIT: Duration = Duration::from_millis(250);
 
@@ -242,7 +242,7 @@ impl Registered {
             worker: self.id,
             run: self.run,
             log_end: keepers.log_end(identity),
-            protocol: rpc::grpc::PROTOCOL,
+            protocol: rpc::PROTOCOL,
         }
     }
 
@@ -254,7 +254,7 @@ impl Registered {
         stop: CancellationToken,
     ) {
         let (mut sent, mut due) = (self.heartbeat(), Instant::now() + HEARTBEAT);
-        while stop.run_until_cancelled(beat(PROGRESS)).await.is_some() {
+        while stop.run_until_cancelled(before_beat(PROGRESS)).await.is_some() {
             if Instant::now() + PROGRESS / 2 >= due {
                 due = Instant::now() + HEARTBEAT;
             } else if self.heartbeat() == sent {

@@ -6,9 +6,9 @@
 //! being locked, and [`advisory_holders`] lists the sessions with advisory locks.
 //! [`early_release`] and [`implicit`] are the two exceptions to the first invariant below.
 //!
-//! Operations: [`tables`] (LOCK TABLE), [`advisory`] and [`deadlocks`]. Row locks are requested in
-//! [`crate::txn::protocol`] and [`crate::txn::writes`]. The lock modes and their conflicts are in
-//! [`rpc::locks`].
+//! Operations: [`tables`] (LOCK TABLE), [`leases`], [`advisory`] and [`deadlocks`]. Row locks are
+//! requested in [`crate::txn::protocol`] and [`crate::txn::writes`]. The lock modes and their
+//! conflicts are in [`rpc::locks`].
 //!
 //! # Invariants
 //!
@@ -43,6 +43,7 @@ pub(crate) mod early_release;
 mod entry;
 mod held;
 mod implicit;
+pub(crate) mod leases;
 mod shard;
 pub(crate) mod tables;
 pub(crate) mod writers;

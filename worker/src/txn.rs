@@ -16,6 +16,7 @@
 //!
 //! Operations:
 //! - [`row_locks`]: locks rows by key.
+//! - [`admission`]: admits the writer of a row that needs no lock.
 //! - [`protocol`]: write, undo, commit, prepare and decide.
 //! - [`row_change`]: locks, changes and commits one row in one call.
 //! - [`dependencies`]: early lock release.
@@ -26,6 +27,7 @@
 //! - [`closing`]: refuses prepares in a group that is to be dropped.
 //! - [`gone_coordinators`]: finds the sessions whose coordinator has died.
 
+mod admission;
 pub(crate) mod closing;
 mod dependencies;
 pub(crate) mod explicit_locks;

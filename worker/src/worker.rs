@@ -167,6 +167,7 @@ impl Worker {
             pipeline,
             locks,
             writers: Arc::default(),
+            leases: Arc::default(),
             participants,
             advisory: Advisory::default(),
             validator: Arc::default(),
@@ -290,6 +291,10 @@ impl WorkerApi for Worker {
 
     async fn lock_to_write(&self, request: LockRequest) -> Answer<Vec<LockedRow>> {
         Ok(self.core.lock(request, Purpose::Write).await?)
+    }
+
+    async fn admit(&self, request: LockRequest, lease_ms: u32) -> Answer<u32> {
+        Ok(self.core.admit(request, lease_ms).await?)
     }
 
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {

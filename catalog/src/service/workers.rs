@@ -149,7 +149,7 @@ fn registration(
         runs_catalog: request.catalog_role != CatalogRole::None,
         is_removed: known.is_some_and(|known| known.is_removed),
         // Its first heartbeat settles this. Until then a new worker does not stop the plans.
-        protocol: known.map_or(rpc::grpc::PROTOCOL, |known| known.protocol),
+        protocol: known.map_or(rpc::PROTOCOL, |known| known.protocol),
         groups_created: known.map_or(0, |known| known.groups_created),
         ..Worker::new(id, request.address, request.shards)
     };

@@ -106,6 +106,9 @@ pub(super) struct Follower(Mutex<Option<(Weak<Engine>, Arc<Worker>)>>);
 impl GroupSlot {
     /// See [`rpc::host_api::HostApi::call`].
     pub(crate) async fn call(&self, call: WorkerCall) -> Answer<WorkerReply> {
+        if call.read_context().is_some() || call.locker().is_some() {
+            self.note_use();
+        }
         if let Some(follower) = self.follower(call.read_context())? {
             return call.run(follower.as_ref()).await;
         }
@@ -139,6 +142,7 @@ impl GroupSlot {
 
     /// See [`rpc::host_api::HostApi::fragment`].
     pub(crate) async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
+        self.note_use();
         if let Some(follower) = self.follower(Some(&request.context))? {
             return follower.fragment(request).await;
         }
@@ -173,6 +177,12 @@ impl GroupSlot {
             },
         );
         Ok(until_ended.boxed())
+    }
+
+    fn note_use(&self) {
+        if !self.is_used.load(Ordering::Relaxed) {
+            self.is_used.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Announces a closed timestamp out of turn, unless the last one has passed `at`.

@@ -25,7 +25,7 @@ use rpc::coordinator_api::{
 };
 use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
 use rpc::statistics::{Statistics, StatisticsCall};
-use rpc::worker_api::{Answer, StorageTask, WorkerApi};
+use rpc::worker_api::{ADMIT_PROTOCOL, Answer, StorageTask, WorkerApi};
 use schema::schema_view::SystemCatalog;
 
 use crate::advisory_locks::AdvisorySessions;
@@ -42,6 +42,7 @@ use crate::schema_lease::SchemaLease;
 use crate::sequences::supply::Sequences;
 use crate::snapshots::{Snapshot, Snapshots};
 use crate::stale_reads::StaleReads;
+use crate::transaction::leases::AdmissionLeases;
 
 /// How a coordinator runs.
 #[derive(Clone, Debug)]
@@ -163,6 +164,7 @@ pub struct Coordinator {
     pub snapshots: Arc<Snapshots>,
     pub(crate) stale_reads: StaleReads,
     pub(crate) lease: SchemaLease,
+    pub(crate) admissions: AdmissionLeases,
     pub row_cache: RowCache,
     pub frequent: FrequentStatements,
     pub counters: Counters,
@@ -227,6 +229,7 @@ impl Coordinator {
             snapshots: Arc::default(),
             stale_reads,
             lease: SchemaLease::default(),
+            admissions: AdmissionLeases::default(),
             row_cache: RowCache::default(),
             frequent: FrequentStatements::default(),
             counters: Counters::default(),
@@ -280,6 +283,11 @@ impl Coordinator {
         self.runs_raft(group)
             && !self.directory.is_local(group)
             && self.protocol.load(Ordering::Relaxed) >= rpc::row_change::FIRST_PROTOCOL
+    }
+
+    /// Whether such a leader also takes [`crate::transaction::Transaction::admit`].
+    pub fn leases_admissions_at(&self, group: GroupId) -> bool {
+        self.sends_statements_to(group) && self.protocol.load(Ordering::Relaxed) >= ADMIT_PROTOCOL
     }
 
     /// A timestamp: a snapshot that sees every commit that was acknowledged before this call.

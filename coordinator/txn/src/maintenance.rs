@@ -25,7 +25,7 @@ use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::{GroupId, RelationId};
 use futures::future::try_join_all;
-use rpc::coordinator_api::{CoordinatorApi, StatementInfo};
+use rpc::coordinator_api::StatementInfo;
 use rpc::error::is_unknown_call;
 use rpc::maintenance_api::MaintenanceRequest;
 

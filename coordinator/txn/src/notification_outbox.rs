@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rpc::coordinator_api::{CoordinatorApi, Notified};
-use rpc::grpc::CoordinatorClient;
+use rpc::coordinator_api::Notified;
+use rpc::coordinator_api::RemoteCoordinator;
 use tokio::sync::watch;
 
 use crate::coordinator::Coordinator;
@@ -149,7 +149,7 @@ impl Outbox {
 /// number.
 pub(crate) async fn deliver(
     coordinator: &Arc<Coordinator>,
-    others: Vec<Arc<CoordinatorClient>>,
+    others: Vec<Arc<dyn RemoteCoordinator>>,
     number: u64,
 ) {
     let outbox = &coordinator.notifications.outbox;
@@ -158,10 +158,9 @@ pub(crate) async fn deliver(
         answers.extend(outbox.taken(other.name()).map(|taken| (other.name().to_owned(), taken)));
         if outbox.begins(other.name()) {
             let coordinator = Arc::clone(coordinator);
-            common::tasks::spawn(
-                "send_notifications",
-                async move { send(&coordinator, &other).await },
-            );
+            common::tasks::spawn("send_notifications", async move {
+                send(&coordinator, other.as_ref()).await
+            });
         }
     }
     let all = answers.into_iter().map(|(name, mut taken)| async move {
@@ -181,7 +180,7 @@ pub(crate) async fn deliver(
 }
 
 /// Sends what waits for a coordinator, until nothing does or the catalog has forgotten it.
-async fn send(coordinator: &Coordinator, to: &CoordinatorClient) {
+async fn send(coordinator: &Coordinator, to: &dyn RemoteCoordinator) {
     let outbox = &coordinator.notifications.outbox;
     while let Some(parcel) = outbox.next_parcel(to.name()) {
         let count = parcel.len();

@@ -17,7 +17,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
-use rpc::coordinator_api::{CoordinatorApi, Notified};
+use rpc::coordinator_api::Notified;
 use tokio::sync::{Notify, OnceCell};
 
 use crate::coordinator::{CATALOG_WAIT, Coordinator};

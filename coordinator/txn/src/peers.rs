@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use rpc::beat::beat;
+use rpc::beat::{REPORT, before_beat};
+use rpc::coordinator_api::RemoteCoordinator;
 use rpc::coordinator_api::{CoordinatorApi, SessionEnd, SessionInfo};
-use rpc::grpc::CoordinatorClient;
 use rpc::worker_api::Answer;
 use tokio_util::sync::CancellationToken;
 
 use crate::coordinator::Coordinator;
 
 /// Between signs of life to the catalog, which waits for some of them.
-const ALIVE: Duration = Duration::from_secs(2);
+const ALIVE: Duration = REPORT.saturating_mul(2);
 /// How long another coordinator may take to answer; a slower one is left out.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
@@ -36,7 +36,7 @@ pub async fn send_heartbeats(coordinator: Arc<Coordinator>, stop: CancellationTo
                 tracing::debug!(%error, "the catalog does not hear this coordinator")
             }
         }
-        if stop.run_until_cancelled(beat(ALIVE)).await.is_none() {
+        if stop.run_until_cancelled(before_beat(ALIVE)).await.is_none() {
             return;
         }
     }
@@ -74,7 +74,7 @@ impl Coordinator {
 
     pub(crate) async fn ask_others<T, F: Future<Output = Answer<T>>>(
         &self,
-        ask: impl Fn(Arc<CoordinatorClient>) -> F,
+        ask: impl Fn(Arc<dyn RemoteCoordinator>) -> F,
     ) -> Vec<T> {
         let calls =
             self.others().into_iter().map(|other| tokio::time::timeout(ANSWER_WAIT, ask(other)));
@@ -82,7 +82,7 @@ impl Coordinator {
     }
 
     /// Those that can be called.
-    pub fn others(&self) -> Vec<Arc<CoordinatorClient>> {
+    pub fn others(&self) -> Vec<Arc<dyn RemoteCoordinator>> {
         let state = self.cache.current();
         let others = state.coordinators().filter(|other| other.name != self.options.name);
         self.peers.clients(others.map(|other| (other.name.as_str(), other.address.as_str())))

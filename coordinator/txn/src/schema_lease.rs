@@ -17,7 +17,7 @@ use catalog::state::changes::Change;
 use catalog::state::pending::Step;
 use common::error::Report;
 use common::ids::{CatalogVersion, Timestamp};
-use rpc::beat::before_beat;
+use rpc::beat::{REPORT, before_beat};
 use rpc::catalog_api::{SCHEMA_LEASE, SCHEMA_LEASE_WAIT};
 use tokio_util::sync::CancellationToken;
 
@@ -25,7 +25,7 @@ use crate::coordinator::{CATALOG_WAIT, Coordinator};
 
 const FIRST_PROTOCOL: u32 = 6;
 /// Between renewals while the catalog does not change.
-const RENEWAL_PAUSE: Duration = Duration::from_millis(800);
+const RENEWAL_PAUSE: Duration = REPORT;
 /// After a call that has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long a client's message waits for a renewal before it is bound without one.

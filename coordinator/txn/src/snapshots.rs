@@ -12,13 +12,13 @@ use std::time::Duration;
 use common::error::Report;
 use common::ids::{CatalogVersion, Timestamp};
 use parking_lot::Mutex;
-use rpc::beat::beat;
+use rpc::beat::{REPORT, before_beat};
 use tokio_util::sync::CancellationToken;
 
 use crate::coordinator::Coordinator;
 
 /// How often the oldest snapshot is reported.
-const EXCHANGE: Duration = Duration::from_secs(3);
+const EXCHANGE: Duration = REPORT.saturating_mul(4);
 
 /// A statement's snapshot is no older than this, far less than versions are kept.
 const AGE_MAX: Duration = Duration::from_millis(500);
@@ -97,7 +97,7 @@ impl Drop for Snapshot {
 /// Reports the oldest snapshot to the catalog, until `stop`.
 pub async fn report_oldest_snapshot(coordinator: Arc<Coordinator>, stop: CancellationToken) {
     let node = coordinator.options.name.clone();
-    while stop.run_until_cancelled(beat(EXCHANGE)).await.is_some() {
+    while stop.run_until_cancelled(before_beat(EXCHANGE)).await.is_some() {
         let oldest = coordinator.snapshots.oldest().unwrap_or(Timestamp::MAX);
         let reported = stop
             .run_until_cancelled(coordinator.catalog.oldest_snapshot(node.clone(), oldest))

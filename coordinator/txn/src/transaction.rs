@@ -5,10 +5,12 @@
 //! that group is replicated. A session's state from BEGIN to COMMIT is
 //! [`crate::transaction_block`].
 
+mod admission;
 mod at_owner;
 mod buffer;
 mod commit;
 mod inserted;
+pub(crate) mod leases;
 mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +32,7 @@ use rpc::worker_api::{
 };
 use schema::write_set::{Refusal, RefusalKind, WriteSet};
 
+use self::admission::Unanswered;
 use self::buffer::{Buffered, WriteBuffer};
 use self::inserted::InsertedRows;
 use self::moves::WrittenPartitions;
@@ -119,6 +122,7 @@ pub struct Transaction {
     claimed: BTreeSet<PartitionId>,
     partitions: WrittenPartitions,
     buffer: WriteBuffer,
+    unanswered: Vec<Unanswered>,
     /// Whether it has locked a row of a commit that was not durable yet.
     has_dependencies: bool,
     inserted: InsertedRows,
@@ -141,6 +145,7 @@ impl Transaction {
             claimed: BTreeSet::new(),
             partitions: WrittenPartitions::default(),
             buffer: WriteBuffer::default(),
+            unanswered: Vec::new(),
             has_dependencies: false,
             inserted: InsertedRows::default(),
             serializable: None,
@@ -372,6 +377,7 @@ impl Transaction {
                 WriteRequest {
                     catalog_version,
                     transaction,
+                    leased: self.leased(&partitions),
                     partitions,
                     wait,
                     is_known,

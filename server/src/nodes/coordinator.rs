@@ -5,8 +5,8 @@ use std::sync::Arc;
 use cluster::View;
 use coordinator::dispatcher::Dispatcher;
 use rpc::coordinator_api::CoordinatorApi;
-use rpc::grpc::{GrpcTransport, Served};
 use tokio_util::sync::CancellationToken;
+use transport::{NetworkTransport, Served};
 use txn::coordinator::CoordinatorOptions;
 
 use crate::config::{ClientSettings, CoordinatorSettings};
@@ -20,7 +20,7 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) -> Result<(), ServerError> {
     let CoordinatorSettings { network, client, http } = settings;
-    let membership = nodes::membership(network.cluster_tls.as_deref())?;
+    let credentials = nodes::credentials(network.cluster_tls.as_deref())?;
     let clients = Clients::bind(&client).await?;
     let http =
         Http::open(http.as_ref(), Some(&clients), RemoteTrust::IfConfigured, None, &stop).await?;
@@ -37,8 +37,7 @@ pub(crate) async fn run(
     let beside = CancellationToken::new();
     let _stop_beside = beside.clone().drop_guard();
     let joining = View::join(
-        Arc::new(GrpcTransport::new(membership.clone())),
-        membership.clone(),
+        Arc::new(NetworkTransport::new(credentials.clone())),
         network.join,
         network.zone,
         beside,
@@ -49,7 +48,7 @@ pub(crate) async fn run(
     let dispatcher = dispatcher(&client, address, &view, &served)?;
     common::tasks::spawn(
         "rpc",
-        rpc::grpc::serve(nodes_port.listener, served, membership, stop.clone()),
+        transport::serve(nodes_port.listener, served, credentials, stop.clone()),
     );
     let parts = Parts::of(&view, None, Some(Arc::clone(&dispatcher.coordinator)));
     let serving = clients.serve(dispatcher, stop.clone()).await?;

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use cluster::{Host, HostOptions};
 use common::error::Report;
 use coordinator::wire::Policy;
-use rpc::grpc::{GrpcTransport, Served};
 use rpc::host_api::HostApi;
 use storage::EngineOptions;
 use tokio_util::sync::CancellationToken;
+use transport::{NetworkTransport, Served};
 
 use crate::config::HostSettings;
 use crate::data_directory::{DataDirectory, Kind};
@@ -25,7 +25,7 @@ pub(crate) async fn run(
     settings: HostSettings,
     stop: CancellationToken,
 ) -> Result<(), ServerError> {
-    let membership = nodes::membership(settings.network.cluster_tls.as_deref())?;
+    let credentials = nodes::credentials(settings.network.cluster_tls.as_deref())?;
     let clients = match &settings.client {
         Some(client) => Some(Clients::bind(client).await?),
         None => None,
@@ -53,11 +53,11 @@ pub(crate) async fn run(
     let has_catalog =
         settings.kind != Kind::Worker && (founds || data.part(cluster::CATALOG_DIRECTORY).exists());
     let own_catalog = || has_catalog.then(|| nodes::open_catalog(&data)).transpose();
-    let transport = Arc::new(GrpcTransport::new(membership.clone()));
+    let transport = Arc::new(NetworkTransport::new(credentials.clone()));
     let opened = Box::pin(Host::open(
         options,
         Arc::clone(&transport) as _,
-        membership.clone(),
+        credentials.membership.clone(),
         nodes::clock(),
         own_catalog,
     ))
@@ -68,7 +68,7 @@ pub(crate) async fn run(
     let (served, close) =
         (Served { host: Some(api), ..Served::default() }, CancellationToken::new());
     let (port, port_failed) = (
-        rpc::grpc::serve(bound.listener, served.clone(), membership, close.clone()),
+        transport::serve(bound.listener, served.clone(), credentials, close.clone()),
         Arc::clone(&host),
     );
     let port = common::tasks::spawn("rpc", async move {

@@ -26,7 +26,8 @@ const FORBIDDEN: [(&str, &str); 6] = [
     ("sql/syntax", "functions"),
 ];
 /// Crates that build and test without DataFusion.
-const WITHOUT_DATAFUSION: [&str; 9] = [
+const WITHOUT_DATAFUSION: [&str; 10] = [
+    "transport",
     "replication",
     "common",
     "types",

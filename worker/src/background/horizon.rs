@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use common::error::Report;
 use common::ids::Timestamp;
-use rpc::beat::beat;
+use rpc::beat::{REPORT, before_beat};
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
 
 /// Between exchanges of the oldest snapshot.
-const SNAPSHOTS: Duration = Duration::from_secs(5);
+const SNAPSHOTS: Duration = REPORT.saturating_mul(6);
 
 impl Core {
     /// Learns the oldest snapshot of the cluster. What this worker itself still reads is its own
@@ -32,7 +32,7 @@ async fn exchange_decisions(core: &Arc<Core>) -> Result<(), Report> {
         && core.closing.close(&core.engine, &core.pipeline, &core.participants).await?;
     let up_to = match is_closed {
         true => Timestamp::MAX,
-        false => core.decided_up_to(core.oracle.recent(SNAPSHOTS / 10).await?).await?,
+        false => core.decided_up_to(core.oracle.recent(SNAPSHOTS / 4).await?).await?,
     };
     let all = core.catalog.prepares_decided(core.id, up_to).await?;
     core.engine.set_decided_up_to(all.into_iter().collect());
@@ -41,18 +41,18 @@ async fn exchange_decisions(core: &Arc<Core>) -> Result<(), Report> {
 
 /// Learns what may be forgotten, until `stop`.
 pub(crate) async fn exchange_snapshots(core: Arc<Core>, stop: CancellationToken) {
-    while stop.run_until_cancelled(beat(SNAPSHOTS)).await.is_some() {
-        match stop.run_until_cancelled(core.learn_horizon()).await {
-            Some(Ok(())) => {}
-            Some(Err(error)) => tracing::debug!(%error, "the oldest snapshot is not known"),
-            None => return,
-        }
-        match stop.run_until_cancelled(exchange_decisions(&core)).await {
-            Some(Ok(())) => {}
-            Some(Err(error)) => {
-                tracing::debug!(%error, "which decisions are still needed is not known")
+    let exchanging = async {
+        loop {
+            before_beat(SNAPSHOTS).await;
+            let (horizon, decisions) =
+                tokio::join!(core.learn_horizon(), exchange_decisions(&core));
+            if let Err(error) = horizon {
+                tracing::debug!(%error, "the oldest snapshot is not known");
             }
-            None => return,
+            if let Err(error) = decisions {
+                tracing::debug!(%error, "which decisions are still needed is not known");
+            }
         }
-    }
+    };
+    stop.run_until_cancelled(exchanging).await;
 }

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use rpc::coordinator_api::{CoordinatorApi, SessionLock};
-use rpc::grpc::CoordinatorClient;
+use rpc::coordinator_api::RemoteCoordinator;
+use rpc::coordinator_api::SessionLock;
 use rpc::locks::{AdvisoryKey, LockMode, LockWait, ModeSet, WaitLimit};
 
 use crate::core::Core;
@@ -26,7 +26,7 @@ use crate::locks::{Held, LockKey, Owner};
 const COLLECT_PAUSE: Duration = Duration::from_millis(200);
 
 /// The locks of a coordinator's sessions; none if the coordinator is gone.
-async fn locks_of(coordinator: &CoordinatorClient) -> Vec<SessionLock> {
+async fn locks_of(coordinator: &dyn RemoteCoordinator) -> Vec<SessionLock> {
     loop {
         match coordinator.advisory_locks().await {
             Ok(locks) => return locks,
@@ -60,7 +60,9 @@ impl Core {
         );
         _ = tokio::time::timeout(
             SILENCE_MAX,
-            join_all(coordinators.iter().map(|coordinator| self.collect_from(coordinator))),
+            join_all(
+                coordinators.iter().map(|coordinator| self.collect_from(coordinator.as_ref())),
+            ),
         )
         .await;
         self.advisory
@@ -68,7 +70,7 @@ impl Core {
             .send_replace(Collected { is_complete: true, sessions: HashSet::new() });
     }
 
-    async fn collect_from(self: &Arc<Self>, coordinator: &CoordinatorClient) {
+    async fn collect_from(self: &Arc<Self>, coordinator: &dyn RemoteCoordinator) {
         let mut sessions = Vec::new();
         for SessionLock { session, key, mode } in locks_of(coordinator).await {
             let wait = LockWait { session, ..LockWait::FOREVER }.with_limit(WaitLimit::No);

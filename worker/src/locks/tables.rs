@@ -44,6 +44,11 @@ impl Core {
             self.turn(request.transaction, request.wait.session, request.is_known).await?;
         participant.refuse_late(request.stage)?;
         let owner = Owner::Transaction(request.transaction);
+        let stops_writers = request.mode.conflicts().contains(LockMode::RowExclusive);
+        let _bar = self.leases.bar(request.relation);
+        if stops_writers {
+            self.leases.lapsed(request.relation).await;
+        }
         let announce = || AnnouncedTable::new(&self.locks, request.relation, request.stops_readers);
         let announced = self.enter_unsealed(request.relation, announce).await?;
         // The sender does not know all the groups that it must ask.
@@ -64,7 +69,7 @@ impl Core {
             {
                 held.take(key, request.mode, request.wait).await?;
             }
-            if request.mode.conflicts().contains(LockMode::RowExclusive) {
+            if stops_writers {
                 self.wait_for_writers(owner, before, request).await?;
             }
             Ok(())

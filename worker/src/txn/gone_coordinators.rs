@@ -18,7 +18,6 @@ use common::ids::TransactionId;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use rpc::coordinator_api::CoordinatorApi;
 
 use crate::core::Core;
 use crate::txn::participants::Phase;

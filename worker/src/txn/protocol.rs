@@ -5,11 +5,11 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use common::fail_point;
-use common::ids::{CatalogVersion, ShardId, Timestamp, TransactionId};
+use common::ids::{CatalogVersion, RelationId, ShardId, Timestamp, TransactionId};
 use rpc::locks::LockWait;
 use rpc::worker_api::{
-    CommitRequest, CommitResponse, Outcome, PartitionWrites, PrepareRequest, PrepareResponse,
-    UndoRequest, Validation, WriteRequest, WriteResponse,
+    CommitRequest, CommitResponse, Outcome, PartitionRef, PartitionWrites, PrepareRequest,
+    PrepareResponse, UndoRequest, Validation, WriteRequest, WriteResponse,
 };
 use storage::{Frame, Record, TransactionState};
 use tokio::sync::OwnedMutexGuard;
@@ -36,12 +36,12 @@ const BATCH_BYTES_PER_LOCK: usize = 4;
 pub(crate) type Turn = (Arc<Participant>, OwnedMutexGuard<()>);
 
 /// How the writes of a call come in.
-#[derive(Clone, Copy)]
 struct Admission {
     version: CatalogVersion,
     stage: u32,
     /// See [`WriteRequest::is_admitted`].
     is_admitted: bool,
+    leased: Vec<(RelationId, PartitionRef)>,
 }
 
 impl Core {
@@ -55,6 +55,7 @@ impl Core {
             version: request.catalog_version,
             stage: request.stage,
             is_admitted: request.is_admitted,
+            leased: request.leased,
         };
         let mut plan =
             match self.plan_for(&participant, entry, request.partitions, request.wait).await? {
@@ -111,6 +112,7 @@ impl Core {
             version: request.catalog_version,
             stage: LAST_STAGE,
             is_admitted: request.is_admitted,
+            leased: request.leased,
         };
         let planned = self.plan_for(&participant, entry, request.writes, request.wait).await;
         if !matches!(&planned, Ok(Planned::Ready(plan)) if !plan.is_empty()) {
@@ -197,6 +199,7 @@ impl Core {
             version: request.catalog_version,
             stage: LAST_STAGE,
             is_admitted: request.is_admitted,
+            leased: request.leased,
         };
         let mut plan =
             match self.plan_for(&participant, entry, request.writes, request.wait).await? {
@@ -327,12 +330,30 @@ impl Core {
     async fn plan_for(
         self: &Arc<Self>,
         participant: &Arc<Participant>,
-        Admission { version, stage, is_admitted }: Admission,
+        Admission { version, stage, is_admitted, leased }: Admission,
         writes: Vec<PartitionWrites>,
         wait: LockWait,
     ) -> Result<Planned> {
         let mut held = Held::new(&self.locks, Owner::Transaction(participant.id));
         let planning = async {
+            for (relation, partition) in leased {
+                if !self.admit_by_lease(participant, stage, relation, partition) {
+                    let part = [PartitionWrites {
+                        relation,
+                        partition,
+                        writes: Vec::new(),
+                        constraint: None,
+                    }];
+                    let at = (version, stage);
+                    Box::pin(self.admit_participant(participant, at, &part, &mut held, wait))
+                        .await
+                        .map_err(|error| match error {
+                            // The statement is over, and cannot be planned again.
+                            WorkerError::StaleMap => WorkerError::TransactionEnded(participant.id),
+                            error => error,
+                        })?;
+                }
+            }
             let state = if is_admitted {
                 if !participant.is_writer_of(&writes) {
                     return Err(WorkerError::TransactionEnded(participant.id));

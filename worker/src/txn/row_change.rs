@@ -40,6 +40,7 @@ impl Core {
             is_known: true,
             validation: None,
             is_admitted: true,
+            leased: Vec::new(),
         };
         Ok(match self.commit(commit).await? {
             CommitResponse::Committed(at) => ChangeResponse::Committed { at, row: returned },

@@ -425,6 +425,7 @@ impl Cluster {
                 is_known: false,
                 validation: None,
                 is_admitted: false,
+                leased: Vec::new(),
             })
             .await
             .unwrap()

@@ -132,6 +132,7 @@ async fn transactions_are_fed_when_they_are_decided() {
         stage: 0,
         is_serializable: false,
         is_admitted: false,
+        leased: Vec::new(),
     };
     first.write(write(open, part(1, 10))).await.unwrap();
     first.write(write(open, part(1, 20))).await.unwrap();
@@ -152,6 +153,7 @@ async fn transactions_are_fed_when_they_are_decided() {
             is_known: false,
             validation: None,
             is_admitted: false,
+            leased: Vec::new(),
         };
         let PrepareResponse::Prepared(prepared) = worker.prepare(request).await.unwrap() else {
             panic!("refused")
@@ -159,16 +161,10 @@ async fn transactions_are_fed_when_they_are_decided() {
         at = at.max(prepared);
     }
     let now = cluster.now().await;
-    let held_up = first
-        .index_fresh(cluster.version(), index.oid, index.storage, now, 300, None)
-        .await
-        .unwrap();
-    assert!(!held_up, "a prepare without a decision holds the closed timestamp back");
-    let held_up = first
-        .index_fresh(cluster.version(), index.oid, index.storage, now, 300, Some(Vec::new()))
-        .await
-        .unwrap();
-    assert!(!held_up, "also for a reader of some entries");
+    let is_fresh =
+        |keys| first.index_fresh(cluster.version(), index.oid, index.storage, now, 300, keys);
+    assert!(!is_fresh(None).await.unwrap(), "an undecided prepare holds the closed timestamp back");
+    assert!(!is_fresh(Some(Vec::new())).await.unwrap(), "also for a reader of some entries");
     keeping.abort();
     for worker in [&first, &second] {
         worker.decide(open, Outcome::Committed(at)).await.unwrap();
@@ -227,6 +223,7 @@ async fn an_index_that_takes_over_unfinished_entries_is_built() {
         stage: 0,
         is_serializable: false,
         is_admitted: false,
+        leased: Vec::new(),
     };
     worker.write(request).await.unwrap();
     let first = cluster.index(&table, false, Some(Maintenance::Async)).await;
@@ -244,6 +241,7 @@ async fn an_index_that_takes_over_unfinished_entries_is_built() {
         is_known: true,
         validation: None,
         is_admitted: false,
+        leased: Vec::new(),
     };
     worker.commit(commit).await.unwrap();
     let at = cluster.now().await;

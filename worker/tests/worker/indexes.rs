@@ -64,6 +64,7 @@ async fn a_unique_index_refuses_a_second_row() {
             is_known: false,
             validation: None,
             is_admitted: false,
+            leased: Vec::new(),
         };
         let worker = cluster.worker(1);
         async move { worker.commit(request).await.unwrap() }

@@ -58,6 +58,7 @@ async fn a_request_is_applied_as_a_whole_or_not_at_all() {
         is_known: false,
         validation: None,
         is_admitted: false,
+        leased: Vec::new(),
     };
     let answer = cluster.worker(1).commit(request).await.unwrap();
     assert!(
@@ -76,6 +77,7 @@ async fn a_request_is_applied_as_a_whole_or_not_at_all() {
         is_known: false,
         validation: None,
         is_admitted: false,
+        leased: Vec::new(),
     };
     let answer = cluster.worker(1).commit(request).await.unwrap();
     assert!(
@@ -135,6 +137,7 @@ async fn another_epoch_is_refused() {
         is_known: false,
         validation: None,
         is_admitted: false,
+        leased: Vec::new(),
     };
     let error = cluster.worker(1).commit(request).await.unwrap_err();
     assert_eq!(
@@ -200,6 +203,7 @@ async fn snapshots_are_consistent_under_load() {
                     is_known: false,
                     validation: None,
                     is_admitted: false,
+                    leased: Vec::new(),
                 };
                 if matches!(
                     cluster.worker(1).commit(request).await.unwrap(),

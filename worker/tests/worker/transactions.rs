@@ -54,6 +54,7 @@ pub(crate) async fn write(
             stage: 0,
             is_serializable: false,
             is_admitted: false,
+            leased: Vec::new(),
         })
         .await
 }
@@ -71,6 +72,7 @@ pub(crate) fn commit(
         is_known: false,
         validation: None,
         is_admitted: false,
+        leased: Vec::new(),
     }
 }
 
@@ -89,6 +91,7 @@ pub(crate) fn prepare(
         is_known: false,
         validation: None,
         is_admitted: false,
+        leased: Vec::new(),
     }
 }
 
@@ -152,6 +155,7 @@ async fn what_is_undone_was_never_written() {
         stage: 1,
         is_serializable: false,
         is_admitted: false,
+        leased: Vec::new(),
     };
     cluster.worker(1).write(again).await.unwrap();
     let CommitResponse::Committed(_) =

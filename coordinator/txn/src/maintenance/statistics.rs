@@ -7,7 +7,6 @@ use std::time::Duration;
 use catalog::state::CatalogState;
 use common::ids::Oid;
 use futures::future::join_all;
-use rpc::coordinator_api::CoordinatorApi;
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::statistics::{StatementKey, StatementTotals, Statistics, StatisticsCall};
 use telemetry::tally::{Count, Use};

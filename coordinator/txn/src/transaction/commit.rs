@@ -74,6 +74,7 @@ impl Transaction {
         // A group that has only refused it, long ago, may be gone.
         self.participants.retain(|group, participant| {
             participant.known.get()
+                || self.unanswered.iter().any(|admission| admission.group == *group)
                 || writes.groups().any(|written| written == *group)
                 || reads
                     .as_ref()
@@ -125,6 +126,7 @@ impl Transaction {
                 is_known: participant.known.get(),
                 validation: None,
                 is_admitted: false,
+                leased: Vec::new(),
             };
             let leader = self.coordinator.leader(group);
             async move { leader?.commit(request).await }
@@ -216,10 +218,12 @@ impl Transaction {
         let CommitPlan { version, writes, is_admitted, wait, mut reads } = last;
         let (&group, participant) =
             self.participants.first_key_value().expect("the caller counted one participant");
+        let writes = writes.into_values().next().unwrap_or_default();
         let request = CommitRequest {
             catalog_version: version,
             transaction: Some(self.id),
-            writes: writes.into_values().next().unwrap_or_default(),
+            leased: self.leased(&writes),
+            writes,
             wait,
             is_known: participant.known.get(),
             validation: reads.as_mut().and_then(|reads| reads.remove(&group)),
@@ -255,11 +259,13 @@ impl Transaction {
         fail_point::reached("coordinator.before_votes");
         let began = self.coordinator.clock.monotonic();
         let calls = self.participants.iter().map(|(&group, participant)| {
+            let writes = writes.remove(&group).unwrap_or_default();
             let request = PrepareRequest {
                 catalog_version: version,
                 transaction: self.id,
                 participants: names.clone(),
-                writes: writes.remove(&group).unwrap_or_default(),
+                leased: self.leased(&writes),
+                writes,
                 wait,
                 is_known: participant.known.get(),
                 validation: reads.as_mut().and_then(|reads| reads.remove(&group)),
@@ -428,6 +434,7 @@ pub async fn commit_statement(
                 is_known: false,
                 validation: None,
                 is_admitted: false,
+                leased: Vec::new(),
             };
             commit_phase::begin();
             match commit_at(coordinator, group, request).await {

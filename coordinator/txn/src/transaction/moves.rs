@@ -178,6 +178,7 @@ impl Transaction {
                 stage,
                 is_serializable: false,
                 is_admitted: false,
+                leased: Vec::new(),
             };
             async move { leader?.write(request).await.map(|_| known.set()) }
         });

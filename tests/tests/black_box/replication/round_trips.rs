@@ -1,12 +1,16 @@
-//! The ways around round trips: statements that a row's owner runs, and local commit timestamps.
+//! The ways around round trips: statements that a row's owner runs, admission leases, and local
+//! commit timestamps.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use common::clock::{Clock, SystemClock};
 use tests::client::{Client, ClientError};
 use tests::nodes::{Nodes, Role, client_port};
 use tests::wait;
 
-use super::{SOON, await_rows, define, directory, run};
+use super::load::under_load;
+use super::{ATTEMPTS, SOON, await_rows, define, directory, run};
 use crate::operations::monitoring::metric;
 
 const TABLE: &str = "
@@ -144,6 +148,71 @@ fn a_row_is_returned_although_its_owner_dies_before_it_answers() {
     });
     assert_eq!(returned, ["1", "5"]);
     await_rows(&mut clients[0], "TABLE t", "1|1");
+}
+
+/// Changes a table in every way while blocks insert into it from a distance. Returns their errors.
+fn change_under_distant_inserts(nodes: &Nodes, table: &str, delay: Duration) -> Vec<ClientError> {
+    define(nodes, &format!("CREATE TABLE {table} (n int)"));
+    let mut admin = nodes.client(1);
+    place(&mut admin, table, 3);
+    let (clock, undelayed) = (SystemClock::new(), AtomicU64::new(0));
+    let insert = |client: &mut Client, at: usize| {
+        client.execute("BEGIN")?;
+        let began = clock.monotonic();
+        client.execute(&format!("INSERT INTO {table} (n) VALUES ({at})"))?;
+        undelayed.fetch_add(u64::from(clock.monotonic() - began < delay), Ordering::SeqCst);
+        if at == 0 {
+            client.execute(&format!("SAVEPOINT s; INSERT INTO {table} (n) VALUES (-1)"))?;
+            client.execute("ROLLBACK TO s")?;
+        }
+        client.execute("COMMIT").map(drop)
+    };
+    let count = format!("SELECT count(*) FROM {table}");
+    let changes = [
+        format!("ALTER TABLE {table} ADD late int DEFAULT 7"),
+        format!("ALTER TABLE {table} ALTER late TYPE bigint"),
+        format!("CREATE INDEX CONCURRENTLY ON {table} (n) WITH (scope = global)"),
+    ];
+    let tallies = under_load((0..3).map(|_| nodes.client(0)).collect(), insert, |_| {
+        let await_lease = || {
+            let before = undelayed.load(Ordering::SeqCst);
+            let has_more = || (undelayed.load(Ordering::SeqCst) > before + 5).then_some(());
+            assert!(wait::until(SOON, has_more).is_some(), "each INSERT waits for its owner");
+        };
+        await_lease();
+        let locked = run(&mut admin, &format!("BEGIN; LOCK {table} IN SHARE MODE; {count}"));
+        wait::pass(20 * delay);
+        assert_eq!(run(&mut admin, &count), locked);
+        run(&mut admin, "COMMIT");
+        await_lease();
+        place(&mut admin, table, 2);
+        place(&mut admin, table, 3);
+        for change in &changes {
+            await_lease();
+            run(&mut admin, change);
+        }
+    });
+    let rows = tallies.iter().map(|tally| tally.acknowledged).sum::<u64>().to_string();
+    assert_eq!(run(&mut admin, &count), rows);
+    assert_eq!(run(&mut admin, &format!("{count} WHERE n IN (0, 1, 2) AND late = 7")), rows);
+    tallies.into_iter().filter_map(|tally| tally.error).collect()
+}
+
+#[test]
+fn inserts_that_do_not_wait_for_a_distant_owner_meet_no_schema_change_and_no_move() {
+    let (directory, delay) = (directory(), Duration::from_millis(12));
+    let mut nodes = Nodes::new(directory.path()).grown_to(2);
+    let owner = nodes.declare(Role::Node, "owner", &[]);
+    let relay = nodes.delay(owner);
+    nodes.start(owner);
+    nodes.await_health();
+    relay.set_millis(delay.as_millis() as u64);
+    let mut errors = Vec::new();
+    let is_clean = (0..ATTEMPTS).any(|attempt| {
+        errors = change_under_distant_inserts(&nodes, &format!("log_{attempt}"), delay);
+        errors.is_empty()
+    });
+    assert!(is_clean, "{errors:?}");
 }
 
 #[test]

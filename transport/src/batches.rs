@@ -15,10 +15,10 @@ use bytes::{Bytes, BytesMut};
 use common::error::Report;
 use futures::{Stream, StreamExt};
 
-use crate::error::RpcError;
-use crate::grpc::CHUNK_MAX;
-use crate::grpc::envelope::Envelope;
-use crate::worker_api::{Answer, BatchStream, RowsRead};
+use crate::CHUNK_MAX;
+use crate::envelope::Envelope;
+use rpc::error::RpcError;
+use rpc::worker_api::{Answer, BatchStream, RowsRead};
 
 struct Encoding {
     batches: Option<BatchStream>,

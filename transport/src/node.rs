@@ -10,14 +10,14 @@ use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::coordinator_api::CoordinatorApi;
-use crate::error::RpcError;
-use crate::grpc::calls::{Call, CoordinatorCall, StreamCall};
-use crate::grpc::envelope::Envelope;
-use crate::grpc::{COMPATIBLE, Membership, PROTOCOL, batches};
-use crate::host_api::HostApi;
-use crate::identity::ClusterId;
-use crate::worker_api::Answer;
+use crate::calls::{Call, CoordinatorCall, StreamCall};
+use crate::envelope::Envelope;
+use crate::{COMPATIBLE, Credentials, PROTOCOL, batches};
+use rpc::coordinator_api::CoordinatorApi;
+use rpc::error::RpcError;
+use rpc::host_api::HostApi;
+use rpc::identity::ClusterId;
+use rpc::worker_api::Answer;
 
 /// The parts of a node that others may call.
 #[derive(Clone, Default)]
@@ -27,20 +27,20 @@ pub struct Served {
     pub coordinator: Arc<OnceLock<(String, Arc<dyn CoordinatorApi>)>>,
 }
 
-pub(super) struct Node {
-    pub(super) served: Served,
-    pub(super) membership: Membership,
+pub(crate) struct Node {
+    pub(crate) served: Served,
+    pub(crate) credentials: Credentials,
     /// No new calls.
-    pub(super) stop: CancellationToken,
+    pub(crate) stop: CancellationToken,
     /// No calls at all.
-    pub(super) closed: CancellationToken,
+    pub(crate) closed: CancellationToken,
 }
 
-pub(super) type EnvelopeStream = Pin<Box<dyn Stream<Item = Result<Envelope, Status>> + Send>>;
+pub(crate) type EnvelopeStream = Pin<Box<dyn Stream<Item = Result<Envelope, Status>> + Send>>;
 
 impl Node {
     /// Refuses a caller of an incompatible version; version 1 did not state its number.
-    pub(super) fn require_protocol(theirs: u32) -> Answer<()> {
+    pub(crate) fn require_protocol(theirs: u32) -> Answer<()> {
         if COMPATIBLE.contains(&theirs) {
             return Ok(());
         }
@@ -62,7 +62,7 @@ impl Node {
         let stranger =
             || RpcError::Misaddressed("is not a node of the caller's cluster".to_owned()).into();
         match cluster {
-            cluster if cluster == self.membership.cluster() => request,
+            cluster if cluster == self.credentials.cluster() => request,
             Some(_) => Err(stranger()),
             None => request.ok().filter(is_for_catalog).ok_or_else(stranger),
         }
@@ -85,7 +85,7 @@ impl Node {
     }
 
     /// Carries out the request of a node of that cluster.
-    pub(super) async fn call(&self, cluster: Option<ClusterId>, request: Answer<Call>) -> Envelope {
+    pub(crate) async fn call(&self, cluster: Option<ClusterId>, request: Answer<Call>) -> Envelope {
         let carried_out = async {
             Ok(
                 match self.admit(cluster, request, |call| {
@@ -117,12 +117,12 @@ impl Node {
         carried_out.await.unwrap_or_else(|report: Report| Envelope::error(&report))
     }
 
-    pub(super) async fn stream(&self, request: Envelope) -> EnvelopeStream {
+    pub(crate) async fn stream(&self, request: Envelope) -> EnvelopeStream {
         let opened = self.closed.run_until_cancelled(Box::pin(self.open_stream(request))).await;
         let stream = opened.unwrap_or_else(|| Err(RpcError::Stopping.into()));
         let stream = stream
             .unwrap_or_else(|report| futures::stream::iter([Ok(Envelope::error(&report))]).boxed());
-        let cluster = self.membership.cluster();
+        let cluster = self.credentials.cluster();
         stream
             .enumerate()
             .map(
@@ -140,7 +140,7 @@ impl Node {
         })? {
             StreamCall::Fragment { to, fragment } => {
                 let host = self.host(format_args!("worker {}", to.worker))?;
-                let rows_read = crate::worker_api::RowsRead::default();
+                let rows_read = rpc::worker_api::RowsRead::default();
                 let batches = host.fragment(to, fragment.into_request(rows_read.clone())).await?;
                 Ok(until(batches::encode(batches, rows_read), self.closed.clone()))
             }

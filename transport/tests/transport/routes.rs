@@ -44,6 +44,7 @@ fn call_of(kind: &str) -> WorkerCall {
                 stage: 0,
                 is_serializable: false,
                 is_admitted: false,
+                leased: Vec::new(),
             },
         },
         "commit" => WorkerCall::Commit {
@@ -55,6 +56,7 @@ fn call_of(kind: &str) -> WorkerCall {
                 is_known,
                 validation,
                 is_admitted: false,
+                leased: Vec::new(),
             },
         },
         _ => WorkerCall::Prepare {
@@ -67,6 +69,7 @@ fn call_of(kind: &str) -> WorkerCall {
                 is_known,
                 validation,
                 is_admitted: false,
+                leased: Vec::new(),
             },
         },
     }
@@ -205,6 +208,18 @@ async fn a_commit_is_not_sent_to_a_leader_that_is_known_to_be_silent() {
     script.state.lock().leader = B;
     route.0.call(call_of("commit")).await.unwrap();
     assert_eq!(script.called(), "ab");
+}
+
+#[tokio::test]
+async fn a_slow_call_looks_for_no_other_leader_soon_after_one_that_was_answered() {
+    let script = Script::new(&[]);
+    let (route, began) = (script.group("abc"), tokio::time::Instant::now());
+    route.get(read(false)).await.unwrap();
+    script.state.lock().searched = None;
+    script.state.lock().fates.push_back((Silent, B));
+    route.get(read(false)).await.unwrap();
+    let searched = script.state.lock().searched.unwrap();
+    assert!(searched - began >= std::time::Duration::from_millis(300));
 }
 
 #[test]

@@ -1,20 +1,19 @@
-//! Calls between nodes over gRPC.
+//! Carries the calls of `rpc` over the network.
 //!
-//! One service with two methods carries everything. `Calls` is a long-lived stream in both
-//! directions, one for each connection, that carries all calls with one answer: `frames` has its
-//! format, and `caller` and `callee` are its ends. `Stream` is one request with many answers.
-//! Requests are the enums in `calls`, answers are `envelope`s: a body, or the
-//! [`Report`](common::error::Report) of an error. A fragment's batches cross as an Arrow IPC stream
-//! (`batches`).
+//! Calls with one answer share a long-lived *stream of calls*: `frames` has its format, and
+//! `caller` and `callee` are its ends. It has a connection of its own (`socket`). A request with
+//! many answers is a call of gRPC (`grpc`), on the same port (`server`). Requests are the enums in
+//! `calls`, answers are `envelope`s: a body, or the [`Report`](common::error::Report) of an error.
+//! A fragment's batches cross as an Arrow IPC stream (`batches`).
 //!
 //! Invariants:
 //! - A call is carried out only if its protocol version is compatible with that of the node that
 //!   receives it, and its cluster and addressee are that node's.
 //! - A call that fails with a retryable error of the connection has not been carried out, and never
 //!   will be.
-//! - HTTP/2 windows are the only backpressure. Each stream has its own small window and the
-//!   connection's is as good as unlimited, so that a reader who stops reading holds up no other
-//!   call of its connection, and holds [`STREAM_WINDOW`] bytes at most.
+//! - The windows of TCP and HTTP/2 are the only backpressure. Each stream of gRPC has its own small
+//!   window and the connection's is as good as unlimited, so that a reader who stops reading holds
+//!   up no other call of its connection, and holds [`STREAM_WINDOW`] bytes at most.
 //! - Dropping a client's future or stream drops the server's.
 //! - No call has a deadline, since a wait for a lock may be long. A peer that is gone is found by
 //!   pings on the connection.
@@ -22,44 +21,43 @@
 use std::error::Error;
 use std::time::Duration;
 
+use rpc::{MESSAGE_MAX, PROTOCOL};
+
 mod batches;
 mod callee;
 mod caller;
 mod calls;
 mod client;
 mod connection;
+mod credentials;
 mod envelope;
 mod frames;
 #[doc(hidden)]
 pub mod fuzzing;
-mod membership;
+mod grpc;
 mod node;
 mod server;
+mod socket;
 
-pub use client::{CoordinatorClient, GrpcTransport};
-pub use membership::Membership;
+pub use client::NetworkTransport;
+pub use credentials::Credentials;
 pub use node::Served;
 pub use server::serve;
 
-/// The version of the messages. Nodes report it to the catalog, and use what a version has added
-/// once all speak it.
-pub const PROTOCOL: u32 = 9;
 /// The version that a node states on a connection: the highest that a node of version 5 accepts.
 /// Version 1 did not state one.
 pub const STATED_PROTOCOL: u32 = 6;
 /// The versions that this node works with. So each version must understand the earlier ones, and
 /// send nothing that they would misread. A node ignores a field that it does not know, and refuses
-/// such a call ([`crate::error::is_unknown_call`]).
+/// such a call ([`rpc::error::is_unknown_call`]).
 const COMPATIBLE: std::ops::RangeInclusive<u32> = 3..=PROTOCOL + 1;
 /// A message between replicas that is larger does not share the connection of their heartbeats.
 const BULK_BYTES: usize = 256 << 10;
-/// The largest message, in bytes; a larger answer or request is an error.
-pub const MESSAGE_MAX: usize = 256 << 20;
 /// A batch's bytes cross in messages of this size at most.
 const CHUNK_MAX: usize = 8 << 20;
 /// What a stream may have in flight, in bytes.
 pub const STREAM_WINDOW: u32 = 1 << 20;
-/// The same for a stream of calls, which all calls of a connection share.
+/// The same for a stream of calls over gRPC, which all its calls share.
 const CALLS_WINDOW: u32 = 4 << 20;
 /// HTTP/2's largest window.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;

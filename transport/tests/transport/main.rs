@@ -28,9 +28,8 @@ use futures::stream::FuturesUnordered;
 use host::{FakeHost, catalog_client, worker_client};
 use rpc::calls::ByValue;
 use rpc::catalog_api::{CatalogApi, CatalogRole, Heartbeat, RegisterRequest, SequenceCall};
-use rpc::coordinator_api::{CoordinatorApi, SessionEnd};
+use rpc::coordinator_api::SessionEnd;
 use rpc::directory::{ClusterDirectory, Placement, WorkerDirectory};
-use rpc::grpc::{CoordinatorClient, GrpcTransport, Membership, Served, serve};
 use rpc::host_api::{HostApi, Members, ReplicaMessage, Transport};
 use rpc::identity::{NodeId, RunId};
 use rpc::locks::AdvisoryKey;
@@ -42,13 +41,14 @@ use rpc::worker_api::{
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use transport::{Credentials, NetworkTransport, Served, serve};
 
 const SOON: Duration = Duration::from_secs(60);
 
-fn member() -> Membership {
-    let membership = Membership::default();
-    membership.join(fakes::CLUSTER);
-    membership
+fn member() -> Credentials {
+    let credentials = Credentials::default();
+    credentials.membership.join(fakes::CLUSTER);
+    credentials
 }
 
 struct Node {
@@ -64,7 +64,7 @@ impl Node {
 
     async fn start_as(
         id: WorkerId,
-        membership: Membership,
+        credentials: Credentials,
         worker: Option<Arc<FakeWorker>>,
         catalog: Option<Arc<FakeCatalog>>,
     ) -> Self {
@@ -75,7 +75,7 @@ impl Node {
             Served { host: Some(Arc::new(FakeHost { id, worker, catalog })), ..Served::default() };
         _ = served.coordinator.set(("a coordinator".to_owned(), Arc::new(FakeCoordinator)));
         let served =
-            common::tasks::spawn("node", serve(listener, served, membership, stop.clone()));
+            common::tasks::spawn("node", serve(listener, served, credentials, stop.clone()));
         Self { address, stop, served }
     }
 
@@ -137,7 +137,7 @@ fn writes() -> Vec<PartitionWrites> {
 async fn the_catalog_answers_over_the_network() {
     let catalog = Arc::new(FakeCatalog::default());
     let node = Node::start(None, Some(Arc::clone(&catalog))).await;
-    let client = catalog_client(&node.address, &Membership::default());
+    let client = catalog_client(&node.address, &Credentials::default());
     assert_eq!(
         client.propose(CatalogVersion(4), Bytes::from_static(b"changes")).await.unwrap(),
         CatalogVersion(5)
@@ -380,7 +380,7 @@ async fn a_dead_server_is_an_error_of_class_08() {
 #[tokio::test]
 async fn hosts_report_their_replicas_and_pass_messages_on() {
     let node = Node::start(Some(Arc::default()), None).await;
-    let host = GrpcTransport::new(member()).host(&node.address).unwrap();
+    let host = NetworkTransport::new(member()).host(&node.address).unwrap();
     assert!(host.await_leader(GroupId(3)).await.unwrap().is_leader);
     assert_eq!(host.replicas(WorkerId(3)).await.unwrap()[0].replica, ReplicaId(3));
     for bytes in [0, 100, 3 << 20] {
@@ -403,11 +403,11 @@ async fn hosts_report_their_replicas_and_pass_messages_on() {
 async fn the_directory_follows_the_catalog() {
     let start = || Node::start_as(WorkerId(2), member(), Some(Arc::default()), None);
     let (first, second) = (start().await, start().await);
-    let transport = Arc::new(GrpcTransport::new(member()));
+    let transport = Arc::new(NetworkTransport::new(member()));
     let local: Arc<dyn HostApi> =
         Arc::new(FakeHost { id: WorkerId(1), worker: Some(Arc::default()), catalog: None });
     transport.set_local("here".to_owned(), Arc::downgrade(&local));
-    let directory = ClusterDirectory::new(transport, member(), String::new());
+    let directory = ClusterDirectory::new(transport, String::new());
     let update = |groups: &[(u32, &str)]| {
         directory.update(groups.iter().map(|&(id, address)| Placement {
             group: GroupId(id),
@@ -450,7 +450,8 @@ async fn the_directory_follows_the_catalog() {
 #[tokio::test]
 async fn coordinators_list_their_sessions_and_end_them() {
     let node = Node::start(None, None).await;
-    let client = CoordinatorClient::new("a coordinator", &node.address, &member()).unwrap();
+    let client =
+        NetworkTransport::new(member()).coordinator("a coordinator", &node.address).unwrap();
     assert_eq!(client.sessions().await.unwrap(), [fakes::session()]);
     assert_eq!(client.sessions_at(CatalogVersion(5)).await.unwrap(), [fakes::session()]);
     client.notify("me".to_owned(), vec![fakes::one_message()]).await.unwrap();

@@ -14,10 +14,10 @@ use common::error::Report;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::error::RpcError;
-use crate::grpc::{MESSAGE_MAX, STATED_PROTOCOL};
-use crate::identity::ClusterId;
-use crate::worker_api::Answer;
+use crate::{MESSAGE_MAX, STATED_PROTOCOL};
+use rpc::error::RpcError;
+use rpc::identity::ClusterId;
+use rpc::worker_api::Answer;
 
 /// Most bodies fit into this many bytes.
 const BODY_CAPACITY: usize = 512;
@@ -112,14 +112,14 @@ impl Envelope {
 }
 
 /// The value in a body.
-pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Answer<T> {
+pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Answer<T> {
     Ok(rmp_serde::from_slice(body).map_err(|e| RpcError::Decode(e.to_string()))?)
 }
 
-pub(super) fn cluster_to_bytes(cluster: Option<ClusterId>) -> Bytes {
+pub(crate) fn cluster_to_bytes(cluster: Option<ClusterId>) -> Bytes {
     cluster.map(|id| Bytes::copy_from_slice(&id.0.to_be_bytes())).unwrap_or_default()
 }
 
-pub(super) fn cluster_from_bytes(bytes: &[u8]) -> Option<ClusterId> {
+pub(crate) fn cluster_from_bytes(bytes: &[u8]) -> Option<ClusterId> {
     bytes.try_into().ok().map(|bytes| ClusterId(u128::from_be_bytes(bytes)))
 }

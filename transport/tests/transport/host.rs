@@ -9,13 +9,13 @@ use common::ids::{GroupId, ReplicaId, WorkerId};
 use rpc::calls::{ByValue, CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use rpc::catalog_api::{CatalogApi, UpdateStream};
 use rpc::error::RpcError;
-use rpc::grpc::{GrpcTransport, Membership};
 use rpc::host_api::{
     Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus,
     Rumour,
 };
 use rpc::route::{CatalogRoute, GroupRoute, Member};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest, WorkerApi};
+use transport::{Credentials, NetworkTransport};
 
 use crate::fakes::{FakeCatalog, FakeWorker};
 
@@ -23,11 +23,11 @@ use crate::fakes::{FakeCatalog, FakeWorker};
 pub(crate) fn worker_client(
     worker: WorkerId,
     address: &str,
-    membership: &Membership,
+    credentials: &Credentials,
 ) -> Arc<ByValue<GroupRoute>> {
     let route = GroupRoute::new(
         GroupId::founded_by(worker),
-        Arc::new(GrpcTransport::new(membership.clone())),
+        Arc::new(NetworkTransport::new(credentials.clone())),
         String::new(),
     );
     route.set_members(vec![Member { worker, ..Member::at(address.to_owned()) }], false);
@@ -35,10 +35,10 @@ pub(crate) fn worker_client(
 }
 
 /// Likewise for the catalog.
-pub(crate) fn catalog_client(address: &str, membership: &Membership) -> ByValue<CatalogRoute> {
+pub(crate) fn catalog_client(address: &str, credentials: &Credentials) -> ByValue<CatalogRoute> {
     ByValue(
         CatalogRoute::new(
-            Arc::new(GrpcTransport::new(membership.clone())),
+            Arc::new(NetworkTransport::new(credentials.clone())),
             vec![address.to_owned()],
         )
         .unwrap(),

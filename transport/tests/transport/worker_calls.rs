@@ -148,6 +148,7 @@ async fn writes_cross_the_network() {
         stage: 1,
         is_serializable: false,
         is_admitted: false,
+        leased: Vec::new(),
     };
     let duplicate = WriteOutcome::Duplicate {
         at: (0, 1),
@@ -172,6 +173,7 @@ async fn writes_cross_the_network() {
         is_known: true,
         validation: None,
         is_admitted: false,
+        leased: Vec::new(),
     };
     assert_eq!(
         client.commit(commit.clone()).await.unwrap(),
@@ -189,6 +191,7 @@ async fn writes_cross_the_network() {
         is_known: true,
         validation: None,
         is_admitted: false,
+        leased: Vec::new(),
     };
     let refused = PrepareResponse::Refused(WriteOutcome::Changed { at: (1, 2) });
     assert_eq!(client.prepare(prepare.clone()).await.unwrap(), refused);

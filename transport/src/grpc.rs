@@ -1,4 +1,5 @@
-//! The gRPC server.
+//! The gRPC server. Its method `Stream` is one request with many answers. `Calls` carries the
+//! stream of calls of a node of protocol 9 or earlier.
 
 use std::convert::Infallible;
 use std::future::{Future, Ready};
@@ -7,80 +8,46 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use common::error::Report;
-use futures::future::BoxFuture;
-use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
+use futures::StreamExt;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::server::{Grpc, NamedService, ServerStreamingService, StreamingService};
-use tonic::transport::server::TcpIncoming;
+use tonic::transport::Server;
+use tonic::transport::server::Connected;
 use tonic::{Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use crate::error::RpcError;
-use crate::grpc::callee::Answers;
-use crate::grpc::envelope::Envelope;
-use crate::grpc::frames::{PACKET_MAX, Packet, PacketCodec};
-use crate::grpc::node::{EnvelopeStream, Node, Served};
-use crate::grpc::{
-    CALLS_MAX, CALLS_PATH, CALLS_WINDOW, CANCELLED_MAX, CONNECTION_WINDOW, MESSAGE_MAX, Membership,
-    OLD_CALL_PATH, PING_INTERVAL, PING_TIMEOUT, SERVICE, STOP_CLOSE, STOP_GRACE, STREAM_PATH,
+use crate::callee::Answers;
+use crate::envelope::Envelope;
+use crate::frames::{PACKET_MAX, Packet, PacketCodec};
+use crate::node::{EnvelopeStream, Node};
+use crate::{
+    CALLS_MAX, CALLS_PATH, CALLS_WINDOW, CANCELLED_MAX, CONNECTION_WINDOW, MESSAGE_MAX,
+    OLD_CALL_PATH, PING_INTERVAL, PING_TIMEOUT, SERVICE, STREAM_PATH,
 };
+use rpc::error::RpcError;
 
-/// Serves calls of other nodes until `stop`; then no new ones are taken, watches end, and running
-/// calls have a short time to end. A call to a part that this node does not have is an error of
-/// class 08.
-///
-/// The future is boxed so that this crate compiles it, and not each caller.
-#[inline(never)]
-pub fn serve(
-    listener: TcpListener,
-    served: Served,
-    membership: Membership,
-    stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), Report>> {
-    Box::pin(accept_calls(listener, served, membership, stop))
-}
-
-async fn accept_calls(
-    listener: TcpListener,
-    served: Served,
-    membership: Membership,
-    stop: CancellationToken,
-) -> Result<(), Report> {
-    let closed = CancellationToken::new();
-    let server = membership.server().map_err(|e| RpcError::Serve(e.to_string()))?;
-    let node = NodeService(Arc::new(Node {
-        served,
-        membership,
-        stop: stop.clone(),
-        closed: closed.clone(),
-    }));
-    let server = server
+/// Serves the connections that it is given, until the node stops.
+pub(crate) async fn serve<S>(node: Arc<Node>, connections: mpsc::Receiver<S>) -> Result<(), Report>
+where
+    S: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
+{
+    let stop = node.stop.clone().cancelled_owned();
+    let connections = ReceiverStream::new(connections).map(Ok::<_, Infallible>);
+    Server::builder()
         .max_concurrent_streams(CALLS_MAX)
         .http2_max_pending_accept_reset_streams(Some(CANCELLED_MAX))
-        .http2_keepalive_interval(Some(PING_INTERVAL))
+        // The pings of a caller that lives make these needless.
+        .http2_keepalive_interval(Some(PING_INTERVAL * 5 / 4))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .initial_stream_window_size(CALLS_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .serve_with_incoming_shutdown(
-            node,
-            TcpIncoming::from(listener).with_nodelay(Some(true)),
-            stop.clone().cancelled_owned(),
-        );
-    let deadline = async {
-        stop.cancelled().await;
-        tokio::time::sleep(STOP_GRACE).await;
-        closed.cancel();
-        tokio::time::sleep(STOP_CLOSE).await;
-    };
-    let mut server = Box::pin(server);
-    tokio::select! {
-        served = &mut server => served.map_err(|e| RpcError::Serve(e.to_string()))?,
-        () = deadline => tracing::debug!("connections of other nodes were still open"),
-    }
-    closed.cancel();
-    Ok(())
+        .serve_with_incoming_shutdown(NodeService(node), connections, stop)
+        .await
+        .map_err(|error| RpcError::Serve(error.to_string()).into())
 }
 
 /// What tonic's code generator would write for the service.
@@ -130,8 +97,8 @@ struct CallsHandler(Arc<Node>);
 
 impl StreamingService<Packet> for CallsHandler {
     type Response = Packet;
-    type ResponseStream = Answers;
-    type Future = Ready<Result<Response<Answers>, Status>>;
+    type ResponseStream = Answers<Streaming<Packet>>;
+    type Future = Ready<Result<Response<Self::ResponseStream>, Status>>;
 
     fn call(&mut self, request: Request<Streaming<Packet>>) -> Self::Future {
         std::future::ready(Ok(Response::new(Answers::new(

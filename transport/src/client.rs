@@ -11,62 +11,72 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 
-use crate::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
-use crate::catalog_api::UpdateStream;
-use crate::coordinator_api::{
-    CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, StatementInfo,
+use crate::calls::{Call, CoordinatorCall, EncodedFragment, StreamCall};
+use crate::connection::{Connection, Lane, Peer};
+use crate::envelope::Envelope;
+use crate::{BULK_BYTES, CONNECT_TIMEOUT, Credentials, batches};
+use rpc::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
+use rpc::catalog_api::UpdateStream;
+use rpc::coordinator_api::{
+    CoordinatorApi, Notified, RemoteCoordinator, SessionEnd, SessionInfo, SessionLock,
+    StatementInfo,
 };
-use crate::error::RpcError;
-use crate::grpc::calls::{Call, CoordinatorCall, EncodedFragment, StreamCall};
-use crate::grpc::connection::{Connection, Lane, Peer};
-use crate::grpc::envelope::Envelope;
-use crate::grpc::{BULK_BYTES, CONNECT_TIMEOUT, Membership, batches};
-use crate::host_api::{
+use rpc::error::RpcError;
+use rpc::host_api::{
     Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus,
     Rumour, Transport,
 };
-use crate::statistics::{Statistics, StatisticsCall};
-use crate::worker_api::{Answer, BatchStream, FragmentRequest};
+use rpc::statistics::{Statistics, StatisticsCall};
+use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
 
 /// Connections to addresses that nobody uses are closed once there are this many.
 const CONNECTIONS_KEPT: usize = 256;
 
-/// Reaches other hosts over gRPC, with one set of connections for each address.
+/// Reaches other hosts over the network, with one set of connections for each address.
 #[derive(Debug)]
-pub struct GrpcTransport {
-    membership: Membership,
+pub struct NetworkTransport {
+    credentials: Credentials,
     clients: Mutex<HashMap<String, Arc<HostClient>>>,
     local: OnceLock<(String, Weak<dyn HostApi>)>,
 }
 
-impl GrpcTransport {
+impl NetworkTransport {
     /// A transport without connections. A node that belongs to no cluster yet joins that of the
     /// first node that answers.
-    pub fn new(membership: Membership) -> Self {
-        Self { membership, clients: Mutex::default(), local: OnceLock::new() }
+    pub fn new(credentials: Credentials) -> Self {
+        Self { credentials, clients: Mutex::default(), local: OnceLock::new() }
     }
 
     /// Calls to this address stay in the process. Only the first call has an effect.
     pub fn set_local(&self, address: String, host: Weak<dyn HostApi>) {
         _ = self.local.set((address, host));
     }
-}
 
-impl Transport for GrpcTransport {
-    fn host(&self, address: &str) -> Answer<Arc<dyn HostApi>> {
-        if let Some((_, host)) = self.local.get().filter(|(own, _)| own == address) {
-            return host.upgrade().ok_or_else(|| RpcError::Stopping.into());
-        }
+    fn client(&self, address: &str) -> Answer<Arc<HostClient>> {
         let mut clients = self.clients.lock();
         if let Some(client) = clients.get(address) {
-            return Ok(Arc::clone(client) as Arc<dyn HostApi>);
+            return Ok(Arc::clone(client));
         }
         if clients.len() >= CONNECTIONS_KEPT {
             clients.retain(|_, client| Arc::strong_count(client) > 1);
         }
-        let client = Arc::new(HostClient(Connection::new(address, &self.membership)?));
+        let client = Arc::new(HostClient(Connection::new(address, &self.credentials)?));
         clients.insert(address.to_owned(), Arc::clone(&client));
         Ok(client)
+    }
+}
+
+impl Transport for NetworkTransport {
+    fn host(&self, address: &str) -> Answer<Arc<dyn HostApi>> {
+        if let Some((_, host)) = self.local.get().filter(|(own, _)| own == address) {
+            return host.upgrade().ok_or_else(|| RpcError::Stopping.into());
+        }
+        Ok(self.client(address)?)
+    }
+
+    fn coordinator(&self, name: &str, address: &str) -> Answer<Arc<dyn RemoteCoordinator>> {
+        let connection = self.client(address)?.0.shared();
+        Ok(Arc::new(CoordinatorClient { name: name.to_owned(), connection }))
     }
 
     fn is_local(&self, address: &str) -> bool {
@@ -132,32 +142,23 @@ impl HostApi for HostClient {
 }
 
 /// A coordinator at the other end of a connection.
-#[derive(Clone, Debug)]
-pub struct CoordinatorClient {
+#[derive(Debug)]
+struct CoordinatorClient {
     name: String,
     connection: Connection,
 }
 
-impl CoordinatorClient {
-    /// A client for the coordinator that listens at `address` (`host:port`). It connects when it is
-    /// first called.
-    pub fn new(name: &str, address: &str, membership: &Membership) -> Result<Self, RpcError> {
-        Ok(Self { name: name.to_owned(), connection: Connection::new(address, membership)? })
-    }
-
-    /// Its name in the catalog.
-    pub fn name(&self) -> &str {
+#[async_trait]
+impl RemoteCoordinator for CoordinatorClient {
+    fn name(&self) -> &str {
         &self.name
     }
 
-    /// Where the coordinator listens.
-    pub fn address(&self) -> &str {
+    fn address(&self) -> &str {
         &self.connection.address
     }
 
-    /// Whether nobody listens there any more, or a call has found another node. For one that only
-    /// stands still its machine goes on to take connections.
-    pub async fn is_gone(&self) -> bool {
+    async fn is_gone(&self) -> bool {
         if self.connection.met_stranger() {
             return true;
         }
@@ -165,7 +166,9 @@ impl CoordinatorClient {
             tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(self.address())).await;
         matches!(connected, Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused)
     }
+}
 
+impl CoordinatorClient {
     async fn call<T: DeserializeOwned>(&self, call: CoordinatorCall) -> Answer<T> {
         self.connection
             .call(

@@ -17,20 +17,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt::defer;
 use futures::{FutureExt, Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tokio_util::sync::WaitForCancellationFutureOwned;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
-use crate::error::RpcError;
-use crate::grpc::calls::Call;
-use crate::grpc::envelope::{Envelope, decode};
-use crate::grpc::frames::{Inbox, Kind, Message, Outbox, Packet};
-use crate::grpc::node::Node;
-use crate::grpc::{CALLS_MAX, STATED_PROTOCOL};
-use crate::identity::ClusterId;
+use crate::calls::Call;
+use crate::envelope::{Envelope, decode};
+use crate::frames::{Inbox, Kind, Message, Outbox, Packet};
+use crate::node::Node;
+use crate::{CALLS_MAX, STATED_PROTOCOL};
+use rpc::error::RpcError;
+use rpc::identity::ClusterId;
 
 /// A short read that takes longer has held up the other calls.
 const INLINE_TIME_MAX: Duration = Duration::from_micros(250);
@@ -40,15 +41,15 @@ const INLINE_PAUSE_FACTOR: u32 = 50;
 const FINISHED_MAX: usize = 1_024;
 
 /// The answers to the requests of one stream. Dropping it cancels the running calls.
-pub(super) struct Answers {
+pub(crate) struct Answers<R> {
     node: Arc<Node>,
-    requests: Streaming<Packet>,
+    requests: R,
     /// The caller's.
     cluster: Option<ClusterId>,
     phase: Phase,
     inbox: Inbox,
     outbox: Outbox,
-    running: HashMap<u64, AbortHandle>,
+    running: Running,
     finish: mpsc::Sender<(u64, Envelope)>,
     finished: mpsc::Receiver<(u64, Envelope)>,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
@@ -56,6 +57,17 @@ pub(super) struct Answers {
     inline_from: Instant,
     /// Whether other tasks have been let run since the last packet.
     has_yielded: bool,
+    has_heard: bool,
+}
+
+/// The tasks of calls, which end when this is dropped.
+#[derive(Default)]
+struct Running(HashMap<u64, AbortHandle>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.values().for_each(AbortHandle::abort);
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,8 +79,8 @@ enum Phase {
     Ended,
 }
 
-impl Answers {
-    pub(super) fn new(node: Arc<Node>, requests: Streaming<Packet>) -> Self {
+impl<R> Answers<R> {
+    pub(crate) fn new(node: Arc<Node>, requests: R) -> Self {
         let (finish, finished) = mpsc::channel(FINISHED_MAX);
         Self {
             stop: Box::pin(node.stop.clone().cancelled_owned()),
@@ -78,12 +90,26 @@ impl Answers {
             phase: Phase::Greeting,
             inbox: Inbox::default(),
             outbox: Outbox::default(),
-            running: HashMap::new(),
+            running: Running::default(),
             finish,
             finished,
             inline_from: Instant::now(),
             has_yielded: false,
+            has_heard: false,
         }
+    }
+
+    /// Whether a packet has come since this was last asked.
+    pub(crate) fn take_heard(&mut self) -> bool {
+        std::mem::take(&mut self.has_heard)
+    }
+
+    pub(crate) fn has_calls(&self) -> bool {
+        !self.running.0.is_empty()
+    }
+
+    pub(crate) fn into_requests(self) -> R {
+        self.requests
     }
 
     fn greet(&mut self, greeting: &Packet) -> Packet {
@@ -95,17 +121,18 @@ impl Answers {
     }
 
     fn receive(&mut self, packet: Packet) -> Result<(), RpcError> {
-        self.cluster = self.cluster.or(packet.cluster());
+        (self.cluster, self.has_heard) = (self.cluster.or(packet.cluster()), true);
         for frame in packet.frames {
             let Some(message) = self.inbox.receive(frame)? else { continue };
             // Calls that were cancelled may still be here beside their successors.
-            let is_allowed = self.running.len() + self.outbox.len() < 2 * CALLS_MAX as usize
-                && !self.running.contains_key(&message.id);
+            let is_allowed = self.running.0.len() + self.outbox.len() < 2 * CALLS_MAX as usize
+                && !self.running.0.contains_key(&message.id);
             match message.kind {
-                Kind::Cancel => match self.running.remove(&message.id) {
+                Kind::Cancel => match self.running.0.remove(&message.id) {
                     Some(task) => task.abort(),
                     None => _ = self.outbox.withdraw(message.id),
                 },
+                Kind::Ping => self.outbox.push(0, Kind::Ping, Bytes::new()),
                 Kind::Body if is_allowed && self.phase == Phase::Stopping => {
                     self.outbox.push(message.id, Kind::Declined, Bytes::new())
                 }
@@ -153,20 +180,20 @@ impl Answers {
                 .send((id, answer.unwrap_or_else(|| Envelope::error(&RpcError::Stopping.into()))))
                 .await;
         });
-        self.running.insert(id, task.abort_handle());
+        self.running.0.insert(id, task.abort_handle());
     }
 
     /// Moves the answers of tasks to the outbox.
     fn collect(&mut self, context: &mut Context<'_>) {
         while let Poll::Ready(Some((id, answer))) = self.finished.poll_recv(context) {
-            if self.running.remove(&id).is_some() {
+            if self.running.0.remove(&id).is_some() {
                 self.outbox.push_answer(id, answer);
             }
         }
     }
 }
 
-impl Stream for Answers {
+impl<R: Stream<Item = Result<Packet, E>> + Unpin, E> Stream for Answers<R> {
     type Item = Result<Packet, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -197,17 +224,17 @@ impl Stream for Answers {
             this.has_yielded = !(this.has_yielded
                 || had_answers
                 || this.outbox.is_empty()
-                || this.running.is_empty());
+                || this.running.0.is_empty());
             if this.has_yielded {
-                context.waker().wake_by_ref();
-                return Poll::Pending;
+                return defer(context);
             }
-            if this.phase == Phase::Stopping && this.running.is_empty() && this.outbox.is_empty() {
+            if this.phase == Phase::Stopping && this.running.0.is_empty() && this.outbox.is_empty()
+            {
                 this.phase = Phase::Ended;
                 this.outbox.push(0, Kind::End, Bytes::new());
             }
             if !this.outbox.is_empty() {
-                return Poll::Ready(Some(Ok(this.outbox.take(this.node.membership.cluster()))));
+                return Poll::Ready(Some(Ok(this.outbox.take(this.node.credentials.cluster()))));
             }
             if !has_read {
                 return Poll::Pending;
@@ -215,12 +242,6 @@ impl Stream for Answers {
         }
         this.phase = Phase::Ended;
         Poll::Ready(None)
-    }
-}
-
-impl Drop for Answers {
-    fn drop(&mut self) {
-        self.running.values().for_each(AbortHandle::abort);
     }
 }
 

@@ -8,12 +8,11 @@ use common::ids::{GroupId, TransactionId, WorkerId};
 use proptest::prelude::*;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rpc::catalog_api::CatalogApi;
-use rpc::coordinator_api::CoordinatorApi;
 use rpc::error::REFUSED;
-use rpc::grpc::{CoordinatorClient, Membership};
-use rpc::host_api::Addressee;
+use rpc::host_api::{Addressee, Transport};
 use rpc::identity::ClusterId;
 use rpc::worker_api::WorkerApi;
+use transport::{Credentials, NetworkTransport};
 
 use crate::fakes::{CLUSTER, FakeCatalog};
 use crate::host::{catalog_client, worker_client};
@@ -34,7 +33,8 @@ async fn a_call_for_another_node_is_refused() {
     ] {
         assert_eq!((error.sqlstate, &error.message, error.retryable), (REFUSED, &expected, true));
     }
-    let predecessor = CoordinatorClient::new("the one before", &node.address, &member()).unwrap();
+    let predecessor =
+        NetworkTransport::new(member()).coordinator("the one before", &node.address).unwrap();
     assert_eq!(predecessor.sessions().await.unwrap_err().sqlstate, REFUSED);
     assert!(predecessor.is_gone().await);
     node.stop().await;
@@ -44,8 +44,8 @@ async fn a_call_for_another_node_is_refused() {
 async fn a_node_joins_one_cluster_and_is_refused_by_all_others() {
     let catalog = Arc::new(FakeCatalog::default());
     let node = Node::start(None, Some(Arc::clone(&catalog))).await;
-    let stranger = Membership::default();
-    stranger.join(ClusterId(1));
+    let stranger = Credentials::default();
+    stranger.membership.join(ClusterId(1));
     let error = catalog_client(&node.address, &stranger).timestamps(1).await.unwrap_err();
     assert!(
         error.message.ends_with(&format!(
@@ -56,31 +56,31 @@ async fn a_node_joins_one_cluster_and_is_refused_by_all_others() {
     );
     assert!(catalog.seen.lock().unwrap().is_empty());
 
-    let newcomer = Membership::default();
+    let newcomer = Credentials::default();
     catalog_client(&node.address, &newcomer).timestamps(1).await.unwrap();
-    assert_eq!(newcomer.cluster(), Some(CLUSTER));
+    assert_eq!(newcomer.membership.cluster(), Some(CLUSTER));
     node.stop().await;
 }
 
 #[tokio::test]
 async fn either_end_may_join_its_cluster_after_the_stream_has_opened() {
-    let (caller, called) = (Membership::default(), Membership::default());
+    let (caller, called) = (Credentials::default(), Credentials::default());
     let node = Node::start_as(WorkerId(3), called.clone(), Some(Arc::default()), None).await;
     let [client, early, foreign] =
-        [caller.clone(), member(), Membership::default()].map(|membership| {
-            let client = worker_client(WorkerId(3), &node.address, &membership);
-            (async move || client.prepare_outcome_of(TransactionId(1)).await, membership)
+        [caller.clone(), member(), Credentials::default()].map(|credentials| {
+            let client = worker_client(WorkerId(3), &node.address, &credentials);
+            (async move || client.prepare_outcome_of(TransactionId(1)).await, credentials)
         });
     client.0().await.unwrap();
     foreign.0().await.unwrap();
     assert_eq!(early.0().await.unwrap_err().sqlstate, REFUSED);
-    called.join(CLUSTER);
+    called.membership.join(CLUSTER);
     early.0().await.unwrap();
-    caller.join(CLUSTER);
+    caller.membership.join(CLUSTER);
     client.0().await.unwrap();
-    foreign.1.join(ClusterId(1));
+    foreign.1.membership.join(ClusterId(1));
     assert_eq!(foreign.0().await.unwrap_err().sqlstate, REFUSED);
-    let outsider = worker_client(WorkerId(3), &node.address, &Membership::default());
+    let outsider = worker_client(WorkerId(3), &node.address, &Credentials::default());
     assert_eq!(
         outsider.prepare_outcome_of(TransactionId(1)).await.unwrap_err().sqlstate,
         REFUSED,
@@ -90,7 +90,7 @@ async fn either_end_may_join_its_cluster_after_the_stream_has_opened() {
 }
 
 /// A new authority, and a certificate of it for a host.
-fn certificates(directory: &Path, host: &str) {
+pub(crate) fn certificates(directory: &Path, host: &str) {
     let (authority_key, node_key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
     let mut authority = CertificateParams::new([]).unwrap();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -110,29 +110,34 @@ async fn with_tls_only_holders_of_the_clusters_certificate_get_in() {
     let [ours, theirs] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     certificates(ours.path(), "127.0.0.1");
     certificates(theirs.path(), "127.0.0.1");
-    let membership = Membership::with_tls(ours.path()).unwrap();
-    membership.join(CLUSTER);
+    let credentials = Credentials::with_tls(ours.path()).unwrap();
+    credentials.membership.join(CLUSTER);
     let catalog = Arc::new(FakeCatalog::default());
-    let node = Node::start_as(WorkerId(3), membership, None, Some(Arc::clone(&catalog))).await;
-    let call = async |membership: Membership| {
-        catalog_client(&node.address, &membership).timestamps(1).await
+    let node = Node::start_as(WorkerId(3), credentials, None, Some(Arc::clone(&catalog))).await;
+    let call = async |credentials: Credentials| {
+        catalog_client(&node.address, &credentials).timestamps(1).await
     };
 
-    assert!(call(Membership::default()).await.is_err(), "without TLS");
+    assert!(call(Credentials::default()).await.is_err(), "without TLS");
     assert!(
-        call(Membership::with_tls(theirs.path()).unwrap()).await.is_err(),
+        call(Credentials::with_tls(theirs.path()).unwrap()).await.is_err(),
         "of another cluster"
     );
     std::fs::copy(ours.path().join("ca.crt"), theirs.path().join("ca.crt")).unwrap();
     assert!(
-        call(Membership::with_tls(theirs.path()).unwrap()).await.is_err(),
+        call(Credentials::with_tls(theirs.path()).unwrap()).await.is_err(),
         "trusts the cluster, but has no certificate of it"
     );
     assert!(catalog.seen.lock().unwrap().is_empty());
-    call(Membership::with_tls(ours.path()).unwrap()).await.unwrap();
+    call(Credentials::with_tls(ours.path()).unwrap()).await.unwrap();
+    let watch = async |directory: &Path| {
+        let client = catalog_client(&node.address, &Credentials::with_tls(directory).unwrap());
+        client.watch().await.is_ok()
+    };
+    assert!(watch(ours.path()).await && !watch(theirs.path()).await, "a stream");
 
     std::fs::write(theirs.path().join("node.key"), "no key").unwrap();
-    assert!(Membership::with_tls(theirs.path()).is_err());
+    assert!(Credentials::with_tls(theirs.path()).is_err());
     node.stop().await;
 }
 
@@ -148,7 +153,7 @@ proptest! {
         noise in prop::collection::vec(any::<u8>(), 0..64),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
     ) {
-        rpc::grpc::fuzzing::envelope(&noise);
+        transport::fuzzing::envelope(&noise);
         let request = rpc::worker_api::GetRequest {
             context: crate::CONTEXT,
             relation: common::ids::RelationId(8),
@@ -164,7 +169,7 @@ proptest! {
             for (at, byte) in &changes {
                 *at.get_mut(&mut bytes) = *byte;
             }
-            rpc::grpc::fuzzing::envelope(&bytes);
+            transport::fuzzing::envelope(&bytes);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The connections to one node: one for each [`Lane`], so that batches delay no small
-//! answer, and nothing before a heartbeat.
+//! The connections to one node: one for each [`Lane`] and one for streams, so that batches delay no
+//! small answer, and nothing before a heartbeat.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,24 +9,25 @@ use common::ids::WorkerId;
 use serde::de::DeserializeOwned;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
+use tonic::transport::Channel;
 use tonic::{Code, ConnectError, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use crate::error::{REFUSED, RpcError};
-use crate::grpc::caller::{Multiplexer, Unanswered};
-use crate::grpc::calls::{Call, StreamCall};
-use crate::grpc::envelope::Envelope;
-use crate::grpc::{
-    CALLS_MAX, CALLS_WINDOW, CONNECT_TIMEOUT, CONNECTION_WINDOW, KEPT_ERROR, MESSAGE_MAX,
-    Membership, PING_INTERVAL, PING_TIMEOUT, STREAM_PATH, STREAM_WINDOW, causes, incompatibility,
-    root_cause, status_cause,
+use crate::caller::{Destination, Multiplexer, Unanswered};
+use crate::calls::{Call, StreamCall};
+use crate::envelope::Envelope;
+use crate::{
+    CALLS_MAX, CONNECT_TIMEOUT, CONNECTION_WINDOW, Credentials, KEPT_ERROR, MESSAGE_MAX,
+    PING_INTERVAL, PING_TIMEOUT, STREAM_PATH, STREAM_WINDOW, causes, incompatibility, root_cause,
+    status_cause,
 };
-use crate::identity::ClusterId;
-use crate::worker_api::Answer;
+use rpc::error::{REFUSED, RpcError};
+use rpc::identity::ClusterId;
+use rpc::worker_api::Answer;
 
 /// Who is meant at an address, for messages.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Peer<'a> {
+pub(crate) enum Peer<'a> {
     Worker(WorkerId),
     Catalog,
     Host,
@@ -35,28 +36,29 @@ pub(super) enum Peer<'a> {
 
 /// Which connection a call takes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Lane {
+pub(crate) enum Lane {
     Calls,
-    /// Streams, and large messages between replicas.
+    /// Large messages between replicas.
     Bulk,
     Raft,
 }
 
 /// Connections to one node, made when they are first used and again whenever they broke.
 #[derive(Clone, Debug)]
-pub(super) struct Connection {
-    pub(super) address: String,
-    membership: Membership,
+pub(crate) struct Connection {
+    pub(crate) address: String,
+    credentials: Credentials,
     /// Whether the node that answered last was not the one that was meant.
     met_stranger: Arc<AtomicBool>,
     calls: Arc<Multiplexer>,
     bulk: Arc<Multiplexer>,
     raft: Arc<Multiplexer>,
+    streams: Channel,
 }
 
 impl Connection {
-    pub(super) fn new(address: &str, membership: &Membership) -> Result<Self, RpcError> {
-        let endpoint = membership
+    pub(crate) fn new(address: &str, credentials: &Credentials) -> Result<Self, RpcError> {
+        let endpoint = credentials
             .endpoint(address)
             .map_err(|cause| RpcError::BadAddress { address: address.to_owned(), cause })?
             .connect_timeout(CONNECT_TIMEOUT)
@@ -69,20 +71,25 @@ impl Connection {
             // many.
             .http2_max_local_error_reset_streams(None)
             .initial_connection_window_size(CONNECTION_WINDOW);
-        let lane = |window: u32| {
-            Arc::new(Multiplexer::new(
-                endpoint.clone().initial_stream_window_size(window).connect_lazy(),
-                membership.clone(),
-            ))
-        };
+        let streams = endpoint.clone().initial_stream_window_size(STREAM_WINDOW).connect_lazy();
+        let destination =
+            Destination { address: address.to_owned(), credentials: credentials.clone(), endpoint };
+        let destination = Arc::new(destination);
+        let lane = || Arc::new(Multiplexer::new(&destination));
         Ok(Self {
             address: address.to_owned(),
-            membership: membership.clone(),
+            credentials: credentials.clone(),
             met_stranger: Arc::default(),
-            calls: lane(CALLS_WINDOW),
-            bulk: lane(STREAM_WINDOW),
-            raft: lane(CALLS_WINDOW),
+            calls: lane(),
+            bulk: lane(),
+            raft: lane(),
+            streams,
         })
+    }
+
+    /// The same connections, for calls to another part of the node.
+    pub(crate) fn shared(&self) -> Self {
+        Self { met_stranger: Arc::default(), ..self.clone() }
     }
 
     fn name(&self, peer: Peer<'_>) -> String {
@@ -104,7 +111,7 @@ impl Connection {
         }
     }
 
-    pub(super) async fn call<T: DeserializeOwned>(
+    pub(crate) async fn call<T: DeserializeOwned>(
         &self,
         peer: Peer<'_>,
         lane: Lane,
@@ -117,20 +124,22 @@ impl Connection {
             Lane::Raft => &self.raft,
         };
         let answer = Self::connected(|| async {
-            lane.call(request.clone()).await.map_err(|why| self.unanswered(peer, why))
+            lane.call(request.clone(), call.is_periodic())
+                .await
+                .map_err(|why| self.unanswered(peer, why))
         });
         let (answer, cluster) = answer.await?;
         self.accept(peer, cluster, answer.into_envelope())?.open_value()
     }
 
-    pub(super) async fn stream(
+    pub(crate) async fn stream(
         &self,
         peer: Peer<'_>,
         call: &StreamCall,
     ) -> Answer<Streaming<Envelope>> {
-        let request = Envelope::value(call)?.signed(self.membership.cluster());
+        let request = Envelope::value(call)?.signed(self.credentials.cluster());
         let answer = Self::connected(|| async {
-            let mut grpc = Grpc::new(self.bulk.channel().clone())
+            let mut grpc = Grpc::new(self.streams.clone())
                 .max_decoding_message_size(MESSAGE_MAX)
                 .max_encoding_message_size(MESSAGE_MAX);
             grpc.ready().await.map_err(|error| {
@@ -153,7 +162,7 @@ impl Connection {
         Ok(envelopes)
     }
 
-    pub(super) fn met_stranger(&self) -> bool {
+    pub(crate) fn met_stranger(&self) -> bool {
         self.met_stranger.load(Ordering::Relaxed)
     }
 
@@ -164,7 +173,8 @@ impl Connection {
         cluster: Option<ClusterId>,
         answer: Envelope,
     ) -> Answer<Envelope> {
-        let refusal = match cluster.map(|theirs| (theirs, self.membership.join(theirs))) {
+        let refusal = match cluster.map(|theirs| (theirs, self.credentials.membership.join(theirs)))
+        {
             Some((theirs, ours)) if theirs != ours => {
                 Some(format!("belongs to cluster {theirs}, this one to cluster {ours}"))
             }
@@ -193,7 +203,7 @@ impl Connection {
         }
     }
 
-    pub(super) fn failed(&self, peer: Peer<'_>, status: &Status) -> Report {
+    pub(crate) fn failed(&self, peer: Peer<'_>, status: &Status) -> Report {
         let (peer, cause) = (self.name(peer), status_cause(status));
         match status.code() {
             Code::OutOfRange | Code::ResourceExhausted => Report::new(

@@ -46,6 +46,8 @@ pub(crate) struct State {
     pub(crate) local: Option<char>,
     /// The hosts that were called, in order.
     pub(crate) called: String,
+    /// When a host was last asked whether it leads.
+    pub(crate) searched: Option<tokio::time::Instant>,
     pub(crate) proposals: Vec<u64>,
     /// Of the requests for timestamps, in the order of their arrival.
     pub(crate) counts: Vec<u32>,
@@ -174,6 +176,7 @@ impl HostApi for ScriptedHost {
     }
 
     async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply> {
+        self.1.state.lock().searched = Some(tokio::time::Instant::now());
         if self.1.state.lock().silent.contains(self.0) {
             std::future::pending::<()>().await;
         }

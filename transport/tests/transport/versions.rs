@@ -11,19 +11,21 @@ use common::ids::{GroupId, TransactionId, WorkerId};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use rpc::PROTOCOL;
 use rpc::calls::{WorkerCall, WorkerReply};
 use rpc::error::REFUSED;
-use rpc::grpc::{PROTOCOL, STATED_PROTOCOL};
 use rpc::host_api::Addressee;
 use rpc::worker_api::{Answer, PrepareOutcome, WorkerApi};
-use tokio::net::TcpListener;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 use tonic::body::Body;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::{Service, http};
 use tonic::transport::server::TcpIncoming;
-use tonic::transport::{Endpoint, Server};
+use tonic::transport::{Certificate, Endpoint, Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
+use transport::{Credentials, STATED_PROTOCOL};
 
 use crate::fakes::CLUSTER;
 use crate::host::worker_client;
@@ -175,6 +177,28 @@ async fn an_unreadable_request_fails_alone_and_an_unknown_frame_ends_the_stream(
     );
 }
 
+#[tokio::test]
+async fn a_socket_carries_the_same_packets_after_their_lengths() {
+    let node = Node::start(Some(Arc::default()), None).await;
+    let (mut socket, mut magic) = (TcpStream::connect(&node.address).await.unwrap(), *b"\0partita");
+    socket.write_all(&magic).await.unwrap();
+    socket.read_exact(&mut magic).await.unwrap();
+    assert_eq!(&magic, b"\0partita");
+    let mut exchange = async |packet: Packet| {
+        let bytes = prost::Message::encode_to_vec(&packet);
+        socket.write_u32(bytes.len() as u32).await?;
+        socket.write_all(&bytes).await?;
+        let mut answer = vec![0; socket.read_u32().await? as usize];
+        socket.read_exact(&mut answer).await?;
+        std::io::Result::Ok(<Packet as prost::Message>::decode(&answer[..]).unwrap())
+    };
+    assert_eq!(exchange(Packet::greeting(PROTOCOL)).await.unwrap(), Packet::greeting(6));
+    let ping = Packet::of(0, 6, Bytes::new());
+    assert_eq!(exchange(ping.clone()).await.unwrap(), ping);
+    assert_eq!(exchange(prepare_outcome_of()).await.unwrap().frames[0].id, 7);
+    assert!(exchange(Packet::of(1, 99, Bytes::new())).await.is_err());
+}
+
 /// A node of that version, which answers every call with a prepare outcome.
 #[derive(Clone)]
 struct OtherNode(u32);
@@ -253,4 +277,24 @@ async fn only_nodes_of_compatible_versions_are_called() {
             "{error}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_node_without_sockets_is_called_over_tls_too() {
+    let directory = tempfile::tempdir().unwrap();
+    crate::strangers::certificates(directory.path(), "127.0.0.1");
+    let read = |name| std::fs::read(directory.path().join(name)).unwrap();
+    let tls = ServerTlsConfig::new()
+        .identity(Identity::from_pem(read("node.crt"), read("node.key")))
+        .client_ca_root(Certificate::from_pem(read("ca.crt")));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let credentials = Credentials::with_tls(directory.path()).unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let server = Server::builder().tls_config(tls).unwrap();
+    common::tasks::spawn(
+        "other",
+        server.serve_with_incoming(OtherNode(5), TcpIncoming::from(listener)),
+    );
+    let client = worker_client(WorkerId(3), &address, &credentials);
+    assert_eq!(client.prepare_outcome_of(TransactionId(1)).await, Ok(PrepareOutcome::Forbidden));
 }

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use common::ids::{CatalogVersion, GroupId, WorkerId};
 use serde::{Deserialize, Serialize};
 
-use crate::calls::{CatalogCall, WorkerCall};
-use crate::coordinator_api::{Notified, SessionEnd};
-use crate::host_api::{Addressee, CatalogContext, PeerCall, ReplicaMessage};
-use crate::statistics::StatisticsCall;
-use crate::worker_api::{Answer, FragmentPlan, FragmentRequest, ReadContext, RowsRead, Share};
+use rpc::calls::{CatalogCall, WorkerCall};
+use rpc::coordinator_api::{Notified, SessionEnd};
+use rpc::host_api::{Addressee, CatalogContext, PeerCall, ReplicaMessage};
+use rpc::statistics::StatisticsCall;
+use rpc::worker_api::{Answer, FragmentPlan, FragmentRequest, ReadContext, RowsRead, Share};
 
 /// A request with one answer.
 #[derive(Debug, Serialize, Deserialize)]
@@ -23,17 +23,41 @@ pub(crate) enum Call {
 }
 
 impl Call {
+    /// Whether a timer of [`rpc::beat`] usually causes it, together with others.
+    pub(crate) fn is_periodic(&self) -> bool {
+        matches!(
+            self,
+            Self::Catalog {
+                call: CatalogCall::ReadClock {}
+                    | CatalogCall::Heartbeat { .. }
+                    | CatalogCall::CoordinatorAlive { .. }
+                    | CatalogCall::PreparesDecided { .. }
+                    | CatalogCall::OldestSnapshot { .. }
+                    | CatalogCall::RenewSchemaLease { .. },
+                ..
+            }
+        )
+    }
+
     /// Whether it usually answers or waits within microseconds, and never blocks its thread.
     pub(crate) fn is_short(&self) -> bool {
         matches!(
             self,
             Self::Worker {
-                call: WorkerCall::Get { .. } | WorkerCall::Range { .. } | WorkerCall::Read { .. },
+                call: WorkerCall::Get { .. }
+                    | WorkerCall::Range { .. }
+                    | WorkerCall::Read { .. }
+                    | WorkerCall::LockToWrite { .. }
+                    | WorkerCall::Admit { .. }
+                    | WorkerCall::Decide { .. }
+                    | WorkerCall::KeepAlive { .. },
                 ..
             } | Self::Catalog {
                 call: CatalogCall::Timestamps { .. } | CatalogCall::ReadClock {},
                 ..
             } | Self::Deliver(_)
+                | Self::AwaitLeader(_)
+                | Self::Peer(PeerCall::Gossip(_))
         )
     }
 }
@@ -45,7 +69,7 @@ pub(crate) enum StreamCall {
     Watch(CatalogContext),
 }
 
-/// The methods of [`crate::coordinator_api::CoordinatorApi`].
+/// The methods of [`rpc::coordinator_api::CoordinatorApi`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum CoordinatorCall {
     Sessions,

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::calls::{CatalogReply, WorkerReply};
-use crate::catalog_api::CatalogUpdate;
-use crate::grpc::calls::{Call, StreamCall};
-use crate::grpc::envelope::Envelope;
-use crate::grpc::frames::{self, Inbox, Packet};
+use crate::calls::{Call, StreamCall};
+use crate::envelope::Envelope;
+use crate::frames::{self, Inbox, Packet};
+use rpc::calls::{CatalogReply, WorkerReply};
+use rpc::catalog_api::CatalogUpdate;
 
 /// Decodes the bytes as an envelope and as a packet of frames, and each of their bodies as every
 /// kind of request and as some answers.

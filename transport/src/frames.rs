@@ -22,50 +22,50 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use bytes::Bytes;
 use tonic_prost::ProstCodec;
 
-use crate::error::RpcError;
-use crate::grpc::MESSAGE_MAX;
-use crate::grpc::envelope::{Envelope, cluster_from_bytes, cluster_to_bytes};
-use crate::identity::ClusterId;
+use crate::MESSAGE_MAX;
+use crate::envelope::{Envelope, cluster_from_bytes, cluster_to_bytes};
+use rpc::error::RpcError;
+use rpc::identity::ClusterId;
 
 /// The most data in one frame. A packet takes no further small message once it has this much.
 const PART_MAX: usize = 32 << 10;
 /// The largest packet that is read.
-pub(super) const PACKET_MAX: usize = 8 * PART_MAX;
+pub(crate) const PACKET_MAX: usize = 8 * PART_MAX;
 /// What a frame takes besides its data, at most.
 const FRAME_OVERHEAD: usize = 24;
 /// Large messages whose parts take turns; further ones wait.
 const LARGE_AT_ONCE: usize = 4;
 
-pub(super) type PacketCodec = ProstCodec<Packet, Packet>;
+pub(crate) type PacketCodec = ProstCodec<Packet, Packet>;
 
-/// One gRPC message of a stream of calls.
+/// What crosses a stream of calls at once.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Packet {
+pub(crate) struct Packet {
     #[prost(bytes = "bytes", tag = "2")]
-    pub(super) refusal: Bytes,
+    pub(crate) refusal: Bytes,
     #[prost(uint32, tag = "4")]
-    pub(super) protocol: u32,
+    pub(crate) protocol: u32,
     #[prost(bytes = "bytes", tag = "5")]
     cluster: Bytes,
     #[prost(message, repeated, tag = "6")]
-    pub(super) frames: Vec<Frame>,
+    pub(crate) frames: Vec<Frame>,
 }
 
 impl Packet {
     /// The sender's cluster, if this packet names it.
-    pub(super) fn cluster(&self) -> Option<ClusterId> {
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
         cluster_from_bytes(&self.cluster)
     }
 
     /// The first packet of either side.
-    pub(super) fn greeting(protocol: u32, refusal: Bytes) -> Self {
+    pub(crate) fn greeting(protocol: u32, refusal: Bytes) -> Self {
         Self { protocol, refusal, ..Self::default() }
     }
 }
 
 /// A message, or a part of one.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Frame {
+pub(crate) struct Frame {
     #[prost(uint64, tag = "1")]
     id: u64,
     #[prost(enumeration = "Kind", tag = "2")]
@@ -77,7 +77,7 @@ pub(super) struct Frame {
 /// What a frame says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
 #[repr(i32)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// A request or an answer, or its last part.
     Body = 0,
     /// The report of an error in place of an answer, or its last part.
@@ -91,11 +91,13 @@ pub(super) enum Kind {
     /// The last frame of a node that stops: it has begun none of the calls that it has not
     /// answered.
     End = 5,
+    /// Asks the called node for a frame of this kind. Only on a [socket](crate::socket).
+    Ping = 6,
 }
 
 /// The messages that wait to be sent: at most one for each call.
 #[derive(Debug, Default)]
-pub(super) struct Outbox {
+pub(crate) struct Outbox {
     small: BTreeMap<u64, Frame>,
     /// With the data that is left of each. Only the first [`LARGE_AT_ONCE`] may have begun.
     large: VecDeque<Frame>,
@@ -103,7 +105,7 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    pub(super) fn push(&mut self, id: u64, kind: Kind, data: Bytes) {
+    pub(crate) fn push(&mut self, id: u64, kind: Kind, data: Bytes) {
         let frame = Frame { id, kind: kind as i32, data };
         if frame.data.len() <= PART_MAX {
             self.small.insert(id, frame);
@@ -112,7 +114,7 @@ impl Outbox {
         }
     }
 
-    pub(super) fn push_answer(&mut self, id: u64, answer: Envelope) {
+    pub(crate) fn push_answer(&mut self, id: u64, answer: Envelope) {
         if answer.error.is_empty() {
             self.push(id, Kind::Body, answer.body)
         } else {
@@ -120,17 +122,17 @@ impl Outbox {
         }
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.small.len() + self.large.len()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Takes a call's message back; answers whether some of it was still here, so that the receiver
     /// will never have it.
-    pub(super) fn withdraw(&mut self, id: u64) -> bool {
+    pub(crate) fn withdraw(&mut self, id: u64) -> bool {
         if self.small.remove(&id).is_some() {
             return true;
         }
@@ -147,7 +149,7 @@ impl Outbox {
     }
 
     /// The next packet from a node of that cluster.
-    pub(super) fn take(&mut self, cluster: Option<ClusterId>) -> Packet {
+    pub(crate) fn take(&mut self, cluster: Option<ClusterId>) -> Packet {
         let (mut packet, mut bytes) = (Packet::default(), 0);
         if cluster.is_some() && !std::mem::replace(&mut self.has_named_cluster, true) {
             packet.cluster = cluster_to_bytes(cluster);
@@ -175,9 +177,9 @@ impl Outbox {
 
 /// A message whose parts have all arrived.
 #[derive(Debug)]
-pub(super) struct Message {
-    pub(super) id: u64,
-    pub(super) kind: Kind,
+pub(crate) struct Message {
+    pub(crate) id: u64,
+    pub(crate) kind: Kind,
     /// They are joined by whoever uses the message, since that takes time.
     parts: Vec<Bytes>,
     last: Bytes,
@@ -185,11 +187,11 @@ pub(super) struct Message {
 
 impl Message {
     /// The data of a message that came in one frame.
-    pub(super) fn small(&self) -> Option<&[u8]> {
+    pub(crate) fn small(&self) -> Option<&[u8]> {
         self.parts.is_empty().then_some(&self.last[..])
     }
 
-    pub(super) fn into_envelope(self) -> Envelope {
+    pub(crate) fn into_envelope(self) -> Envelope {
         let Self { kind, mut parts, mut last, .. } = self;
         if !parts.is_empty() {
             parts.push(last);
@@ -201,11 +203,11 @@ impl Message {
 
 /// The parts of the messages that are arriving.
 #[derive(Debug, Default)]
-pub(super) struct Inbox(HashMap<u64, Vec<Bytes>>);
+pub(crate) struct Inbox(HashMap<u64, Vec<Bytes>>);
 
 impl Inbox {
     /// The message that a frame completes. After an error the stream cannot be used.
-    pub(super) fn receive(
+    pub(crate) fn receive(
         &mut self,
         Frame { id, kind, data }: Frame,
     ) -> Result<Option<Message>, RpcError> {
@@ -295,6 +297,6 @@ mod tests {
         );
         assert_eq!((0..).position(|id| many.receive(part(id)).is_err()), Some(LARGE_AT_ONCE));
         assert!(Inbox::default().receive(Frame { data: Bytes::new(), ..part(1) }).is_err());
-        assert!(Inbox::default().receive(Frame { kind: 6, ..part(1) }).is_err());
+        assert!(Inbox::default().receive(Frame { kind: 7, ..part(1) }).is_err());
     }
 }

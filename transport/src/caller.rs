@@ -9,30 +9,35 @@
 //! not been carried out and never will be. Any other may have been, unless the node says otherwise.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use futures::StreamExt;
+use common::tasks::interrupt::defer;
+use futures::{Stream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::transport::Channel;
+use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status, Streaming};
 
-use crate::error::RpcError;
-use crate::grpc::envelope::Envelope;
-use crate::grpc::frames::{Inbox, Kind, Message, Outbox, PACKET_MAX, Packet, PacketCodec};
-use crate::grpc::{
-    CALLS_MAX, CALLS_PATH, Membership, PROTOCOL, STATED_PROTOCOL, incompatibility, root_cause,
-    status_cause,
+use crate::envelope::Envelope;
+use crate::frames::{Inbox, Kind, Message, Outbox, PACKET_MAX, Packet, PacketCodec};
+use crate::socket::{Socket, Watchdog};
+use crate::{
+    CALLS_MAX, CALLS_PATH, CALLS_WINDOW, Credentials, PING_INTERVAL, PROTOCOL, STATED_PROTOCOL,
+    incompatibility, root_cause, status_cause,
 };
-use crate::identity::ClusterId;
+use rpc::error::RpcError;
+use rpc::identity::ClusterId;
 
 /// Why a call has no answer.
 #[derive(Clone, Debug)]
-pub(super) enum Unanswered {
+pub(crate) enum Unanswered {
     NotCarriedOut(String),
     /// It may have been carried out.
     Lost(String),
@@ -44,28 +49,33 @@ pub(super) enum Unanswered {
 /// An answer, and the cluster of the node that gave it.
 type Outcome = Result<(Message, Option<ClusterId>), Unanswered>;
 
+/// Where a stream leads.
+#[derive(Debug)]
+pub(crate) struct Destination {
+    pub(crate) address: String,
+    pub(crate) credentials: Credentials,
+    /// For a node that takes calls only over gRPC.
+    pub(crate) endpoint: Endpoint,
+}
+
 /// Carries calls over one connection. Dropping it ends the stream.
 #[derive(Debug)]
-pub(super) struct Multiplexer {
-    channel: Channel,
-    membership: Membership,
+pub(crate) struct Multiplexer {
+    destination: Arc<Destination>,
     link: Mutex<Option<Arc<Link>>>,
 }
 
 impl Multiplexer {
-    pub(super) fn new(channel: Channel, membership: Membership) -> Self {
-        Self { channel, membership, link: Mutex::default() }
+    pub(crate) fn new(destination: &Arc<Destination>) -> Self {
+        Self { destination: Arc::clone(destination), link: Mutex::default() }
     }
 
-    pub(super) fn channel(&self) -> &Channel {
-        &self.channel
-    }
-
-    /// Sends a request and waits for its answer. Dropping the future cancels the call.
-    pub(super) async fn call(&self, request: Bytes) -> Outcome {
+    /// Sends a request and waits for its answer. Dropping the future cancels the call. One that
+    /// `has_company` lets the tasks that are ready add theirs to its packet.
+    pub(crate) async fn call(&self, request: Bytes, has_company: bool) -> Outcome {
         let (sender, answer) = oneshot::channel();
         let link = self.link();
-        let id = link.send(request, sender)?;
+        let id = link.send(request, has_company, sender)?;
         let mut pending = PendingCall { link: &link, id: Some(id) };
         let outcome = answer.await;
         pending.id = None;
@@ -79,7 +89,7 @@ impl Multiplexer {
         }
         let link = Arc::clone(current.insert(Arc::default()));
         let driver = Driver(Arc::clone(&link));
-        common::tasks::spawn("calls", driver.run(self.channel.clone(), self.membership.clone()));
+        common::tasks::spawn("calls", driver.run(Arc::clone(&self.destination)));
         link
     }
 }
@@ -126,6 +136,7 @@ struct State {
     writer: Option<Waker>,
     /// Whether the writer has let other tasks run since its last packet.
     has_yielded: bool,
+    has_company: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -148,7 +159,12 @@ impl Link {
         result
     }
 
-    fn send(&self, request: Bytes, answer: oneshot::Sender<Outcome>) -> Result<u64, Unanswered> {
+    fn send(
+        &self,
+        request: Bytes,
+        has_company: bool,
+        answer: oneshot::Sender<Outcome>,
+    ) -> Result<u64, Unanswered> {
         self.change(|state| {
             if state.phase == Phase::Ended {
                 return Err(Unanswered::NotCarriedOut(CLOSED.to_owned()));
@@ -158,6 +174,7 @@ impl Link {
                     "{CALLS_MAX} calls are running already"
                 )));
             }
+            state.has_company |= has_company;
             state.last_id += 1;
             state.calls.insert(state.last_id, answer);
             state.outbox.push(state.last_id, Kind::Body, request);
@@ -196,7 +213,22 @@ impl Link {
         }
     }
 
-    fn poll_packet(&self, context: &Context<'_>, membership: &Membership) -> Poll<Option<Packet>> {
+    /// Sends a ping if it has calls, and says whether it has.
+    fn ping(&self) -> bool {
+        self.change(|state| {
+            let has_calls = !state.calls.is_empty();
+            if has_calls {
+                state.outbox.push(0, Kind::Ping, Bytes::new());
+            }
+            has_calls
+        })
+    }
+
+    fn poll_packet(
+        &self,
+        context: &mut Context<'_>,
+        credentials: &Credentials,
+    ) -> Poll<Option<Packet>> {
         let mut state = self.0.lock();
         if state.phase == Phase::Ended {
             return Poll::Ready(None);
@@ -207,13 +239,14 @@ impl Link {
         }
         // The runtime runs a task that was just woken first. With several callers at work, those
         // that are ready may add to this write.
-        state.has_yielded = !state.has_yielded && state.calls.len() > state.outbox.len();
+        let has_company = std::mem::take(&mut state.has_company);
+        state.has_yielded =
+            !state.has_yielded && (has_company || state.calls.len() > state.outbox.len());
         if state.has_yielded {
             drop(state);
-            context.waker().wake_by_ref();
-            return Poll::Pending;
+            return defer(context);
         }
-        Poll::Ready(Some(state.outbox.take(membership.cluster())))
+        Poll::Ready(Some(state.outbox.take(credentials.cluster())))
     }
 }
 
@@ -221,45 +254,68 @@ impl Link {
 struct Driver(Arc<Link>);
 
 impl Driver {
-    async fn run(self, channel: Channel, membership: Membership) {
-        let reason = match Box::pin(self.open(channel, membership)).await {
-            Ok(packets) => self.read(packets).await,
-            Err(reason) => reason,
+    async fn run(self, to: Arc<Destination>) {
+        let reason = match Socket::connect(&to.address, &to.credentials).await {
+            Ok(Some(socket)) => self.over_socket(socket, &to).await,
+            Ok(None) => match Box::pin(self.open_grpc(&to)).await {
+                Ok(packets) => self.read(packets.map_err(|status| status_cause(&status))).await,
+                Err(reason) => reason,
+            },
+            Err(error) => Unanswered::NotCarriedOut(root_cause(&error)),
         };
         self.0.end(&reason);
     }
 
-    async fn open(
-        &self,
-        channel: Channel,
-        membership: Membership,
-    ) -> Result<Streaming<Packet>, Unanswered> {
+    /// The greeting, and then the requests as they come.
+    fn requests(&self, to: &Destination) -> impl Stream<Item = Packet> + use<> {
+        let (link, credentials) = (Arc::clone(&self.0), to.credentials.clone());
+        let requests =
+            futures::stream::poll_fn(move |context| link.poll_packet(context, &credentials));
+        futures::stream::iter([Packet::greeting(STATED_PROTOCOL, Bytes::new())]).chain(requests)
+    }
+
+    async fn over_socket(&self, socket: Socket, to: &Destination) -> Unanswered {
+        let Socket { reader, mut writer } = socket;
+        let (has_heard, mut watchdog) = (AtomicBool::new(false), Watchdog::new(PING_INTERVAL));
+        let packets = reader.inspect(|_| has_heard.store(true, Ordering::Relaxed));
+        let mut reading = pin!(self.read(packets.map_err(|error| root_cause(&error))));
+        let mut requests = Some(self.requests(to));
+        poll_fn(|context| {
+            if let Poll::Ready(reason) = reading.as_mut().poll(context) {
+                return Poll::Ready(reason);
+            }
+            // After a write has failed, answers may still be there to read.
+            match requests.as_mut().map(|requests| writer.poll_send(requests, context)) {
+                Some(Poll::Ready(Ok(()))) => return Poll::Ready(Unanswered::Lost(CLOSED.into())),
+                Some(Poll::Ready(Err(_))) => requests = None,
+                Some(Poll::Pending) | None => {}
+            }
+            let was_silent = || self.0.ping() & !has_heard.swap(false, Ordering::Relaxed);
+            watchdog.poll(context, was_silent).map(|error| Unanswered::Lost(root_cause(&error)))
+        })
+        .await
+    }
+
+    async fn open_grpc(&self, to: &Destination) -> Result<Streaming<Packet>, Unanswered> {
         let failed = |status: Status| match status.code() {
             Code::Unimplemented => Unanswered::Refused(format!(
                 "speaks protocol version 2 or older, this one version {PROTOCOL}"
             )),
             _ => Unanswered::NotCarriedOut(status_cause(&status)),
         };
+        let channel = to.endpoint.clone().initial_stream_window_size(CALLS_WINDOW).connect_lazy();
         let mut grpc = Grpc::new(channel).max_decoding_message_size(PACKET_MAX);
         grpc.ready().await.map_err(|error| Unanswered::NotCarriedOut(root_cause(&error)))?;
-        let link = Arc::clone(&self.0);
-        let requests =
-            futures::stream::poll_fn(move |context| link.poll_packet(context, &membership));
-        let requests = futures::stream::iter([Packet::greeting(STATED_PROTOCOL, Bytes::new())])
-            .chain(requests);
-        let opened = grpc
-            .streaming(
-                Request::new(requests),
-                PathAndQuery::from_static(CALLS_PATH),
-                PacketCodec::default(),
-            )
-            .await;
-        let mut packets = opened.map_err(failed)?.into_inner();
-        let greeting = packets
-            .message()
-            .await
-            .map_err(failed)?
-            .ok_or_else(|| Unanswered::NotCarriedOut(CLOSED.to_owned()))?;
+        let (request, path) =
+            (Request::new(self.requests(to)), PathAndQuery::from_static(CALLS_PATH));
+        let opened = grpc.streaming(request, path, PacketCodec::default()).await;
+        Ok(opened.map_err(failed)?.into_inner())
+    }
+
+    /// Lets requests out, unless the answer to the greeting is a refusal.
+    fn open(&self, greeting: Option<Result<Packet, String>>) -> Result<(), Unanswered> {
+        let greeting = greeting.unwrap_or_else(|| Err(CLOSED.to_owned()));
+        let greeting = greeting.map_err(Unanswered::NotCarriedOut)?;
         let refusal = || {
             Envelope::raw_error(greeting.refusal)
                 .report()
@@ -273,17 +329,23 @@ impl Driver {
                 state.phase = Phase::Open;
             }
         });
-        Ok(packets)
+        Ok(())
     }
 
     /// Hands out answers; returns why there will be no more.
-    async fn read(&self, mut packets: Streaming<Packet>) -> Unanswered {
+    async fn read(
+        &self,
+        mut packets: impl Stream<Item = Result<Packet, String>> + Unpin,
+    ) -> Unanswered {
+        if let Err(reason) = self.open(packets.next().await) {
+            return reason;
+        }
         let (mut inbox, mut cluster) = (Inbox::default(), None);
         loop {
-            let packet = match packets.message().await {
-                Ok(Some(packet)) => packet,
-                Ok(None) => return Unanswered::Lost(CLOSED.to_owned()),
-                Err(status) => return Unanswered::Lost(status_cause(&status)),
+            let packet = match packets.next().await {
+                Some(Ok(packet)) => packet,
+                Some(Err(cause)) => return Unanswered::Lost(cause),
+                None => return Unanswered::Lost(CLOSED.to_owned()),
             };
             cluster = cluster.or(packet.cluster());
             for frame in packet.frames {
@@ -294,7 +356,7 @@ impl Driver {
                         }
                         Kind::Declined => self.0.answer(message.id, Err(stopping())),
                         Kind::End => return stopping(),
-                        Kind::Part | Kind::Cancel => {}
+                        Kind::Part | Kind::Cancel | Kind::Ping => {}
                     },
                     Ok(None) => {}
                     Err(error) => return Unanswered::Lost(error.to_string()),
