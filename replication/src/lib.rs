@@ -15,7 +15,7 @@
 //! | [`store`] | a process's replicas on disk |
 //! | `journal`, `log_store` | the shared log, and one replica's part of it |
 //! | `machine` | applying entries to the engine |
-//! | `network`, `notices`, `pipelining`, `snapshots` | messages to other replicas; sparing them; overlapping them; sending and receiving snapshots |
+//! | `network`, `notices`, `thrift`, `pipelining`, `snapshots` | messages to other replicas; sparing them; overlapping them; sending and receiving snapshots |
 //! | [`rebuild`] | replacing a damaged engine by a snapshot of another copy |
 //! | [`recovery`] | making a replica the only member of its group, offline |
 //! | `raft`, `clock` | the types, the runtime and the clock that `openraft` is given |
@@ -45,6 +45,7 @@ pub mod recovery;
 pub mod replica;
 mod snapshots;
 pub mod store;
+mod thrift;
 mod timing;
 
 pub use journal::Journal;

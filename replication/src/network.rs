@@ -25,6 +25,7 @@ use rpc::host_api::{ReplicaMessage, Transport};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::contacts::Contacts;
 use crate::machine::{Data, Machine};
@@ -33,6 +34,7 @@ use crate::pipelining::in_order;
 use crate::progress::Progress;
 use crate::raft::{LeaderId, LogId, Peer, SnapshotMeta, Types, Vote, pack, unpack};
 use crate::snapshots;
+use crate::thrift::Thrift;
 use crate::timing::STALL;
 
 /// Entries for a member that answers no heartbeats wait so long, or until it does. Each attempt
@@ -154,13 +156,14 @@ pub(crate) struct Link {
     pub(crate) network: Network,
     pub(crate) to: u64,
     pub(crate) peer: Peer,
+    thrift: Arc<Mutex<Thrift>>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, to: u64, peer: &Peer) -> Link {
-        Link { network: self.clone(), to, peer: peer.clone() }
+        Link { network: self.clone(), to, peer: peer.clone(), thrift: Arc::default() }
     }
 }
 
@@ -208,8 +211,23 @@ impl Link {
         request: AppendEntriesRequest<Types>,
     ) -> Sent<StreamAppendResult<Types>> {
         let before = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(before);
-        Ok(self.append(request).await?.into_stream_result(before, last))
+        let (last, sent) = (request.entries.last().map(|entry| entry.log_id), Instant::now());
+        let answer = self.append(request).await?;
+        if last.is_some() {
+            self.thrift.lock().note(sent, self.network.machine.applied() >= last);
+        }
+        Ok(answer.into_stream_result(before, last.or(before)))
+    }
+
+    /// Requests are made when they are taken, so a later one has more entries.
+    fn thriftily<R>(&self, requests: impl Stream<Item = R> + Unpin) -> impl Stream<Item = R> {
+        futures::stream::unfold(requests, move |mut requests| async move {
+            let until = self.thrift.lock().paused_until();
+            if let Some(until) = until {
+                tokio::time::sleep_until(until).await;
+            }
+            Some((requests.next().await?, requests))
+        })
     }
 }
 
@@ -236,7 +254,7 @@ impl RaftNetworkV2<Types> for Link {
         let send = move |request| link.append_in_stream(request).boxed();
         let requests = without_notices(requests, |request| request.entries.is_empty(), send);
         let answers = in_order(
-            requests.boxed(),
+            link.thriftily(requests.boxed()).boxed(),
             send,
             move || link.network.links.contacts.borrow().latency(link.to).is_distant(),
             |answer| matches!(answer, Ok(Err(StreamAppendError::Conflict(_)))),
