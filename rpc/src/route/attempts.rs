@@ -17,6 +17,8 @@ use crate::worker_api::Answer;
 
 /// While a call is unanswered, the replicas are asked this often whether another one leads.
 const PATIENCE: Duration = Duration::from_millis(100);
+/// But not within this time after a call that the leader has carried out: no election is so quick.
+const CONFIRMED_FOR: Duration = Duration::from_millis(300);
 /// How long the answer of a former leader is still waited for: it may be on its way.
 const GRACE: Duration = Duration::from_millis(30);
 /// Attempts of one call.
@@ -92,7 +94,11 @@ impl Leaders {
         };
         loop {
             target = match self.watched(&target, attempt(Arc::clone(&target))).await {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => {
+                    let mut confirmed = self.confirmed.lock();
+                    *confirmed = confirmed.max(Some(began));
+                    return Ok(answer);
+                }
                 Err(Failure::NoLeader(error)) if effect != Effect::None => {
                     return Err(Failure::NoLeader(in_doubt(error)));
                 }
@@ -184,8 +190,14 @@ impl Leaders {
     /// Ends when another replica leads, or none has for [`LEADER_WAIT`].
     async fn superseded(&self, target: &Target) -> Failure {
         loop {
+            let (now, confirmed) = (Instant::now(), *self.confirmed.lock());
+            if let Some(until) = confirmed.map(|at| at + CONFIRMED_FOR).filter(|until| *until > now)
+                && self.leader().is_some_and(|leader| leader.is(target))
+            {
+                tokio::time::sleep_until(until).await;
+                continue;
+            }
             // However many calls wait for locks, one search in each period serves them all.
-            let now = Instant::now();
             match self.find_leader(now.checked_sub(PATIENCE).unwrap_or(now)).await {
                 Ok(leader) if leader.is(target) => tokio::time::sleep(PATIENCE).await,
                 Ok(_) => {

@@ -97,6 +97,8 @@ pub(super) struct Leaders {
     leader: watch::Sender<Option<Arc<Target>>>,
     /// Whether the last search has found nobody.
     is_vacant: AtomicBool,
+    /// When the last call began that a leader has carried out.
+    pub(super) confirmed: Mutex<Option<Instant>>,
     /// How long the leader that was found last took to answer.
     answer_time: Mutex<Duration>,
     /// When the last search ended, and its result. Held during a search, so that all who wait share
@@ -113,6 +115,7 @@ impl Leaders {
             changing: Mutex::default(),
             leader: watch::Sender::new(None),
             is_vacant: AtomicBool::new(false),
+            confirmed: Mutex::default(),
             answer_time: Mutex::default(),
             search: tokio::sync::Mutex::default(),
         }
