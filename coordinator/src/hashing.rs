@@ -2,16 +2,23 @@
 //! this one changes a table's key, which takes a session.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use catalog::objects::rebalancing::{Action, Plan, PlanId, PlanState};
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::RelationId;
 use common::sqlstate::SqlState;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::dispatcher::Dispatcher;
 use crate::own_session::OwnSession;
+
+/// Before a step is looked at again.
+const PAUSE: Duration = Duration::from_secs(1);
+/// A plan fails when its step has met nothing but errors for this long.
+const FAILURE_LIMIT: Duration = Duration::from_secs(300);
 
 /// A step that is due.
 #[derive(PartialEq)]
@@ -32,33 +39,55 @@ pub(crate) async fn follow_plans(dispatcher: Arc<Dispatcher>, stop: Cancellation
     let coordinator = &dispatcher.coordinator;
     let mut versions = coordinator.cache.subscribe();
     let following = async {
+        let mut failing: Option<(PlanId, Instant)> = None;
         loop {
             let state = coordinator.state();
-            let next = state.plans().find_map(|plan| due(&state, plan));
-            if let Some(step) = next.filter(|_| coordinator.is_caretaker())
+            let Some(step) = state.plans().find_map(|plan| due(&state, plan)) else {
+                drop(state);
+                match versions.changed().await {
+                    Ok(()) => continue,
+                    Err(_) => return,
+                }
+            };
+            if coordinator.is_caretaker()
                 && let Err(error) = Box::pin(run(&dispatcher, &state, &step)).await
             {
                 tracing::warn!(plan = %step.plan, %error, "a table could not be hashed");
-                // After a conflict or a failover, the next version brings another attempt.
-                if error.sqlstate != SqlState::SERIALIZATION_FAILURE {
-                    _ = coordinator.fail_plan(step.plan, error.into_fields().message).await;
+                let since = failing.filter(|(plan, _)| *plan == step.plan);
+                let (_, since) = failing.insert(since.unwrap_or((step.plan, Instant::now())));
+                if (!is_transient(&error) || since.elapsed() > FAILURE_LIMIT)
+                    && let Err(error) =
+                        coordinator.fail_plan(step.plan, error.into_fields().message).await
+                {
+                    tracing::warn!(plan = %step.plan, %error, "a plan could not be ended");
                 }
             }
             drop(state);
-            if versions.changed().await.is_err() {
-                return;
-            }
+            tokio::time::sleep(PAUSE).await;
         }
     };
     stop.run_until_cancelled(following).await;
 }
 
+/// Whether another attempt may go better: after a conflict or a failover.
+fn is_transient(error: &Report) -> bool {
+    error.retryable
+        || rpc::error::is_lost_answer(error)
+        || matches!(
+            error.sqlstate,
+            SqlState::SERIALIZATION_FAILURE | SqlState::DEADLOCK_DETECTED | SqlState::OBJECT_IN_USE
+        )
+}
+
 /// Returns early if the plan is cancelled.
 async fn run(dispatcher: &Arc<Dispatcher>, state: &CatalogState, step: &Due) -> Result<(), Report> {
     let cache = &dispatcher.coordinator.cache;
+    let Some(table) = state.table_of_storage(step.relation) else { return Ok(()) };
     // The mirror of an earlier attempt goes by itself.
-    let table = state.table_of_storage(step.relation).filter(|table| table.mirroring.is_none());
-    let Some(table) = table else { return Ok(()) };
+    if table.mirroring.is_some() {
+        let message = format!("the partitioning of table \"{}\" is being changed", table.name);
+        return Err(Report::new(SqlState::OBJECT_IN_USE, message));
+    }
     let database = state.schema(table.schema).and_then(|schema| state.database(schema.database));
     let Some(database) = database else { return Ok(()) };
     let (own, mut session) =

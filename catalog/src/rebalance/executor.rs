@@ -40,6 +40,8 @@ const NOTICE: Duration = Duration::from_millis(20);
 /// since those may all be slower.
 const PATIENCE: std::ops::RangeInclusive<u32> = 25..=1_600;
 const FAILURES_PER_DOUBLING: u32 = 3;
+/// On a slow group it grows sooner, by this factor at most: to what the last seal took besides.
+const PATIENCE_GROWTH_MAX: u32 = 4;
 /// The transactions that have kept a partition on a draining worker for this long are aborted.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(120);
 /// How long an unfinished index holds handovers up; its builder may have died. One that lives keeps
@@ -246,7 +248,7 @@ impl Executor {
         began: Instant,
     ) -> Result<(), Report> {
         let (id, mut pace, mut failures) = (plan.id, Pace::default(), 0);
-        let mut caught_up = None;
+        let (mut caught_up, mut needed_ms) = (None, 0);
         loop {
             let state = self.service.state();
             let Some(attempt) = state.handover(handover.id).map(|handover| handover.attempt) else {
@@ -266,7 +268,9 @@ impl Executor {
             let waited = caught_up.get_or_insert_with(Instant::now).elapsed();
             let evicts = matches!(plan.kind, PlanKind::Drain(_)) && waited > DRAIN_DEADLINE;
             let patience_ms = (PATIENCE.start() << (failures / FAILURES_PER_DOUBLING).min(16))
+                .max(needed_ms)
                 .min(*PATIENCE.end());
+            let asked = Instant::now();
             let seal =
                 HandoverRequest::Seal { handover: handover.id, attempt, patience_ms, evicts };
             match self
@@ -278,6 +282,9 @@ impl Executor {
                 Ok(HandoverReply::Lost) => return Err(lost()),
                 // If the source is gone, the next copy finds out.
                 Ok(_) | Err(_) => {
+                    let took_ms = u32::try_from(asked.elapsed().as_millis()).unwrap_or(u32::MAX);
+                    needed_ms =
+                        took_ms.saturating_sub(patience_ms).min(PATIENCE_GROWTH_MAX * patience_ms);
                     self.change(id, |_| Some(PlanChange::Retry(id)))?;
                     failures += 1;
                     sleep(Duration::from_millis(4 * u64::from(patience_ms))).await;
