@@ -15,6 +15,7 @@ class Deployment:
     name: str
     roles: Sequence[str]  # The first founds the cluster.
     standbys: int = 0  # Of the PostgreSQL that keeps as many copies.
+    environment: Sequence[str] = ()  # NAME=VALUE, for each process.
 
 
 ONE_PROCESS = Deployment("one process", ["start"])
@@ -51,10 +52,12 @@ class Process:
 
 
 class Partita(Server):
-    def __init__(self, name: str, binary: Path, folder: Path, stack: contextlib.ExitStack) -> None:
+    def __init__(
+        self, name: str, program: Sequence[str], folder: Path, stack: contextlib.ExitStack
+    ) -> None:
         super().__init__(name)
         self.processes: list[Process] = []
-        self._binary, self._folder, self._stack = binary, folder, stack
+        self._program, self._folder, self._stack = program, folder, stack
 
     def pids(self) -> list[int]:
         return [process.child.pid for process in self.processes]
@@ -66,7 +69,7 @@ class Partita(Server):
         """Starts a process that joins the first. A cluster with a `catalog` keeps one copy."""
         port = 0 if role in ("catalog", "worker") else free_port()
         rpc = f"{HOST}:{rpc_port or free_port()}"
-        command = [str(self._binary), role, *options]
+        command = [*self._program, role, *options]
         if role != "coordinator":
             command += ["--data", str(self._folder / str(len(self.processes)))]
         if role != "start":
@@ -106,7 +109,7 @@ def start(
     name: str = "Partita",
 ) -> Iterator[Partita]:
     with temporary_folder() as folder, contextlib.ExitStack() as stack:
-        server = Partita(name, binary, folder, stack)
+        server = Partita(name, ["env", *deployment.environment, str(binary)], folder, stack)
         for role in deployment.roles:
             server.add(role, *options)
         if deployment.roles:

@@ -5,7 +5,7 @@ from html import escape
 
 WIDTH, HEIGHT = 640, 320
 LEFT, RIGHT, TOP, BOTTOM = 40, 440, 30, 280
-COLOURS = ["#555555", "#0072b2", "#d55e00", "#009e73", "#56b4e9", "#e69f00", "#cc79a7"]
+COLOURS = ["#555555", "#0072b2", "#d55e00", "#009e73", "#56b4e9", "#e69f00", "#cc79a7", "#882255"]
 LINE_HEIGHT = 22
 
 

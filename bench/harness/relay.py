@@ -1,9 +1,13 @@
 """A TCP relay that makes a node look slow to the other nodes."""
 
 import asyncio
+import socket
+import statistics
 import threading
+import time
 from collections.abc import Callable
 
+from harness.processes import wait_until
 from harness.servers import HOST, free_port
 
 
@@ -12,10 +16,12 @@ class Relay:
 
     def __init__(self) -> None:
         self.port, self.target, self.delay_seconds = free_port(), free_port(), 0.0
+        self.is_listening = threading.Event()
         threading.Thread(target=lambda: asyncio.run(self._serve()), daemon=True).start()
 
     async def _serve(self) -> None:
         server = await asyncio.start_server(self._connect, HOST, self.port)
+        self.is_listening.set()
         await server.serve_forever()
 
     async def _connect(self, calls: asyncio.StreamReader, caller: asyncio.StreamWriter) -> None:
@@ -26,6 +32,22 @@ class Relay:
             )
         except OSError:
             caller.close()
+
+
+def round_trip_seconds(delay_seconds: float, count: int = 25) -> float:
+    """What a byte and its echo take through a relay, whose timer is a little late."""
+    relay, times = Relay(), []
+    relay.delay_seconds = delay_seconds
+    with socket.create_server((HOST, relay.target)) as server:
+        wait_until("a relay", relay.is_listening.is_set)
+        with socket.create_connection((HOST, relay.port)) as caller, server.accept()[0] as called:
+            for _ in range(count):
+                began = time.perf_counter()
+                caller.send(b"?")
+                called.send(called.recv(1))
+                caller.recv(1)
+                times.append(time.perf_counter() - began)
+    return statistics.median(times)
 
 
 async def _copy(

@@ -4,13 +4,13 @@ import contextlib
 import statistics
 import time
 
-from harness import cgroup, partita
+from harness import cgroup
 from harness.part import Bench, Kind, Part
-from harness.partita import Deployment, Partita
+from harness.partita import Partita
 from harness.processes import wait_until
 from workloads import simple
 
-from parts.scaling import CORES_PER_NODE, PLANS, even_out
+from parts.scaling import CORES_PER_NODE, PLANS, even_out, small_nodes
 
 SIZES = (4, 12)
 ROWS_PER_NODE = 100_000
@@ -27,11 +27,10 @@ def divide(cluster: Partita) -> None:
     """Gives the workers the groups that they would have with more data."""
     cluster.sql("ALTER SYSTEM SET partita.group_size = '64kB'")
     cluster.sql("ALTER SYSTEM SET partita.rebalance_rate = 0")
+    groups = PARTITIONS_PER_NODE * len(cluster.processes)
     wait_until(
-        "the groups",
-        lambda: (
-            int(cluster.sql(GROUPS)) > len(cluster.processes) and cluster.sql(PLANS)[-2:] == "|0"
-        ),
+        f"{groups} groups",
+        lambda: int(cluster.sql(GROUPS)) == groups and cluster.sql(PLANS)[-2:] == "|0",
         step_seconds=LOOK_SECONDS,
     )
     even_out(cluster)
@@ -39,10 +38,7 @@ def divide(cluster: Partita) -> None:
 
 def seconds_to_rebuild(bench: Bench, size: int) -> float:
     """From the removal of the newest node until all groups have three voters without it."""
-    with (
-        partita.start(bench.binary, Deployment(f"{size} nodes", ["node"] * size)) as cluster,
-        contextlib.ExitStack() as quotas,
-    ):
+    with small_nodes(bench, size) as cluster, contextlib.ExitStack() as quotas:
         even_out(cluster)
         rows = size * bench.scaled(ROWS_PER_NODE)
         simple.load_items(cluster, size * PARTITIONS_PER_NODE, rows, NOTE_BYTES)

@@ -7,12 +7,13 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from harness import cgroup, client_output, machine, partita, picture
+from harness import cgroup, client_output, forwarders, machine, partita, picture
 from harness.part import Bench, Kind, Part
 from harness.partita import Deployment, Partita
 from harness.pgbench import Load
-from harness.relay import Relay
-from harness.servers import HOST, sql
+from harness.processes import Failure
+from harness.relay import Relay, round_trip_seconds
+from harness.servers import HOST, Server, sql
 
 NODES = 12
 SIZES = (3, 6, NODES)
@@ -20,7 +21,7 @@ CORES_PER_NODE = 0.12
 CLIENTS_PER_NODE = 8
 PARTITIONS_PER_NODE = 4
 ROWS = 50_000
-HASHED, ORDINARY = "hash tables", "no clause"
+HASHED, ORDINARY, FORWARDED = "hash tables", "no clause", "forwarding only"
 # A cluster has adapted when its plans have stayed the same for so long under load.
 STEADY_SECONDS = 15
 ADAPTING_SECONDS_MAX = 180
@@ -41,9 +42,13 @@ WORKLOADS = {
         INSERT INTO transfers (source, target) VALUES (:low, :high);
         END;""",
 }
+MEASURES = {FORWARDED: ["read"], HASHED: list(WORKLOADS), ORDINARY: list(WORKLOADS)}
 PLANS = "SELECT count(*), count(*) FILTER (WHERE state = 'running') FROM partita.rebalance_plans"
 COPIES_ARE_EVEN = """SELECT max(n) - min(n) <= 1
     FROM (SELECT count(*) AS n FROM partita.replicas GROUP BY worker) counts"""
+
+# Transactions for a CPU second of the busiest node, and all nodes' microseconds for one.
+Capacity = tuple[float, float]
 
 
 def even_out(cluster: Partita) -> None:
@@ -54,16 +59,27 @@ def even_out(cluster: Partita) -> None:
     cluster.await_health()
 
 
+def small_nodes(bench: Bench, size: int) -> contextlib.AbstractContextManager[Partita]:
+    """With the one thread that a node takes under a small quota, which comes after the loading."""
+    environment = ["TOKIO_WORKER_THREADS=1"]
+    return partita.start(bench.binary, Deployment(f"{size} nodes", ["node"] * size, 0, environment))
+
+
+@contextlib.contextmanager
+def forwarders_of(size: int) -> Iterator[Sequence[Server]]:
+    with contextlib.ExitStack() as stack:
+        clusters = [stack.enter_context(forwarders.start(size)) for _ in range(NODES // size)]
+        for pid in (pid for cluster in clusters for pid in cluster.pids()):
+            stack.enter_context(cgroup.quota(pid, CORES_PER_NODE))
+        yield clusters
+
+
 @contextlib.contextmanager
 def clusters_of(bench: Bench, size: int, tables: str) -> Iterator[list[Partita]]:
     """So many that the same number of nodes shares the machine, whatever their size."""
     clause = f"WITH (partitions = {size * PARTITIONS_PER_NODE})" if tables == HASHED else ""
     with contextlib.ExitStack() as stack:
-        deployment = Deployment(f"{size} nodes", ["node"] * size)
-        clusters = [
-            stack.enter_context(partita.start(bench.binary, deployment))
-            for _ in range(NODES // size)
-        ]
+        clusters = [stack.enter_context(small_nodes(bench, size)) for _ in range(NODES // size)]
         for cluster in clusters:
             even_out(cluster)
             cluster.sql(TABLES.format(clause=clause, rows=bench.scaled(ROWS)))
@@ -72,10 +88,8 @@ def clusters_of(bench: Bench, size: int, tables: str) -> Iterator[list[Partita]]
         yield clusters
 
 
-def capacity(clusters: Sequence[Partita], load: Load, seconds: float) -> tuple[float, float]:
-    """Transactions for a CPU second of the busiest node, and all nodes' microseconds for one."""
-
-    def of_one(cluster: Partita) -> tuple[float, float]:
+def capacity(clusters: Sequence[Server], load: Load, seconds: float) -> Capacity:
+    def of_one(cluster: Server) -> Capacity:
         before = [machine.tree_cpu_seconds(pid) for pid in cluster.pids()]
         clients = CLIENTS_PER_NODE * len(before)
         count = replace(load, clients=clients).run(cluster, seconds).count
@@ -99,30 +113,38 @@ def adapt(clusters: Sequence[Partita], load: Load) -> None:
             return
 
 
+def capacities(bench: Bench, tables: str, size: int, loads: Sequence[Load]) -> list[Capacity]:
+    def median(clusters: Sequence[Server], load: Load) -> Capacity:
+        rounds = [capacity(clusters, load, bench.seconds) for _ in range(bench.rounds)]
+        return sorted(rounds)[len(rounds) // 2]
+
+    if tables == FORWARDED:
+        with forwarders_of(size) as servers:
+            return [median(servers, load) for load in loads]
+    found = []
+    with clusters_of(bench, size, tables) as clusters:
+        for load in loads:
+            if tables == ORDINARY:
+                adapt(clusters, load)
+            found.append(median(clusters, load))
+    return found
+
+
 def measure_scaling(bench: Bench) -> None:
     caption = f"Each node has {CORES_PER_NODE} cores and {CLIENTS_PER_NODE} clients."
     header = ["measure", *(f"{size} nodes" for size in SIZES), "gain"]
     header += [f"CPU at {size} (µs)" for size in (SIZES[0], SIZES[-1])]
     gains = {"linear": [size / SIZES[0] for size in SIZES]}
     with bench.table(caption, *header) as table:
-        for tables in (HASHED, ORDINARY):
+        for tables, workloads in MEASURES.items():
             variables = {"rows": bench.scaled(ROWS)}
             loads = {
-                f"{tables}, {name}": Load(PICK + script, variables=variables)
-                for name, script in WORKLOADS.items()
+                f"{tables}, {name}": Load(PICK + WORKLOADS[name], variables=variables)
+                for name in workloads
                 if bench.wants(f"{tables}, {name}")
             }
-            found: dict[str, list[tuple[float, float]]] = {name: [] for name in loads}
-            for size in SIZES if loads else ():
-                with clusters_of(bench, size, tables) as clusters:
-                    for name, load in loads.items():
-                        if tables == ORDINARY:
-                            adapt(clusters, load)
-                        rounds = [
-                            capacity(clusters, load, bench.seconds) for _ in range(bench.rounds)
-                        ]
-                        found[name].append(sorted(rounds)[len(rounds) // 2])
-            for name, points in found.items():
+            found = [capacities(bench, tables, size, [*loads.values()]) for size in SIZES if loads]
+            for name, *points in zip(loads, *found, strict=True):
                 rates, costs = zip(*points, strict=True)
                 gains[name] = [rate / rates[0] for rate in rates]
                 table.add(name, *rates, gains[name][-1], costs[0], costs[-1])
@@ -166,7 +188,8 @@ MOVE = """SELECT partita.wait_plan(partita.move_partition(partition_id, {worker}
 
 def measure_round_trips(bench: Bench) -> None:
     relays = [Relay() for _ in range(3)]
-    caption = f"Three nodes, {ROUND_TRIP_SECONDS * 1000:.0f} ms apart; one client."
+    round_trip = round_trip_seconds(ROUND_TRIP_SECONDS)
+    caption = f"Three nodes; a byte and its echo take {round_trip * 1000:.1f} ms; one client."
     with (
         partita.start(bench.binary, Deployment("three nodes", [])) as cluster,
         bench.table(caption, "statement", "round trips") as table,
@@ -190,14 +213,16 @@ def measure_round_trips(bench: Bench) -> None:
         for name, statement in STATEMENTS.items():
             if bench.wants(name):
                 times = [seconds(statement, n + 1) for n in range(bench.rounds)]
-                table.add(name, statistics.median(times) / ROUND_TRIP_SECONDS)
+                if cluster.sql(OTHERS_FIRST).split()[-1] == workers[0]:
+                    raise Failure("the client's node has taken over the catalog; try again")
+                table.add(name, statistics.median(times) / round_trip)
 
 
 SCALING = Part(
     "scaling",
     "the capacity of 6 and 12 nodes against 3 (needs a CPU cgroup)",
     Kind.ALONE,
-    [f"{tables}, {name}" for tables in (HASHED, ORDINARY) for name in WORKLOADS],
+    [f"{tables}, {name}" for tables, names in MEASURES.items() for name in names],
     measure_scaling,
     rounds=1,
     seconds=10,
