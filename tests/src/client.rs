@@ -354,7 +354,11 @@ impl Client {
                 return Ok(message);
             }
             let mut chunk = [0; CHUNK];
-            let length = self.stream.read(&mut chunk)?;
+            let length = match self.stream.read(&mut chunk) {
+                // The kernel does not restart the read of a socket that has a timeout.
+                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
+                length => length?,
+            };
             if length == 0 {
                 return Err(std::io::ErrorKind::UnexpectedEof.into());
             }
