@@ -1,4 +1,4 @@
-"""Nodes that only pass each read to its key's owner and back: the machine's limit for routing."""
+"""Nodes that only pass each read to its key's owner and back: what routing alone gains."""
 
 import contextlib
 from collections.abc import Iterator
