@@ -1,11 +1,12 @@
 //! Task spawning. All tasks start here, so that none runs unnamed and unseen.
 //!
-//! [`interrupt`] ends the long computations of a task, a [`Flag`] ends its waits, and `lanes` runs
-//! the tasks of clients.
+//! [`interrupt`] ends the long computations of a task, a [`Flag`] ends its waits, `lanes` runs the
+//! tasks of clients, and `pacing` makes the most of a CPU quota.
 
 mod flag;
 pub mod interrupt;
 mod lanes;
+mod pacing;
 
 use std::future::Future;
 use std::time::Duration;
@@ -31,8 +32,9 @@ const RELEASE_WAIT: Duration = Duration::from_millis(2);
 
 /// The settings of a runtime that statements can run on; `name` is that of its threads.
 pub fn runtime(name: &str) -> Builder {
-    let mut builder = Builder::new_multi_thread();
+    let (mut builder, pacing) = (Builder::new_multi_thread(), pacing::Pacing::default());
     builder
+        .on_thread_park(move || pacing.pause())
         .max_blocking_threads(BLOCKING_THREADS_MAX)
         .thread_keep_alive(IDLE_THREAD_TIME)
         .thread_name(name)
