@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use common::simulation::clock_rate;
 
-/// The timers of elections and of Raft fire together, this far apart.
+/// Raft's timers fire together, this far apart. Those of elections must not: all nodes tick at the
+/// same moments, and their votes would split.
 const TICK: Duration = Duration::from_millis(50);
 
 /// Sleeps until the first tick after a deadline.

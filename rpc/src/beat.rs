@@ -1,10 +1,13 @@
 //! The timers of periodic work. All of a process fire at multiples of their periods from one
 //! origin. So an idle node wakes once for all its groups and tasks, and their messages share
-//! packets.
+//! packets. The origin is a multiple of [`BEAT`] by the time of day, so the messages of other nodes
+//! come at about the same moment too. Only the CPU time of an idle node depends on that.
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use common::clock::{Clock, SystemClock};
+use common::simulation;
 use tokio::time::{Instant, Sleep};
 
 /// Periods are multiples of this, which is the time between the heartbeats of a group.
@@ -13,7 +16,11 @@ pub const BEAT: Duration = Duration::from_millis(200);
 /// A node's periodic calls of the catalog are made at multiples of this, [`before_beat`].
 pub const REPORT: Duration = BEAT.saturating_mul(4);
 
-static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+static ORIGIN: LazyLock<Instant> = LazyLock::new(|| {
+    let micros = if simulation::is_active() { 0 } else { SystemClock::new().unix_micros() };
+    let (now, past) = (Instant::now(), u128::from(micros.unsigned_abs()) % BEAT.as_micros());
+    now.checked_sub(Duration::from_micros(past as u64)).unwrap_or(now)
+});
 
 /// Sleeps until the next multiple of a period.
 pub fn beat(period: Duration) -> Sleep {

@@ -20,7 +20,7 @@ use openraft::{Instant as _, ServerState};
 use rpc::error::RpcError;
 
 use super::{Replica, stopped};
-use crate::clock::{Instant, tick_after};
+use crate::clock::Instant;
 use crate::contacts::Contacts;
 use crate::machine::Raft;
 use crate::network::{ANSWER_WAIT, Message};
@@ -83,7 +83,7 @@ impl Replica {
                     // A heartbeat moves the timer on, so that it wakes no idle node.
                     let is_due = tokio::select! {
                         biased;
-                        () = tick_after((since + delay).0) => true,
+                        () = tokio::time::sleep_until((since + delay).0) => true,
                         () = self.heard.notified() => false,
                     };
                     let vacant_from = self.promise.lock().vacant_from();
