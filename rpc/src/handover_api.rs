@@ -99,4 +99,7 @@ pub struct Pressure {
     /// Most requests are writes that move through its keys. Since protocol 9.
     #[serde(default)]
     pub is_tail: bool,
+    /// The part of the cost that is for new rows.
+    #[serde(default)]
+    pub insert_cost: f64,
 }

@@ -118,6 +118,9 @@ pub struct LoadSample {
     /// One of its keys, or the beginning that all its keys share.
     pub key: Bytes,
     pub is_write: bool,
+    /// Whether it adds a row.
+    #[serde(default)]
+    pub is_insert: bool,
     /// The rows or ranges a second that it stands for.
     pub rate: f64,
 }

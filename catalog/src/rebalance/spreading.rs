@@ -232,11 +232,19 @@ impl<'a> Loads<'a> {
     /// The step for a table whose tail is hot. `totals` get its load in equal parts.
     fn hash(&self, family: &Family, totals: &mut [f64]) -> Option<Action> {
         let [map] = &family.maps[..] else { return None };
-        let tail = self.activity.0.get(&map.partitions.last()?.id)?;
         let table = self.state.table_of_storage(map.relation)?;
+        let active = map.partitions.iter().filter_map(|it| self.activity.0.get(&it.id));
+        let (last, is_serial) = (map.partitions.last()?.id, self.has_serial_key(map.relation));
+        let (cost, requests) = active.fold((0.0, 0), |(cost, requests), active| {
+            let own = match &active.pressure {
+                pressure if pressure.is_tail && active.partition == last => pressure.cost,
+                pressure if is_serial => pressure.insert_cost,
+                _ => 0.0,
+            };
+            (cost + own, requests + if own > 0.0 { active.load } else { 0 })
+        });
         let even = self.totals.iter().sum::<f64>() / self.totals.len() as f64;
-        let hot = TAIL_SHARE * even..=TAIL_REQUEST_COST_MAX * tail.load as f64;
-        let is_hot = tail.pressure.is_tail && hot.contains(&tail.pressure.cost);
+        let is_hot = (TAIL_SHARE * even..=TAIL_REQUEST_COST_MAX * requests as f64).contains(&cost);
         let is_free = table.storage == map.relation && table.partitioning.is_unasked();
         if !is_hot || !is_free || !self.state.all_speak(Action::HASH_PROTOCOL) {
             return None;
@@ -252,6 +260,18 @@ impl<'a> Loads<'a> {
         Some(Action::Hash { table: table.oid, relation: map.relation, partitions })
     }
 
+    /// Whether a sequence gives the first column of the key. Sessions that cache its values insert
+    /// at many places, which look fixed in a sample of seconds and are soon left behind.
+    fn has_serial_key(&self, relation: RelationId) -> bool {
+        self.state.table_of_storage(relation).is_some_and(|table| {
+            let first = table.partitioning.key_columns.first();
+            let mut owners = self.state.sequences_of(table.oid).filter_map(|it| it.owner);
+            table.storage == relation
+                && table.partitioning.key.hash_buckets <= 1
+                && owners.any(|owner| Some(&owner.attnum) == first)
+        })
+    }
+
     /// Co-located partitions are cut by the keys of the busiest.
     fn candidate<'f>(
         &self,
@@ -262,7 +282,9 @@ impl<'a> Loads<'a> {
         let owner = self.owner(map.partitions[position].group)?;
         let busiest = self.pressures(family, position).max_by(|a, b| a.cost.total_cmp(&b.cost))?;
         let is_dynamic = policy(self.state, map.relation) == PartitionPolicy::Dynamic;
-        let keys = if is_dynamic { &busiest.quantiles[..] } else { &[] };
+        let is_appended =
+            2.0 * busiest.insert_cost > busiest.cost && self.has_serial_key(map.relation);
+        let keys = if is_dynamic && !is_appended { &busiest.quantiles[..] } else { &[] };
         let cut = |key: &Bytes| survey::split_point_near(self.state, map, position, Some(key));
         let cuts: BTreeSet<Bytes> = keys.iter().filter_map(cut).filter(|at| keys[0] < at).collect();
         let cuts: Vec<Bytes> = cuts.into_iter().collect();

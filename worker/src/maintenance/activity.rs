@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use partition::range::successor;
 use rpc::handover_api::PartitionActivity;
 use rpc::maintenance_api::LoadSample;
+use rpc::worker_api::{Precondition, RowWrite};
 
 use super::pressure::{CpuMeter, pressures};
 
@@ -55,11 +56,18 @@ pub(crate) struct Touched<'a> {
     /// So many bytes of that are the same in all its keys.
     shared: usize,
     written: usize,
+    is_insert: bool,
 }
 
 impl<'a> Touched<'a> {
-    pub(crate) fn row(key: &'a [u8], written: usize) -> Self {
-        Self { first: key, shared: key.len(), written }
+    pub(crate) fn row(key: &'a [u8]) -> Self {
+        Self { first: key, shared: key.len(), ..Self::default() }
+    }
+
+    pub(crate) fn write(write: &'a RowWrite) -> Self {
+        let written = write.key.len() + write.row.as_ref().map_or(0, Bytes::len);
+        let is_insert = matches!(write.precondition, Precondition::Absent);
+        Self { written, is_insert, ..Self::row(&write.key) }
     }
 
     pub(crate) fn range(lo: &'a [u8], hi: Option<&Bytes>) -> Self {
@@ -70,7 +78,7 @@ impl<'a> Touched<'a> {
         } else {
             hi.map_or(0, common)
         };
-        Self { first: lo, shared, written: 0 }
+        Self { first: lo, shared, ..Self::default() }
     }
 }
 
@@ -157,10 +165,9 @@ impl Activity {
             samples.recent.pop_front();
         }
         let key = first.slice(..touched.shared.min(first.len()));
-        samples.recent.push_back((
-            now,
-            LoadSample { relation, partition, key, is_write, rate: weight as f64 },
-        ));
+        let (is_insert, rate) = (touched.is_insert, weight as f64);
+        let sample = LoadSample { relation, partition, key, is_write, is_insert, rate };
+        samples.recent.push_back((now, sample));
         let noted = samples.by_partition.entry(partition).or_default();
         noted.load = noted.load_at(now) + weight as f64 / keys as f64 / PERIOD.as_secs_f64();
         (noted.relation, noted.at) = (relation, now);
@@ -214,7 +221,8 @@ impl Activity {
 
     /// All partitions that are in use; forgets the others.
     pub(crate) fn report(&self, state: &CatalogState, now: Duration) -> Vec<PartitionActivity> {
-        let (mut recent, cpu_share) = (self.recent(now), self.cpu.lock().share(now));
+        let mut recent = self.recent(now);
+        let cpu_share = self.cpu.lock().share(now, !recent.is_empty());
         let is_current = |relation, id| state.partition(relation, id).is_some();
         recent.retain(|sample| is_current(sample.relation, sample.partition));
         let mut pressures = pressures(&recent, cpu_share);
@@ -263,7 +271,7 @@ mod tests {
             for number in 0..10 * requests {
                 let now = At(Duration::from_secs(number) / u32::try_from(requests).unwrap());
                 activity
-                    .read(&now, (RelationId(1), PartitionId(1)), keys, |_| Touched::row(b"key", 0));
+                    .read(&now, (RelationId(1), PartitionId(1)), keys, |_| Touched::row(b"key"));
             }
             let samples = activity.recent(Duration::from_secs(10));
             let share = samples.iter().map(|sample| sample.rate).sum::<f64>()

@@ -28,8 +28,13 @@ pub(super) struct CpuMeter {
 }
 
 impl CpuMeter {
-    /// Since the last call. The nodes of a simulation use none.
-    pub(super) fn share(&mut self, now: Duration) -> f64 {
+    /// Since the last call. A group that is not in use does not ask the system, and the nodes of a
+    /// simulation use none.
+    pub(super) fn share(&mut self, now: Duration, is_in_use: bool) -> f64 {
+        if !is_in_use {
+            *self = Self::default();
+            return 0.0;
+        }
         let is_due = self.last.is_none_or(|(then, _)| now >= then + PERIOD_MIN);
         if is_due
             && !common::simulation::is_active()
@@ -52,6 +57,7 @@ pub(super) fn pressures(samples: &[LoadSample], cpu_share: f64) -> BTreeMap<Part
     }
     let total: f64 = samples.iter().map(cost).sum();
     let pressure = |own: Vec<&LoadSample>| {
+        let insert_cost = own.iter().copied().filter(|it| it.is_insert).map(cost).sum();
         let cost: f64 = own.iter().copied().map(cost).sum();
         let cpu_share = cpu_share * cost / total;
         let (is_costly, writes) =
@@ -59,7 +65,7 @@ pub(super) fn pressures(samples: &[LoadSample], cpu_share: f64) -> BTreeMap<Part
         let moves = is_costly && is_moving(&own);
         let is_tail = moves && 2 * writes > own.len();
         let quantiles = if is_costly && !moves { quantiles(own) } else { Vec::new() };
-        Pressure { cost, cpu_share, quantiles, is_tail }
+        Pressure { cost, cpu_share, quantiles, is_tail, insert_cost }
     };
     by_partition.into_iter().map(|(id, own)| (id, pressure(own))).collect()
 }
@@ -101,7 +107,8 @@ mod tests {
 
     fn sample(partition: u64, key: u32, is_write: bool) -> LoadSample {
         let (relation, key) = (RelationId(1), Bytes::copy_from_slice(&key.to_be_bytes()));
-        LoadSample { relation, partition: PartitionId(partition), key, is_write, rate: 1.0 }
+        let (is_insert, partition) = (partition == 2, PartitionId(partition));
+        LoadSample { relation, partition, key, is_write, is_insert, rate: 1.0 }
     }
 
     #[test]
@@ -117,5 +124,6 @@ mod tests {
         assert_eq!(scattered.quantiles[QUANTILES_MAX / 2], 200_u32.to_be_bytes()[..]);
         assert_eq!(ascending.quantiles, Vec::<Bytes>::new());
         assert!(ascending.is_tail && !scattered.is_tail);
+        assert_eq!((scattered.insert_cost, ascending.insert_cost), (0.0, 1_600.0));
     }
 }

@@ -55,7 +55,7 @@ impl Core {
         for key in found.iter().flatten().filter_map(|hit| hit.row_key.as_ref()) {
             if let Some(partition) = rows.partition(key) {
                 let ids = (rows.table, partition.id);
-                self.activity.read(self.clock.as_ref(), ids, 1, |_| Touched::row(key, 0));
+                self.activity.read(self.clock.as_ref(), ids, 1, |_| Touched::row(key));
             }
         }
     }

@@ -55,7 +55,7 @@ impl Core {
     ) -> Result<Vec<Option<FoundRow>>> {
         let GetRequest { relation, partition, keys, .. } = &request;
         self.activity.read(self.clock.as_ref(), (*relation, partition.id), keys.len(), |at| {
-            Touched::row(&keys[at], 0)
+            Touched::row(&keys[at])
         });
         // A read by key is the only one that the transaction's buffered writes do not precede.
         if let Some(own) = request.context.own.filter(|_| request.context.is_known)

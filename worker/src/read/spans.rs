@@ -68,7 +68,7 @@ impl Core {
             self.admit_reads(&context, relation, own[0].partition).await?;
             let touched = |at: usize| match &own[at].end {
                 _ if index.is_some() => Touched::default(),
-                SpanEnd::Key => Touched::row(&own[at].lo, 0),
+                SpanEnd::Key => Touched::row(&own[at].lo),
                 SpanEnd::Before(hi) => Touched::range(&own[at].lo, Some(hi)),
                 SpanEnd::Open => Touched::range(&own[at].lo, None),
             };

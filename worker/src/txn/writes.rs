@@ -88,13 +88,7 @@ pub(crate) async fn plan(
             keys: writes.len(),
             is_write: true,
         };
-        let touched = |at: usize| {
-            Touched::row(
-                &writes[at].key,
-                writes[at].key.len() + writes[at].row.as_ref().map_or(0, Bytes::len),
-            )
-        };
-        core.activity.count(core.clock.as_ref(), used, touched);
+        core.activity.count(core.clock.as_ref(), used, |at| Touched::write(&writes[at]));
     }
     let rows = parts.iter().map(|part| part.writes.len()).sum();
     let repeats = lock_rows(&parts, rows, held, wait).await?;

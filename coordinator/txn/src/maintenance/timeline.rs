@@ -166,6 +166,7 @@ mod tests {
             partition: PartitionId(1),
             key: key.to_be_bytes().to_vec().into(),
             is_write: key == 500,
+            is_insert: false,
             rate: 1.0,
         };
         let found = cells((0..1_000).chain([500; 300]).map(sample).collect(), 0);

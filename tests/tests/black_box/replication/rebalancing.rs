@@ -116,9 +116,18 @@ fn run_plan_under(nodes: &mut Nodes, transaction: impl Fn(&mut Client) + Sync) -
 
 #[test]
 fn a_table_whose_serial_key_keeps_one_node_busy_is_hashed() {
+    hash_busy_table("bigserial");
+}
+
+#[test]
+fn a_table_is_hashed_although_each_session_has_its_own_run_of_keys() {
+    hash_busy_table("bigint GENERATED ALWAYS AS IDENTITY (CACHE 1000000)");
+}
+
+fn hash_busy_table(key: &str) {
     let directory = directory();
     let mut nodes = cluster(&directory, 3);
-    define(&nodes, "CREATE TABLE events (id bigserial PRIMARY KEY, n bigint)");
+    define(&nodes, &format!("CREATE TABLE events (id {key} PRIMARY KEY, n bigint)"));
     // Most of its time goes into the value, so that the table stays small.
     let insert = "INSERT INTO events (n) SELECT sum(length(md5(g::text))) FROM \
                   generate_series(1, 200) g";
