@@ -113,20 +113,21 @@ def adapt(clusters: Sequence[Partita], load: Load) -> None:
             return
 
 
-def capacities(bench: Bench, tables: str, size: int, loads: Sequence[Load]) -> list[Capacity]:
-    def median(clusters: Sequence[Server], load: Load) -> Capacity:
-        rounds = [capacity(clusters, load, bench.seconds) for _ in range(bench.rounds)]
-        return sorted(rounds)[len(rounds) // 2]
-
-    if tables == FORWARDED:
-        with forwarders_of(size) as servers:
-            return [median(servers, load) for load in loads]
+def capacities(bench: Bench, tables: str, loads: Sequence[Load]) -> list[list[Capacity]]:
+    """For each load and size. The sizes take turns, because the machine's speed drifts."""
     found = []
-    with clusters_of(bench, size, tables) as clusters:
+    with contextlib.ExitStack() as stack:
+        own = [] if tables == FORWARDED else [clusters_of(bench, size, tables) for size in SIZES]
+        sizes = [stack.enter_context(clusters) for clusters in own]
+        servers = sizes or [stack.enter_context(forwarders_of(size)) for size in SIZES]
         for load in loads:
-            if tables == ORDINARY:
+            for clusters in sizes if tables == ORDINARY else []:
                 adapt(clusters, load)
-            found.append(median(clusters, load))
+            rounds = [
+                [capacity(clusters, load, bench.seconds) for clusters in servers]
+                for _ in range(bench.rounds)
+            ]
+            found.append([sorted(size)[len(size) // 2] for size in zip(*rounds, strict=True)])
     return found
 
 
@@ -143,8 +144,8 @@ def measure_scaling(bench: Bench) -> None:
                 for name in workloads
                 if bench.wants(f"{tables}, {name}")
             }
-            found = [capacities(bench, tables, size, [*loads.values()]) for size in SIZES if loads]
-            for name, *points in zip(loads, *found, strict=True):
+            found = capacities(bench, tables, [*loads.values()]) if loads else []
+            for name, points in zip(loads, found, strict=True):
                 rates, costs = zip(*points, strict=True)
                 gains[name] = [rate / rates[0] for rate in rates]
                 table.add(name, *rates, gains[name][-1], costs[0], costs[-1])
@@ -224,8 +225,8 @@ SCALING = Part(
     Kind.ALONE,
     [f"{tables}, {name}" for tables, names in MEASURES.items() for name in names],
     measure_scaling,
-    rounds=1,
-    seconds=10,
+    rounds=3,
+    seconds=6,
 )
 ROUND_TRIPS = Part(
     "round-trips", "round trips between nodes", Kind.ALONE, list(STATEMENTS), measure_round_trips
