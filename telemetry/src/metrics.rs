@@ -22,6 +22,7 @@ pub struct Metrics {
     pub errors: Labelled,
     pub conflicts: Labelled,
     pub plan_fallbacks: Counter,
+    pub prefetched_rounds: Counter,
     pub log_bytes: Counter,
     pub log_syncs: Histogram,
     pub checkpoints: Histogram,
@@ -40,6 +41,7 @@ pub static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     errors: Family::default(),
     conflicts: Family::default(),
     plan_fallbacks: Counter::default(),
+    prefetched_rounds: Counter::default(),
     log_bytes: Counter::default(),
     log_syncs: Histogram::new(exponential_buckets(0.000_125, 2.0, 16)),
     checkpoints: Histogram::new(exponential_buckets(0.015_625, 2.0, 14)),
@@ -74,6 +76,7 @@ impl Metrics {
                 &self.local_timestamps,
             ),
             ("plan_fallbacks", "Statements planned again without lookups", &self.plan_fallbacks),
+            ("prefetched_rounds", "Round trips saved by a rehearsal", &self.prefetched_rounds),
             ("log_bytes", "Bytes appended to the logs", &self.log_bytes),
             ("raft_terms", "Terms that this node has begun as a leader", &self.raft_terms),
             (

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use binder::bound::BoundStatement;
 use common::datum::Datum;
@@ -14,11 +15,12 @@ use parking_lot::Mutex;
 use query::context::{Reader, StatementContext};
 use query::memory::Spool;
 use row_plan::{
-    Arguments, Chosen, Execution, Options, Output, Plan, Plans, Running, Stop, Surroundings,
+    Arguments, Chosen, Execution, Guess, Options, Output, Plan, Plans, Running, Stop, Surroundings,
 };
-use rpc::worker_api::ReadAt;
+use rpc::worker_api::{ReadAt, Reading};
 use telemetry::metrics::METRICS;
 use telemetry::tally;
+use txn::snapshots::Snapshot;
 
 use crate::prepared::Prepared;
 use crate::read::in_context::InContext;
@@ -69,6 +71,19 @@ pub(crate) struct ByRows<'a> {
     wanted: Wanted,
     /// See [`Self::or_values`].
     value_types: Option<&'a [SqlType]>,
+}
+
+/// Takes a snapshot that is known to take `delay`, and rehearses the plan meanwhile.
+async fn rehearsed(
+    session: &SessionState,
+    plan: &Plan,
+    execution: &Execution<'_>,
+    delay: Duration,
+) -> Result<((Arc<Snapshot>, Reading), Option<Guess>), Report> {
+    let rehearsal = tokio::time::timeout(2 * delay, plan.rehearse(execution));
+    let snapshot = read_context(session, execution.reader.catalog.version());
+    let (snapshot, guess) = tokio::join!(snapshot, rehearsal);
+    Ok((snapshot?, guess.ok().flatten()))
 }
 
 impl<'a> ByRows<'a> {
@@ -196,13 +211,16 @@ impl<'a> ByRows<'a> {
         let needs_context = plan.needs_context() || self.defers(&plan);
         let mut outcome = Err(if needs_context { Stop::NeedsContext } else { Stop::NeedsSnapshot });
         if !needs_context && (read.at != ReadAt::Newest || !plan.needs_snapshot()) {
-            outcome = self.attempt(session, &plan, &execution).await;
+            outcome = self.attempt(session, &plan, &execution, None).await;
         }
         if matches!(outcome, Err(Stop::NeedsSnapshot)) {
-            let (_kept, read) = read_context(session, catalog.version()).await?;
+            let ((_kept, read), guess) = match coordinator.catalog_distance() {
+                Some(delay) => Box::pin(rehearsed(session, &plan, &execution, delay)).await?,
+                None => (read_context(session, catalog.version()).await?, None),
+            };
             let execution = Execution { reader: Reader { read: &read, ..reader }, ..execution };
             if plan.may_read(&execution.reader) {
-                outcome = self.attempt(session, &plan, &execution).await;
+                outcome = self.attempt(session, &plan, &execution, guess).await;
             }
         }
         self.chosen = Some(plan);
@@ -217,6 +235,7 @@ impl<'a> ByRows<'a> {
         session: &SessionState,
         plan: &Plan,
         execution: &Execution<'_>,
+        guess: Option<Guess>,
     ) -> Result<Rows, Stop> {
         crate::stale_map::require_indexes(
             &session.coordinator,
@@ -226,6 +245,7 @@ impl<'a> ByRows<'a> {
         .await?;
         let mut running =
             plan.start(&execution.reader, self.is_traced(session)).ok_or(Stop::NeedsContext)?;
+        guess.into_iter().for_each(|guess| running.prefetch(guess));
         let output = plan.first(&mut running, execution, self.wanted == Wanted::Rows).await?;
         self.finish(session, plan, &running, execution);
         self.rows_of(output, true)

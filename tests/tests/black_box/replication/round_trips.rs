@@ -1,5 +1,5 @@
-//! The ways around round trips: statements that a row's owner runs, admission leases, and local
-//! commit timestamps.
+//! The ways around round trips: statements that a row's owner runs, admission leases, rehearsals,
+//! and local commit timestamps.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -213,6 +213,46 @@ fn inserts_that_do_not_wait_for_a_distant_owner_meet_no_schema_change_and_no_mov
         errors.is_empty()
     });
     assert!(is_clean, "{errors:?}");
+}
+
+#[test]
+fn a_rehearsed_join_reads_one_snapshot_whether_or_not_its_guess_holds() {
+    let (directory, port) = (directory(), client_port());
+    let mut nodes = Nodes::new(directory.path());
+    let catalog = nodes.declare(Role::Node, "first", &[]);
+    let relay = nodes.delay(catalog);
+    nodes.start(catalog);
+    nodes.add(Role::Node, &["--http", &port.to_string()]);
+    nodes.add(Role::Node, &[]);
+    nodes.await_health();
+    define(
+        &nodes,
+        "CREATE TABLE heads (id int PRIMARY KEY, item int); INSERT INTO heads VALUES (1, 1); \
+         CREATE TABLE chain (id int PRIMARY KEY, is_head bool); \
+         INSERT INTO chain SELECT g, g = 1 FROM generate_series(1, 2000) g; ANALYZE",
+    );
+    let mut reader = nodes.client(1);
+    place(&mut reader, "heads", 2);
+    place(&mut reader, "chain", 3);
+    relay.set_millis(10);
+    let join = "SELECT is_head FROM heads JOIN chain ON chain.id = item WHERE heads.id = 1";
+    let mut is_prefetched = || {
+        let before = metric(port, "partita_prefetched_rounds");
+        assert_eq!(run(&mut reader, join), "t");
+        metric(port, "partita_prefetched_rounds") > before
+    };
+    assert!(wait::until(SOON, || is_prefetched().then_some(())).is_some());
+    let advance = "BEGIN; UPDATE heads SET item = item % 2000 + 1 WHERE id = 1; UPDATE chain SET \
+                   is_head = NOT is_head WHERE is_head OR id = (SELECT item FROM heads); COMMIT";
+    let writer = |client: &mut Client, _| client.execute(advance).map(drop);
+    under_load(vec![nodes.client(2)], writer, |_| {
+        let mut outcomes = [0; 2];
+        let has_both = wait::until(3 * SOON, || {
+            outcomes[usize::from(is_prefetched())] += 1;
+            outcomes.iter().all(|count| *count >= 5).then_some(())
+        });
+        assert!(has_both.is_some(), "{outcomes:?} guesses were wrong and right");
+    });
 }
 
 #[test]
