@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
 use crate::objects::backups::{Hold, Restore};
+use crate::objects::subscriptions::Subscription;
 use crate::objects::{Enforcement, IndexState, PartitionMap, Sequence, Table};
 use crate::sequences::SequenceState;
 use crate::state::CatalogState;
@@ -223,6 +224,12 @@ pub fn restored(
             .position;
         changes.push(Change::PutSequence(Sequence::clone(sequence).restarted(position)));
     }
+    // The slot may still be the original's.
+    changes.extend(state.subscriptions().map(|original| {
+        let detached =
+            Subscription { is_enabled: false, slot: None, ..Subscription::clone(original) };
+        Change::PutSubscription(Box::new(detached))
+    }));
     let state = state.apply(&changes, Timestamp::MIN)?;
     Ok((
         objects(state.snapshot()),

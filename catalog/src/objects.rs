@@ -19,6 +19,7 @@ pub mod roles;
 pub mod routines;
 pub mod statistics;
 pub mod storage_hints;
+pub mod subscriptions;
 pub mod triggers;
 
 mod columns;

@@ -2,22 +2,29 @@
 //! `sslmode` allows. `connect_timeout` limits all attempts at one address together.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use common::error::Report;
 use rand::seq::SliceRandom;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{Client, Config, NoTls};
+use tokio_postgres_rustls::MakeRustlsConnect;
+use tokio_rustls::TlsConnector;
 
 use crate::error::{ConnectError, cause};
-use crate::hosts::{Address, Host, Socket, SocketOptions};
-use crate::parameters::Parameters;
+use crate::hosts::{Address, DEFAULT_HOST, Host, Socket, SocketOptions};
+use crate::parameters::{Given, Parameters};
 use crate::passwords::{self, PasswordFile};
-use crate::tls::{Encryption, Tls};
+use crate::replication::Replication;
+use crate::tls::{Encryption, Tls, end_point};
 
 const DEFAULT_USER: &str = "postgres";
 const DEFAULT_TIMEOUT_SECONDS: u32 = 10;
@@ -48,6 +55,8 @@ pub struct Connector {
     /// costs one timeout.
     first: AtomicUsize,
     login: Config,
+    /// With the defaults that differ from libpq's, and the first password of the password file.
+    given: Vec<Given>,
     sockets: SocketOptions,
     tls: Tls,
     timeout: Duration,
@@ -63,13 +72,81 @@ enum Failure {
     Tls(String),
     #[error("{}", cause(.0))]
     Login(#[from] tokio_postgres::Error),
+    #[error("{}", .0.message)]
+    Replication(#[from] Report),
     #[error("the session does not match target_session_attrs")]
     Unsuitable,
 }
 
 impl Failure {
-    fn code(&self) -> Option<&SqlState> {
-        if let Self::Login(error) = self { error.code() } else { None }
+    fn code(&self) -> Option<&str> {
+        match self {
+            Self::Login(error) => error.code().map(SqlState::code),
+            Self::Replication(report) => Some(report.sqlstate.as_str()),
+            Self::Socket(_) | Self::Tls(_) | Self::Unsuitable => None,
+        }
+    }
+}
+
+/// The settings of TLS, and the server's name.
+type Handshake = (ClientConfig, String);
+
+/// What a login gives.
+trait Session: Sized + Send {
+    fn log_in(
+        socket: Socket,
+        tls: Option<Handshake>,
+        login: Config,
+    ) -> impl Future<Output = Result<Self, Failure>> + Send;
+
+    /// The value of a boolean query.
+    fn holds(&mut self, query: &str) -> impl Future<Output = Result<bool, Failure>> + Send;
+}
+
+impl Session for Client {
+    async fn log_in(
+        socket: Socket,
+        tls: Option<Handshake>,
+        mut login: Config,
+    ) -> Result<Self, Failure> {
+        let Some((config, name)) = tls else {
+            let (client, connection) = login.connect_raw(socket, NoTls).await?;
+            common::tasks::spawn("connection", connection);
+            return Ok(client);
+        };
+        let tls =
+            MakeTlsConnect::<Socket>::make_tls_connect(&mut MakeRustlsConnect::new(config), &name)
+                .map_err(|error| Failure::Tls(error.to_string()))?;
+        // The request for TLS has been sent already.
+        login.ssl_mode(SslMode::Require).ssl_negotiation(SslNegotiation::Direct);
+        let (client, connection) = login.connect_raw(socket, tls).await?;
+        common::tasks::spawn("connection", connection);
+        Ok(client)
+    }
+
+    async fn holds(&mut self, query: &str) -> Result<bool, Failure> {
+        Ok(self.query_one(query, &[]).await?.try_get(0)?)
+    }
+}
+
+impl Session for Replication {
+    async fn log_in(
+        socket: Socket,
+        tls: Option<Handshake>,
+        login: Config,
+    ) -> Result<Self, Failure> {
+        let Some((config, name)) = tls else {
+            return Ok(Self::open(Box::new(socket), None, &login).await?);
+        };
+        let name = ServerName::try_from(name).map_err(|error| Failure::Tls(error.to_string()))?;
+        let stream = TlsConnector::from(Arc::new(config)).connect(name, socket).await?;
+        let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let certificate = certificates.first().and_then(|certificate| end_point(certificate));
+        Ok(Self::open(Box::new(stream), certificate, &login).await?)
+    }
+
+    async fn holds(&mut self, query: &str) -> Result<bool, Failure> {
+        Ok(self.query(query).await?.concat() == ["t"])
     }
 }
 
@@ -112,7 +189,19 @@ impl Connector {
         if parameters.choice("load_balance_hosts", &orders)? == Some(true) {
             hosts.shuffle(&mut rand::rng());
         }
+        let mut all: Vec<Given> = parameters.given().collect();
+        let defaults = [
+            ("user", "PGUSER", Some(user)),
+            ("dbname", "PGDATABASE", Some(database)),
+            ("host", "PGHOST", Some(DEFAULT_HOST).filter(|_| parameters.get("hostaddr").is_none())),
+            ("password", "PGPASSWORD", hosts.iter().find_map(|(_, password)| password.as_deref())),
+        ];
+        for (key, variable, value) in defaults {
+            let value = value.filter(|_| parameters.get(key).is_none()).map(str::to_owned);
+            all.extend(value.map(|value| Given { key, variable: Some(variable), value }));
+        }
         Ok(Self {
+            given: all,
             hosts,
             first: AtomicUsize::new(0),
             login,
@@ -132,8 +221,29 @@ impl Connector {
         self.login.application_name(name);
     }
 
+    /// A connection string that needs no environment. It contains the password.
+    pub fn to_text(&self) -> String {
+        let quoted = |value: &str| value.replace('\\', "\\\\").replace('\'', "\\'");
+        let pairs = self.given.iter().map(|it| format!("{}='{}'", it.key, quoted(&it.value)));
+        pairs.collect::<Vec<_>>().join(" ")
+    }
+
+    /// The same as the environment of a program that uses libpq.
+    pub fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.given.iter().filter_map(|it| Some((it.variable?, it.value.as_str())))
+    }
+
     /// A session at the first host that gives one. The error lists what has failed at each.
     pub async fn connect(&self) -> Result<Client, ConnectError> {
+        self.try_hosts().await
+    }
+
+    /// The same for logical replication.
+    pub async fn connect_for_replication(&self) -> Result<Replication, ConnectError> {
+        self.try_hosts().await
+    }
+
+    async fn try_hosts<S: Session>(&self) -> Result<S, ConnectError> {
         let (first, mut reasons) = (self.first.load(Ordering::Relaxed), Vec::new());
         for at in (first..self.hosts.len()).chain(0..first) {
             let ((host, password), mut failures) = (&self.hosts[at], Vec::new());
@@ -151,12 +261,12 @@ impl Connector {
         Err(ConnectError::Unavailable(reasons.join("; ")))
     }
 
-    async fn try_host(
+    async fn try_host<S: Session>(
         &self,
         host: &Host,
         password: Option<&str>,
         failures: &mut Vec<Failure>,
-    ) -> Option<Client> {
+    ) -> Option<S> {
         let timed_out = || io::Error::new(io::ErrorKind::TimedOut, TIMED_OUT);
         let resolved = timeout(self.timeout, host.resolve()).await;
         let resolved = resolved.unwrap_or_else(|_| Err(timed_out()));
@@ -173,13 +283,13 @@ impl Connector {
         None
     }
 
-    async fn try_address(
+    async fn try_address<S: Session>(
         &self,
         host: &Host,
         address: &Address,
         password: Option<&str>,
         failures: &mut Vec<Failure>,
-    ) -> Option<Client> {
+    ) -> Option<S> {
         let attempts: &[Encryption] = match address {
             Address::Tcp(_) => self.tls.attempts(),
             Address::Unix(_) => &[Encryption::Off],
@@ -201,7 +311,7 @@ impl Connector {
                     Ok(client) => return Some(client),
                     Err(failure) => failures.push(failure),
                 }
-                if failures.last()?.code() != Some(&SqlState::INVALID_PASSWORD) {
+                if failures.last()?.code() != Some(SqlState::INVALID_PASSWORD.code()) {
                     break;
                 }
             }
@@ -228,41 +338,28 @@ impl Connector {
         }
     }
 
-    async fn log_in(
+    async fn log_in<S: Session>(
         &self,
         host: &Host,
         socket: Socket,
         has_tls: bool,
         password: Option<&[u8]>,
-    ) -> Result<Client, Failure> {
+    ) -> Result<S, Failure> {
         let mut login = self.login.clone();
         if let Some(password) = password {
             login.password(password);
         }
-        let client = if has_tls {
-            let mut tls = self.tls.client.clone().map_err(Failure::Tls)?;
-            let tls = MakeTlsConnect::<Socket>::make_tls_connect(&mut tls, &host.name)
-                .map_err(|error| Failure::Tls(error.to_string()))?;
-            // The request for TLS has been sent already.
-            login.ssl_mode(SslMode::Require).ssl_negotiation(SslNegotiation::Direct);
-            let (client, connection) = login.connect_raw(socket, tls).await?;
-            common::tasks::spawn("connection", connection);
-            client
-        } else {
-            let (client, connection) = login.connect_raw(socket, NoTls).await?;
-            common::tasks::spawn("connection", connection);
-            client
-        };
-        if let Some(check) = self.session_check
-            && !client.query_one(check, &[]).await?.try_get::<_, bool>(0)?
-        {
-            return Err(Failure::Unsuitable);
+        let handshake =
+            || self.tls.client.clone().map(|it| (it, host.name.clone())).map_err(Failure::Tls);
+        let mut session = S::log_in(socket, has_tls.then(handshake).transpose()?, login).await?;
+        match self.session_check {
+            Some(check) if !session.holds(check).await? => Err(Failure::Unsuitable),
+            _ => Ok(session),
         }
-        Ok(client)
     }
 }
 
 /// Whether authentication has failed. No other host is tried then.
 fn is_refused(failures: &[Failure]) -> bool {
-    failures.iter().filter_map(Failure::code).any(|code| code.code().starts_with("28"))
+    failures.iter().filter_map(Failure::code).any(|code| code.starts_with("28"))
 }

@@ -12,7 +12,7 @@ use tokio_util::either::Either;
 use crate::error::{Result, invalid};
 use crate::parameters::{Parameters, wrong};
 
-const DEFAULT_HOST: &str = "127.0.0.1";
+pub(crate) const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_PORT: u16 = 5432;
 /// Where a node has its Unix sockets by default.
 const SOCKET_DIRECTORIES: [&str; 2] = ["/var/run/postgresql", "/tmp"];

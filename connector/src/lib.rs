@@ -1,6 +1,6 @@
-//! Opens SQL connections for the commands of `partita`, with libpq's parameters and their meaning.
-//! `tokio-postgres` speaks the protocol. It reads no environment or file, knows no certificates,
-//! and has no time limit for a login, so those parts are here.
+//! Opens SQL connections for the commands of `partita` and for subscriptions, with libpq's
+//! parameters and their meaning. `tokio-postgres` speaks the protocol. It reads no environment or
+//! file, knows no certificates, and has no time limit for a login, so those parts are here.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -10,6 +10,7 @@
 //! | [`passwords`] | the password file, and the forms in which a password is tried |
 //! | `tls`, `verifier` | `sslmode` and its files; the check of the server's certificate |
 //! | `connect` | the attempts, host by host |
+//! | `replication` | the connection that reads a replication slot |
 //!
 //! Invariants: no error quotes a password. A parameter that asks for protection either has its
 //! effect or is refused.
@@ -19,8 +20,11 @@ pub mod error;
 mod hosts;
 mod parameters;
 pub mod passwords;
+mod replication;
 mod syntax;
 mod tls;
 mod verifier;
 
 pub use connect::Connector;
+pub use replication::Replication;
+pub use tls::end_point;

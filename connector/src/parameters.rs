@@ -56,6 +56,13 @@ const UNSUPPORTED: &[(&str, Option<&str>)] = &[
     ("sslcrldir", Some("PGSSLCRLDIR")),
 ];
 
+/// One parameter.
+pub(crate) struct Given {
+    pub(crate) key: &'static str,
+    pub(crate) variable: Option<&'static str>,
+    pub(crate) value: String,
+}
+
 /// The values that were given.
 #[derive(Default)]
 pub(crate) struct Parameters {
@@ -114,6 +121,14 @@ impl Parameters {
                 .collect();
         }
         Err(invalid(format!("no service file has the section {heading}")))
+    }
+
+    /// Each key that has a value, with its variable, but for the service, whose values they have.
+    pub(crate) fn given(&self) -> impl Iterator<Item = Given> {
+        let keys = KEYS.iter().filter(|(key, _)| *key != "service");
+        keys.filter_map(|&(key, variable)| {
+            Some(Given { key, variable, value: self.get(key)?.to_owned() })
+        })
     }
 
     pub(crate) fn refuse_unsupported(&self) -> Result<()> {

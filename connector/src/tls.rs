@@ -5,13 +5,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ring::digest;
 use rustls::ClientConfig;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
-use tokio_postgres_rustls::MakeRustlsConnect;
 use webpki::{CertRevocationList, OwnedCertRevocationList};
+use x509_certificate::{SignatureAlgorithm, X509Certificate};
 
 use crate::error::{Result, invalid};
 use crate::parameters::Parameters;
@@ -53,7 +54,7 @@ type Loaded<T> = std::result::Result<T, String>;
 pub(crate) struct Tls {
     mode: Mode,
     /// A fault in the files fails only the attempts that need them.
-    pub(crate) client: Loaded<MakeRustlsConnect>,
+    pub(crate) client: Loaded<ClientConfig>,
 }
 
 impl Tls {
@@ -90,7 +91,7 @@ impl Tls {
                 None => builder.with_no_client_auth(),
             };
             config.enable_sni = parameters.get("sslsni") != Some("0");
-            Ok(MakeRustlsConnect::new(config))
+            Ok(config)
         });
         Ok(Self { mode, client })
     }
@@ -172,4 +173,18 @@ fn read_all<T: PemObject>(path: &Path) -> Loaded<Vec<T>> {
 
 fn unusable(path: &Path, cause: impl Display) -> String {
     format!("cannot use {}: {cause}", path.display())
+}
+
+/// `tls-server-end-point` of RFC 5929: the certificate hashed with the function of its signature,
+/// SHA-256 at least.
+pub fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
+    let function = match X509Certificate::from_der(certificate).ok()?.signature_algorithm()? {
+        SignatureAlgorithm::RsaSha1
+        | SignatureAlgorithm::RsaSha256
+        | SignatureAlgorithm::EcdsaSha256 => &digest::SHA256,
+        SignatureAlgorithm::RsaSha384 | SignatureAlgorithm::EcdsaSha384 => &digest::SHA384,
+        SignatureAlgorithm::RsaSha512 => &digest::SHA512,
+        SignatureAlgorithm::Ed25519 | SignatureAlgorithm::NoSignature(_) => return None,
+    };
+    Some(digest::digest(function, certificate).as_ref().to_vec())
 }

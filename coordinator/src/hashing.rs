@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::dispatcher::Dispatcher;
-use crate::own_session::OwnSession;
+use crate::own_session::{OwnSession, is_transient};
 
 /// Before a step is looked at again.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -67,16 +67,6 @@ pub(crate) async fn follow_plans(dispatcher: Arc<Dispatcher>, stop: Cancellation
         }
     };
     stop.run_until_cancelled(following).await;
-}
-
-/// Whether another attempt may go better: after a conflict or a failover.
-fn is_transient(error: &Report) -> bool {
-    error.retryable
-        || rpc::error::is_lost_answer(error)
-        || matches!(
-            error.sqlstate,
-            SqlState::SERIALIZATION_FAILURE | SqlState::DEADLOCK_DETECTED | SqlState::OBJECT_IN_USE
-        )
 }
 
 /// Returns early if the plan is cancelled.

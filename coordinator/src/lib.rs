@@ -10,8 +10,9 @@
 //! - [`dispatcher`]: the steps that every statement goes through, and the choice of the crate that
 //!   runs it.
 //! - `statement_cache`: parsed and bound statements by text, shared by all sessions.
-//! - `own_session`: internal sessions. In them `salting` salts keys, `hashing` hashes tables, and
-//!   `old_indexes` fills the GIN indexes of earlier releases.
+//! - `own_session`: internal sessions. In them `salting` salts keys, `hashing` hashes tables,
+//!   `subscriber` applies a publisher's changes, and `old_indexes` fills the GIN indexes of earlier
+//!   releases.
 //! - `utility`: SET, SHOW, PREPARE, DISCARD, LISTEN and the other statements that are neither
 //!   queries nor DML.
 //!
@@ -34,5 +35,6 @@ mod own_session;
 mod salting;
 pub mod session;
 mod statement_cache;
+mod subscriber;
 mod utility;
 pub mod wire;

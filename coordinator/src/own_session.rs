@@ -1,4 +1,4 @@
-//! Internal sessions, for background work that changes the schema. `pg_stat_activity` shows them,
+//! Internal sessions, for background work that runs statements. `pg_stat_activity` shows them,
 //! and `pg_terminate_backend` ends their work.
 
 use std::sync::Arc;
@@ -55,4 +55,14 @@ impl Drop for OwnSession<'_> {
     fn drop(&mut self) {
         self.coordinator.disconnect(self.pid);
     }
+}
+
+/// Whether another attempt may go better: after a conflict or a failover.
+pub(crate) fn is_transient(error: &Report) -> bool {
+    error.retryable
+        || rpc::error::is_lost_answer(error)
+        || matches!(
+            error.sqlstate,
+            SqlState::SERIALIZATION_FAILURE | SqlState::DEADLOCK_DETECTED | SqlState::OBJECT_IN_USE
+        )
 }

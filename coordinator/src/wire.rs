@@ -146,6 +146,10 @@ async fn accept_clients(
         crate::hashing::follow_plans(Arc::clone(&dispatcher), stop.clone()),
     );
     common::tasks::spawn(
+        "subscriptions",
+        crate::subscriber::follow_subscriptions(Arc::clone(&dispatcher), stop.clone()),
+    );
+    common::tasks::spawn(
         "old_indexes",
         crate::old_indexes::fill(Arc::clone(&dispatcher), stop.clone()),
     );

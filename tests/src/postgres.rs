@@ -26,6 +26,11 @@ impl Postgres {
     /// Makes a data directory and starts a server on a free port. Nothing that it writes needs to
     /// survive a crash.
     pub fn start() -> Self {
+        Self::start_with(program, &[])
+    }
+
+    /// The same with other programs, and more settings as `name=value`.
+    pub fn start_with(program: impl Fn(&str) -> PathBuf, settings: &[&str]) -> Self {
         let directory = tempfile::Builder::new().prefix("partita-tests-pg-").tempdir().unwrap();
         let data = directory.path().join("data");
         std::fs::create_dir(&data).unwrap();
@@ -56,7 +61,10 @@ impl Postgres {
             "jit=off",
             "timezone=UTC",
             "max_connections=100",
-        ] {
+        ]
+        .iter()
+        .chain(settings)
+        {
             command.args(["-c", setting]);
         }
         let mut server = Self {

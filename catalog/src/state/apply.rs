@@ -66,11 +66,7 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
     match change {
         Change::CreateSchema(schema) => create_schema(next, schema)?,
         Change::DropSchema(oid) => drop_schema(next, *oid)?,
-        Change::CreateTable(table) => {
-            require(next.schemas.contains_key(&table.schema), table.schema)?;
-            check_name(next, table.schema, &table.name, table.oid)?;
-            next.tables.insert(table.oid, table.clone());
-        }
+        Change::CreateTable(table) => create_table(next, table)?,
         Change::AlterTable(table) => alter_table(next, table)?,
         Change::DropTable(oid) => drop_table(next, *oid)?,
         Change::CreateIndex(index) => create_index(next, index)?,
@@ -125,6 +121,8 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         | Change::DropCollation(_)
         | Change::PutExtension(_)
         | Change::DropExtension(_)
+        | Change::PutSubscription(_)
+        | Change::DropSubscription(_)
         | Change::PutSearchObject(_)
         | Change::DropSearchObject(_) => apply_to_plain_objects(next, change)?,
         Change::CreateType(_) | Change::AlterType(_) | Change::DropType(_) => {
@@ -201,6 +199,8 @@ fn apply_to_plain_objects(next: &mut Contents, change: &Change) -> Result<(), Ca
             require(next.schemas.contains_key(&object.schema), object.schema)?;
             next.text_search.insert(object.oid, object.clone());
         }
+        Change::PutSubscription(it) => drop(next.subscriptions.insert(it.oid, (**it).clone())),
+        Change::DropSubscription(oid) => require(next.subscriptions.remove(oid).is_some(), *oid)?,
         Change::DropSearchObject(oid) => {
             drop(next.text_search.remove(oid).ok_or(CatalogError::MissingObject(*oid))?)
         }
@@ -240,6 +240,13 @@ fn put_type(next: &mut Contents, ty: &UserType) -> Result<(), CatalogError> {
         return Err(CatalogError::DuplicateRelation(ty.name.clone()));
     }
     next.types.insert(ty.oid, ty.clone());
+    Ok(())
+}
+
+fn create_table(next: &mut Contents, table: &Table) -> Result<(), CatalogError> {
+    require(next.schemas.contains_key(&table.schema), table.schema)?;
+    check_name(next, table.schema, &table.name, table.oid)?;
+    next.tables.insert(table.oid, table.clone());
     Ok(())
 }
 

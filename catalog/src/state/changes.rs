@@ -16,6 +16,7 @@ use crate::objects::policies::Policy;
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
+use crate::objects::subscriptions::Subscription;
 use crate::objects::{
     ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table,
     View, Worker,
@@ -127,6 +128,9 @@ pub enum Change {
     /// A new text search configuration or dictionary, or a new definition of one.
     PutSearchObject(SearchObject),
     DropSearchObject(Oid),
+    /// A new subscription, or a new definition of one.
+    PutSubscription(Box<Subscription>),
+    DropSubscription(Oid),
 }
 
 impl Change {
@@ -166,6 +170,7 @@ impl Change {
                 | Self::DropSearchObject(_)
                 | Self::DropOperator(_)
                 | Self::DropDatabase(_)
+                | Self::DropSubscription(_)
         )
     }
 

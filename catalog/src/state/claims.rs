@@ -172,6 +172,7 @@ impl<'a> Step<'a> {
             operators WRITES "operators", |op| (op.schema, (&op.name, &op.left, &op.right));
             casts WRITES "casts", |cast| (cast.database, (cast.from.oid(), cast.to.oid()));
             statistics WRITES "statistics", |known| (known.schema, &known.name);
+            subscriptions WRITES "subscriptions", |known| (known.database, &known.name);
             policies WRITES "policies", |policy| (policy.table, &policy.name);
             default_privileges WRITES "defaults", |of| (of.database, (of.role, of.schema, of.class));
         }
@@ -357,5 +358,5 @@ fn has_object(contents: &Contents, oid: Oid) -> bool {
     }
     any!(tables, schemas, indexes, views, sequences, types, routines, roles, databases, policies)
         || any!(collations, extensions, text_search, operators, casts, statistics)
-        || any!(default_privileges)
+        || any!(default_privileges, subscriptions)
 }

@@ -102,7 +102,8 @@ kinds! {
     "default_privileges" default_privileges, "policy" policies,
     "statistics" statistics, "coordinator" coordinators, "plan" plans, "steps" steps,
     "handover" handovers, "former" retired_partitions,
-    "hold" holds, "restore" restores, "extension" extensions, "text_search" text_search
+    "hold" holds, "restore" restores, "extension" extensions, "text_search" text_search,
+    "subscription" subscriptions
 }
 
 fn between(from: &Contents, to: &Contents) -> Delta {

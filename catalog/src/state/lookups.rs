@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::objects::subscriptions::{PROGRESS, Subscription};
 use common::collations::CollationDefinition;
 use common::ids::{GroupId, Oid};
 use common::user_types::UserType;
@@ -48,6 +49,17 @@ impl CatalogState {
     /// As [`Self::sequence`], borrowed.
     pub fn sequence_ref(&self, oid: Oid) -> Option<&Sequence> {
         self.contents().sequences.get(&oid).map(AsRef::as_ref)
+    }
+
+    /// The subscriptions of all databases, by oid.
+    pub fn subscriptions(&self) -> impl Iterator<Item = &Arc<Subscription>> {
+        self.contents().subscriptions.values()
+    }
+
+    /// The table in which a subscription stores how far it has come.
+    pub fn progress_table(&self, subscription: &Subscription) -> Option<&Table> {
+        let schema = self.contents().schema_named(subscription.database, &subscription.schema())?;
+        self.table_ref(self.contents().relation_named(schema.oid, PROGRESS)?)
     }
 
     /// The tables of a schema.

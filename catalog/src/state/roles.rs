@@ -152,6 +152,7 @@ pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
         text_search,
         operators,
         databases,
+        subscriptions,
         privileges
     );
     // An object may have been created and dropped since.
@@ -187,6 +188,7 @@ fn is_there(contents: &Contents, oid: Oid) -> bool {
         || contents.text_search.contains_key(&oid)
         || contents.operators.contains_key(&oid)
         || contents.databases.contains_key(&oid)
+        || contents.subscriptions.contains_key(&oid)
 }
 
 fn settings_key(database: Oid, role: Oid) -> String {

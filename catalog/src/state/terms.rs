@@ -20,6 +20,7 @@ use crate::objects::rebalancing::{Handover, Plan, RetiredPartition, Steps};
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
+use crate::objects::subscriptions::Subscription;
 use crate::objects::{
     ClusterSettings, Comment, Coordinator, Group, Index, IndexState, PartitionMap, Schema,
     Sequence, Table, View, ViewQuery, Worker,
@@ -315,6 +316,7 @@ impl Indexed for RetiredPartition {
     }
 }
 
+impl Indexed for Subscription {}
 impl Indexed for Plan {}
 impl Indexed for Steps {}
 impl Indexed for Hold {}

@@ -31,7 +31,7 @@ use crate::statistics;
 use crate::table::{create_table, split_merge, truncate};
 use crate::user_type::{collations, composites, domains, type_statements};
 use crate::view::{materialized, views};
-use crate::{comment, sequence, trigger};
+use crate::{comment, sequence, subscription, trigger};
 
 mod alter_relation;
 mod drop;
@@ -139,6 +139,10 @@ pub async fn execute_object(
     if let ObjectStatement::SetConstraints { names, deferred } = statement {
         return set_constraints::set_constraints(session, names, *deferred).await;
     }
+    if let ObjectStatement::Subscription(statement) = statement {
+        let is_alone = stands_alone(session);
+        return Box::pin(subscription::execute(session, statement, is_alone)).await;
+    }
     if let ObjectStatement::AlterTable(alter) = statement
         && let [action @ TableAction::SplitOrMerge { splits, bounds }] = alter.actions.as_slice()
     {
@@ -202,8 +206,8 @@ async fn execute_object_open(
         ObjectStatement::SchemaWithElements { schema, elements } => {
             create_schema_with(session, schema, elements).await
         }
-        ObjectStatement::SetConstraints { .. } => {
-            Err(Report::internal("SET CONSTRAINTS is no schema change"))
+        ObjectStatement::SetConstraints { .. } | ObjectStatement::Subscription(_) => {
+            Err(Report::internal("the statement manages its own transaction"))
         }
         ObjectStatement::AlterAttributes { name, changes } => {
             composites::alter(session, name, changes).await

@@ -16,6 +16,7 @@
 //! | `table/` | CREATE TABLE, the actions of ALTER TABLE, TRUNCATE |
 //! | `view/`, `user_type/`, `maintenance` | views; types, domains and collations; VACUUM and similar commands |
 //! | `database/` | databases, schemas, extensions, text search objects |
+//! | `subscription/` | subscriptions, and their slots at the publisher |
 //! | `dispatch/` | the entry points, and statements that apply to many kinds of object, such as DROP |
 //!
 //! # Invariants
@@ -55,6 +56,7 @@ mod role;
 mod routine;
 mod sequence;
 mod statistics;
+mod subscription;
 mod table;
 mod trigger;
 mod user_type;

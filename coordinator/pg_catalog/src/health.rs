@@ -14,6 +14,8 @@ use tokio::time::Instant;
 use txn::coordinator::Coordinator;
 use txn::replicas::Survey;
 
+use crate::subscription_progress::Progress;
+
 /// Between two looks of [`wait`].
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// A look is given this long even if the time is up.
@@ -46,12 +48,17 @@ pub(crate) enum Kind {
     Uneven,
     SlowWorker,
     DamagedIndex,
+    FailingSubscription,
 }
 
 impl Kind {
     /// Its name, and what to do.
     pub(crate) fn described(self) -> (&'static str, &'static str) {
         match self {
+            Self::FailingSubscription => (
+                "failing_subscription",
+                "Read its error in partita.subscriptions. The publisher keeps its log meanwhile.",
+            ),
             Self::WorkerDown => (
                 "worker_down",
                 "Start it or repair the network. If it is gone for good, call \
@@ -228,7 +235,28 @@ pub(crate) async fn all_problems(coordinator: &Coordinator) -> Vec<Problem> {
         .into_iter()
         .chain(slow_workers(&rumours.unwrap_or_default()))
         .chain(damaged_indexes(&survey.state))
+        .chain(failing_subscriptions(coordinator, &survey.state).await)
         .collect()
+}
+
+async fn failing_subscriptions(coordinator: &Coordinator, state: &CatalogState) -> Vec<Problem> {
+    let (subscriptions, mut problems): (Vec<_>, _) = (state.subscriptions().collect(), Vec::new());
+    for subscription in subscriptions {
+        if (subscription.is_enabled || subscription.disables_on_error)
+            && Progress::of(coordinator, subscription).await.is_some_and(|it| it.error.is_some())
+            && let Some(database) = state.database(subscription.database)
+        {
+            let text =
+                format!("subscription {} of database {} fails", subscription.name, database.name);
+            problems.push(Problem {
+                kind: Kind::FailingSubscription,
+                group: None,
+                worker: None,
+                text,
+            });
+        }
+    }
+    problems
 }
 
 /// The kind of each row of `partita.health`.

@@ -41,6 +41,7 @@ mod rows;
 mod sequence_row;
 mod signatures;
 mod sizes;
+mod subscription_progress;
 #[cfg(test)]
 mod tests;
 mod view_text;

@@ -39,6 +39,10 @@ const PRIVATE: [&str; 8] = [
     "pg_replication_origin_status",
 ];
 
+/// Of `pg_subscription`, everybody reads all columns but `subconninfo`.
+const SUBSCRIPTIONS: Oid = Oid(6100);
+const SUBSCRIPTION_CONNECTION: i16 = 11;
+
 /// The access list of an object, be it one of the system's.
 pub fn acl(state: &CatalogState, class: ObjectClass, object: Oid) -> Acl {
     state
@@ -122,6 +126,9 @@ pub fn allowed_for_column(
     attnum: i16,
     wanted: Privileges,
 ) -> Privileges {
+    if relation == SUBSCRIPTIONS && attnum != SUBSCRIPTION_CONNECTION {
+        return wanted.common(Privileges::SELECT);
+    }
     let acl =
         state.privileges(relation).and_then(|privileges| privileges.columns.get(&attnum).cloned());
     acl.map_or(Privileges::NONE, |acl| acl.allowed(role, wanted, state))

@@ -106,8 +106,7 @@ impl Client {
     }
 
     fn log_slow(&self, text: &str, took: Duration) {
-        let may_have_secret = text.to_ascii_lowercase().contains("password");
-        let statement = if may_have_secret {
+        let statement = if syntax::constants::may_have_secret(text) {
             &syntax::constants::without_constants(text, 0)
         } else {
             &text[..text.floor_char_boundary(LOGGED_BYTES_MAX)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use ring::digest;
+use connector::end_point;
 use rpc::coordinator_api::SessionTls;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
@@ -18,7 +18,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ProtocolVersion, RootCertStore, ServerConfig, ServerConnection};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-use x509_certificate::{SignatureAlgorithm, X509Certificate};
+use x509_certificate::X509Certificate;
 
 use crate::wire::socket::Socket;
 
@@ -136,20 +136,6 @@ fn client_verifier(
     let builder =
         WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
     builder.allow_unauthenticated().build().map_err(|error| unusable(path, error))
-}
-
-/// `tls-server-end-point` of RFC 5929: the certificate hashed with the function of its signature,
-/// SHA-256 at least.
-fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
-    let function = match X509Certificate::from_der(certificate).ok()?.signature_algorithm()? {
-        SignatureAlgorithm::RsaSha1
-        | SignatureAlgorithm::RsaSha256
-        | SignatureAlgorithm::EcdsaSha256 => &digest::SHA256,
-        SignatureAlgorithm::RsaSha384 | SignatureAlgorithm::EcdsaSha384 => &digest::SHA384,
-        SignatureAlgorithm::RsaSha512 => &digest::SHA512,
-        SignatureAlgorithm::Ed25519 | SignatureAlgorithm::NoSignature(_) => return None,
-    };
-    Some(digest::digest(function, certificate).as_ref().to_vec())
 }
 
 /// The row of pg_stat_ssl.

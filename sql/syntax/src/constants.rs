@@ -4,6 +4,12 @@
 /// A longer result is truncated, so that the cost does not grow with the statement.
 const TEXT_BYTES_MAX: usize = 2 << 10;
 
+/// Whether a statement's constants must stay out of logs. A subscription's URL names no password.
+pub fn may_have_secret(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    text.contains("password") || text.contains("subscription") && text.contains("connection")
+}
+
 /// Replaces numbers and strings by the parameters that follow the statement's own. Comments go, and
 /// each run of whitespace becomes one space.
 pub fn without_constants(text: &str, mut parameters: usize) -> String {

@@ -45,6 +45,7 @@ use crate::statement::partition_clause::{self, PartitionClause};
 use crate::statement::role;
 use crate::statement::routine::{self, RoutineStatement};
 use crate::statement::statistics;
+use crate::statement::subscription;
 use crate::statement::transaction::{self, TwoPhase};
 use crate::tokens::{is_keyword, parenthesized, significant};
 use crate::validate::grammar;
@@ -273,6 +274,9 @@ impl ParsedStatement {
                 source,
                 extension::parse,
             )?)))?
+        } else if subscription::begins(&tokens)? {
+            let statement = parse_whole(tokens, source, subscription::parse)?;
+            object(ObjectStatement::Subscription(Box::new(statement)))?
         } else if role::begins(&tokens) {
             let conditions = if is_policy(&tokens) { parenthesized(&tokens) } else { Vec::new() };
             rewrite::expressions(&mut tokens, conditions, source);

@@ -10,7 +10,7 @@
 //! | [`object`] | sequences, schemas, REFRESH, SET CONSTRAINTS; dispatches to [`alter_table`], [`alter_type`] and [`trigger`] |
 //! | [`role`] | roles and ownership; dispatches to [`grant`] and [`policy`] |
 //! | [`routine`] | functions, procedures, CALL, DO; dispatches to [`aggregate`] and [`operator_and_cast`] |
-//! | [`cursor`], [`database`], [`extension`] (and text search), [`maintenance`], [`statistics`], [`transaction`] | as named |
+//! | [`cursor`], [`database`], [`extension`] (and text search), [`maintenance`], [`statistics`], [`subscription`], [`transaction`] | as named |
 //! | [`copy`], [`partition_clause`] | clauses that are removed from a statement before `sqlparser` reads the rest |
 
 pub mod aggregate;
@@ -31,6 +31,7 @@ pub mod role;
 pub mod routine;
 pub mod statistics;
 mod storage_hints;
+pub mod subscription;
 mod table_action;
 pub mod transaction;
 pub mod trigger;

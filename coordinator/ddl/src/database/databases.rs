@@ -278,6 +278,18 @@ async fn drop(
             "cannot drop the currently open database",
         ));
     }
+    let subscriptions =
+        state.subscriptions().filter(|known| known.database == database.oid).count();
+    if subscriptions > 0 {
+        let message =
+            format!("database \"{name}\" is being used by logical replication subscription");
+        return Err(Report::new(SqlState::OBJECT_IN_USE, message).with_detail(
+            match subscriptions {
+                1 => "There is 1 subscription.".to_owned(),
+                count => format!("There are {count} subscriptions."),
+            },
+        ));
+    }
     let own = session.connected.pid;
     // Whoever marks a database takes the mark back, or the database away, whether or not his client
     // is still there.

@@ -57,6 +57,9 @@ fn described(state: &CatalogState, oid: Oid) -> String {
     if let Some(object) = state.search_objects().find(|object| object.oid == oid) {
         return named(search_kind(object), object.schema, &object.name);
     }
+    if let Some(subscription) = state.subscriptions().find(|known| known.oid == oid) {
+        return format!("subscription {}", subscription.name);
+    }
     lookup::described(state, oid)
 }
 
@@ -84,7 +87,9 @@ fn database_of(all: &CatalogState, object: Oid) -> Option<Oid> {
         .unwrap_or(object);
     let extension =
         || all.extensions().find(|known| known.oid == object).map(|known| known.database);
-    all.schema(schema).map(|schema| schema.database).or_else(extension)
+    let subscription =
+        || all.subscriptions().find(|known| known.oid == object).map(|known| known.database);
+    all.schema(schema).map(|schema| schema.database).or_else(extension).or_else(subscription)
 }
 
 /// Whether an object is one of the database whose state this is, or a database itself.

@@ -9,6 +9,7 @@ use common::error::{Report, Severity};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use schema::settings::auto_explain::AutoExplain;
+use syntax::constants::may_have_secret;
 use telemetry::tally;
 use txn::coordinator::ConnectedSession;
 
@@ -111,7 +112,6 @@ impl Entry {
 
     fn log(&self, took: Duration, counts: RowCounts) {
         let own = self.prepared.statement.text();
-        let may_have_secret = |text: &str| text.to_ascii_lowercase().contains("password");
         // A plan has the statement's constants.
         let (mut text, mut lines) = if may_have_secret(own) {
             let parameters = self.prepared.bound.parameters.len();

@@ -13,6 +13,7 @@ use common::datum::Datum;
 use common::ids::{GroupId, WorkerId};
 
 use crate::rows::RowSource;
+use crate::rows::pg_catalog::subscriptions::subscriptions;
 
 /// The source of the rows of the relation with this name.
 pub(crate) fn source(name: &str) -> RowSource {
@@ -33,6 +34,7 @@ pub(crate) fn source(name: &str) -> RowSource {
         "throughput" => RowSource::Asked(timeline::throughput),
         "load_history" => RowSource::Asked(timeline::load_history),
         "backup_holds" => RowSource::Computed(cluster::backup_holds),
+        "subscriptions" => RowSource::Asked(subscriptions),
         _ => RowSource::Empty,
     }
 }

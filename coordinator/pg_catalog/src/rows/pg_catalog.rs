@@ -17,6 +17,7 @@ pub(crate) mod roles;
 pub(crate) mod routines;
 pub(crate) mod sequences;
 pub(crate) mod statistics;
+pub(crate) mod subscriptions;
 pub(crate) mod triggers;
 pub(crate) mod types;
 pub(crate) mod usage;
@@ -44,6 +45,7 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_index" => constraints::pg_index,
         "pg_constraint" => constraints::pg_constraint,
         "pg_depend" => dependencies::pg_depend,
+        "pg_subscription" => subscriptions::pg_subscription,
         "pg_trigger" => triggers::pg_trigger,
         "pg_type" => types::pg_type,
         "pg_enum" => types::pg_enum,
@@ -96,6 +98,8 @@ fn of_cluster(name: &str) -> RowSource {
         "pg_stat_activity" => activity::pg_stat_activity,
         "pg_stat_ssl" => activity::pg_stat_ssl,
         "pg_stat_gssapi" => activity::pg_stat_gssapi,
+        "pg_subscription_rel" => subscriptions::pg_subscription_rel,
+        "pg_stat_subscription" => subscriptions::pg_stat_subscription,
         "pg_locks" => locks::pg_locks,
         "pg_sequences" => sequences::pg_sequences,
         "pg_stat_all_tables" | "pg_stat_user_tables" => usage::pg_stat_user_tables,

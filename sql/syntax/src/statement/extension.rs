@@ -110,7 +110,7 @@ pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
     matches!(rest, ["extension", ..] | ["text", "search", "configuration" | "dictionary", ..])
 }
 
-fn expect(parser: &mut Parser<'_>, word: &str) -> Parsed<()> {
+pub(super) fn expect(parser: &mut Parser<'_>, word: &str) -> Parsed<()> {
     if accepts(parser, word) { Ok(()) } else { parser.expected(word, parser.peek_token()) }
 }
 
@@ -181,7 +181,7 @@ fn value(parser: &mut Parser<'_>) -> Parsed<Vec<String>> {
     Ok(parts)
 }
 
-fn options(parser: &mut Parser<'_>) -> Parsed<Vec<NamedOption>> {
+pub(super) fn options(parser: &mut Parser<'_>) -> Parsed<Vec<NamedOption>> {
     parser.expect_token(&Token::LParen)?;
     let options = parser.parse_comma_separated(|parser| {
         let name = ident_name(&parser.parse_identifier()?).to_lowercase();

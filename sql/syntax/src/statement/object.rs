@@ -13,6 +13,7 @@ use crate::statement::alter_type::{self, AttributeChange};
 use crate::statement::extension::ExtensionStatement;
 use crate::statement::role::RoleStatement;
 use crate::statement::statistics::StatisticsStatement;
+use crate::statement::subscription::SubscriptionStatement;
 use crate::statement::trigger::{self, TriggerStatement};
 use crate::tokens::{accepts, written};
 
@@ -61,6 +62,7 @@ pub enum ObjectStatement {
         options: SequenceOptions,
     },
     AlterTable(Box<AlterTable>),
+    Subscription(Box<SubscriptionStatement>),
     RenameSchema {
         name: Ident,
         to: Ident,

@@ -36,7 +36,9 @@ const SETUP: &str = "
         WITH (partitions = 2);
     SELECT partita.salt_key('hashed', 'classified', 2);
     ALTER TABLE ranged ENABLE ROW LEVEL SECURITY; ALTER TABLE hashed ENABLE ROW LEVEL SECURITY;
-    GRANT SELECT ON ranged, hashed TO reader, restricted; RESET ROLE; ALTER ROLE reader BYPASSRLS";
+    GRANT SELECT ON ranged, hashed TO reader, restricted; RESET ROLE; ALTER ROLE reader BYPASSRLS;
+    CREATE SUBSCRIPTION failing CONNECTION 'host=/classified' PUBLICATION p WITH (connect = false);
+    ALTER SUBSCRIPTION failing ENABLE";
 
 /// The cells of each view (`partita.x`), function (`partita.x()`), route (`/x`) and query (`x`).
 fn table() -> BTreeMap<String, Vec<String>> {

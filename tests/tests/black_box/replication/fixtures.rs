@@ -75,7 +75,9 @@ fn a_cluster_of_format_1_grows_to_three_copies() {
 fn three_killed_nodes_open() {
     let _lock = wait::until(Duration::from_secs(600), || TcpListener::bind(FIXTURE_LOCK).ok())
         .expect("the fixture's addresses");
-    for format in ["format-3", "format-4", "format-5", "format-6", "format-7", "format-8"] {
+    for format in
+        ["format-3", "format-4", "format-5", "format-6", "format-7", "format-8", "format-9"]
+    {
         let directory = unpack(format, "nodes-killed");
         let mut nodes = Nodes::at(directory.path(), FIXTURE_SUBNET);
         let all = ["node-1", "node-2", "node-3"]

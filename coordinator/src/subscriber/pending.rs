@@ -1,0 +1,157 @@
+//! The net effect of changes of one table: keys to delete, and then rows to insert. An updated row
+//! is in both. Two statements thus replace one for each change, and a row that changes often is
+//! written once.
+
+use std::collections::HashMap;
+
+use common::datum::Datum;
+use common::error::Report;
+use common::sqlstate::SqlState;
+use common::types::SqlType;
+use publisher::pgoutput::{Change, Row, Value};
+
+use super::local::Local;
+use super::target::Target;
+
+/// Changes that are not written yet.
+#[derive(Default)]
+pub(super) struct Pending {
+    deleted: Vec<Vec<Value>>,
+    rows: Vec<Option<Row>>,
+    /// Where the row with each key is, if the table has a unique one.
+    by_key: HashMap<Vec<Value>, usize>,
+}
+
+impl Pending {
+    /// Takes a change, or gives back one that needs a statement of its own.
+    pub(super) fn add(&mut self, target: &Target, change: Change) -> Option<Change> {
+        let is_keyed =
+            target.is_unique && target.key.iter().all(|at| is_plain(target.columns[*at].ty));
+        let row = match change {
+            Change::Insert(row) if !target.columns.is_empty() => row,
+            Change::Delete(row) if is_keyed => {
+                self.delete(target.key_of(&row));
+                return None;
+            }
+            Change::Update { old, mut new } if is_keyed && target.is_complete => {
+                let key = target.key_of(old.as_ref().unwrap_or(&new));
+                if new.contains(&Value::Unchanged) && !self.by_key.contains_key(&key) {
+                    return Some(Change::Update { old, new });
+                }
+                for (value, earlier) in new.iter_mut().zip(self.delete(key).into_iter().flatten()) {
+                    if *value == Value::Unchanged {
+                        *value = earlier;
+                    }
+                }
+                new
+            }
+            other => return Some(other),
+        };
+        if is_keyed {
+            self.by_key.insert(target.key_of(&row), self.rows.len());
+        }
+        self.rows.push(Some(row));
+        None
+    }
+
+    /// Returns the row if it is pending.
+    fn delete(&mut self, key: Vec<Value>) -> Option<Row> {
+        let pending = self.by_key.remove(&key).and_then(|at| self.rows[at].take());
+        if pending.is_none() {
+            self.deleted.push(key);
+        }
+        pending
+    }
+
+    /// Whether a change that was given back can be applied before these. It cannot if it takes a
+    /// unique value that one of them frees; that fails, and is then applied in order.
+    pub(super) fn may_overtake(&self, target: &Target, change: &Change) -> bool {
+        matches!(change, Change::Update { old: None, new }
+            if target.is_unique && !self.by_key.is_empty() && !self.by_key.contains_key(&target.key_of(new)))
+    }
+
+    pub(super) async fn write(
+        &mut self,
+        target: &mut Target,
+        local: &mut Local,
+    ) -> Result<(), Report> {
+        let Self { deleted, rows, .. } = std::mem::take(self);
+        if !deleted.is_empty() {
+            delete(&deleted, target, local).await?;
+        }
+        let mut data = Vec::new();
+        for row in rows.iter().flatten() {
+            for column in &target.columns {
+                write_field(&row[column.at], &mut data)?;
+                data.push(b'\t');
+            }
+            data.pop();
+            data.push(b'\n');
+        }
+        if !data.is_empty() {
+            let names: Vec<String> = target.columns.iter().map(|it| it.name.clone()).collect();
+            let mut copy = local.begin_copy(&target.name, &names).await?;
+            local.push(&mut copy, &data).await?;
+            local.end_copy(copy).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether `unnest` gives an array's elements of this type back as they are.
+fn is_plain(ty: SqlType) -> bool {
+    !ty.is_array && !ty.scalar.is_row()
+}
+
+async fn delete(keys: &[Vec<Value>], target: &mut Target, local: &mut Local) -> Result<(), Report> {
+    let types = target.key_types(local)?;
+    let names = target.key.iter().map(|at| &target.columns[*at].name);
+    let (lists, conditions): (Vec<_>, Vec<_>) = names
+        .zip(1..)
+        .map(|(name, n)| (format!("unnest(${n}) AS k{n}"), format!("t.{name} = u.k{n}")))
+        .unzip();
+    let (only, lists, conditions) = (&target.only, lists.join(", "), conditions.join(" AND "));
+    let sql = match &target.key[..] {
+        [column] => format!("DELETE FROM {only} WHERE {} = ANY ($1)", target.columns[*column].name),
+        _ => format!("DELETE FROM {only} AS t USING (SELECT {lists}) AS u WHERE {conditions}"),
+    };
+    let prepared =
+        local.prepare(&sql, types.iter().map(|ty| Some(SqlType::array_of(*ty))).collect())?;
+    let array = |(at, ty): (usize, &SqlType)| {
+        keys.iter()
+            .map(|key| local.datum(&key[at], *ty))
+            .collect::<Result<_, _>>()
+            .map(Datum::Array)
+    };
+    let arrays = types.iter().enumerate().map(array).collect::<Result<_, _>>()?;
+    if local.execute(&prepared, arrays).await? == keys.len() as u64 {
+        return Ok(());
+    }
+    // An update of a missing row must not insert it.
+    Err(Report::new(
+        SqlState::NO_DATA_FOUND,
+        format!("a changed row is missing from {}", target.name),
+    ))
+}
+
+/// In COPY's text format.
+fn write_field(value: &Value, out: &mut Vec<u8>) -> Result<(), Report> {
+    match value {
+        Value::Null => out.extend_from_slice(b"\\N"),
+        Value::Unchanged => {
+            return Err(Report::internal("the publisher has left out a value of a new row"));
+        }
+        Value::Text(text) => {
+            for byte in text {
+                match byte {
+                    b'\\' => out.extend_from_slice(b"\\\\"),
+                    b'\n' => out.extend_from_slice(b"\\n"),
+                    b'\r' => out.extend_from_slice(b"\\r"),
+                    b'\t' => out.extend_from_slice(b"\\t"),
+                    _ => out.push(*byte),
+                }
+            }
+        }
+    }
+    Ok(())
+}

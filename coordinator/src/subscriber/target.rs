@@ -1,0 +1,261 @@
+//! A published table with its local one, and the statements that apply a single change to it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use catalog::objects::{Column, Generated, Table};
+use common::error::Report;
+use common::sqlstate::SqlState;
+use common::types::SqlType;
+use executor::prepared::Prepared;
+use publisher::pgoutput::{Change, Relation, Row, Value};
+use types::text::quoting::quote_ident;
+
+use super::local::Local;
+
+/// An UPDATE has a statement for each set of columns that it leaves alone.
+const STATEMENTS_MAX: usize = 64;
+
+/// A column of both tables.
+pub(super) struct Mapped {
+    /// In the publisher's rows.
+    pub(super) at: usize,
+    /// Quoted.
+    pub(super) name: String,
+    pub(super) ty: SqlType,
+    /// No UPDATE can assign it.
+    is_fixed: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Shape {
+    Insert,
+    /// With the assigned columns, as indexes into [`Target::columns`].
+    Update(Vec<usize>),
+    Delete,
+}
+
+/// Holds for one definition of each table.
+pub(super) struct Target {
+    pub(super) name: String,
+    /// The same without the tables that inherit from it.
+    pub(super) only: String,
+    pub(super) columns: Vec<Mapped>,
+    /// The columns that find a row, as indexes into those.
+    pub(super) key: Vec<usize>,
+    /// Whether a constraint allows only one row for each such key.
+    pub(super) is_unique: bool,
+    /// Whether the publisher sends all that a row stores.
+    pub(super) is_complete: bool,
+    /// Whether a trigger sees the order of the changes.
+    pub(super) has_triggers: bool,
+    /// The number of columns at the publisher.
+    width: usize,
+    statements: HashMap<Shape, Arc<Prepared>>,
+}
+
+impl Target {
+    pub(super) fn new(local: &Local, table: &Table, relation: &Relation) -> Result<Self, Report> {
+        let (name, mut columns, mut identity) = (local.name_of(table), Vec::new(), Vec::new());
+        let is_stored = |column: &&Column| column.generated != Some(Generated::Stored);
+        for (at, (published, is_identity)) in relation.columns.iter().enumerate() {
+            let Some(column) = table.column_named(published) else {
+                let message = format!(
+                    "logical replication target relation \"{}.{}\" is missing replicated column: \
+                     \"{published}\"",
+                    relation.schema, relation.name
+                );
+                return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            };
+            if is_stored(&column) {
+                identity.extend(is_identity.then_some((column, columns.len())));
+                let is_fixed = column.generated == Some(Generated::IdentityAlways);
+                columns.push(Mapped { at, name: quote_ident(published), ty: column.ty, is_fixed });
+            }
+        }
+        let of_identity = |attnum: &i16| {
+            identity.iter().find(|(it, _)| it.attnum == *attnum && it.not_null).map(|(_, at)| *at)
+        };
+        let keys = table.keys().filter(|key| table.timing_of(key).is_none());
+        let unique: Option<Vec<usize>> =
+            keys.into_iter().find_map(|key| key.columns.iter().map(of_identity).collect());
+        let is_partitioned = table.is_declaratively_partitioned();
+        let partitions =
+            if is_partitioned { local.state().descendants(table.oid) } else { Vec::new() };
+        let mut triggers = partitions.iter().flat_map(|it| &it.triggers).chain(&table.triggers);
+        Ok(Self {
+            only: if is_partitioned { name.clone() } else { format!("ONLY {name}") },
+            is_unique: unique.is_some(),
+            key: unique.unwrap_or_else(|| identity.iter().map(|(_, at)| *at).collect()),
+            is_complete: table.visible_columns().filter(is_stored).count() == columns.len(),
+            has_triggers: triggers.any(|trigger| trigger.is_active(true)),
+            width: relation.columns.len(),
+            statements: HashMap::new(),
+            name,
+            columns,
+        })
+    }
+
+    /// Refuses a change that does not fit the relation's description.
+    pub(super) fn check(&self, change: &Change) -> Result<(), Report> {
+        let (old, new) = match change {
+            Change::Insert(new) => (None, Some(new)),
+            Change::Update { old, new } => (Some(old.as_ref().unwrap_or(new)), Some(new)),
+            Change::Delete(old) => (Some(old), None),
+        };
+        if old.iter().chain(&new).any(|row| row.len() != self.width) {
+            let message = format!("the publisher has sent other columns for table {}", self.name);
+            return Err(Report::new(SqlState::PROTOCOL_VIOLATION, message));
+        }
+        if old.is_some() && self.key.is_empty() {
+            let message =
+                format!("publisher did not send replica identity column for table {}", self.name);
+            return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        Ok(())
+    }
+
+    pub(super) fn key_of(&self, row: &Row) -> Vec<Value> {
+        self.key.iter().map(|column| row[self.columns[*column].at].clone()).collect()
+    }
+
+    /// A change in the words of an error's context.
+    pub(super) fn describe(&self, change: &Change) -> String {
+        const BYTES_MAX: usize = 64;
+        let (verb, row) = match change {
+            Change::Insert(row) => ("INSERT into", row),
+            Change::Update { old, new } => ("UPDATE of", old.as_ref().unwrap_or(new)),
+            Change::Delete(row) => ("DELETE from", row),
+        };
+        let shown = |(column, value): (&usize, Value)| {
+            let text = if let Value::Text(text) = &value {
+                &text[..text.len().min(BYTES_MAX)]
+            } else {
+                b"null"
+            };
+            format!(", {} = {}", self.columns[*column].name, String::from_utf8_lossy(text))
+        };
+        let key: String = self.key.iter().zip(self.key_of(row)).map(shown).collect();
+        format!("{verb} {}{key}", self.name)
+    }
+
+    /// Returns whether there was a row to change. A trigger may say that there was none.
+    pub(super) async fn apply(
+        &mut self,
+        local: &mut Local,
+        change: &Change,
+    ) -> Result<bool, Report> {
+        let (old, new) = match change {
+            Change::Insert(row) => return self.run(local, Shape::Insert, row, row).await,
+            Change::Delete(row) => return self.run(local, Shape::Delete, row, row).await,
+            Change::Update { old, new } => (old.as_ref().unwrap_or(new), new),
+        };
+        let is_sent = |column: &usize| new[self.columns[*column].at] != Value::Unchanged;
+        let sent: Vec<usize> = (0..self.columns.len()).filter(is_sent).collect();
+        let (is_whole, has_fixed) =
+            (sent.len() == self.columns.len(), sent.iter().any(|at| self.columns[*at].is_fixed));
+        if sent.is_empty() || self.run(local, Shape::Update(sent), old, new).await? {
+            return Ok(true);
+        }
+        // An identity column may have a new value, which only an INSERT can give it.
+        if !has_fixed || self.has_triggers || !self.run(local, Shape::Delete, old, old).await? {
+            return Ok(false);
+        }
+        if !is_whole || !self.is_complete {
+            return Err(Report::unsupported(
+                "a replicated change of an identity column in a row that is sent in part",
+            ));
+        }
+        self.run(local, Shape::Insert, new, new).await
+    }
+
+    /// The types as which the values of the key are compared.
+    pub(super) fn key_types(&mut self, local: &Local) -> Result<Vec<SqlType>, Report> {
+        Ok(self.statement(local, &Shape::Delete)?.bound.parameters.clone())
+    }
+
+    async fn run(
+        &mut self,
+        local: &mut Local,
+        shape: Shape,
+        old: &Row,
+        new: &Row,
+    ) -> Result<bool, Report> {
+        let prepared = self.statement(local, &shape)?;
+        let (of_new, of_old) = self.parameters(&shape);
+        let value = |row: &'_ Row, column: usize| row[self.columns[column].at].clone();
+        let values = of_new
+            .into_iter()
+            .map(|it| value(new, it))
+            .chain(of_old.iter().map(|it| value(old, *it)));
+        let parameters =
+            values.zip(&prepared.bound.parameters).map(|(value, ty)| local.datum(&value, *ty));
+        let parameters = parameters.collect::<Result<_, _>>()?;
+        Ok(local.execute(&prepared, parameters).await? > 0)
+    }
+
+    /// The columns whose new values a statement takes, and then those whose old ones it takes.
+    fn parameters(&self, shape: &Shape) -> (Vec<usize>, &[usize]) {
+        match shape {
+            Shape::Insert => ((0..self.columns.len()).collect(), &[]),
+            Shape::Update(sent) => (sent.clone(), &self.key),
+            Shape::Delete => (Vec::new(), &self.key),
+        }
+    }
+
+    fn statement(&mut self, local: &Local, shape: &Shape) -> Result<Arc<Prepared>, Report> {
+        if let Some(known) = self.statements.get(shape) {
+            return Ok(Arc::clone(known));
+        }
+        let (sql, declared) = self.text(shape);
+        let prepared = local.prepare(&sql, declared)?;
+        if self.statements.len() >= STATEMENTS_MAX {
+            self.statements.clear();
+        }
+        self.statements.insert(shape.clone(), Arc::clone(&prepared));
+        Ok(prepared)
+    }
+
+    /// Without a unique key, values are compared as text, since not all types have an equality, and
+    /// one of several equal rows is changed.
+    fn text(&self, shape: &Shape) -> (String, Vec<Option<SqlType>>) {
+        let (Self { name, only, columns, .. }, (new, old)) = (self, self.parameters(shape));
+        let mut declared = vec![None; new.len()];
+        let (mut conditions, mut assignments) = (Vec::new(), Vec::new());
+        for column in old.iter().map(|at| &columns[*at]) {
+            declared.push((!self.is_unique).then_some(column.ty));
+            let (name, n) = (&column.name, declared.len());
+            conditions.push(match self.is_unique {
+                true => format!("{name} = ${n}"),
+                false => format!("{name}::text IS NOT DISTINCT FROM ${n}::text"),
+            });
+        }
+        for (column, n) in new.iter().map(|at| &columns[*at]).zip(1..) {
+            let list = if column.is_fixed { &mut conditions } else { &mut assignments };
+            list.push(format!("{} = ${n}", column.name));
+        }
+        let mut condition = conditions.join(" AND ");
+        if !self.is_unique {
+            condition +=
+                &format!(" AND ctid = (SELECT ctid FROM {only} WHERE {condition} LIMIT 1)");
+        }
+        let sql = match shape {
+            Shape::Insert if columns.is_empty() => format!("INSERT INTO {name} DEFAULT VALUES"),
+            Shape::Insert => {
+                let (names, values): (Vec<_>, Vec<_>) =
+                    columns.iter().zip(1..).map(|(it, n)| (&*it.name, format!("${n}"))).unzip();
+                let (names, values) = (names.join(", "), values.join(", "));
+                format!("INSERT INTO {name} ({names}) OVERRIDING SYSTEM VALUE VALUES ({values})")
+            }
+            // It changes nothing, and counts as not finding its row.
+            Shape::Update(_) if assignments.is_empty() => {
+                format!("DELETE FROM {only} WHERE false AND {condition}")
+            }
+            Shape::Update(_) => {
+                format!("UPDATE {only} SET {} WHERE {condition}", assignments.join(", "))
+            }
+            Shape::Delete => format!("DELETE FROM {only} WHERE {condition}"),
+        };
+        (sql, declared)
+    }
+}
