@@ -1,7 +1,7 @@
 //! The timers of periodic work. All of a process fire at multiples of their periods from one
 //! origin. So an idle node wakes once for all its groups and tasks, and their messages share
-//! packets. The origin is a multiple of [`BEAT`] by the time of day, so the messages of other nodes
-//! come at about the same moment too. Only the CPU time of an idle node depends on that.
+//! packets. The origin is a multiple of the periods by the time of day, so the messages of other
+//! nodes come at about the same moment too. Only the CPU time of an idle node depends on that.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -16,9 +16,12 @@ pub const BEAT: Duration = Duration::from_millis(200);
 /// A node's periodic calls of the catalog are made at multiples of this, [`before_beat`].
 pub const REPORT: Duration = BEAT.saturating_mul(4);
 
+/// A multiple of the periods of all reports.
+const CYCLE: Duration = REPORT.saturating_mul(12);
+
 static ORIGIN: LazyLock<Instant> = LazyLock::new(|| {
     let micros = if simulation::is_active() { 0 } else { SystemClock::new().unix_micros() };
-    let (now, past) = (Instant::now(), u128::from(micros.unsigned_abs()) % BEAT.as_micros());
+    let (now, past) = (Instant::now(), u128::from(micros.unsigned_abs()) % CYCLE.as_micros());
     now.checked_sub(Duration::from_micros(past as u64)).unwrap_or(now)
 });
 
