@@ -67,6 +67,9 @@ pub(crate) enum Command {
     Backup(BackupArguments),
     /// Fills a new, running cluster from a backup, or goes on with an interrupted restore.
     Restore(RestoreArguments),
+    /// Moves a running PostgreSQL database in: checks, copies, follows and verifies it, or goes on
+    /// with that.
+    Import(ImportArguments),
     /// Plans the moves that make a running cluster even, shows them, asks, and follows them to
     /// their end.
     Rebalance(OperatorArguments),
@@ -167,6 +170,30 @@ pub(crate) struct RestoreArguments {
     pub(crate) jobs: Option<u16>,
     #[command(flatten)]
     pub(crate) connection: ConnectionArguments,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ImportArguments {
+    /// The PostgreSQL database, as this machine and all of the cluster's coordinators reach it. The
+    /// PG variables and ~/.pgpass apply as for psql.
+    #[arg(long, env = "PARTITA_IMPORT_FROM", value_name = "URL", hide_env_values = true)]
+    pub(crate) from: String,
+    /// An empty database of the cluster, as a superuser [default: host=127.0.0.1 user=postgres].
+    #[arg(long, env = "PARTITA_URL", value_name = "URL", hide_env_values = true)]
+    pub(crate) to: Option<String>,
+    /// Only reports what is in the way.
+    #[arg(long, group = "step")]
+    pub(crate) check: bool,
+    /// Blocks the source's writers, waits for their last rows, and ends the subscription.
+    #[arg(long, group = "step")]
+    pub(crate) cutover: bool,
+    /// Ends the import. After a cutover it blocks the target's writers, and copies their changes
+    /// back.
+    #[arg(long, group = "step")]
+    pub(crate) rollback: bool,
+    /// The folder of pg_dump and psql, in the source's version or a later one [default: the path].
+    #[arg(long, value_name = "DIR")]
+    pub(crate) pg_bin: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]

@@ -205,6 +205,7 @@ impl Config {
             | Command::Status(_)
             | Command::Backup(_)
             | Command::Restore(_)
+            | Command::Import(_)
             | Command::Rebalance(_)
             | Command::Drain { .. }
             | Command::Certs(_)
@@ -233,6 +234,7 @@ impl Config {
                 Settings::Operator(operator::Request::Status(connection))
             }
             Command::Backup(arguments) => Settings::Operator(operator::Request::Backup(arguments)),
+            Command::Import(arguments) => Settings::Operator(operator::Request::Import(arguments)),
             Command::Restore(arguments) => {
                 Settings::Operator(operator::Request::Restore(arguments))
             }

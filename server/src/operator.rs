@@ -2,9 +2,10 @@
 //!
 //! - [`session`]: the connection, and what is printed.
 //! - [`rebalance`]: `rebalance` and `drain`. [`status`]: `status`. `backups`: `backup` and
-//!   `restore`.
+//!   `restore`. `import`: `import`.
 
 mod backups;
+mod import;
 pub(crate) mod rebalance;
 pub(crate) mod session;
 pub(crate) mod status;
@@ -13,7 +14,9 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use tokio_util::sync::CancellationToken;
 
-use crate::arguments::{BackupArguments, ConnectionArguments, OperatorArguments, RestoreArguments};
+use crate::arguments::{
+    BackupArguments, ConnectionArguments, ImportArguments, OperatorArguments, RestoreArguments,
+};
 use crate::error::ServerError;
 
 #[derive(Debug)]
@@ -21,6 +24,7 @@ pub(crate) enum Request {
     Status(ConnectionArguments),
     Backup(BackupArguments),
     Restore(RestoreArguments),
+    Import(ImportArguments),
     Rebalance { drained: Option<u32>, operator: OperatorArguments },
 }
 
@@ -36,6 +40,10 @@ pub(crate) async fn run(request: Request, stop: &CancellationToken) -> Result<()
         ),
         Request::Restore(arguments) => (
             stop.run_until_cancelled(Box::pin(backups::restore(arguments))).await,
+            "run the same command to go on",
+        ),
+        Request::Import(arguments) => (
+            stop.run_until_cancelled(Box::pin(import::run(arguments))).await,
             "run the same command to go on",
         ),
         Request::Rebalance { drained, operator } => (

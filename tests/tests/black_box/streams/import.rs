@@ -1,0 +1,181 @@
+//! `partita import`.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use tests::client::Client;
+use tests::partita::command;
+use tests::postgres::{self, Postgres};
+
+use super::{
+    IS_BALANCED, LOGICAL, PGBENCH_TABLES, Pair, assert_equal, create_pgbench_tables, pgbench,
+    start_pgbench,
+};
+use crate::replication::{await_rows, refusal, run};
+
+const PASSWORD: &str = "hid den'\\";
+const SHOP: &str = "
+    CREATE ROLE staff; CREATE ROLE clerk LOGIN PASSWORD 'of clerk' IN ROLE staff;
+    CREATE SCHEMA shop AUTHORIZATION clerk; SET ROLE clerk;
+    CREATE TABLE shop.orders (id serial PRIMARY KEY, total numeric NOT NULL, note text);
+    CREATE TABLE shop.lines (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, of int REFERENCES shop.orders);
+    CREATE INDEX ON shop.lines (of); GRANT SELECT ON shop.orders TO staff;
+    INSERT INTO shop.orders (total) SELECT generate_series(1, 50); INSERT INTO shop.lines (of) VALUES (1), (2);
+    CREATE MATERIALIZED VIEW shop.turnover AS SELECT sum(total) FROM shop.orders; RESET ROLE";
+const SHOP_TABLES: [&str; 2] = ["shop.orders", "shop.lines"];
+
+/// Runs the command. Returns whether it has succeeded, and all that it has printed.
+fn import(pair: &Pair, from: &str, programs: &Path, options: &[&str]) -> (bool, String) {
+    let to = pair.partita.address().dsn();
+    let mut command = command(&["import", "--from", from, "--to", &to, "--pg-bin"]);
+    let output = command.arg(programs).args(options).env("PGPASSWORD", PASSWORD).output().unwrap();
+    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+/// Admits the new superuser `mover` only over TLS and with its password. Returns its URL.
+fn secure(pair: &mut Pair) -> String {
+    let (data, certificates) =
+        (pair.postgres.directory().join("data"), pair.directory.path().join("certificates"));
+    assert!(
+        command(&["certs"]).arg(&certificates).arg("127.0.0.1").output().unwrap().status.success()
+    );
+    for (from, to) in [("node.crt", "server.crt"), ("node.key", "server.key")] {
+        fs::copy(certificates.join(from), data.join(to)).unwrap();
+        std::os::unix::fs::chown(data.join(to), Some(data.metadata().unwrap().uid()), None)
+            .unwrap();
+        fs::set_permissions(data.join(to), fs::Permissions::from_mode(0o600)).unwrap();
+    }
+    let rules =
+        "hostssl all mover 127.0.0.1/32 scram-sha-256\nhost all postgres 127.0.0.1/32 trust\n";
+    fs::write(data.join("pg_hba.conf"), rules).unwrap();
+    run(&mut pair.source, &format!("CREATE ROLE mover LOGIN SUPERUSER PASSWORD $${PASSWORD}$$"));
+    run(&mut pair.source, "ALTER SYSTEM SET ssl = on");
+    run(&mut pair.source, "SELECT pg_reload_conf()");
+    await_rows(&mut pair.source, "SHOW ssl", "on");
+    let (port, root) = (pair.postgres.address().port, certificates.join("ca.crt"));
+    let protection =
+        format!("sslmode=verify-full&channel_binding=require&sslrootcert={}", root.display());
+    format!("postgresql://mover@127.0.0.1:{port}/postgres?{protection}")
+}
+
+fn cut_over_and_roll_back(programs: &Path) {
+    let mut pair = Pair::of(Postgres::start_with(|name| programs.join(name), &LOGICAL));
+    let from = secure(&mut pair);
+    create_pgbench_tables(pair.postgres.address(), "dtgp");
+    run(&mut pair.source, &format!("{SHOP}; ALTER TABLE pgbench_history REPLICA IDENTITY FULL"));
+    let mut load = start_pgbench(pair.postgres.address(), &pair.directory);
+    let step = |pair: &Pair, options: &[&str], succeeds: bool, expected: &[&str]| {
+        let (has_succeeded, printed) = import(pair, &from, programs, options);
+        let is_expected =
+            expected.iter().all(|text| printed.contains(text)) && !printed.contains("hid den");
+        assert!(has_succeeded == succeeds && is_expected, "{options:?}: {printed}");
+    };
+    step(&pair, &["--cutover"], false, &["no import has begun"]);
+    step(&pair, &[], true, &["rows of 6 tables are equal"]);
+    assert_eq!(run(&mut pair.target, IS_BALANCED), "t");
+
+    let spoil =
+        "UPDATE shop.orders SET note = 'x' WHERE id = 7; DELETE FROM shop.orders WHERE id = 8";
+    run(&mut pair.target, spoil);
+    step(
+        &pair,
+        &["--cutover"],
+        false,
+        &["shop.orders differs", "(7) differs", "(8) is missing at the target"],
+    );
+    assert!(load.is_running());
+    run(
+        &mut pair.target,
+        "UPDATE shop.orders SET note = NULL; INSERT INTO shop.orders VALUES (8, 8)",
+    );
+    run(&mut pair.source, "INSERT INTO shop.orders (total) VALUES (1000)");
+    for _ in 0..2 {
+        step(&pair, &["--cutover"], true, &["The target has all rows"]);
+    }
+    assert_eq!(refusal(&mut pair.source, "DELETE FROM shop.lines").code, "25006");
+    let left = "SELECT (SELECT count(*) FROM pg_replication_slots) + count(*) FROM pg_publication";
+    assert_eq!(run(&mut pair.source, left), "0");
+    drop(load);
+    assert_equal(&mut pair.source, &mut pair.target, &[&PGBENCH_TABLES[..], &SHOP_TABLES].concat());
+    assert_eq!(run(&mut pair.target, "TABLE shop.turnover"), "2275");
+    let roles = "SELECT rolpassword, pg_has_role(oid, 'staff', 'MEMBER') FROM pg_authid WHERE rolname = 'clerk'";
+    assert_eq!(run(&mut pair.target, roles), run(&mut pair.source, roles));
+
+    let order = "SET LOCAL ROLE clerk; INSERT INTO shop.orders (total) VALUES (1) RETURNING id";
+    assert_eq!(run(&mut pair.target, order), "52");
+    assert!(
+        pgbench(pair.partita.address(), &["--no-vacuum", "--transactions=20"])
+            .status()
+            .unwrap()
+            .success()
+    );
+    let _load = start_pgbench(pair.partita.address(), &pair.directory);
+    step(&pair, &["--rollback"], true, &["rows of shop.orders back", "The source has all rows"]);
+    assert_equal(&mut pair.source, &mut pair.target, &[&PGBENCH_TABLES[..], &SHOP_TABLES].concat());
+    assert_eq!(refusal(&mut pair.target, order).code, "25006");
+    assert!(run(&mut pair.source, order).parse::<u32>().unwrap() > 52);
+    step(&pair, &["--rollback"], false, &["was rolled back"]);
+    assert!(!pair.partita.process.log_end().contains("hid den"));
+}
+
+fn programs() -> PathBuf {
+    postgres::program("pg_dump").parent().unwrap().to_owned()
+}
+
+#[test]
+fn postgresql_15_cuts_over_and_rolls_back_under_pgbench() {
+    cut_over_and_roll_back(&programs());
+}
+
+#[test]
+fn postgresql_18_cuts_over_and_rolls_back_under_pgbench() {
+    let caches = [PathBuf::from("/var/cache/partita"), tests::cache()];
+    let installed =
+        caches.iter().map(|cache| cache.join("postgresql-18/bin")).find(|it| it.is_dir());
+    cut_over_and_roll_back(&installed.expect("`tests/install full` installs PostgreSQL 18"));
+}
+
+#[test]
+fn all_that_is_in_the_way_is_reported_and_nothing_changes() {
+    let mut pair = Pair::of(Postgres::start());
+    run(
+        &mut pair.source,
+        "CREATE ROLE newcomer; CREATE EXTENSION dblink; CREATE TABLE heap (n int);
+        CREATE UNLOGGED TABLE quick (id int PRIMARY KEY); SELECT lo_create(0);
+        CREATE RULE never AS ON DELETE TO quick DO INSTEAD NOTHING",
+    );
+    let (has_succeeded, printed) = import(&pair, &pair.postgres.address().dsn(), &programs(), &[]);
+    let expected = [
+        "wal_level = logical",
+        "fail: public.heap",
+        "published: public.quick",
+        "large objects",
+        "extension dblink",
+        "CREATE RULE never",
+        "nothing was changed",
+    ];
+    assert!(!has_succeeded && expected.iter().all(|text| printed.contains(text)), "{printed}");
+    let changes =
+        "SELECT to_regrole('newcomer'), to_regclass('heap'), count(*) FROM pg_subscription";
+    assert_eq!(run(&mut pair.target, changes), "NULL|NULL|0");
+    assert_eq!(run(&mut pair.source, "SELECT count(*) FROM pg_publication"), "0");
+}
+
+#[test]
+fn an_import_that_is_rolled_back_before_its_cutover_leaves_nothing_at_the_source() {
+    let mut pair = Pair::of(Postgres::start_with(postgres::program, &LOGICAL));
+    run(&mut pair.source, SHOP);
+    let from = pair.postgres.address().dsn();
+    for options in [&["--check"][..], &[], &[]] {
+        let (has_succeeded, printed) = import(&pair, &from, &programs(), options);
+        assert!(has_succeeded, "{printed}");
+    }
+    run(&mut pair.source, "CREATE TABLE late (id int PRIMARY KEY)");
+    let (has_succeeded, printed) = import(&pair, &from, &programs(), &["--cutover"]);
+    assert!(!has_succeeded && printed.contains("public.late"), "{printed}");
+    assert!(import(&pair, &from, &programs(), &["--rollback"]).0);
+    let left = "SELECT (SELECT count(*) FROM pg_replication_slots) + count(*) FROM pg_publication";
+    assert_eq!(run(&mut Client::connect(pair.postgres.address()).unwrap(), left), "0");
+    run(&mut pair.source, "DELETE FROM shop.lines");
+}
