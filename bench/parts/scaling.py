@@ -42,7 +42,7 @@ WORKLOADS = {
         INSERT INTO transfers (source, target) VALUES (:low, :high);
         END;""",
 }
-MEASURES = {FORWARDED: ["read"], HASHED: list(WORKLOADS), ORDINARY: list(WORKLOADS)}
+MEASURES = {FORWARDED: ["read", "transfer"], HASHED: list(WORKLOADS), ORDINARY: list(WORKLOADS)}
 PLANS = "SELECT count(*), count(*) FILTER (WHERE state = 'running') FROM partita.rebalance_plans"
 COPIES_ARE_EVEN = """SELECT max(n) - min(n) <= 1
     FROM (SELECT count(*) AS n FROM partita.replicas GROUP BY worker) counts"""

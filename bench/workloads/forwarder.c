@@ -1,5 +1,6 @@
-/* The least that a node can do for a read by key: it passes a few bytes to the key's owner, which
- * sends them back, and then gives its client a fixed row. It stores nothing and parses no SQL.
+/* The least that a node can do for a statement: it passes a few bytes to the owner of its first
+ * parameter, if it has one, which sends them back, and then gives its client a fixed row. It stores
+ * nothing, parses no SQL and commits nothing.
  *
  * Usage: forwarder INDEX PORT...   with the ports of all nodes, on the loopback address.
  * It speaks as much of PostgreSQL's protocol as `pgbench -M prepared` needs. What is ready for one
@@ -13,7 +14,7 @@
 #include <sys/epoll.h>
 #include <unistd.h>
 
-enum { SOCKETS = 1024, BUFFER = 8192, NODES = 64, CALL = 64 };
+enum { SOCKETS = 1024, BUFFER = 8192, NODES = 64, CALL = 64, NO_KEY = -1 };
 enum role { NEW, CLIENT, CALLER, OWNER };
 
 static struct peer {
@@ -54,8 +55,8 @@ static struct sockaddr *address(int node) {
 }
 
 /* A call begins with the byte 1, and names the client's socket. */
-static void read_by_key(int client, int key) {
-    int node = key % nodes, call[CALL / sizeof(int)] = {0x01010101, client};
+static void execute(int client, int key) {
+    int node = key == NO_KEY ? own : key % nodes, call[CALL / sizeof(int)] = {0x01010101, client};
     if (node == own) return PUT(client, ROW);
     if (!owners[node]) {
         owners[node] = watch(socket(AF_INET, SOCK_STREAM, 0), OWNER);
@@ -91,10 +92,11 @@ static int handle(int socket, const char *bytes, int available) {
     } else if (bytes[0] == 'P') {
         peer->key = 0;
     } else if (bytes[0] == 'B') {
-        /* After the unnamed portal, the statement's name, two counts and the value's length. */
-        peer->key = atoi(bytes + 6 + strlen(bytes + 6) + 1 + 8);
+        /* After the unnamed portal and the statement's name: two counts, a length and a value. */
+        const char *counts = bytes + 6 + strlen(bytes + 6) + 1;
+        peer->key = counts[3] ? atoi(counts + 8) : NO_KEY;
     } else if (bytes[0] == 'S' && peer->key) {
-        read_by_key(socket, peer->key);
+        execute(socket, peer->key);
     } else if (bytes[0] == 'S') {
         PUT(socket, "1\0\0\0\4" READY);
     }
