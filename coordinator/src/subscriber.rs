@@ -47,7 +47,6 @@ const WORKING_TIME: Duration = Duration::from_secs(15);
 struct Job {
     dispatcher: Arc<Dispatcher>,
     subscription: Arc<Subscription>,
-    database: String,
     stop: CancellationToken,
 }
 
@@ -60,14 +59,13 @@ pub(crate) async fn follow_subscriptions(dispatcher: Arc<Dispatcher>, stop: Canc
         let (state, mut earlier) = (coordinator.state(), std::mem::take(&mut jobs));
         let is_due = |it: &&Arc<Subscription>| it.is_enabled && coordinator.is_caretaker();
         for subscription in state.subscriptions().filter(is_due) {
-            let Some(database) = state.database(subscription.database) else { continue };
             let running =
                 earlier.remove(&subscription.oid).filter(|(known, _)| known == subscription);
             let running = running.unwrap_or_else(|| {
                 let (dispatcher, stop) = (Arc::clone(&dispatcher), stop.child_token());
-                let (subscription, database) = (Arc::clone(subscription), database.name.clone());
+                let subscription = Arc::clone(subscription);
                 let running = (Arc::clone(&subscription), stop.clone().drop_guard());
-                let job = Arc::new(Job { dispatcher, subscription, database, stop });
+                let job = Arc::new(Job { dispatcher, subscription, stop });
                 common::tasks::spawn("subscription", job.run());
                 running
             });
@@ -105,8 +103,12 @@ impl Job {
     }
 
     async fn open(&self) -> Result<(OwnSession<'_>, Local), Report> {
+        let database =
+            self.dispatcher.coordinator.state().database(self.subscription.database).cloned();
+        let database =
+            database.ok_or_else(|| Report::internal("a subscription has no database"))?;
         let (own, session) =
-            OwnSession::open(&self.dispatcher, &self.database, "partita subscription").await?;
+            OwnSession::open(&self.dispatcher, &database.name, "partita subscription").await?;
         Ok((own, Local::new(session, &self.subscription)?))
     }
 

@@ -140,19 +140,7 @@ async fn accept_clients(
         "check_indexes",
         txn::maintenance::index_check::check_indexes(Arc::clone(coordinator), stop.clone()),
     );
-    common::tasks::spawn("auto_salt", crate::salting::watch(Arc::clone(&dispatcher), stop.clone()));
-    common::tasks::spawn(
-        "hashing",
-        crate::hashing::follow_plans(Arc::clone(&dispatcher), stop.clone()),
-    );
-    common::tasks::spawn(
-        "subscriptions",
-        crate::subscriber::follow_subscriptions(Arc::clone(&dispatcher), stop.clone()),
-    );
-    common::tasks::spawn(
-        "old_indexes",
-        crate::old_indexes::fill(Arc::clone(&dispatcher), stop.clone()),
-    );
+    start_own_sessions(&dispatcher, &stop);
     common::tasks::spawn(
         "timeline",
         txn::maintenance::timeline::keep(Arc::clone(coordinator), stop.clone()),
@@ -191,6 +179,16 @@ async fn accept_clients(
             tracing::error!(%error, "a task of the coordinator failed");
         }
     }
+}
+
+/// Starts the background work that runs statements.
+fn start_own_sessions(dispatcher: &Arc<Dispatcher>, stop: &CancellationToken) {
+    use common::tasks::spawn;
+    let (dispatcher, stop) = (|| Arc::clone(dispatcher), || stop.clone());
+    spawn("auto_salt", crate::salting::watch(dispatcher(), stop()));
+    spawn("hashing", crate::hashing::follow_plans(dispatcher(), stop()));
+    spawn("subscriptions", crate::subscriber::follow_subscriptions(dispatcher(), stop()));
+    spawn("old_indexes", crate::old_indexes::fill(dispatcher(), stop()));
 }
 
 /// The new connections of all listeners.

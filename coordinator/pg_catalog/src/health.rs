@@ -55,10 +55,7 @@ impl Kind {
     /// Its name, and what to do.
     pub(crate) fn described(self) -> (&'static str, &'static str) {
         match self {
-            Self::FailingSubscription => (
-                "failing_subscription",
-                "Read its error in partita.subscriptions. The publisher keeps its log meanwhile.",
-            ),
+            Self::FailingSubscription => ("failing_subscription", "See partita.subscriptions."),
             Self::WorkerDown => (
                 "worker_down",
                 "Start it or repair the network. If it is gone for good, call \

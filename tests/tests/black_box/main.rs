@@ -23,7 +23,6 @@ mod protocol;
 mod replication;
 mod restarts;
 mod schema_changes;
-mod streams;
 mod tls;
 mod upgrade;
 mod visibility;

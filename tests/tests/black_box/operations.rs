@@ -8,6 +8,7 @@ mod console;
 mod dump;
 pub(crate) mod monitoring;
 mod object_store;
+mod streams;
 
 use std::process::Command;
 

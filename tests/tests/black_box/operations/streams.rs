@@ -1,5 +1,4 @@
 //! Subscriptions and imports, with real PostgreSQL servers as publishers.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod failures;
 mod import;
