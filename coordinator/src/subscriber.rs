@@ -87,15 +87,13 @@ impl Job {
                 self.attempt(&mut one_by_one_until, pause == PAUSE_MAX).boxed(),
             );
             let panicked = |_| Err(Report::internal("a subscription has panicked"));
-            if let Err(error) = attempt.catch_unwind().await.unwrap_or_else(panicked) {
-                tracing::warn!(
-                    subscription = self.subscription.name,
-                    error = described(&error),
-                    "a subscription has failed"
-                );
+            let done = attempt.catch_unwind().await.unwrap_or_else(panicked);
+            let has_worked = done.is_ok() || began.elapsed() > WORKING_TIME;
+            pause = if has_worked { PAUSE_MIN } else { PAUSE_MAX.min(2 * pause) };
+            if let Err(error) = done {
+                let (subscription, error) = (&self.subscription.name, described(&error));
+                tracing::warn!(subscription, error, "a subscription has failed");
             }
-            pause =
-                if began.elapsed() > WORKING_TIME { PAUSE_MIN } else { PAUSE_MAX.min(2 * pause) };
             if self.stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
                 return;
             }

@@ -16,8 +16,8 @@ use tokio_postgres::Client;
 use tokio_util::sync::CancellationToken;
 use types::text::quoting::quote_ident;
 
-use super::Job;
 use super::local::Local;
+use super::{Job, WORKING_TIME};
 
 /// Tables that are copied at once.
 const COPIES_MAX: usize = 4;
@@ -57,7 +57,13 @@ pub(super) async fn copy_tables(
             common::tasks::spawn("subscription_copy", copying)
                 .map(move |it| it.unwrap_or_else(ended))
         });
-        try_join_all(copies).await?;
+        let mut copies = try_join_all(copies);
+        if let Ok(done) = tokio::time::timeout(WORKING_TIME, &mut copies).await {
+            done?;
+        } else {
+            local.store_error(None).await?;
+            copies.await?;
+        }
     }
     let start =
         |entry: Option<u64>| entry.and_then(|it| positions.get(&it).copied()).unwrap_or_default();
@@ -141,6 +147,5 @@ async fn copy_table(local: &mut Local, source: &Client, at: Lsn, due: &Due) -> R
     }
     local.push(&mut copy, &chunk).await?;
     let count = local.end_copy(copy).await?;
-    local.commit().await?;
-    local.store_error(None).await.map(|()| count)
+    local.commit().await.map(|()| count)
 }

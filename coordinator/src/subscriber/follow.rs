@@ -3,7 +3,7 @@
 //! Their changes are written by their net effect. If that fails, the same transactions are applied
 //! again one by one and change by change, which either succeeds or names the change at fault.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use common::error::Report;
@@ -48,6 +48,8 @@ struct Follower<'a> {
     /// As of `schema`; `None` for a table that is not subscribed.
     mappings: BTreeMap<u32, Option<Mapping>>,
     schema: CatalogVersion,
+    /// The relations of which a changed row was missing. Their net effect would fail again.
+    lacking: HashSet<u32>,
     pending_bytes: usize,
     /// The position that is committed, and that of the whole transactions in the open one.
     stored: Lsn,
@@ -63,7 +65,7 @@ struct Follower<'a> {
     one_by_one_until: Lsn,
 }
 
-/// Ends only with an error. If applying the changes one by one may avoid or explain that,
+/// Returns only errors. If applying the changes one by one may avoid or explain that,
 /// `one_by_one_until` is raised.
 pub(super) async fn follow(
     job: &Job,
@@ -80,6 +82,7 @@ pub(super) async fn follow(
         schema: local.state().schema_version(),
         relations: HashMap::new(),
         mappings: BTreeMap::new(),
+        lacking: HashSet::new(),
         pending_bytes: 0,
         reached: stored,
         last: Lsn::default(),
@@ -293,7 +296,8 @@ impl Follower<'_> {
             return Ok(());
         };
         target.check(&change)?;
-        let single = if has_triggers || self.last <= self.one_by_one_until {
+        let may_miss = self.lacking.contains(&id) && !matches!(change, Change::Insert(_));
+        let single = if has_triggers || may_miss || self.last <= self.one_by_one_until {
             Some(change)
         } else {
             self.pending_bytes += bytes_of(&change);
@@ -304,9 +308,10 @@ impl Follower<'_> {
             pending.write(target, self.local).await?;
         }
         let applied = target.apply(self.local, &change).await;
-        if !applied.map_err(|error| in_context(error, target.describe(&change)))? && !has_triggers {
+        let is_found = applied.map_err(|error| in_context(error, target.describe(&change)))?;
+        if !is_found && !has_triggers && self.lacking.insert(id) {
             let (subscription, table) = (&self.job.subscription.name, &target.name);
-            tracing::debug!(subscription, table, "a change of a missing row is left out");
+            tracing::warn!(subscription, table, "changes of missing rows are left out");
         }
         Ok(())
     }

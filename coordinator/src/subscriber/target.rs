@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use catalog::objects::{Column, Generated, Table};
+use catalog::objects::{Column, Generated, IndexState, Table};
+use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
@@ -43,7 +44,7 @@ pub(super) struct Target {
     pub(super) columns: Vec<Mapped>,
     /// The columns that find a row, as indexes into those.
     pub(super) key: Vec<usize>,
-    /// Whether a constraint allows only one row for each such key.
+    /// Whether an index allows only one row for each such key.
     pub(super) is_unique: bool,
     /// Whether the publisher sends all that a row stores.
     pub(super) is_complete: bool,
@@ -52,6 +53,17 @@ pub(super) struct Target {
     /// The number of columns at the publisher.
     width: usize,
     statements: HashMap<Shape, Arc<Prepared>>,
+}
+
+/// The sets of columns that are unique at all times, the primary key first.
+fn unique_keys(state: &CatalogState, table: &Table) -> Vec<Vec<i16>> {
+    let keys = table.primary_key().into_iter().chain(table.keys());
+    let keys = keys.filter(|key| table.timing_of(key).is_none()).map(|key| key.columns.clone());
+    let indexes = state.indexes_of(table).filter(|index| {
+        index.unique && index.predicate.is_none() && index.state == IndexState::Ready
+    });
+    let of_indexes = indexes.map(|index| index.columns.iter().map(|it| it.attnum).collect());
+    keys.chain(of_indexes).filter(|key| !key.is_empty()).collect()
 }
 
 impl Target {
@@ -76,9 +88,9 @@ impl Target {
         let of_identity = |attnum: &i16| {
             identity.iter().find(|(it, _)| it.attnum == *attnum && it.not_null).map(|(_, at)| *at)
         };
-        let keys = table.keys().filter(|key| table.timing_of(key).is_none());
+        let keys = unique_keys(&local.state(), table);
         let unique: Option<Vec<usize>> =
-            keys.into_iter().find_map(|key| key.columns.iter().map(of_identity).collect());
+            keys.iter().find_map(|key| key.iter().map(of_identity).collect());
         let is_partitioned = table.is_declaratively_partitioned();
         let partitions =
             if is_partitioned { local.state().descendants(table.oid) } else { Vec::new() };

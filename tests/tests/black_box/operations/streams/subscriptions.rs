@@ -112,6 +112,16 @@ fn filters_local_columns_and_triggers_act_as_in_postgresql() {
     );
     pair.catch_up();
     assert_eq!(run(&mut pair.target, "TABLE t ORDER BY id"), "1|-1|1 9|-9|3");
+    // A missing row interrupts the stream only once.
+    let sender = "SELECT active_pid FROM pg_replication_slots";
+    run(&mut pair.source, "DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (0, 0), (2, 2)");
+    pair.catch_up();
+    let before = run(&mut pair.source, sender);
+    run(&mut pair.target, "DELETE FROM t WHERE id = 2");
+    run(&mut pair.source, "DELETE FROM t WHERE id IN (0, 2)");
+    pair.catch_up();
+    assert_eq!(run(&mut pair.source, sender), before);
+    assert_eq!(run(&mut pair.target, "SELECT id FROM t ORDER BY id"), "1 9");
     assert_eq!(run(&mut pair.target, "TABLE u"), "");
     run(&mut pair.target, "ALTER SUBSCRIPTION s REFRESH PUBLICATION");
     pair.catch_up();
