@@ -134,10 +134,19 @@ async fn copy_in_turn(
 
 async fn copy_table(local: &mut Local, source: &Client, at: Lsn, due: &Due) -> Result<u64, Report> {
     local.begin_entry(due.entry, at).await?;
+    let name = local.name_of(&due.local);
     let columns: Vec<String> = due.published.columns.iter().map(|name| quote_ident(name)).collect();
-    let mut copy = local.begin_copy(&local.name_of(&due.local), &columns).await?;
     let rows = source.copy_out(&due.published.copy_statement()).await.map_err(failed)?;
-    let (mut rows, mut chunk) = (std::pin::pin!(rows), Vec::new());
+    let (mut rows, mut chunk, mut count) = (std::pin::pin!(rows), Vec::new(), 0);
+    // COPY has no empty list of columns.
+    if columns.is_empty() {
+        while rows.try_next().await.map_err(failed)?.is_some() {
+            local.command(&format!("INSERT INTO {name} DEFAULT VALUES")).await?;
+            count += 1;
+        }
+        return local.commit().await.map(|()| count);
+    }
+    let mut copy = local.begin_copy(&name, &columns).await?;
     while let Some(row) = rows.try_next().await.map_err(failed)? {
         chunk.extend_from_slice(&row);
         if chunk.len() >= CHUNK_BYTES {

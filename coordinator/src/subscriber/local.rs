@@ -108,9 +108,8 @@ impl Local {
         table: &str,
         columns: &[String],
     ) -> Result<Box<CopyIn>, Report> {
-        let columns =
-            if columns.is_empty() { String::new() } else { format!("({})", columns.join(", ")) };
-        let prepared = self.prepare(&format!("COPY {table} {columns} FROM STDIN"), Vec::new())?;
+        let columns = columns.join(", ");
+        let prepared = self.prepare(&format!("COPY {table} ({columns}) FROM STDIN"), Vec::new())?;
         match self.session.execute(&prepared, Vec::new()).boxed().await? {
             StatementResult::CopyIn(copy) => Ok(copy),
             _ => Err(Report::internal("COPY takes no rows")),

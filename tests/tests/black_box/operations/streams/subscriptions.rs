@@ -20,7 +20,7 @@ const SCHEMA: &str = r#"
         f float8, i interval, d numeric(8, 2), c char(4), long text);
     CREATE TABLE by_array (k int[] PRIMARY KEY, v int);
     CREATE TABLE by_index (u int NOT NULL, v int); CREATE UNIQUE INDEX u ON by_index (u);
-    CREATE TABLE keyless (v int, j json);
+    CREATE TABLE keyless (v int, j json); CREATE TABLE bare ();
     CREATE TABLE split (id int PRIMARY KEY, v int) PARTITION BY RANGE (id);
     CREATE TABLE low PARTITION OF split FOR VALUES FROM (0) TO (100);
     CREATE TABLE high PARTITION OF split FOR VALUES FROM (100) TO (999);
@@ -28,8 +28,16 @@ const SCHEMA: &str = r#"
     ALTER TABLE typed ALTER long SET STORAGE EXTERNAL;
     ALTER TABLE by_index REPLICA IDENTITY USING INDEX u;
     ALTER TABLE keyless REPLICA IDENTITY FULL"#;
-const TABLES: [&str; 7] =
-    [r#""Odd.schema"."a""b""#, "typed", "by_array", "by_index", "keyless", "split", "child"];
+const TABLES: [&str; 8] = [
+    r#""Odd.schema"."a""b""#,
+    "typed",
+    "by_array",
+    "by_index",
+    "keyless",
+    "split",
+    "child",
+    "bare",
+];
 
 /// Rows with the numbers from `$` on.
 const INSERTS: &str = r#"
@@ -39,6 +47,7 @@ const INSERTS: &str = r#"
         '{"a": [1.50]}', '{a,NULL,"b c"}', '\x005c', g / 7.0, '-1 mon 2 s', g, 'a', repeat(g::text, 9000) FROM g;
     INSERT INTO by_array SELECT ARRAY[g, g], g FROM g; INSERT INTO by_index SELECT g, g FROM g;
     INSERT INTO keyless SELECT nullif(g % 3, 0), '{}' FROM g; INSERT INTO split SELECT g, g FROM g;
+    INSERT INTO bare DEFAULT VALUES;
     INSERT INTO child SELECT n, id FROM typed WHERE n IN (TABLE g)"#;
 const CHANGES: [&str; 10] = [
     r#"UPDATE "Odd.schema"."a""b" SET v = NULL WHERE "k 1" LIKE '%1'"#,
