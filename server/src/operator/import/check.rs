@@ -141,6 +141,11 @@ impl Import {
             );
             found.problem("the source is being imported elsewhere", &remedy);
         }
+        if !source.holds("SELECT rolsuper FROM pg_roles WHERE rolname = current_user").await? {
+            found
+                .warnings
+                .push("A rollback after the cutover needs a superuser at the source.".to_owned());
+        }
         let settings = "SELECT DISTINCT split_part(unnest(setconfig), '=', 1) FROM pg_db_role_setting
             WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))";
         let settings = source.lines(settings).await?.join(", ");

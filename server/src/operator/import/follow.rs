@@ -130,7 +130,7 @@ impl Import {
                 Ok(it) if reported.elapsed() >= REPORT_PAUSE && it.applied != Lsn::default() => {
                     Ok(format!(
                         "{} kB of the source's log are left to apply.",
-                        (wanted.0 - it.applied.0) >> 10
+                        (wanted.0 - it.applied.0).div_ceil(1 << 10)
                     ))
                 }
                 Ok(_) => Ok(shown.clone()),

@@ -54,7 +54,7 @@ impl Side {
         let client = connector.connect().await.map_err(failed)?;
         let side = Self { label, connector, client };
         side.execute(publisher::SETTINGS).await?;
-        side.execute("SET default_transaction_read_only = off; SET synchronous_commit = on")
+        side.execute("SET default_transaction_read_only = off; SET synchronous_commit = on; SET client_min_messages = error")
             .await?;
         Ok(side)
     }

@@ -106,7 +106,7 @@ impl Import {
 
     pub(super) async fn cut_over(&mut self) -> Result<()> {
         self.catch_up().await?;
-        say("Blocking the source's writers.")?;
+        say("Blocking the source's writers. If a step fails now, repeat it, or use --rollback.")?;
         let token = token(&self.source).await?.unwrap_or_else(|| uuid::Uuid::new_v4().to_string());
         block(&self.source, &token, "Partita").await?;
         self.catch_up().await?;
