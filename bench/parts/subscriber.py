@@ -8,12 +8,13 @@ from harness.installation import postgres_program
 from harness.part import Bench, Kind, Part
 from harness.pgbench import Load
 from harness.processes import run, wait_until
-from harness.servers import Server, connection_string
+from harness.servers import Server, connection_string, psql
 
 SCALE = 10
 ACCOUNTS_PER_SCALE = 100_000
 LOOK_SECONDS = 0.02
 COPY, CATCH_UP = "first copy (rows/s)", "catching up with TPC-B (transactions/s)"
+PIPE = "COPY through psql (rows/s)"
 TABLES = "pgbench_accounts, pgbench_branches, pgbench_history, pgbench_tellers"
 IS_COPIED = "SELECT bool_and(srsubstate IN ('s', 'r')) FROM pg_subscription_rel"
 MARKER = "CREATE TABLE marker (id int PRIMARY KEY)"
@@ -31,9 +32,16 @@ def seconds_until(server: Server, statement: str, condition: str) -> float:
     return time.monotonic() - began
 
 
+def seconds_to_copy(source: Server, target: Server) -> float:
+    """The accounts, through a pipe between two psql."""
+    target.sql(f"TRUNCATE {TABLES}")
+    sender = " ".join([*psql(source.port), '-c "COPY pgbench_accounts TO STDOUT"'])
+    return target.timed(f"\\copy pgbench_accounts FROM PROGRAM '{sender}'").seconds
+
+
 def one_round(bench: Bench, source: Server, targets: list[Server], rows: int) -> list[list[float]]:
     """The rates of each subscriber. They work one after another, on the same transactions."""
-    copies = []
+    piped, copies = [rows / seconds_to_copy(source, target) for target in targets], []
     for number, target in enumerate(targets):
         target.sql(f"TRUNCATE {TABLES}, marker")
         create = f"CREATE SUBSCRIPTION s{number} CONNECTION '{connection_string(source.port)}'"
@@ -48,7 +56,7 @@ def one_round(bench: Bench, source: Server, targets: list[Server], rows: int) ->
         rates.append(count / seconds_until(target, enable, is_there))
         target.sql(f"DROP SUBSCRIPTION s{number}")
     source.sql("TRUNCATE marker, pgbench_history")
-    return [copies, rates]
+    return [piped, copies, rates]
 
 
 def measure(bench: Bench) -> None:
@@ -66,7 +74,7 @@ def measure(bench: Bench) -> None:
         for target in targets:
             create_tables(target, "dtp", scale)
         rounds = [one_round(bench, source, targets, rows) for _ in range(bench.rounds)]
-        for name, *found in zip((COPY, CATCH_UP), *rounds, strict=True):
+        for name, *found in zip((PIPE, COPY, CATCH_UP), *rounds, strict=True):
             rates = [statistics.median(own) for own in zip(*found, strict=True)]
             table.add(name, *rates, rates[0] / rates[-1])
 
@@ -75,7 +83,7 @@ SUBSCRIBER = Part(
     "subscriber",
     "a subscription's first copy, and its catching up",
     Kind.VERSUS,
-    [COPY, CATCH_UP],
+    [PIPE, COPY, CATCH_UP],
     measure,
     rounds=3,
     seconds=10,
