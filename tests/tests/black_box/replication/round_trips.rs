@@ -219,11 +219,14 @@ fn inserts_that_do_not_wait_for_a_distant_owner_meet_no_schema_change_and_no_mov
 fn a_rehearsed_join_reads_one_snapshot_whether_or_not_its_guess_holds() {
     let (directory, port) = (directory(), client_port());
     let mut nodes = Nodes::new(directory.path());
-    let catalog = nodes.declare(Role::Node, "first", &[]);
-    let relay = nodes.delay(catalog);
-    nodes.start(catalog);
-    nodes.add(Role::Node, &["--http", &port.to_string()]);
-    nodes.add(Role::Node, &[]);
+    // The reader is far from the catalog, whichever node leads it.
+    let relays = ["first", "second", "third"].map(|name| {
+        let node = nodes.declare(Role::Node, name, &[]);
+        let relay = nodes.delay(node);
+        nodes.start(node);
+        relay
+    });
+    let coordinator = nodes.add(Role::Coordinator, &["--http", &port.to_string()]);
     nodes.await_health();
     define(
         &nodes,
@@ -231,10 +234,10 @@ fn a_rehearsed_join_reads_one_snapshot_whether_or_not_its_guess_holds() {
          CREATE TABLE chain (id int PRIMARY KEY, is_head bool); \
          INSERT INTO chain SELECT g, g = 1 FROM generate_series(1, 2000) g; ANALYZE",
     );
-    let mut reader = nodes.client(1);
+    let mut reader = nodes.client(coordinator);
     place(&mut reader, "heads", 2);
     place(&mut reader, "chain", 3);
-    relay.set_millis(10);
+    relays.iter().for_each(|relay| relay.set_millis(10));
     let join = "SELECT is_head FROM heads JOIN chain ON chain.id = item WHERE heads.id = 1";
     let mut is_prefetched = || {
         let before = metric(port, "partita_prefetched_rounds");
