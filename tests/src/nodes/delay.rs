@@ -16,7 +16,8 @@ const PIECES_MAX: usize = 1_024;
 /// The relay. Dropping it closes its port.
 #[derive(Debug)]
 pub struct Delay {
-    pub(super) address: String,
+    /// Where it listens. `--join` names a node itself unless it is given this.
+    pub address: String,
     millis: Arc<AtomicU64>,
     is_closed: Arc<AtomicBool>,
 }

@@ -226,7 +226,8 @@ fn a_rehearsed_join_reads_one_snapshot_whether_or_not_its_guess_holds() {
         nodes.start(node);
         relay
     });
-    let coordinator = nodes.add(Role::Coordinator, &["--http", &port.to_string()]);
+    let coordinator =
+        nodes.add(Role::Coordinator, &["--http", &port.to_string(), "--join", &relays[0].address]);
     nodes.await_health();
     define(
         &nodes,
