@@ -119,7 +119,8 @@ def capacities(bench: Bench, tables: str, loads: Sequence[Load]) -> list[list[Ca
     with contextlib.ExitStack() as stack:
         own = [] if tables == FORWARDED else [clusters_of(bench, size, tables) for size in SIZES]
         sizes = [stack.enter_context(clusters) for clusters in own]
-        servers = sizes or [stack.enter_context(forwarders_of(size)) for size in SIZES]
+        others = [stack.enter_context(forwarders_of(size)) for size in SIZES if not sizes]
+        servers: list[Sequence[Server]] = [*sizes, *others]
         for load in loads:
             for clusters in sizes if tables == ORDINARY else []:
                 adapt(clusters, load)
