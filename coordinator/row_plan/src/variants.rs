@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use crate::run::prefetch::{Guess, without_waits};
 use arc_swap::{ArcSwap, Guard};
 use arrow::array::RecordBatch;
 use catalog::objects::{Index, Table};
@@ -35,6 +34,7 @@ use crate::expression::is_awaited;
 use crate::operand::Arguments;
 use crate::planner::{Options, plan};
 use crate::run::few::FewPlan;
+use crate::run::prefetch::{Guess, without_waits};
 use crate::run::{Execution, OVERRUN_FACTOR, Output, Routines, Running, Stop};
 use crate::steps::{RowPlan, Step};
 use crate::{cost, explain};
