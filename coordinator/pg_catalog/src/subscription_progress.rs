@@ -15,6 +15,9 @@ use txn::coordinator::Coordinator;
 
 /// The catalog stays readable without the workers.
 const WAIT_MAX: Duration = Duration::from_secs(3);
+/// The table has a row for each time that a table was subscribed.
+const ROWS_MAX: u32 = 1 << 20;
+const BYTES_MAX: u32 = 64 << 20;
 
 /// The newest state of that table. Positions are those of the publisher's log.
 #[derive(Default)]
@@ -71,8 +74,8 @@ async fn rows(coordinator: &Coordinator, subscription: &Subscription) -> Option<
             lookups: vec![vec![Span { partition, lo: Bytes::new(), end: SpanEnd::Open }]],
             order: ReadOrder::default(),
             limit: None,
-            rows_max: 1 << 20,
-            bytes_max: 1 << 26,
+            rows_max: ROWS_MAX,
+            bytes_max: BYTES_MAX,
             rows_of: None,
         };
         let answer = coordinator.leader(part.group).ok()?.read(request).await.ok()?;

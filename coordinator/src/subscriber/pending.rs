@@ -9,6 +9,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use publisher::pgoutput::{Change, Row, Value};
+use types::copy::{CopyFormat, CopyOptions, CopyWriter};
 
 use super::local::Local;
 use super::target::Target;
@@ -79,14 +80,14 @@ impl Pending {
         if !deleted.is_empty() {
             delete(&deleted, target, local).await?;
         }
-        let mut data = Vec::new();
+        let (mut writer, mut data) =
+            (CopyWriter::new(CopyOptions::new(CopyFormat::Text)), Vec::new());
         for row in rows.iter().flatten() {
-            for column in &target.columns {
-                write_field(&row[column.at], &mut data)?;
-                data.push(b'\t');
+            let values = target.columns.iter().map(|column| &row[column.at]);
+            if values.clone().any(|value| *value == Value::Unchanged) {
+                return Err(Report::internal("the publisher has left out a value of a new row"));
             }
-            data.pop();
-            data.push(b'\n');
+            writer.row(values.map(field), &mut data);
         }
         if !data.is_empty() {
             let names: Vec<String> = target.columns.iter().map(|it| it.name.clone()).collect();
@@ -134,24 +135,6 @@ async fn delete(keys: &[Vec<Value>], target: &mut Target, local: &mut Local) -> 
     ))
 }
 
-/// In COPY's text format.
-fn write_field(value: &Value, out: &mut Vec<u8>) -> Result<(), Report> {
-    match value {
-        Value::Null => out.extend_from_slice(b"\\N"),
-        Value::Unchanged => {
-            return Err(Report::internal("the publisher has left out a value of a new row"));
-        }
-        Value::Text(text) => {
-            for byte in text {
-                match byte {
-                    b'\\' => out.extend_from_slice(b"\\\\"),
-                    b'\n' => out.extend_from_slice(b"\\n"),
-                    b'\r' => out.extend_from_slice(b"\\r"),
-                    b'\t' => out.extend_from_slice(b"\\t"),
-                    _ => out.push(*byte),
-                }
-            }
-        }
-    }
-    Ok(())
+fn field(value: &Value) -> Option<&[u8]> {
+    if let Value::Text(text) = value { Some(text) } else { None }
 }
