@@ -53,8 +53,10 @@ pub(crate) async fn run(arguments: ImportArguments) -> Result<()> {
     if import.arguments.rollback {
         return import.roll_back().await;
     }
-    if import.is_cut_over().await? {
-        return import.end_cutover().await;
+    match import.is_cut_over().await? {
+        true if import.arguments.check => return say("The import has been cut over already."),
+        true => return import.end_cutover().await,
+        false => {}
     }
     if !import.is_subscribed().await? {
         if import.arguments.cutover {

@@ -61,7 +61,7 @@ impl Side {
 
     /// Another session at the same server.
     pub(super) async fn again(&self) -> Result<Self> {
-        Self::open(self.label, Connector::without_environment(&self.connector.to_text())?).await
+        Self::open(self.label, Connector::new(&self.connector.to_text())?).await
     }
 
     pub(super) fn failed(&self) -> impl Fn(tokio_postgres::Error) -> ServerError + use<> {

@@ -93,6 +93,7 @@ fn cut_over_and_roll_back(programs: &Path) {
     for _ in 0..2 {
         step(&pair, &["--cutover"], true, &["The target has all rows"]);
     }
+    step(&pair, &["--check"], true, &["has been cut over already"]);
     assert_eq!(refusal(&mut pair.source, "DELETE FROM shop.lines").code, "25006");
     let left = "SELECT (SELECT count(*) FROM pg_replication_slots) + count(*) FROM pg_publication";
     assert_eq!(run(&mut pair.source, left), "0");
