@@ -18,7 +18,8 @@ impl Binder<'_> {
         column: Option<TypedExpr>,
         parts: &[String],
     ) -> Result<Option<TypedExpr>> {
-        let Some(names) = self.names else {
+        // Views and policies see no variables.
+        let Some(names) = self.names.filter(|_| self.views.borrow().is_empty()) else {
             return Ok(column.or_else(|| self.argument_named(parts)));
         };
         if column.is_some() && names.preference() == Preference::Column {
