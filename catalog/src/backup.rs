@@ -6,7 +6,7 @@
 //! one before, so it knows the schema at every moment in between.
 //!
 //! Neither has anything that belongs to the machines: workers, groups, plans, the cluster's
-//! settings, or uncommitted schema changes.
+//! settings, replication slots, or uncommitted schema changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub const FIRST_PROTOCOL: u32 = 5;
 /// The application name of the only sessions that a cluster admits while it is restored.
 pub const RESTORE_APPLICATION: &str = "partita restore";
 /// The kinds of entries that belong to one cluster's machines.
-const OF_MACHINES: [&str; 11] = [
+const OF_MACHINES: [&str; 13] = [
     "worker",
     "group",
     "settings",
@@ -44,6 +44,8 @@ const OF_MACHINES: [&str; 11] = [
     "hold",
     "restore",
     "dropped",
+    "slot",
+    "stream_member",
 ];
 
 /// What the command line asks of a coordinator, through `partita.backup_call`.

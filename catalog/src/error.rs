@@ -53,6 +53,13 @@ pub enum CatalogError {
     /// The catalog took the transaction's coordinator for dead.
     #[error("could not serialize access due to concurrent schema change")]
     Discarded,
+    #[error("replication slot \"{0}\" already exists")]
+    DuplicateSlot(String),
+    #[error("all replication slots are in use")]
+    TooManySlots,
+    /// It was dropped, or another session has it.
+    #[error("replication slot \"{0}\" was changed by another session")]
+    ChangedSlot(String),
     #[error("worker {0} does not exist")]
     MissingWorker(WorkerId),
     #[error("the replicas of group {0} have changed meanwhile")]
@@ -130,7 +137,9 @@ impl SqlError for CatalogError {
         match self {
             Self::DuplicateRelation(_) => SqlState::DUPLICATE_TABLE,
             Self::DuplicateSchema(_) => SqlState::DUPLICATE_SCHEMA,
-            Self::DuplicateRole(_) => SqlState::DUPLICATE_OBJECT,
+            Self::DuplicateRole(_) | Self::DuplicateSlot(_) => SqlState::DUPLICATE_OBJECT,
+            Self::TooManySlots => SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+            Self::ChangedSlot(_) => SqlState::OBJECT_IN_USE,
             Self::DuplicateDatabase(_) => SqlState::DUPLICATE_DATABASE,
             Self::MissingObject(_) | Self::MissingWorker(_) => SqlState::UNDEFINED_OBJECT,
             Self::NeededWorker { .. } => SqlState::OBJECT_IN_USE,

@@ -19,6 +19,7 @@ pub mod roles;
 pub mod routines;
 pub mod statistics;
 pub mod storage_hints;
+pub mod streams;
 pub mod subscriptions;
 pub mod triggers;
 
@@ -46,5 +47,5 @@ pub use partitioning::{
 };
 pub use schemas::{Comment, Schema, SchemaOwner};
 pub use sequences::{Sequence, SequenceOwner, SequencePosition, SequenceRestart};
-pub use tables::{AUTO_SALT, Mirroring, OnCommit, REFERENCE, Table};
+pub use tables::{AUTO_SALT, EXPIRE_AT, MAINTENANCE, Mirroring, OnCommit, REFERENCE, Table};
 pub use views::{Materialized, View, ViewQuery, ViewUse};

@@ -15,6 +15,7 @@
 //! | [`claims`] | which schema changes conflict |
 //! | `index_changes` | which reads keep their plans when indexes change |
 //! | [`rebalancing`] | plans, and the partitions that are moving or have moved |
+//! | [`streams`] | slots, the members of the change stream, and which tables are captured |
 //! | `backups` | the holds of backups, and a restore in progress |
 //! | [`databases`], `renumbering` | creating, copying and dropping databases |
 //! | `roles`, `policies`, `statistics`, `temporary` | changes and lookups for these kinds of object |
@@ -45,6 +46,7 @@ mod renumbering;
 mod roles;
 mod row_types;
 mod statistics;
+pub mod streams;
 mod temporary;
 pub(crate) mod terms;
 

@@ -112,7 +112,7 @@ async fn recover_replica(
                         contents.state().made_at(),
                     )
                 }
-                _ => (Vec::new(), engine.last_timestamp()),
+                _ => (worker::mark_of_lost_changes(), engine.last_timestamp()),
             };
             survivor.take_over(frame).await?;
             Action::TookOver((newest.0 > 0).then(|| catalog::oracle::physical_micros(newest)))

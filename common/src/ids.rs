@@ -70,6 +70,13 @@ id! {
     ShardId(u32)
 }
 
+impl RelationId {
+    /// Changes of this key space are in the log, and nowhere else: notes for the change stream.
+    pub const NOTES: Self = Self(1);
+    /// The committed notes of a group, in the order of their commits.
+    pub const STREAM: Self = Self(2);
+}
+
 impl GroupId {
     /// The group that replicates the catalog.
     pub const CATALOG: Self = Self(0);

@@ -102,6 +102,15 @@ const pages = {
     return [card('', 'Indexes', 'pg_stat_user_indexes, partita.index_lag', table(await query('indexes'), columns, 'This database has no indexes.'))];
   },
 
+  async streams() {
+    const slots = [plain('Slot', 'name'), plain('Database', 'database'), plain('Plugin', 'plugin'), plain('State', 'state'), numeric('Behind', 'lag', (lag) => (lag == null ? '–' : bytes(lag)))];
+    const views = [plain('View', 'name'), plain('State', 'state'), plain('Rows as of', 'applied_at'), plain('Error', 'error')];
+    return [
+      card('', 'Replication slots', 'pg_replication_slots', table(await query('slots'), slots, 'The cluster has no slots.')),
+      card('', 'Incremental views', 'partita.incremental_views', table(await query('views'), views, 'This database has none.')),
+    ];
+  },
+
   async statements() {
     const list = async (name, title) => {
       const text = (row) => {

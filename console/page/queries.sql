@@ -71,6 +71,14 @@ FROM pg_stat_user_indexes i
 LEFT JOIN (SELECT index::oid AS index, max(lag_ms) AS lag_ms, sum(lag_changes) AS changes FROM partita.index_lag GROUP BY 1) l ON l.index = i.indexrelid
 ORDER BY l.lag_ms DESC NULLS LAST, i.idx_scan DESC, i.indexrelname LIMIT 500;
 
+-- name: slots
+SELECT slot_name AS name, database, plugin, CASE WHEN wal_status = 'lost' THEN 'lost' WHEN active THEN 'active' ELSE 'idle' END AS state,
+       CASE WHEN wal_status <> 'lost' THEN (SELECT pg_current_wal_lsn()) - confirmed_flush_lsn END AS lag
+FROM pg_replication_slots ORDER BY slot_name;
+
+-- name: views
+SELECT view::text AS name, state, applied_at::timestamptz(0)::text, error FROM partita.incremental_views ORDER BY 1 LIMIT 500;
+
 -- name: slowest
 SELECT queryid::text AS id, query, calls, mean_exec_time, max_exec_time, total_exec_time, mean_partitions, plan
 FROM pg_stat_statements WHERE queryid IS NOT NULL AND query NOT LIKE 'SELECT json_agg(console)%' ORDER BY mean_exec_time DESC LIMIT 20;

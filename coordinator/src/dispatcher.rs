@@ -31,6 +31,7 @@ use rpc::directory::WorkerDirectory;
 use syntax::parse::ParsedStatement;
 use syntax::statement::routine::RoutineStatement;
 use txn::coordinator::{Coordinator, CoordinatorOptions};
+use views::programs::Programs;
 
 use crate::statement_cache::StatementCache;
 use crate::utility;
@@ -39,6 +40,7 @@ use crate::utility;
 pub struct Dispatcher {
     pub coordinator: Arc<Coordinator>,
     pub statements: StatementCache,
+    pub(crate) views: Programs,
 }
 
 impl Dispatcher {
@@ -51,7 +53,11 @@ impl Dispatcher {
         clock: Arc<dyn Clock>,
     ) -> Result<Arc<Self>, Report> {
         let coordinator = Coordinator::new(options, catalog, cache, directory, clock, &PgCatalog)?;
-        Ok(Arc::new(Self { coordinator, statements: StatementCache::default() }))
+        Ok(Arc::new(Self {
+            coordinator,
+            statements: StatementCache::default(),
+            views: Programs::default(),
+        }))
     }
 }
 
@@ -126,6 +132,18 @@ impl StatementRunner for Dispatcher {
         Box::pin(crate::salting::change(self, change))
     }
 
+    fn execute_over_views<'a>(
+        self: Arc<Self>,
+        session: &'a mut SessionState,
+        prepared: &'a Arc<Prepared>,
+        parameters: Vec<Datum>,
+    ) -> Running<'a, StatementResult> {
+        Box::pin(async move {
+            let (mut session, chosen) = views::read::choose(&self.views, session, prepared).await?;
+            run_bound(&mut session, &chosen, parameters, Origin::Nested).await
+        })
+    }
+
     fn after_commit<'a>(&self, session: &'a mut SessionState) -> Running<'a, ()> {
         Box::pin(ddl::run_on_commit_actions(session))
     }
@@ -158,9 +176,11 @@ pub(crate) async fn execute(
         temporary_tables::note_work(session, written.as_deref());
     }
     // A statement by itself that keeps a snapshot, or whose reads are validated, is a block of one
-    // statement. So is one whose functions run statements of their own.
-    let keeps_together =
-        current.bound.calls_routines || session.settings.default_modes().isolation.keeps_snapshot();
+    // statement. So is one whose functions run statements of their own, or that reads an
+    // incremental view.
+    let keeps_together = current.bound.calls_routines
+        || views::read::applies(&current)
+        || session.settings.default_modes().isolation.keeps_snapshot();
     let is_alone = is_stale_alone || (kind.queries() && keeps_together && session.open_block(true));
     let result = match read_only::check(session, &current.bound) {
         Ok(()) => run(session, &current, parameters, kind, origin).await,
@@ -215,6 +235,20 @@ async fn run(
     if kind.queries() {
         session.transaction.begin_query(&session.coordinator).await?;
     }
+    if views::read::applies(prepared) {
+        return Arc::clone(&session.hosts.statements)
+            .execute_over_views(session, prepared, parameters)
+            .await;
+    }
+    run_bound(session, prepared, parameters, origin).await
+}
+
+async fn run_bound(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: Vec<Datum>,
+    origin: Origin,
+) -> Result<StatementResult, Report> {
     if session.settings.auto_explain().min_duration.is_some() {
         return Box::pin(auto_explain::execute(session, prepared, parameters, origin)).await;
     }

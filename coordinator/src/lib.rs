@@ -11,8 +11,8 @@
 //!   runs it.
 //! - `statement_cache`: parsed and bound statements by text, shared by all sessions.
 //! - `own_session`: internal sessions. In them `salting` salts keys, `hashing` hashes tables,
-//!   `subscriber` applies a publisher's changes, and `old_indexes` fills the GIN indexes of earlier
-//!   releases.
+//!   `subscriber` applies a publisher's changes, [`maintainer`] maintains incremental views,
+//!   `expiry` deletes expired rows, and `old_indexes` fills the GIN indexes of earlier releases.
 //! - `utility`: SET, SHOW, PREPARE, DISCARD, LISTEN and the other statements that are neither
 //!   queries nor DML.
 //!
@@ -29,7 +29,9 @@
 //!   by `Drop`, or before the next statement.
 
 pub mod dispatcher;
+mod expiry;
 mod hashing;
+pub mod maintainer;
 mod old_indexes;
 mod own_session;
 mod salting;

@@ -23,6 +23,8 @@ use crate::dispatcher::{self, Dispatcher};
 /// A client's session. It dereferences to its state.
 pub struct Session {
     pub dispatcher: Arc<Dispatcher>,
+    /// Whether it also takes the commands of logical replication.
+    pub(crate) is_replication: bool,
     state: SessionState,
 }
 
@@ -40,7 +42,7 @@ impl Session {
         };
         let state =
             SessionState::new(Arc::clone(&dispatcher.coordinator), connected, settings, hosts);
-        Self { dispatcher: Arc::clone(dispatcher), state }
+        Self { dispatcher: Arc::clone(dispatcher), is_replication: false, state }
     }
 
     /// Runs a bound statement with its parameters' values.

@@ -14,6 +14,7 @@
 //!   values as DataRow.
 //! - [`copy`]: the data of COPY in both directions. [`guard`]: what ends a statement before its
 //!   time. [`retry`]: running it again after a failover.
+//! - [`replication`]: the commands of a connection for logical replication.
 //!
 //! Invariants: rows are encoded into one buffer that is flushed at [`connection::FLUSH_BYTES`], so
 //! a result of any size takes constant memory; a client that does not read stops its statement, and
@@ -30,6 +31,7 @@ mod guard;
 mod messages;
 mod policy;
 mod portal;
+mod replication;
 mod retry;
 mod rows;
 mod scram;
@@ -189,6 +191,9 @@ fn start_own_sessions(dispatcher: &Arc<Dispatcher>, stop: &CancellationToken) {
     spawn("hashing", crate::hashing::follow_plans(dispatcher(), stop()));
     spawn("subscriptions", crate::subscriber::follow_subscriptions(dispatcher(), stop()));
     spawn("old_indexes", crate::old_indexes::fill(dispatcher(), stop()));
+    spawn("views", crate::maintainer::maintain_views(dispatcher(), stop()));
+    spawn("expiry", crate::expiry::run(dispatcher(), stop()));
+    spawn("slots", changes::slots::sweep(Arc::clone(&dispatcher().coordinator), stop()));
 }
 
 /// The new connections of all listeners.
@@ -251,6 +256,7 @@ async fn serve_client(
     {
         tracing::debug!(%error, "a client's connection ended");
     }
+    changes::slots::end_session(&dispatcher.coordinator, registration.connected.pid);
     drop(registration);
     schema_changes::drop_abandoned(&dispatcher.coordinator).await;
 }

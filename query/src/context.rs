@@ -1,6 +1,11 @@
 //! What one statement carries through planning and execution.
 
+use bytes::Bytes;
+use catalog::objects::Partition;
+use futures::future::try_join_all;
+use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::reads::Span;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -18,7 +23,7 @@ use crate::read_log::ReadLog;
 /// How long a statement waits for an asynchronous index before it reads the table instead.
 const INDEX_WAIT_MS: u32 = 2_000;
 /// A read of more spans of an asynchronous index waits for the whole index.
-const PROBED_SPANS_MAX: usize = 64;
+const UNDELIVERED_SPANS_MAX: usize = 1_024;
 
 /// A statement's surroundings. Found in DataFusion's session config as an extension.
 #[derive(Clone)]
@@ -110,13 +115,39 @@ impl Reader<'_> {
         self.catalog.partition_map(table.storage).is_some_and(|map| map.origin_at(at).is_some())
     }
 
+    /// The entries in some spans that an asynchronous index may lack at the snapshot, as keys and
+    /// values. With these a read that follows is exact. `None`: the reader must wait instead.
+    pub async fn undelivered(&self, index: &Index, spans: &[Span]) -> Option<Vec<(Bytes, Bytes)>> {
+        let (ReadAt::Snapshot(at), IndexFreshness::Strong) = (self.read.at, self.freshness) else {
+            return None;
+        };
+        let (rows, _) = self.catalog.routes(self.catalog.table(index.table)?.storage)?;
+        // A former owner of rows may have left a gap in the index.
+        let is_later = |partition: &Partition| partition.arrival.is_some_and(|it| it.at >= at);
+        if spans.len() > UNDELIVERED_SPANS_MAX
+            || !self.may_read_asynchronous()
+            || rows.partitions.iter().any(is_later)
+        {
+            return None;
+        }
+        let groups: BTreeSet<GroupId> = rows.partitions.iter().map(|it| it.group).collect();
+        let (version, storage) = (self.catalog.version(), index.storage);
+        let asked = groups.into_iter().map(|group| async move {
+            let spans = spans.to_vec();
+            let request = MaintenanceRequest::Undelivered { version, storage, at, spans };
+            Ok::<_, Report>(match self.directory.leader(group)?.maintenance(request).await? {
+                MaintenanceReply::Undelivered(entries) => entries,
+                _ => None,
+            })
+        });
+        // A group of an older release does not know the call.
+        let all: Option<Vec<_>> = try_join_all(asked).await.ok()?.into_iter().collect();
+        all.map(|all| all.concat())
+    }
+
     /// Whether the partitions of an index in these groups may answer the statement: an asynchronous
-    /// index must have caught up. A group may come with the only entries that are read there.
-    pub async fn is_fresh(
-        &self,
-        index: &Index,
-        groups: Vec<(GroupId, Option<Vec<Span>>)>,
-    ) -> Result<bool, Report> {
+    /// index must have caught up.
+    pub async fn is_fresh(&self, index: &Index, groups: BTreeSet<GroupId>) -> Result<bool, Report> {
         if !index.is_asynchronous() {
             return Ok(true);
         }
@@ -124,33 +155,16 @@ impl Reader<'_> {
             return Ok(false);
         }
         let ReadAt::Snapshot(snapshot) = self.read.at else { return Ok(false) };
-        let at = match self.freshness {
-            IndexFreshness::Any => Timestamp::MIN,
-            IndexFreshness::Strong => snapshot,
-            IndexFreshness::Session(last) => last.min(snapshot),
-            IndexFreshness::Within(micros) => {
-                let then = catalog::oracle::physical_micros(snapshot)
-                    - i64::try_from(micros).unwrap_or(i64::MAX);
-                catalog::oracle::at_micros(then.max(0))
-            }
-        };
+        let at = self.freshness.least(snapshot);
         // However old its entries may be, it must have been complete once.
         let at = at.max(Timestamp(Timestamp::MIN.0 + 1));
-        let asked = groups.into_iter().map(|(group, keys)| async move {
-            let keys = keys.filter(|keys| keys.len() <= PROBED_SPANS_MAX);
+        let asked = groups.into_iter().map(|group| async move {
             self.directory
                 .leader(group)?
-                .index_fresh(
-                    self.catalog.version(),
-                    index.oid,
-                    index.storage,
-                    at,
-                    INDEX_WAIT_MS,
-                    keys,
-                )
+                .index_fresh(self.catalog.version(), index.oid, index.storage, at, INDEX_WAIT_MS)
                 .await
         });
-        Ok(!futures::future::try_join_all(asked).await?.contains(&false))
+        Ok(!try_join_all(asked).await?.contains(&false))
     }
 }
 

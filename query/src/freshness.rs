@@ -1,5 +1,6 @@
 //! How fresh an answer through an asynchronous index must be.
 
+use catalog::oracle::{at_micros, physical_micros};
 use common::ids::Timestamp;
 
 /// `partita.index_freshness`.
@@ -14,4 +15,19 @@ pub enum IndexFreshness {
     Within(u64),
     /// Whatever the index has.
     Any,
+}
+
+impl IndexFreshness {
+    /// The commits up to this timestamp must be seen by a reader at a snapshot.
+    pub fn least(self, snapshot: Timestamp) -> Timestamp {
+        match self {
+            Self::Any => Timestamp::MIN,
+            Self::Strong => snapshot,
+            Self::Session(last) => last.min(snapshot),
+            Self::Within(micros) => {
+                let then = physical_micros(snapshot) - i64::try_from(micros).unwrap_or(i64::MAX);
+                at_micros(then.max(0))
+            }
+        }
+    }
 }

@@ -17,7 +17,7 @@ use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::host_api::Members;
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use crate::maintenance_api::{MaintenanceReply, MaintenanceRequest};
-use crate::reads::{ReadRequest, ReadResponse, Span};
+use crate::reads::{ReadRequest, ReadResponse};
 use crate::row_change::{ChangeRequest, ChangeResponse};
 use crate::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
@@ -134,8 +134,7 @@ calls! {
         index: Oid,
         storage: RelationId,
         at: Timestamp,
-        wait_ms: u32,
-        keys: Option<Vec<Span>>
+        wait_ms: u32
     ) -> bool;
     IndexLag index_lag() -> Vec<IndexLag>;
     BuildIndex build_index(catalog_version: CatalogVersion, index: Oid)

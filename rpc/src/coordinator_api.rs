@@ -52,6 +52,9 @@ pub struct SessionInfo {
     pub exported_snapshots: Vec<String>,
     #[serde(default)]
     pub index_build: Option<IndexBuild>,
+    /// Of a replication connection that streams: how far it has sent.
+    #[serde(default)]
+    pub sent_lsn: Option<u64>,
 }
 
 /// How far a session is with an index, as `pg_stat_progress_create_index` shows it.

@@ -13,6 +13,7 @@
 //! | [`calls`] | the methods of the first two as values |
 //! | [`host_api`] | a process that holds replicas: it takes those values, and Raft's messages |
 //! | [`route`] | finds the leader of a group or of the catalog, and repeats calls after a failover |
+//! | [`stream_api`] | the change stream: what writers note, and how readers get it |
 //! | [`directory`] | from a group's id to something that can be called |
 //! | [`hedging`] | sends a late request of a scatter to a follower too |
 //! | [`beat`] | the timers of periodic messages |
@@ -40,10 +41,11 @@ pub mod reads;
 pub mod route;
 pub mod row_change;
 pub mod statistics;
+pub mod stream_api;
 pub mod worker_api;
 
 /// The version of the messages. Nodes report it to the catalog, and use what a version has added
 /// once all speak it.
-pub const PROTOCOL: u32 = 11;
+pub const PROTOCOL: u32 = 12;
 /// The largest message, in bytes; a larger answer or request is an error.
 pub const MESSAGE_MAX: usize = 256 << 20;

@@ -7,6 +7,7 @@ use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::reads::Span;
+use crate::stream_api::{StreamReply, StreamRequest};
 use crate::worker_api::{PartitionRef, ReadContext};
 
 /// One call, since protocol 4. Each can be repeated.
@@ -17,11 +18,8 @@ pub enum MaintenanceRequest {
     /// Returns when no leader of the group will serve an older version any more.
     Learn { version: CatalogVersion },
     /// A reader waits for the asynchronous index with that key space: its feed should not pause.
-    /// Since protocol 5 the answer is [`MaintenanceReply::Untouched`] instead if the reader need
-    /// not wait for this group.
     Hurry {
         storage: RelationId,
-        unless: Option<FeedProbe>,
         /// The group that needs the watermark; all of them before protocol 9.
         #[serde(default)]
         owner: Option<GroupId>,
@@ -48,6 +46,11 @@ pub enum MaintenanceRequest {
     Sample { relation: RelationId, share: f64, bytes_max: u32 },
     /// Where the retained part of the group's log begins and ends. Since protocol 6.
     LogExtent,
+    /// The entries of an asynchronous index that this group's feed may not have delivered, and a
+    /// snapshot may see. Since protocol 12.
+    Undelivered { version: CatalogVersion, storage: RelationId, at: Timestamp, spans: Vec<Span> },
+    /// Since protocol 12.
+    Stream(StreamRequest),
 }
 
 /// The answer to an [`MaintenanceRequest`].
@@ -56,8 +59,6 @@ pub enum MaintenanceReply {
     Done,
     Load(Vec<LoadSample>),
     HasChanged(bool),
-    /// With the catalog version that knows of all rows that have left the group.
-    Untouched(CatalogVersion),
     /// `next`: where the partition goes on.
     Verified {
         faults: Vec<IndexFault>,
@@ -70,6 +71,9 @@ pub enum MaintenanceReply {
     Sample(Vec<Bytes>),
     /// In bytes since the group was created.
     LogExtent(std::ops::Range<u64>),
+    /// Keys and values; `None` if the group cannot tell, and the reader must wait for the index.
+    Undelivered(Option<Vec<(Bytes, Bytes)>>),
+    Stream(StreamReply),
 }
 
 /// The committed versions of some keys that a backup wants.
@@ -98,16 +102,6 @@ pub struct Exported {
     /// The group is busy. Since protocol 9.
     #[serde(default)]
     pub has_clients: bool,
-}
-
-/// Asks whether the commits in `(after, at]` leave some entries of an asynchronous index as they
-/// are.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct FeedProbe {
-    pub index: Oid,
-    pub after: Timestamp,
-    pub at: Timestamp,
-    pub keys: Vec<Span>,
 }
 
 /// One request that was sampled.

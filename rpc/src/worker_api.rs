@@ -56,7 +56,7 @@ use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockWaiter, WaitTicket};
 pub use crate::locks::{LockMode, LockWait, WaitLimit};
 use crate::maintenance_api::{MaintenanceReply, MaintenanceRequest};
-use crate::reads::{ReadRequest, ReadResponse, Span};
+use crate::reads::{ReadRequest, ReadResponse};
 use crate::row_change::{ChangeRequest, ChangeResponse};
 
 /// The first version of the protocol that has [`WorkerApi::admit`].
@@ -659,8 +659,7 @@ pub trait WorkerApi: Send + Sync {
     async fn index_feed(&self, request: IndexFeedRequest) -> Answer<Timestamp>;
     /// Waits until the index partitions that this group owns have seen every source up to `at`, at
     /// most `wait_ms`; answers whether they have. The answer is about the entries in `storage`: it
-    /// is `false` once the index has another key space. With `keys`, since protocol 5, it is only
-    /// about those entries.
+    /// is `false` once the index has another key space.
     async fn index_fresh(
         &self,
         version: CatalogVersion,
@@ -668,7 +667,6 @@ pub trait WorkerApi: Send + Sync {
         storage: RelationId,
         at: Timestamp,
         wait_ms: u32,
-        keys: Option<Vec<Span>>,
     ) -> Answer<bool>;
     /// How far asynchronous indexes are behind the partitions that this group owns.
     async fn index_lag(&self) -> Answer<Vec<IndexLag>>;

@@ -1,6 +1,7 @@
 //! The simulated cluster, each node of which can die at any step and begin another life: a catalog,
 //! some workers and some coordinators, or the [`nodes`](crate::nodes) of a replicated cluster.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -58,6 +59,9 @@ pub(crate) enum Topology {
     Growing,
 }
 
+/// A [`Dispatcher`]. With its type, the compiler takes minutes longer to find the tasks `Send`.
+type AnyDispatcher = Arc<dyn Any + Send + Sync>;
+
 /// The cluster.
 pub(crate) struct Cluster {
     pub(crate) topology: Topology,
@@ -66,7 +70,7 @@ pub(crate) struct Cluster {
     pub(crate) registry: Arc<Registry>,
     clock: Arc<dyn Clock>,
     pub(crate) catalog_files: [CatalogFile; 2],
-    coordinators: Mutex<BTreeMap<Address, (SimulatedNode, Arc<Dispatcher>)>>,
+    coordinators: Mutex<BTreeMap<Address, (SimulatedNode, AnyDispatcher)>>,
 }
 
 /// A worker's disk notifies the network when its node dies.
@@ -159,8 +163,8 @@ impl Cluster {
 
     /// A coordinator that is there, and its life.
     pub(crate) fn coordinator(&self, address: Address) -> Option<(SimulatedNode, Arc<Dispatcher>)> {
-        let found = self.coordinators.lock().get(&address).cloned();
-        found.filter(|(node, _)| self.network.at(address) == Some(*node))
+        let (node, found) = self.coordinators.lock().get(&address).cloned()?;
+        Some((node, found.downcast().ok()?)).filter(|_| self.network.at(address) == Some(node))
     }
 
     /// Whether all nodes are there.
@@ -330,7 +334,7 @@ impl Cluster {
             "oldest_snapshot",
             report_oldest_snapshot(Arc::clone(coordinator), stop),
         );
-        self.coordinators.lock().insert(address, (node, Arc::clone(&dispatcher)));
+        self.coordinators.lock().insert(address, (node, Arc::clone(&dispatcher) as _));
         Ok(dispatcher)
     }
 }

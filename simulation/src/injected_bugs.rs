@@ -48,4 +48,10 @@ pub(crate) enum InjectedBug {
     ClocksDiverge,
     /// A partition is switched although its source was not sealed.
     SealSkipped,
+    /// A group closes its part of the stream although a transaction is undecided.
+    StreamClosedEarly,
+    /// The weight of a piece of the stream depends on when it is read.
+    StreamWeightVaries,
+    /// The maintenance of a view does not notice that another has applied the same changes.
+    ViewProgressUnchecked,
 }

@@ -10,7 +10,8 @@
 //! beginning to end, [`history`] what must hold of what the clients saw, [`counters`] of what is
 //! read in the middle of a commit. [`injected_bugs`] show that the simulation finds bugs.
 //! [`replicated`] runs the same clients against nodes that replicate by Raft. In both, [`moves`]
-//! moves, splits and merges partitions. [`traffic`] counts the messages of a large cluster.
+//! moves, splits and merges partitions, and [`streams`] checks the change stream and views.
+//! [`traffic`] counts the messages of a large cluster.
 //!
 //! It is a crate of its own, above all others, because it needs the insides of all kinds of nodes
 //! at once (`tests` sees only the finished binary), and because it is the one crate that replaces
@@ -28,6 +29,7 @@
 mod catalog_client;
 mod clocks;
 mod cluster;
+mod consumer;
 mod counters;
 mod disk;
 mod driver;
@@ -43,6 +45,7 @@ mod registry;
 mod replicated;
 mod scenario;
 mod session;
+mod streams;
 mod trace;
 mod traffic;
 mod worker_client;

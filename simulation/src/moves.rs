@@ -34,7 +34,7 @@ const END_LIMIT: Duration = Duration::from_secs(120);
 
 /// Starts the operator, in some seeds. It goes on until it is aborted.
 pub(crate) fn start(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Option<JoinHandle<()>> {
-    let is_wanted = fault_profile == FaultProfile::Moves
+    let is_wanted = matches!(fault_profile, FaultProfile::Moves | FaultProfile::Streams)
         || (fault_profile == FaultProfile::Any && cluster.network.random.permille(300));
     is_wanted.then(|| common::tasks::spawn("moves", operate(Arc::clone(cluster))))
 }

@@ -57,6 +57,8 @@ pub(crate) enum FaultProfile {
     Failovers,
     /// All kinds, and partitions move in every seed.
     Moves,
+    /// As `moves`, with a replication slot and incremental views.
+    Streams,
     /// As `failovers`, with round trips of up to 300 ms.
     SlowNetwork,
     /// As `failovers`, with syncs of up to 1 s, and in some seeds a slow network too.
@@ -119,7 +121,7 @@ impl RandomSource {
             ..FaultRates::default()
         };
         match fault_profile {
-            FaultProfile::Any | FaultProfile::Moves => any,
+            FaultProfile::Any | FaultProfile::Moves | FaultProfile::Streams => any,
             FaultProfile::Failovers | FaultProfile::Damage => good,
             FaultProfile::Clocks => {
                 FaultRates { catalog_ms: *self.pick(&[(30, 0), (30, 0), (0, 30)]), ..good }

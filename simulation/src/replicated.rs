@@ -17,6 +17,7 @@ mod nemesis;
 pub(crate) mod relations;
 
 use crate::nodes;
+use crate::streams::Streams;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -80,6 +81,7 @@ async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<See
     if !latency.is_zero() {
         Box::pin(latency::check(cluster, fault_rates)).await?;
     }
+    let streams = Streams::start(cluster, fault_profile).await?;
     random.set_fault_rates(fault_rates);
     nodes::drift(cluster);
     let (history, relations) = (Arc::<History>::default(), Arc::new(Relations::new(cluster)));
@@ -125,6 +127,7 @@ async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<See
     if has_relations {
         eventually(async || relations.check().await).await?;
     }
+    Streams::check(streams).await?;
     eventually(async || copies::are_level(cluster)).await?.compare()?;
     Ok(SeedSummary { transactions: history.committed() })
 }

@@ -14,6 +14,7 @@ use crate::moves;
 use crate::network::Address;
 use crate::random::{FaultProfile, FaultRates};
 use crate::session::{Connection, Table};
+use crate::streams::Streams;
 use crate::workload::{self, BALANCE, CODES, Client, KEYS, Plan};
 
 /// How long things go wrong at most.
@@ -47,6 +48,7 @@ pub(crate) async fn run(
         .trace
         .note("plan", [0; 3], || format!("{plan:?} {fault_rates:?} {:?}", cluster.network.bug()));
     let history = Arc::<History>::default();
+    let streams = Streams::start(cluster, fault_profile).await?;
     let increments = plan.has_counters.then(|| counters::watch(cluster)).transpose()?;
     random.set_fault_rates(fault_rates);
     let kept = common::tasks::spawn("kept", workload::keep_alive_forever(Arc::clone(cluster)));
@@ -88,6 +90,7 @@ pub(crate) async fn run(
     nothing_remains(cluster).await?;
     let lists = final_state(cluster, plan.has_plans).await?;
     history.check(&lists)?;
+    Streams::check(streams).await?;
     Ok(SeedSummary { transactions: history.committed() })
 }
 
@@ -133,7 +136,7 @@ async fn cuts(cluster: Arc<Cluster>) {
 }
 
 /// A client that no fault disturbs.
-pub(crate) struct Probe(Connection);
+pub(crate) struct Probe(pub(crate) Connection);
 
 impl Probe {
     pub(crate) fn new(cluster: &Arc<Cluster>) -> Result<Self, String> {

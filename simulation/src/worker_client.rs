@@ -12,13 +12,15 @@ use rpc::error::RpcError;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
-use rpc::reads::{ReadRequest, ReadResponse, Span};
+use rpc::reads::{ReadRequest, ReadResponse};
 use rpc::row_change::{ChangeRequest, ChangeResponse};
+use rpc::stream_api::{StreamReply, StreamRequest};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
     IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize,
-    PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadAt,
-    ReadContext, StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    Precondition, PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse,
+    ReadAt, ReadContext, StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest,
+    WriteResponse,
 };
 
 use crate::injected_bugs::InjectedBug;
@@ -201,6 +203,13 @@ impl WorkerApi for Client {
         if self.has(InjectedBug::KeptAliveForever) {
             self.registry.keep_alive_forever(self.link.to, request.transaction);
         }
+        if self.has(InjectedBug::ViewProgressUnchecked) {
+            // After its marker, the key is the letter of the progress.
+            let writes = request.partitions.iter_mut().flat_map(|part| &mut part.writes);
+            writes
+                .filter(|it| it.key.get(1) == Some(&b'p'))
+                .for_each(|it| it.precondition = Precondition::None);
+        }
         self.call("write", |worker| async move { worker.write(request).await }).await
     }
 
@@ -278,10 +287,9 @@ impl WorkerApi for Client {
         storage: RelationId,
         at: Timestamp,
         wait_ms: u32,
-        keys: Option<Vec<Span>>,
     ) -> Answer<bool> {
         self.call("index_fresh", move |worker| async move {
-            worker.index_fresh(version, index, storage, at, wait_ms, keys).await
+            worker.index_fresh(version, index, storage, at, wait_ms).await
         })
         .await
     }
@@ -302,7 +310,23 @@ impl WorkerApi for Client {
     }
 
     async fn maintenance(&self, request: MaintenanceRequest) -> Answer<MaintenanceReply> {
-        self.call("upkeep", |worker| async move { worker.maintenance(request).await }).await
+        let asked = match &request {
+            MaintenanceRequest::Stream(StreamRequest::Read { up_to, .. }) => Some(*up_to),
+            _ => None,
+        };
+        let mut reply =
+            self.call("upkeep", |worker| async move { worker.maintenance(request).await }).await?;
+        if let (Some(asked), MaintenanceReply::Stream(StreamReply::Pieces { pieces, closed, .. })) =
+            (asked, &mut reply)
+        {
+            if self.has(InjectedBug::StreamClosedEarly) {
+                *closed = asked;
+            }
+            if self.has(InjectedBug::StreamWeightVaries) {
+                pieces.iter_mut().take(1).for_each(|first| first.weight += 1);
+            }
+        }
+        Ok(reply)
     }
 
     async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply> {

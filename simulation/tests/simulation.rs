@@ -56,6 +56,27 @@ fn a_switch_without_a_seal_is_found() {
 }
 
 #[test]
+fn the_stream_and_views_follow_among_the_faults() {
+    passes("--seeds 1000 --seconds 10 --climate streams");
+    passes("--seeds 1000 --seconds 10 --climate streams --cluster replicated");
+}
+
+#[test]
+fn a_stream_that_passes_an_undecided_transaction_is_found() {
+    finds_in("unreplicated", "stream-closed-early", "streams", &["the stream", "the view"]);
+}
+
+#[test]
+fn a_stream_whose_positions_do_not_repeat_is_found() {
+    finds_in("unreplicated", "stream-weight-varies", "streams", &["the stream has"]);
+}
+
+#[test]
+fn a_view_that_counts_a_change_twice_is_found() {
+    finds_in("unreplicated", "view-progress-unchecked", "streams", &["the view"]);
+}
+
+#[test]
 fn a_seed_is_the_same_each_time() {
     passes("--seeds 10 --twice");
 }
@@ -180,17 +201,17 @@ fn commits_stay_in_order_with_drifting_and_jumping_clocks() {
 
 #[test]
 fn a_commit_that_does_not_wait_for_its_timestamp_is_found() {
-    finds_replicated("commit-wait-skipped", "clocks", &["acknowledged before", "of its own"]);
+    finds_in("replicated", "commit-wait-skipped", "clocks", &["acknowledged before", "of its own"]);
 }
 
 fn finds_in_failovers(bug: &str, reasons: &[&str]) {
-    finds_replicated(bug, "failovers", reasons);
+    finds_in("replicated", bug, "failovers", reasons);
 }
 
-/// As [`finds`], in a replicated cluster, and for the right reason.
-fn finds_replicated(bug: &str, fault_profile: &str, reasons: &[&str]) {
+/// As [`finds`], in a kind of cluster, and for the right reason.
+fn finds_in(cluster: &str, bug: &str, fault_profile: &str, reasons: &[&str]) {
     let output = simulate(&format!(
-        "--seeds 5000 --seconds 300 --plant {bug} --cluster replicated --climate {fault_profile}"
+        "--seeds 5000 --seconds 300 --plant {bug} --cluster {cluster} --climate {fault_profile}"
     ));
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(

@@ -385,6 +385,11 @@ impl Engine {
         LogPosition(self.shared.hold.load(Ordering::Acquire))
     }
 
+    /// Whether the disk is nearly full, so that all that can be freed should be.
+    pub fn is_space_tight(&self) -> bool {
+        self.shared.space.is_tight()
+    }
+
     /// The oldest frame still there.
     pub fn log_start(&self) -> LogPosition {
         self.shared.files.start()

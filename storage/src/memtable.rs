@@ -98,7 +98,7 @@ impl Memtable {
         let at_once = if common::simulation::is_active() { 1 } else { VERSIONS_PER_LOCK };
         for some in changes.chunks(at_once) {
             let mut relations = self.relations.write();
-            for change in some {
+            for change in some.iter().filter(|change| change.relation != RelationId::NOTES) {
                 let content = Content { tag, value: change.value.as_deref() };
                 let version = Version { key: &change.key, written: at, content };
                 let is_ordered = relations.entry(change.relation).or_default().tree.put(version);

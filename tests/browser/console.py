@@ -80,6 +80,9 @@ with sync_playwright() as playwright:
     page.get_by_role("link", name="Indexes").click()
     expect(page.get_by_role("row", name="lagging")).to_contain_text("asynchronous")
     check("indexes")
+    page.get_by_role("link", name="Streams").click()
+    expect(page.get_by_text("The cluster has no slots.")).to_be_visible()
+    check("streams")
 
     page.get_by_role("link", name="Statements").click()
     page.get_by_text(f'SELECT count(*) FROM "{MARKUP}"').last.click()

@@ -33,6 +33,7 @@ pub(crate) fn start(core: &Arc<Core>, stop: &CancellationToken) -> Vec<JoinHandl
         spawn("transactions", tend_transactions(Arc::clone(core), stop.clone())),
         spawn("deferred_decisions", write_deferred(Arc::clone(core), stop.clone())),
         spawn("index_feeds", feed_source::supervise(Arc::clone(core), stop.clone())),
+        spawn("capture", crate::capture::tending::run(Arc::clone(core), stop.clone())),
         spawn("storage_cleanup", storage_cleanup::run(Arc::clone(core), stop.clone())),
     ];
     if core.pipeline.is_replicated() {

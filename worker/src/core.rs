@@ -14,11 +14,13 @@ use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
 use rpc::worker_api::{PartitionRef, ReadAt, ReadContext};
 use storage::Engine;
 
+use crate::capture::state::Capture;
 use crate::commit::Pipeline;
 use crate::error::{Result, WorkerError};
 use crate::handover::copies::Copies;
 use crate::handover::fence::Fence;
 use crate::index::feed_progress::Feeds;
+use crate::index::tails::Tails;
 use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
 use crate::locks::advisory_holders::Advisory;
@@ -61,6 +63,8 @@ pub(crate) struct Core {
     pub(crate) programs: Programs,
     /// What this worker's log feeds.
     pub(crate) feeds: Feeds,
+    pub(crate) tails: Tails,
+    pub(crate) capture: Capture,
     /// How far the indexes are that others feed here.
     pub(crate) marks: Marks,
     pub(crate) fence: Fence,

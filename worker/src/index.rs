@@ -12,17 +12,18 @@
 //! | owner of the rows | [`feed_progress`] | [`feed_source`] runs the feed, [`feed_log`] reads the log, [`feed_send`] sends, [`feed_lag`] reports the lag |
 //! | owner of the entries | [`watermarks`] | [`feed_target`] applies the changes and answers freshness checks |
 //!
-//! `feed_probe` spares a reader the wait for changes that it does not read. [`feed_handover`] keeps
-//! both sides right when rows or entries move to another group.
+//! `feed_tail` gives readers the entries that are not delivered yet ([`tails`]), so that they need
+//! not wait. [`feed_handover`] keeps both sides right when rows or entries move to another group.
 
 pub(crate) mod build;
 pub(crate) mod entries;
 pub(crate) mod feed_handover;
 pub(crate) mod feed_lag;
 pub(crate) mod feed_log;
-mod feed_probe;
 pub(crate) mod feed_progress;
 pub(crate) mod feed_send;
 pub(crate) mod feed_source;
+mod feed_tail;
 pub(crate) mod feed_target;
+pub(crate) mod tails;
 pub(crate) mod watermarks;

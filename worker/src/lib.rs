@@ -14,6 +14,7 @@
 //! | `locks` | row, table and advisory locks; deadlock detection |
 //! | `commit` | the commit pipeline: timestamps, group commit, and what happens when the log fails |
 //! | `index` | index entries, builds of local indexes, and the feeds of asynchronous indexes |
+//! | `capture` | the group's part of the change stream |
 //! | `handover` | moves, splits and merges of partitions: copying and seals |
 //! | `maintenance` | the sample of requests, and checks of indexes |
 //! | `sizes` | estimated rows and bytes of each partition |
@@ -28,6 +29,7 @@
 //! which leaves a replicated group alone, goes through the commit pipeline.
 
 mod background;
+mod capture;
 mod commit;
 mod core;
 mod error;
@@ -41,6 +43,7 @@ mod sizes;
 mod txn;
 pub mod worker;
 
+pub use capture::state::mark_of_lost_changes;
 pub use commit::replicated::ReplicatedLog;
 pub use error::WorkerError;
 pub use worker::{Environment, Worker};

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use common::ids::{CatalogVersion, RelationId, Timestamp, TransactionId};
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
+use rpc::stream_api::StreamRequest;
 use rpc::worker_api::{PartitionRef, ReadContext};
 use storage::{Frame, ScanRange};
 
@@ -35,8 +36,19 @@ impl Core {
             MaintenanceRequest::Learn { version } => {
                 self.learn(version).await.map(|()| MaintenanceReply::Done)
             }
-            MaintenanceRequest::Hurry { storage, unless, owner } => {
-                Ok(self.hurry_feed(storage, unless, owner).await)
+            MaintenanceRequest::Hurry { storage, owner } => {
+                self.feeds.hurry(storage, owner);
+                Ok(MaintenanceReply::Done)
+            }
+            MaintenanceRequest::Undelivered { version, storage, at, spans } => self
+                .undelivered(version, storage, at, spans)
+                .await
+                .map(MaintenanceReply::Undelivered),
+            MaintenanceRequest::Stream(request) => {
+                if let StreamRequest::AwaitWriters { version } = request {
+                    self.learn(version).await?;
+                }
+                self.read_stream(request).await.map(MaintenanceReply::Stream)
             }
             MaintenanceRequest::AwaitUsers { version, relation } => {
                 self.await_users(version, relation).await.map(|()| MaintenanceReply::Done)

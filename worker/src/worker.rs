@@ -2,6 +2,7 @@
 
 mod maintenance;
 
+use crate::capture::state::Capture;
 use crate::txn::row_locks::Purpose;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use rpc::directory::WorkerDirectory;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
-use rpc::reads::{ReadRequest, ReadResponse, Span};
+use rpc::reads::{ReadRequest, ReadResponse};
 use rpc::row_change::{ChangeRequest, ChangeResponse};
 use rpc::worker_api::{
     Answer, BatchStream, CommitProgress, CommitRequest, CommitResponse, FoundRow, FragmentRequest,
@@ -153,6 +154,8 @@ impl Worker {
             programs: Default::default(),
             feeds: Feeds::new(engine.segment_bytes()),
             fence: Fence::new(Stored::load(&engine)?),
+            tails: Default::default(),
+            capture: Capture::load(&engine)?,
             closing: Closing::load(&engine),
             oracle,
             copies: Default::default(),
@@ -396,9 +399,8 @@ impl WorkerApi for Worker {
         storage: RelationId,
         at: Timestamp,
         wait_ms: u32,
-        keys: Option<Vec<Span>>,
     ) -> Answer<bool> {
-        Ok(self.core.index_fresh(version, index, storage, at, wait_ms, keys).await?)
+        Ok(self.core.index_fresh(version, index, storage, at, wait_ms).await?)
     }
 
     async fn index_lag(&self) -> Answer<Vec<IndexLag>> {

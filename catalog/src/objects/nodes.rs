@@ -211,6 +211,12 @@ pub struct ClusterSettings {
     /// Statements that take this long are logged, unless their session says otherwise.
     #[serde(default)]
     pub log_min_duration_ms: Option<u64>,
+    /// Kilobytes of the change stream that a group keeps for its oldest slot.
+    #[serde(default = "default_stream_size")]
+    pub stream_size_kb: u64,
+    /// Expired rows that are deleted in a second, at most; 0 for none.
+    #[serde(default = "default_expiry_rate")]
+    pub expiry_rate: u64,
     /// Counts the changes. A proposal has the revision that it started from, so that it cannot undo
     /// a change that it has not seen.
     #[serde(default)]
@@ -237,9 +243,19 @@ impl Default for ClusterSettings {
             timestamps: TimestampSource::default(),
             verify_interval_ms: default_verify_interval(),
             log_min_duration_ms: None,
+            stream_size_kb: default_stream_size(),
+            expiry_rate: default_expiry_rate(),
             revision: 0,
         }
     }
+}
+
+fn default_stream_size() -> u64 {
+    10 << 20
+}
+
+fn default_expiry_rate() -> u64 {
+    10_000
 }
 
 fn default_group_size() -> u64 {

@@ -11,6 +11,10 @@ pub struct StorageHints {
     pub replica_identity: ReplicaIdentity,
     pub clustered_on: Option<Oid>,
     pub columns: Vec<ColumnHints>,
+    /// How often it was detached from a partitioned table. Views of that table have missed its
+    /// changes meanwhile.
+    #[serde(default)]
+    pub detachments: u32,
 }
 
 /// REPLICA IDENTITY.

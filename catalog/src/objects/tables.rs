@@ -6,7 +6,8 @@ use common::types::SqlType;
 use serde::{Deserialize, Serialize};
 
 use crate::objects::declarative_partitions::{PartitionBound, PartitionKey};
-use crate::objects::storage_hints::StorageHints;
+use crate::objects::storage_hints::{ReplicaIdentity, StorageHints};
+use crate::objects::streams::Published;
 use crate::objects::triggers::{ConstraintTiming, Trigger};
 use crate::objects::{
     Check, Column, ForeignKey, Materialized, Partitioning, UniqueConstraint, View,
@@ -16,6 +17,11 @@ use crate::objects::{
 pub const REFERENCE: &str = "reference";
 /// The storage parameter of [`Table::salts_itself`].
 pub const AUTO_SALT: &str = "auto_salt";
+/// The storage parameter of [`Table::expiry`].
+pub const EXPIRE_AT: &str = "expire_at";
+/// Whether a global index is written synchronously or asynchronously, and see
+/// [`Table::is_incremental`].
+pub const MAINTENANCE: &str = "maintenance";
 
 /// A table.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -64,6 +70,9 @@ pub struct Table {
     pub mirroring: Option<Mirroring>,
     #[serde(default)]
     pub hints: Box<StorageHints>,
+    /// The publications that name it.
+    #[serde(default)]
+    pub published: Vec<Published>,
 }
 
 /// A table's part in an online change of partitioning. The mirror has the same columns and rows
@@ -143,6 +152,33 @@ impl Table {
     /// Whether its hot keys are salted without being asked for.
     pub fn salts_itself(&self) -> bool {
         self.has_option(AUTO_SALT)
+    }
+
+    /// SQL text of the time after which a row is deleted.
+    pub fn expiry(&self) -> Option<&str> {
+        self.options.iter().find(|(name, _)| name == EXPIRE_AT).map(|(_, text)| text.as_str())
+    }
+
+    /// Whether it is a materialized view that follows the changes of its tables.
+    pub fn is_incremental(&self) -> bool {
+        self.materialized.is_some()
+            && self.options.iter().any(|(name, value)| name == MAINTENANCE && value == "async")
+    }
+
+    /// The columns by which a subscriber finds a row; `None` without a replica identity.
+    pub fn replica_identity(&self, index: impl Fn(Oid) -> Option<Vec<i16>>) -> Option<Vec<i16>> {
+        match self.hints.replica_identity {
+            ReplicaIdentity::Nothing => None,
+            ReplicaIdentity::Full => Some(self.visible_columns().map(|it| it.attnum).collect()),
+            ReplicaIdentity::Default => self
+                .primary_key()
+                .filter(|key| self.timing_of(key).is_none())
+                .map(|key| key.columns.clone()),
+            ReplicaIdentity::Index(oid) => {
+                let key = self.uniques.iter().find(|key| key.oid == oid);
+                key.map(|key| key.columns.clone()).or_else(|| index(oid))
+            }
+        }
     }
 
     /// Whether its rows are in its partitions.

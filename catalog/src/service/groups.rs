@@ -99,7 +99,7 @@ impl Reports {
     }
 }
 
-/// The groups that have former partitions, or may be about to get new ones.
+/// The groups that have former partitions or a part of the stream, or may be about to get new ones.
 fn named_groups(state: &CatalogState) -> BTreeSet<GroupId> {
     let open = state.plans().filter(|plan| plan.state.is_open());
     let planned =
@@ -107,6 +107,7 @@ fn named_groups(state: &CatalogState) -> BTreeSet<GroupId> {
     planned
         .chain(state.handovers().map(|handover| handover.to))
         .chain(state.retired_partitions().map(|retired| retired.placed.partition.group))
+        .chain(state.stream_members())
         .chain(state.homes().into_iter().map(|(_, group)| group))
         .collect()
 }

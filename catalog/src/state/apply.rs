@@ -12,7 +12,7 @@ use crate::state::contents::Contents;
 use crate::state::terms::Term;
 use crate::state::{
     CatalogState, backups, comment_key, databases, pending, rebalancing, roles, row_types,
-    statistics,
+    statistics, streams,
 };
 
 /// Dropped key spaces that are remembered for workers that were away.
@@ -26,6 +26,7 @@ impl CatalogState {
         next.made_at = at;
         apply_all(&mut next, changes)?;
         super::index_changes::keep_readable(self.contents(), &mut next);
+        streams::refuse_old_plans(self.contents(), &mut next);
         if changes.iter().any(Change::is_schema_change) {
             next.schema_version = next.version;
         }
@@ -99,9 +100,7 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         Change::OfPlans(change) => rebalancing::apply(next, change)?,
         Change::PutDatabase(database) => databases::put(next, database)?,
         Change::DropDatabase(oid) => databases::drop(next, *oid)?,
-        Change::PutCoordinator(coordinator) => {
-            next.coordinators.insert(coordinator.name.clone(), coordinator.clone());
-        }
+        Change::PutCoordinator(it) => drop(next.coordinators.insert(it.name.clone(), it.clone())),
         Change::DropCoordinator(name) => {
             next.coordinators.remove(name);
             pending::forget_node(next, name);
@@ -109,13 +108,12 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         Change::PutHold(hold) => backups::put_hold(next, hold),
         Change::DropHold(name) => drop(next.holds.remove(name)),
         Change::BeginRestore(entries) => super::delta::apply_entries(next, entries)?,
-        Change::PutRestore(restore) => {
-            drop(next.restores.insert(restore.name.clone(), restore.clone()))
-        }
+        Change::PutRestore(it) => drop(next.restores.insert(it.name.clone(), it.clone())),
         Change::DropRestore(name) => drop(next.restores.remove(name)),
         Change::PutWorker(worker) => cluster::put_worker(next, worker),
         Change::PutGroup(group) => drop(next.groups.insert(group.id, group.clone())),
-        Change::DropGroup(id) => drop(next.groups.remove(id)),
+        Change::DropGroup(id) => streams::drop_group(next, *id),
+        Change::OfStream(change) => streams::apply(next, change)?,
         Change::PutClusterSettings(settings) => cluster::put_settings(next, settings)?,
         Change::CreateCollation(_)
         | Change::DropCollation(_)
@@ -123,6 +121,8 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         | Change::DropExtension(_)
         | Change::PutSubscription(_)
         | Change::DropSubscription(_)
+        | Change::PutPublication(_)
+        | Change::DropPublication(_)
         | Change::PutSearchObject(_)
         | Change::DropSearchObject(_) => apply_to_plain_objects(next, change)?,
         Change::CreateType(_) | Change::AlterType(_) | Change::DropType(_) => {
@@ -201,6 +201,8 @@ fn apply_to_plain_objects(next: &mut Contents, change: &Change) -> Result<(), Ca
         }
         Change::PutSubscription(it) => drop(next.subscriptions.insert(it.oid, (**it).clone())),
         Change::DropSubscription(oid) => require(next.subscriptions.remove(oid).is_some(), *oid)?,
+        Change::PutPublication(it) => drop(next.publications.insert(it.oid, it.clone())),
+        Change::DropPublication(oid) => require(next.publications.remove(oid).is_some(), *oid)?,
         Change::DropSearchObject(oid) => {
             drop(next.text_search.remove(oid).ok_or(CatalogError::MissingObject(*oid))?)
         }

@@ -16,6 +16,7 @@ use crate::objects::policies::Policy;
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
+use crate::objects::streams::Publication;
 use crate::objects::subscriptions::Subscription;
 use crate::objects::{
     ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table,
@@ -24,6 +25,7 @@ use crate::objects::{
 use crate::state::delta::Entry;
 use crate::state::pending::Step;
 use crate::state::rebalancing::PlanChange;
+use crate::state::streams::StreamChange;
 
 /// One change.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -131,6 +133,11 @@ pub enum Change {
     /// A new subscription, or a new definition of one.
     PutSubscription(Box<Subscription>),
     DropSubscription(Oid),
+    /// A new publication, or a new definition of one.
+    PutPublication(Publication),
+    /// No table names it any more.
+    DropPublication(Oid),
+    OfStream(StreamChange),
 }
 
 impl Change {
@@ -138,6 +145,9 @@ impl Change {
     pub(crate) fn is_schema_change(&self) -> bool {
         if let Self::OfPlans(change) = self {
             return matches!(**change, PlanChange::Switch(_));
+        }
+        if let Self::OfStream(change) = self {
+            return change.concerns_writers();
         }
         !matches!(
             self,
@@ -171,6 +181,7 @@ impl Change {
                 | Self::DropOperator(_)
                 | Self::DropDatabase(_)
                 | Self::DropSubscription(_)
+                | Self::DropPublication(_)
         )
     }
 

@@ -173,6 +173,7 @@ impl<'a> Step<'a> {
             casts WRITES "casts", |cast| (cast.database, (cast.from.oid(), cast.to.oid()));
             statistics WRITES "statistics", |known| (known.schema, &known.name);
             subscriptions WRITES "subscriptions", |known| (known.database, &known.name);
+            publications WRITES "publications", |known| (known.database, &known.name);
             policies WRITES "policies", |policy| (policy.table, &policy.name);
             default_privileges WRITES "defaults", |of| (of.database, (of.role, of.schema, of.class));
         }
@@ -358,5 +359,5 @@ fn has_object(contents: &Contents, oid: Oid) -> bool {
     }
     any!(tables, schemas, indexes, views, sequences, types, routines, roles, databases, policies)
         || any!(collations, extensions, text_search, operators, casts, statistics)
-        || any!(default_privileges, subscriptions)
+        || any!(default_privileges, subscriptions, publications)
 }

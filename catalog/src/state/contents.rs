@@ -19,6 +19,7 @@ use crate::objects::rebalancing::{Handover, Plan, PlanId, RetiredPartition, Step
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
+use crate::objects::streams::{Publication, Slot, StreamMember};
 use crate::objects::subscriptions::Subscription;
 use crate::objects::{
     ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table,
@@ -54,6 +55,11 @@ pub(crate) struct Contents {
     pub(crate) statistics: Collection<Oid, Statistics>,
     /// Those of all databases are in each database's part.
     pub(crate) subscriptions: Collection<Oid, Subscription>,
+    /// Likewise.
+    pub(crate) publications: Collection<Oid, Publication>,
+    /// By name.
+    pub(crate) slots: Collection<String, Slot>,
+    pub(crate) stream_members: Collection<GroupId, StreamMember>,
     pub(crate) policies: Collection<Oid, Policy>,
     /// By object and column, as `16384.2`.
     pub(crate) comments: Collection<String, Comment>,

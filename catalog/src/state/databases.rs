@@ -99,6 +99,9 @@ impl CatalogState {
         for view in views.values().filter(|view| !part.is_temporary_or_missing(view.schema)) {
             changes.push(Change::PutView(own.renumbered(&**view)?));
         }
+        for publication in part.publications() {
+            changes.push(Change::PutPublication(own.renumbered(&**publication)?));
+        }
         for comment in part.comments().filter(|comment| own.knows(comment.object)) {
             changes.push(Change::PutComment(own.renumbered(&**comment)?));
         }
@@ -226,6 +229,8 @@ pub(crate) fn put(next: &mut Contents, database: &Database) -> Result<(), Catalo
 pub(crate) fn drop(next: &mut Contents, database: Oid) -> Result<(), CatalogError> {
     next.databases.remove(&database).ok_or(CatalogError::MissingObject(database))?;
     let mut gone = vec![database];
+    gone.extend(next.publications.remove_all(Term::within(database)).iter().map(|it| it.oid));
+    next.slots.remove_all(Term::within(database));
     for schema in next.schemas.remove_all(Term::within(database)) {
         let term = Term::within(schema.oid);
         let tables =

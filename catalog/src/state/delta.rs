@@ -103,7 +103,8 @@ kinds! {
     "statistics" statistics, "coordinator" coordinators, "plan" plans, "steps" steps,
     "handover" handovers, "former" retired_partitions,
     "hold" holds, "restore" restores, "extension" extensions, "text_search" text_search,
-    "subscription" subscriptions
+    "subscription" subscriptions, "publication" publications, "slot" slots,
+    "stream_member" stream_members
 }
 
 fn between(from: &Contents, to: &Contents) -> Delta {

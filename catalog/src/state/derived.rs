@@ -166,6 +166,7 @@ fn changes_shared_definitions(old: &Contents, new: &Contents) -> bool {
         || new.roles.differs_from(&old.roles)
         || new.databases.differs_from(&old.databases)
         || new.workers.differs_from(&old.workers)
+        || super::streams::is_capture_changed(old, new)
         || new.schemas.differences(&old.schemas)
             .flat_map(Difference::both)
             .any(|schema| schema.owner.is_none())

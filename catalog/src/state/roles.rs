@@ -153,6 +153,7 @@ pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
         operators,
         databases,
         subscriptions,
+        publications,
         privileges
     );
     // An object may have been created and dropped since.
@@ -189,6 +190,7 @@ fn is_there(contents: &Contents, oid: Oid) -> bool {
         || contents.operators.contains_key(&oid)
         || contents.databases.contains_key(&oid)
         || contents.subscriptions.contains_key(&oid)
+        || contents.publications.contains_key(&oid)
 }
 
 fn settings_key(database: Oid, role: Oid) -> String {

@@ -20,6 +20,7 @@ use crate::objects::rebalancing::{Handover, Plan, RetiredPartition, Steps};
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
+use crate::objects::streams::{Publication, Slot, StreamMember};
 use crate::objects::subscriptions::Subscription;
 use crate::objects::{
     ClusterSettings, Comment, Coordinator, Group, Index, IndexState, PartitionMap, Schema,
@@ -61,6 +62,10 @@ impl Term {
     pub(crate) const PARTITIONABLE: Self = Self::new(Kind::Flag, 3);
     /// An index that readers may not use yet.
     pub(crate) const BUILDING: Self = Self::new(Kind::Flag, 4);
+    /// A table whose rows expire.
+    pub(crate) const EXPIRING: Self = Self::new(Kind::Flag, 5);
+    /// A materialized view that is maintained.
+    pub(crate) const INCREMENTAL: Self = Self::new(Kind::Flag, 6);
 
     const fn new(kind: Kind, value: u64) -> Self {
         Self((kind as u64) << 56 | value & (u64::MAX >> 8))
@@ -162,6 +167,8 @@ impl Indexed for Table {
         terms.extend(self.foreign_keys.iter().map(|key| Term::references(key.referenced)));
         terms.extend(self.materialized.iter().flat_map(|view| reads(&view.query)));
         terms.extend(self.of_type.map(|_| Term::TYPED));
+        terms.extend(self.expiry().map(|_| Term::EXPIRING));
+        terms.extend(self.is_incremental().then_some(Term::INCREMENTAL));
         let is_partitionable = self.partition_key.is_some() && !self.is_declaratively_partitioned();
         terms.extend(is_partitionable.then_some(Term::PARTITIONABLE));
         terms
@@ -317,6 +324,20 @@ impl Indexed for RetiredPartition {
 }
 
 impl Indexed for Subscription {}
+impl Indexed for StreamMember {}
+
+impl Indexed for Publication {
+    fn terms(&self) -> Vec<Term> {
+        vec![Term::within(self.database)]
+    }
+}
+
+impl Indexed for Slot {
+    fn terms(&self) -> Vec<Term> {
+        vec![Term::within(self.database)]
+    }
+}
+
 impl Indexed for Plan {}
 impl Indexed for Steps {}
 impl Indexed for Hold {}

@@ -18,6 +18,7 @@
 
 pub(crate) mod draft;
 mod exclusion;
+pub(crate) mod expiry;
 pub(crate) mod foreign_key;
 pub(crate) mod ignored_options;
 pub(crate) mod index_builder;

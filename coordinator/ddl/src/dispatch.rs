@@ -31,7 +31,7 @@ use crate::statistics;
 use crate::table::{create_table, split_merge, truncate};
 use crate::user_type::{collations, composites, domains, type_statements};
 use crate::view::{materialized, views};
-use crate::{comment, sequence, subscription, trigger};
+use crate::{comment, publication, sequence, subscription, trigger};
 
 mod alter_relation;
 mod drop;
@@ -86,7 +86,11 @@ pub async fn execute(
     if is_online {
         session.transaction.exchange_snapshot(snapshot);
     }
-    end_alone(session, is_alone, done).await.map(Some)
+    let done = end_alone(session, is_alone, done).await?;
+    if let (Statement::CreateView(create), true) = (tree, is_alone) {
+        materialized::await_maintenance(session, &create.name).await?;
+    }
+    Ok(Some(done))
 }
 
 async fn execute_open(
@@ -164,7 +168,11 @@ pub async fn execute_object(
     let done = execute_object_open(session, statement, is_online)
         .await
         .map_err(|error| error_positions::located(error, parsed));
-    end_alone(session, is_alone, done).await
+    let done = end_alone(session, is_alone, done).await?;
+    if let (ObjectStatement::Refresh { name, .. }, true) = (statement, is_alone) {
+        materialized::await_maintenance(session, name).await?;
+    }
+    Ok(done)
 }
 
 /// Whether the session has nothing but this statement. A block that was opened for it alone holds
@@ -221,6 +229,7 @@ async fn execute_object_open(
             }
             roles::execute(session, statement).await
         }
+        ObjectStatement::Publication(statement) => publication::execute(session, statement).await,
         ObjectStatement::Statistics(statement) => statistics::execute(session, statement).await,
         ObjectStatement::Extension(statement) => extension::execute(session, statement).await,
         ObjectStatement::Trigger(statement) => trigger::execute(session, statement).await,

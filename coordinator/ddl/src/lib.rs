@@ -16,6 +16,7 @@
 //! | `table/` | CREATE TABLE, the actions of ALTER TABLE, TRUNCATE |
 //! | `view/`, `user_type/`, `maintenance` | views; types, domains and collations; VACUUM and similar commands |
 //! | `database/` | databases, schemas, extensions, text search objects |
+//! | `publication/` | publications |
 //! | `subscription/` | subscriptions, and their slots at the publisher |
 //! | `dispatch/` | the entry points, and statements that apply to many kinds of object, such as DROP |
 //!
@@ -52,6 +53,7 @@ mod index;
 mod lookup;
 mod maintenance;
 mod permissions;
+mod publication;
 mod role;
 mod routine;
 mod sequence;
@@ -70,3 +72,4 @@ pub use routine::routines::execute as execute_routine;
 pub use table::repartition::hash_table;
 pub use table::salting::change_salt;
 pub use table::temporary::{after_commit as run_on_commit_actions, discard as discard_temporary};
+pub use view::state::{drop_view_state, provide_view_state};

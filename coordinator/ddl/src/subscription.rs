@@ -12,6 +12,7 @@ use catalog::objects::subscriptions::{FIRST_PROTOCOL, PROGRESS, PROGRESS_COLUMNS
 use catalog::state::changes::{Change, RoleChange};
 use common::error::Report;
 use common::sqlstate::SqlState;
+use executor::inner_queries::run_sql;
 use executor::result::StatementResult;
 use executor::session::{SessionState, definer};
 use publisher::Publisher;
@@ -174,18 +175,9 @@ impl Run<'_> {
         let _acting = definer::act_as_owner(self.session, oid)?;
         let create =
             format!("CREATE TABLE {table} ({PROGRESS_COLUMNS}); INSERT INTO {table} VALUES (0, 0)");
-        let done = self.run_sql(&create).await;
+        let done = run_sql(self.session, &create).await;
         definer::leave(self.session);
         done
-    }
-
-    async fn run_sql(&mut self, sql: &str) -> Result<(), Report> {
-        let runner = Arc::clone(&self.session.hosts.statements);
-        for statement in runner.parse(sql)?.iter() {
-            let prepared = self.session.prepare(statement, Vec::new())?;
-            runner.execute(self.session, &prepared, Vec::new()).await?;
-        }
-        Ok(())
     }
 
     async fn alter(&mut self, mut subscription: Subscription) -> Result<(), Report> {
@@ -287,7 +279,8 @@ impl Run<'_> {
     async fn drop(&mut self, subscription: &Subscription) -> Result<(), Report> {
         let mut changes = vec![Change::DropSubscription(subscription.oid)];
         if let Some(schema) = self.session.state().schema_named(&subscription.schema()) {
-            self.run_sql(&format!("DROP TABLE IF EXISTS {}.{PROGRESS}", schema.name)).await?;
+            run_sql(self.session, &format!("DROP TABLE IF EXISTS {}.{PROGRESS}", schema.name))
+                .await?;
             changes.push(Change::DropSchema(schema.oid));
         }
         propose_now(self.session, &changes).await

@@ -20,6 +20,7 @@ use crate::prepared::Prepared;
 use crate::read::by_rows::{self, ByRows, Wanted};
 use crate::read::local_rows::PlanInputs;
 use crate::read::select::statement_context;
+use crate::read::select::with_transition_tables;
 use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
@@ -83,7 +84,8 @@ pub(crate) async fn execute(
         }
         (Some(point), _) if !analyze => point_lines(&point, statement),
         (_, Some(plan)) => {
-            plan_lines(session, prepared, plan, analyze, parameters, statement).await?
+            let plan = with_transition_tables(session, plan)?;
+            plan_lines(session, prepared, &plan, analyze, parameters, statement).await?
         }
         _ => vec!["Utility statement".to_owned()],
     };

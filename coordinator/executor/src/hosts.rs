@@ -66,6 +66,14 @@ pub trait StatementRunner: Send + Sync {
         parameters: &'a [Datum],
     ) -> Running<'a, StatementResult>;
 
+    /// Runs a query that reads incremental materialized views, in a block.
+    fn execute_over_views<'a>(
+        self: Arc<Self>,
+        session: &'a mut SessionState,
+        prepared: &'a Arc<Prepared>,
+        parameters: Vec<Datum>,
+    ) -> Running<'a, StatementResult>;
+
     /// Salts or unsalts a key, in an internal session.
     fn salt(self: Arc<Self>, change: SaltChange) -> Running<'static, ()>;
 

@@ -3,6 +3,7 @@
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
+use std::sync::Arc;
 
 use crate::execute;
 use crate::result::stream::collect_rows;
@@ -60,4 +61,14 @@ pub(crate) async fn rows_with(
         StatementResult::Rows { rows: Rows::Values(rows), .. } => Ok(rows),
         _ => Ok(Vec::new()),
     }
+}
+
+/// Runs statements of any kind, and drops their results.
+pub async fn run_sql(session: &mut SessionState, sql: &str) -> Result<(), Report> {
+    let runner = Arc::clone(&session.hosts.statements);
+    for statement in runner.parse(sql)?.iter() {
+        let prepared = session.prepare(statement, Vec::new())?;
+        runner.execute(session, &prepared, Vec::new()).await?;
+    }
+    Ok(())
 }

@@ -4,20 +4,24 @@
 //! The [`Binding`] outlives changes of the catalog that do not concern it (the statement cache); a
 //! [`Prepared`] pairs it with one state to run against.
 
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use binder::bound::{Bound, BoundStatement, OutputColumn};
+use catalog::objects::Table;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use common::user_types::LookupLog;
 use datafusion::logical_expr::LogicalPlan;
+use parking_lot::Mutex;
 use schema::privileges;
 use schema::schema_view::{LoggedView, SchemaView};
 use schema::settings::Settings;
 use sqlparser::ast::Statement;
 use syntax::parse::ParsedStatement;
+use syntax::variables::Names;
 
 use crate::constraints::foreign_keys;
 use crate::constraints::foreign_keys::new_row::Parents;
@@ -33,6 +37,9 @@ use crate::{explain, triggers};
 
 /// A session makes no copies for a statement with a longer text.
 const COPIED_BYTES_MAX: usize = 2 << 10;
+
+/// Variants that a statement keeps.
+const VARIANTS_MAX: usize = 8;
 
 /// A bound statement, and a state of the catalog in which the binding holds.
 pub struct Prepared {
@@ -68,6 +75,10 @@ pub struct Binding {
     pub(crate) row_plans: Arc<RowPlanCache>,
     /// Whether it writes tables that have foreign keys or triggers, or are referenced.
     pub has_consequences: bool,
+    /// The incremental materialized views that it reads, by their defining queries.
+    pub incremental_views: Vec<Oid>,
+    /// See [`Prepared::variant`].
+    variants: Mutex<Vec<(Vec<u8>, Arc<Self>)>>,
     pub(crate) has_triggers: bool,
     /// The role whose privileges it is bound with.
     pub role: Oid,
@@ -112,7 +123,16 @@ impl Binding {
             denied.or_else(|| session.settings.restricted_view(view.state(), &bound.accesses));
         let denied =
             denied.or_else(|| privileges::refused_function(view.state(), session.role(), &bound));
+        let read = bound.accesses.relations.iter().map(|access| access.relation);
+        let is_incremental =
+            |oid: &Oid| view.state().table_ref(*oid).is_some_and(Table::is_incremental);
         let mut binding = Self {
+            incremental_views: read
+                .filter(is_incremental)
+                .collect::<BTreeSet<_>>()
+                .into_iter()
+                .collect(),
+            variants: Mutex::default(),
             around_locked_value: None,
             role: session.role(),
             denied,
@@ -149,6 +169,8 @@ impl Binding {
     /// Another form of the same statement.
     fn derived(&self, bound: Bound, row_plans: Arc<RowPlanCache>) -> Self {
         Self {
+            incremental_views: Vec::new(),
+            variants: Mutex::default(),
             around_locked_value: None,
             statement: self.statement.clone(),
             bound,
@@ -184,6 +206,36 @@ impl Prepared {
         let view = session.view();
         let binding = Arc::new(Binding::new(session, &view, statement, declared, None)?);
         Ok(Self::new(view, binding))
+    }
+
+    /// The same against another state in which the binding holds.
+    pub fn in_view(&self, view: Arc<SchemaView>) -> Self {
+        Self::new(view, Arc::clone(&self.binding))
+    }
+
+    /// The statement bound with other `names`, which `key` stands for. Whoever binds that again
+    /// gets the original.
+    pub fn variant(
+        &self,
+        session: &SessionState,
+        key: &[u8],
+        names: impl FnOnce() -> Arc<dyn Names>,
+    ) -> Result<Self, Report> {
+        let known = self.variants.lock().iter().find(|it| it.0 == key).map(|it| Arc::clone(&it.1));
+        let binding = match known {
+            Some(known) => known,
+            None => {
+                let declared = self.bound.parameters.iter().copied().map(Some).collect();
+                let statement = self.statement.with_names(names());
+                let mut binding = Binding::new(session, &self.view, &statement, declared, None)?;
+                binding.statement = self.statement.clone();
+                let (binding, mut variants) = (Arc::new(binding), self.variants.lock());
+                variants.truncate(VARIANTS_MAX - 1);
+                variants.insert(0, (key.to_vec(), Arc::clone(&binding)));
+                binding
+            }
+        };
+        Ok(Self::new(Arc::clone(&self.view), binding))
     }
 
     /// Lets a statement that [`Self::bind`] has just returned write rows whoever may not: what it

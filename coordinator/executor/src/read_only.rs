@@ -106,6 +106,7 @@ fn object_command(statement: &ObjectStatement) -> Option<String> {
             _ => "ALTER STATISTICS".into(),
         },
         ObjectStatement::Extension(statement) => statement.tag(),
+        ObjectStatement::Publication(statement) => statement.tag().into(),
         ObjectStatement::Subscription(statement) => statement.tag().into(),
         ObjectStatement::Role(statement) => role_command(statement).into(),
         ObjectStatement::SetConstraints { .. } => return None,

@@ -13,6 +13,7 @@ mod privileges;
 mod sequences;
 mod server;
 mod size;
+mod slots;
 mod transactions;
 mod updatability;
 mod views;
@@ -20,6 +21,7 @@ mod views;
 use std::sync::Arc;
 
 use catalog::objects::Table;
+use catalog::objects::storage_hints::ReplicaIdentity;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -34,8 +36,9 @@ use crate::{definition_text, partition_constraint, roles, rows};
 
 /// Answers a function.
 pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result<Datum, Report> {
-    if let Some(answer) =
-        transactions::call(system, name, args).or_else(|| views::call(system, name, args))
+    if let Some(answer) = transactions::call(system, name, args)
+        .or_else(|| views::call(system, name, args))
+        .or_else(|| slots::call(system, name, &Arguments(args)))
     {
         return answer;
     }
@@ -192,7 +195,14 @@ fn relation_property(
         | "pg_tablespace_size" => size::size(system, name, args),
         "pg_relation_filenode" => filenode(system, Oid(args.oid(0)?)),
         "pg_relation_is_publishable" => {
-            Ok(exists(system, args)?.map_or(Datum::Null, |_| Datum::Bool(false)))
+            let may = |oid| {
+                system.catalog.table(oid).is_some_and(|it| system.catalog.is_publishable(&it))
+            };
+            Ok(exists(system, args)?.map_or(Datum::Null, |oid| Datum::Bool(may(oid))))
+        }
+        "pg_get_replica_identity_index" => Ok(identity_index(system, Oid(args.oid(0)?))),
+        "pg_get_publication_tables" => {
+            rows::pg_catalog::publications::tables_of(system, args.text(0)?)
         }
         "pg_relation_is_updatable" => updatability::of_relation(system, args),
         "pg_column_is_updatable" => updatability::of_column(system, args),
@@ -215,13 +225,7 @@ fn relation_property(
 
 /// Functions of objects that do not exist here: there is nothing that they could be called for.
 fn is_about_absent_objects(name: &str) -> bool {
-    matches!(
-        name,
-        "pg_get_partkeydef"
-            | "pg_get_ruledef"
-            | "pg_get_replica_identity_index"
-            | "pg_relation_filepath"
-    )
+    matches!(name, "pg_get_partkeydef" | "pg_get_ruledef" | "pg_relation_filepath")
 }
 
 /// The arguments of one call; a value of another kind than the function's signature promises is a
@@ -317,6 +321,20 @@ fn comment(system: &SystemContext, object: u32, column: i32) -> Datum {
 fn type_name(system: &SystemContext, oid: Oid) -> String {
     let own = || SqlType::from_oid(oid).map(SqlType::plain_name).or_else(|| pg_type::sql_name(oid));
     system.user_type_name(oid).or_else(own).unwrap_or_else(|| "???".to_owned())
+}
+
+fn identity_index(system: &SystemContext, table: Oid) -> Datum {
+    let index = system.catalog.table(table).and_then(|table| {
+        let mut indexes = objects::indexes_of(&system.catalog, &table);
+        match table.hints.replica_identity {
+            ReplicaIdentity::Default => {
+                indexes.find(|index| index.is_primary()).map(|index| index.oid)
+            }
+            ReplicaIdentity::Index(oid) => indexes.any(|index| index.oid == oid).then_some(oid),
+            ReplicaIdentity::Nothing | ReplicaIdentity::Full => None,
+        }
+    });
+    index.map_or(Datum::Null, |index| Datum::Oid(index.0))
 }
 
 fn filenode(system: &SystemContext, oid: Oid) -> Result<Datum, Report> {

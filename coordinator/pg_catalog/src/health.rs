@@ -6,6 +6,7 @@ use std::time::Duration;
 use catalog::objects::rebalancing::PlanState;
 use catalog::objects::{Damage, Group, Worker, WorkerState};
 use catalog::state::CatalogState;
+use changes::slots::lag_of_slots;
 use common::ids::{GroupId, WorkerId};
 use partition::replicas::copies;
 use rpc::error::Named;
@@ -49,6 +50,9 @@ pub(crate) enum Kind {
     SlowWorker,
     DamagedIndex,
     FailingSubscription,
+    LaggingSlot,
+    LostSlot,
+    FailingView,
 }
 
 impl Kind {
@@ -56,6 +60,9 @@ impl Kind {
     pub(crate) fn described(self) -> (&'static str, &'static str) {
         match self {
             Self::FailingSubscription => ("failing_subscription", "See partita.subscriptions."),
+            Self::LaggingSlot => ("lagging_slot", "Start its consumer, or drop the slot."),
+            Self::LostSlot => ("lost_slot", "Drop the slot. Its consumer must copy anew."),
+            Self::FailingView => ("failing_view", "See partita.incremental_views."),
             Self::WorkerDown => (
                 "worker_down",
                 "Start it or repair the network. If it is gone for good, call \
@@ -91,18 +98,14 @@ impl Kind {
                 "unreachable_copy",
                 "Check the network between this node and the group's leader, and the node's log.",
             ),
-            Self::RetiringCopy => {
-                ("retiring_copy", "Wait until the group's leader has removed it.")
-            }
+            Self::RetiringCopy => ("retiring_copy", "Wait until its leader has removed it."),
             Self::Disk => ("disk", "Free space on the node's disk, or replace the node."),
             Self::DamagedCopy => (
                 "damaged_copy",
                 "Wait while it is rebuilt from an intact copy, and check the node's disk. If there \
                  is none, restore a backup.",
             ),
-            Self::TooFewNodes => {
-                ("too_few_nodes", "Add nodes, or lower partita.replicas with ALTER SYSTEM.")
-            }
+            Self::TooFewNodes => ("too_few_nodes", "Add nodes, or lower partita.replicas."),
             Self::NoAddress => (
                 "no_address",
                 "Restart its node with --advertise, or with an --rpc address that other nodes can \
@@ -233,6 +236,7 @@ pub(crate) async fn all_problems(coordinator: &Coordinator) -> Vec<Problem> {
         .chain(slow_workers(&rumours.unwrap_or_default()))
         .chain(damaged_indexes(&survey.state))
         .chain(failing_subscriptions(coordinator, &survey.state).await)
+        .chain(of_streams(coordinator, &survey.state).await)
         .collect()
 }
 
@@ -254,6 +258,35 @@ async fn failing_subscriptions(coordinator: &Coordinator, state: &CatalogState) 
         }
     }
     problems
+}
+
+/// Slots that have used up half of what a group keeps, or all; and views that are not maintained.
+async fn of_streams(coordinator: &Coordinator, state: &CatalogState) -> Vec<Problem> {
+    let (mut found, limit) = (Vec::new(), state.cluster_settings().stream_size_kb << 10);
+    let has_slots = state.slots().next().is_some();
+    for (slot, kept) in if has_slots { lag_of_slots(coordinator).await } else { Vec::new() } {
+        let name = &slot.name;
+        if slot.is_lost {
+            found.push((Kind::LostSlot, format!("replication slot {name} is lost")));
+        } else if let Some(kept) = kept.filter(|kept| *kept > limit / 2) {
+            found.push((
+                Kind::LaggingSlot,
+                format!("replication slot {name} is {} kB behind", kept >> 10),
+            ));
+        }
+    }
+    for view in state.incremental_views().map(|view| view.oid).collect::<Vec<_>>() {
+        if let views::Status::Failing(_) = views::status(coordinator, view).await {
+            found.push((
+                Kind::FailingView,
+                format!("the maintenance of materialized view {view} fails"),
+            ));
+        }
+    }
+    found
+        .into_iter()
+        .map(|(kind, text)| Problem { kind, group: None, worker: None, text })
+        .collect()
 }
 
 /// The kind of each row of `partita.health`.

@@ -188,3 +188,8 @@ fn yes_or_no(value: bool) -> Datum {
 fn int2s(values: impl Iterator<Item = i16>) -> Datum {
     Datum::Array(values.map(Datum::Int2).collect())
 }
+
+/// A value of the type `pg_lsn`.
+pub(super) fn lsn(position: u64) -> Datum {
+    Datum::Bytea(position.to_be_bytes().to_vec().into())
+}

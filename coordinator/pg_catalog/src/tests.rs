@@ -118,6 +118,7 @@ fn table() -> Table {
         partition_key: None,
         partition_bound: None,
         mirroring: None,
+        published: Vec::new(),
         hints: Default::default(),
     }
 }

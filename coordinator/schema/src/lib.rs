@@ -9,6 +9,8 @@
 //!   partition). [`rerouting`] follows partitions that have moved. [`sync_index`] and [`mirror`]
 //!   add the writes that go with a row. `target_writes` turns a changed row into writes, and
 //!   `duplicate_keys` a refused write into its error.
+//! - The change stream: [`capture`] (what a table's writers note, and what publications demand of
+//!   them) and [`notes`] (the format).
 //! - Access control: [`privileges`], [`session_roles`] and [`passwords`].
 //! - Configuration: [`settings`] (PostgreSQL's GUCs) and [`isolation`] (transaction modes).
 //! - Objects: [`built_in`] (PostgreSQL's types, functions and system relations),
@@ -29,11 +31,13 @@
 //!   [`schema_view::SystemCatalog`].
 
 pub mod built_in;
+pub mod capture;
 mod duplicate_keys;
 pub mod foreign_keys;
 pub mod isolation;
 pub mod mirror;
 pub mod names;
+pub mod notes;
 pub mod operator_classes;
 pub mod partition_routing;
 pub mod partition_value;

@@ -314,6 +314,7 @@ impl SchemaView {
             view: table.materialized.as_ref().map(|materialized| {
                 Arc::new(ViewInfo {
                     is_populated: materialized.is_populated,
+                    is_incremental: table.is_incremental(),
                     ..query_info(&materialized.query)
                 })
             }),
@@ -374,6 +375,7 @@ pub fn query_info(query: &ViewQuery) -> ViewInfo {
         instead: InsteadOf::default(),
         is_populated: true,
         is_barrier: false,
+        is_incremental: false,
     }
 }
 

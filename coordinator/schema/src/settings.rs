@@ -263,6 +263,12 @@ impl Settings {
         &self.timeouts
     }
 
+    /// How long a consumer of a replication slot may be silent.
+    pub fn wal_sender_timeout(&self) -> Option<Duration> {
+        let millis = values::parse_duration(&self.show("wal_sender_timeout").ok()?)?;
+        (millis > 0).then(|| Duration::from_millis(millis))
+    }
+
     /// The modes that a new transaction has.
     pub fn default_modes(&self) -> Modes {
         self.default_modes

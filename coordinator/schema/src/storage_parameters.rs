@@ -45,8 +45,7 @@ pub const COLOCATION_GROUP: &str = "colocation_group";
 /// Whether an index is local or global.
 pub const SCOPE: &str = "scope";
 
-/// Whether a global index is written synchronously or asynchronously.
-pub const MAINTENANCE: &str = "maintenance";
+pub use catalog::objects::{EXPIRE_AT, MAINTENANCE};
 
 /// The parameters of tables that PostgreSQL does not have.
 pub const OF_TABLES: [&str; 10] = [
@@ -79,6 +78,8 @@ pub const OF_POLICIES: [&str; 3] = [POLICY, SPLIT_SIZE, PARTITIONS_PER_NODE];
 pub const OF_ENTRIES: [&str; 3] = [SCOPE, MAINTENANCE, PARTITIONS];
 /// The boolean parameters of tables, which take effect at once.
 pub const SWITCHES: [&str; 2] = [REFERENCE, AUTO_SALT];
+/// The parameters of tables that start background work.
+pub const OF_JOBS: [&str; 2] = [EXPIRE_AT, MAINTENANCE];
 
 /// The value of a parameter; the last one if it is given more than once.
 pub fn value<'a>(parameters: &'a [Parameter], name: &str) -> Option<&'a str> {

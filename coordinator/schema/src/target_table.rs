@@ -29,6 +29,7 @@ use query::row_expression::RowExpression;
 use rpc::worker_api::LockMode;
 use types::format_settings::FormatSettings;
 
+use crate::capture::Captured;
 use crate::foreign_keys::TableKeys;
 use crate::mirror::Mirror;
 use crate::partition_routing::Membership;
@@ -98,6 +99,8 @@ pub struct TargetTable {
     pub sync_indexes: Vec<SyncIndex>,
     /// While its partitioning is changed online.
     pub mirror: Option<Mirror>,
+    /// If it is published, or the change stream has its changes.
+    pub captured: Option<Captured>,
     /// The positions in the stored row that [checked](is_checked) indexes read.
     checked: BTreeSet<usize>,
     /// The position of the hidden row id.
@@ -185,6 +188,7 @@ impl TargetTable {
             generated,
             sync_indexes: SyncIndex::all_of(state, table, settings)?,
             mirror: Mirror::of(state, table, settings)?,
+            captured: Captured::of(state, table, settings),
             checked: checked_positions(state, table),
             row_id: table.columns.iter().position(|c| c.hidden && !c.dropped),
             key_constraint,
@@ -247,7 +251,10 @@ impl TargetTable {
     /// Whether an UPDATE of these visible columns, or a DELETE, writes nothing but the row and its
     /// local index entries, and has only NOT NULL and [`Self::checks`] to satisfy.
     pub fn changes_only_row(&self, assigned: Option<&[usize]>) -> bool {
-        let is_plain = self.mirror.is_none() && !self.calls_routines && !self.fires_after_rows();
+        let is_plain = self.captured.as_ref().is_none_or(Captured::is_idle)
+            && self.mirror.is_none()
+            && !self.calls_routines
+            && !self.fires_after_rows();
         let Some(assigned) = assigned else { return is_plain && self.sync_indexes.is_empty() };
         let is_assigned = |at: usize| assigned.iter().any(|visible| self.visible[*visible] == at);
         is_plain

@@ -1,5 +1,5 @@
 //! Adds the insertion, update or deletion of a row to a [`WriteSet`], with its synchronous index
-//! entries, mirror copies and row events.
+//! entries, mirror copies, row events and its note for the change stream.
 
 use bytes::Bytes;
 use common::datum::Datum;
@@ -34,6 +34,22 @@ impl TargetTable {
         }
     }
 
+    /// Notes the change of a stored row for the stream, unless a publication forbids it.
+    fn publish(
+        &self,
+        writes: &mut WriteSet,
+        key: &Bytes,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+    ) -> Result<(), Report> {
+        let Some(captured) = self.captured.as_ref().filter(|_| !writes.is_truncating) else {
+            return Ok(());
+        };
+        old.map_or(Ok(()), |_| captured.allow(new.is_some()))?;
+        let (old, new) = (old.map(|it| self.visible_in(it)), new.map(|it| self.visible_in(it)));
+        captured.note((writes, self.destination().route(key).0), old.as_deref(), new.as_deref())
+    }
+
     /// Fails for a missing result of a user-defined function before anything is added, so that the
     /// step can be repeated.
     fn ask_functions(&self, key: &Bytes, rows: &[&[Datum]]) -> Result<(), Report> {
@@ -53,6 +69,7 @@ impl TargetTable {
         stored: &[Datum],
     ) -> Result<(), Report> {
         self.ask_functions(&key, &[stored])?;
+        self.publish(writes, &key, None, Some(stored))?;
         self.note(writes, &key, None, Some(stored), false);
         tally::count(self.table.oid.0, Use::Insert, 0, 1);
         self.put(writes, key, stored)
@@ -80,6 +97,7 @@ impl TargetTable {
         precondition: Precondition,
     ) -> Result<(), Report> {
         self.ask_functions(&key, &[old])?;
+        self.publish(writes, &key, Some(old), None)?;
         self.note(writes, &key, Some(old), None, false);
         tally::count(self.table.oid.0, Use::Delete, 0, 1);
         self.remove(writes, key, old, precondition)
@@ -113,6 +131,7 @@ impl TargetTable {
     ) -> Result<(), Report> {
         self.ask_functions(&key, &[old, new])?;
         let new_key = self.key(new)?;
+        self.publish(writes, &key, Some(old), Some(new))?;
         self.note(writes, &new_key, Some(old), Some(new), new_key != key);
         tally::count(self.table.oid.0, Use::Update, 0, 1);
         if new_key != key {

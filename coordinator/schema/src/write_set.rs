@@ -10,6 +10,7 @@ use partition::bounds::Bounds;
 use query::memory::Reservation;
 use rpc::worker_api::{PartitionRef, PartitionWrites, Precondition, RowWrite};
 
+use crate::notes::{Note, Notes};
 use crate::rerouting::has_moved;
 
 /// Where a relation's rows go.
@@ -48,6 +49,10 @@ pub struct WriteSet {
     memory: Option<Reservation>,
     /// The `xmin` that the next rows of tables are [stamped](common::row::stamp) with.
     pub stamp: Option<u32>,
+    /// For the change stream.
+    notes: Option<Box<Notes>>,
+    /// The next rows go with a TRUNCATE, which the stream has as one note.
+    pub is_truncating: bool,
 }
 
 impl WriteSet {
@@ -86,6 +91,17 @@ impl WriteSet {
                 );
             }
         }
+    }
+
+    /// Adds a note. All notes of a set go to the group of the first, with its rows.
+    pub fn add_note(
+        &mut self,
+        to: (GroupId, RelationId),
+        database: Oid,
+        table: &Bytes,
+        note: &Note<&[u8]>,
+    ) {
+        self.notes.get_or_insert_with(|| Box::new(Notes::new(to, database))).add(table, note);
     }
 
     /// Adds a change to a mirror. Of these the removals are made first, so a key that passes from
@@ -132,6 +148,10 @@ impl WriteSet {
                 );
             }
         }
+        let Some((group, rows)) = self.notes.as_ref().map(|it| (it.group, it.rows)) else { return };
+        let owners = || self.partitions().filter(|it| it.1 == rows).map(|(owner, ..)| owner);
+        let owner = owners().find(|owner| *owner == group).or_else(|| owners().next());
+        self.notes.iter_mut().for_each(|notes| notes.group = owner.unwrap_or(group));
     }
 
     /// The partitions that it writes.
@@ -162,30 +182,34 @@ impl WriteSet {
 
     /// Memory that it takes, roughly.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.notes.as_ref().map_or(0, |notes| notes.bytes())
     }
 
     /// Reserves the memory that it takes now, for a set that cannot be sent as it grows.
     pub fn reserve(&mut self) -> Result<(), Report> {
-        if self.bytes < UNRESERVED_BYTES_MAX {
+        let bytes = self.bytes();
+        if bytes < UNRESERVED_BYTES_MAX {
             return Ok(());
         }
-        self.memory.get_or_insert_with(|| Reservation::new("the rows to write")).resize(self.bytes)
+        self.memory.get_or_insert_with(|| Reservation::new("the rows to write")).resize(bytes)
     }
 
     /// Takes out the first writes of a set that is too large for one request; `None`: what is left
     /// fits. The events go with the last writes.
     pub fn take_piece(&mut self) -> Option<Self> {
-        if self.bytes <= REQUEST_BYTES_MAX {
+        if self.bytes() <= REQUEST_BYTES_MAX {
             return None;
         }
         self.order_copies();
-        let mut piece = Self::default();
+        let notes = self.notes.as_mut().map(|notes| Box::new(notes.split(REQUEST_BYTES_MAX / 2)));
+        self.notes.take_if(|notes| notes.bytes() == 0);
+        let room = REQUEST_BYTES_MAX / if notes.is_some() { 2 } else { 1 };
+        let mut piece = Self { notes, ..Self::default() };
         for (group, parts) in &mut self.by_group {
             let mut taken = Vec::new();
             for part in parts.iter_mut() {
                 let mut count = 0;
-                while count < part.writes.len() && piece.bytes < REQUEST_BYTES_MAX {
+                while count < part.writes.len() && piece.bytes < room {
                     piece.bytes += bytes_of(&part.writes[count]);
                     count += 1;
                 }
@@ -214,12 +238,14 @@ impl WriteSet {
 
     /// Whether there is nothing to write.
     pub fn is_empty(&self) -> bool {
-        self.rows == 0
+        self.rows == 0 && self.notes.is_none()
     }
 
-    /// The groups that own the rows.
+    /// The groups that own the rows, or get the notes.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> + '_ {
-        self.by_group.iter().map(|(group, _)| *group)
+        let of_rows = || self.by_group.iter().map(|(group, _)| *group);
+        let of_notes = self.notes.as_ref().map(|notes| notes.group);
+        of_rows().chain(of_notes.filter(|own| of_rows().all(|group| group != *own)))
     }
 
     /// Takes everything out, as requests carry it: many rows in the order of their keys, so that
@@ -237,7 +263,14 @@ impl WriteSet {
         {
             part.writes.sort_by(|a, b| a.key.cmp(&b.key));
         }
-        std::mem::take(&mut self.by_group)
+        let mut all = std::mem::take(&mut self.by_group);
+        if let Some(notes) = self.notes.take() {
+            match all.iter_mut().find(|(group, _)| *group == notes.group) {
+                Some((_, parts)) => parts.push(notes.into_part()),
+                None => all.push((notes.group, vec![notes.into_part()])),
+            }
+        }
+        all
     }
 }
 

@@ -58,6 +58,7 @@ pub(super) async fn admit(
         );
         return Err(report.with_hint("If \"partita restore\" was interrupted, run it again."));
     }
+    let is_replication = super::replication::is_asked_for(&login)?;
     coordinator.await_database(&login.database).await?;
     let pid = coordinator.next_pid().await?;
     let connected =
@@ -86,7 +87,9 @@ pub(super) async fn admit(
     if let Some(tls) = login.tls {
         connected.tls.get_or_init(|| tls);
     }
-    Ok((Session::new(dispatcher, connected, settings), registration))
+    let mut session = Session::new(dispatcher, connected, settings);
+    session.is_replication = is_replication;
+    Ok((session, registration))
 }
 
 /// Counts the sessions of all coordinators. The new one is listed already, so that two logins at

@@ -51,7 +51,7 @@ enum Pattern {
     SameUser,
     SameRole,
     MemberOf(String),
-    /// Replication connections, of which there are none.
+    /// Connections for physical replication, of which there are none.
     Replication,
 }
 

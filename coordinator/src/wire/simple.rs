@@ -35,6 +35,9 @@ impl Client {
     }
 
     async fn run_statements(&mut self, text: &str) -> Result<(), Failure> {
+        if self.session.is_replication && Box::pin(self.run_replication_command(text)).await? {
+            return Ok(());
+        }
         let text = &*self.session.settings.statement_text(text);
         let guard = self.guard();
         if !self.session.transaction.is_failed()

@@ -87,6 +87,8 @@ pub struct ConnectedSession {
     pub effects: Effects,
     /// How far it is with an index.
     pub index_build: Mutex<Option<IndexBuild>>,
+    /// See [`SessionInfo::sent_lsn`].
+    pub sent_lsn: Mutex<Option<u64>>,
 }
 
 impl ConnectedSession {
@@ -112,6 +114,7 @@ impl ConnectedSession {
             state_micros: activity.state_micros,
             tls: self.tls.get().cloned(),
             index_build: self.index_build.lock().clone(),
+            sent_lsn: *self.sent_lsn.lock(),
             exported_snapshots: self
                 .exported_snapshots
                 .lock()
@@ -433,6 +436,7 @@ impl Coordinator {
             exported_snapshots: Mutex::default(),
             effects: Effects::default(),
             index_build: Mutex::default(),
+            sent_lsn: Mutex::default(),
             activity: Mutex::new(Activity {
                 state: ActivityState::Idle,
                 query: "".into(),

@@ -5,12 +5,15 @@
 //! snapshot until its transaction ends; an importer accepts only identifiers that a session of the
 //! cluster lists.
 
+use std::sync::Arc;
+
 use common::error::Report;
 use common::ids::Timestamp;
 use common::sqlstate::SqlState;
 use schema::isolation::{Isolation, Modes};
 
 use crate::coordinator::{ConnectedSession, Coordinator};
+use crate::snapshots::Snapshot;
 
 /// How many snapshots one transaction may export.
 const EXPORTS_MAX: usize = 10_000;
@@ -59,13 +62,23 @@ pub async fn export(
             format!("a transaction can export at most {EXPORTS_MAX} snapshots"),
         ));
     }
-    let identifier =
-        format!("{:016X}-{:08X}-{:X}-{modes:X}", snapshot.at().0, session.pid, exported.len() + 1);
+    let identifier = identifier(snapshot.at(), session, exported.len() + 1, modes);
     // Outside of a block the transaction ends with this statement.
     if exporter.is_some() {
         exported.push((identifier.clone(), snapshot));
     }
     Ok(identifier)
+}
+
+/// Exports the snapshot of a new replication slot, in place of any other.
+pub fn export_alone(session: &ConnectedSession, snapshot: Arc<Snapshot>) -> String {
+    let identifier = identifier(snapshot.at(), session, 1, READ_ONLY);
+    *session.exported_snapshots.lock() = vec![(identifier.clone(), snapshot)];
+    identifier
+}
+
+fn identifier(at: Timestamp, session: &ConnectedSession, number: usize, modes: u8) -> String {
+    format!("{:016X}-{:08X}-{number:X}-{modes:X}", at.0, session.pid)
 }
 
 /// The timestamp and the mode bits of an identifier.

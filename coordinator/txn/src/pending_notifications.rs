@@ -1,5 +1,5 @@
-//! A transaction's pending NOTIFY, LISTEN and UNLISTEN commands: none takes effect before the
-//! commit.
+//! A transaction's pending NOTIFY, LISTEN and UNLISTEN commands, and its messages for the change
+//! stream: none takes effect before the commit.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
+use schema::write_set::WriteSet;
 
 use crate::coordinator::Coordinator;
 
@@ -18,6 +19,8 @@ const CHANNEL_BYTES_MAX: usize = 64;
 const PAYLOAD_BYTES_MAX: usize = 8_000;
 /// What one transaction may notify, in bytes of channels and payloads.
 const TRANSACTION_BYTES_MAX: usize = 32 << 20;
+/// The logical messages of one transaction.
+const EMITTED_MAX: usize = 100_000;
 
 /// LISTEN or UNLISTEN.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -35,13 +38,15 @@ pub struct Work {
     known: HashSet<(String, String)>,
     bytes: usize,
     listening: Vec<Listening>,
+    /// Each is a note, to be written with the transaction.
+    pub emitted: Vec<WriteSet>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     work: Work,
-    /// For each savepoint, how many messages and changes of listening came before it.
-    savepoints: Vec<(usize, usize)>,
+    /// For each savepoint, how many messages, changes of listening and notes came before it.
+    savepoints: Vec<(usize, usize, usize)>,
 }
 
 /// A session's work of this kind.
@@ -82,6 +87,18 @@ impl Pending {
         Ok(())
     }
 
+    /// A transactional `pg_logical_emit_message`.
+    pub fn emit(&self, mut note: WriteSet) -> Result<(), Report> {
+        let work = &mut self.state.lock().work;
+        if work.emitted.len() >= EMITTED_MAX {
+            let message = "too many logical messages in one transaction";
+            return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        note.reserve()?;
+        work.emitted.push(note);
+        Ok(())
+    }
+
     /// LISTEN and UNLISTEN.
     pub fn listen(&self, listening: Listening) {
         if matches!(listening, Listening::To(_)) {
@@ -102,7 +119,7 @@ impl Pending {
         let mut state = self.state.lock();
         state.savepoints.clear();
         let work = &state.work;
-        if work.messages.is_empty() && work.listening.is_empty() {
+        if work.messages.is_empty() && work.listening.is_empty() && work.emitted.is_empty() {
             return None;
         }
         Some(std::mem::take(&mut state.work))
@@ -111,7 +128,8 @@ impl Pending {
     /// SAVEPOINT.
     pub fn set_savepoint(&self) {
         let mut state = self.state.lock();
-        let position = (state.work.messages.len(), state.work.listening.len());
+        let position =
+            (state.work.messages.len(), state.work.listening.len(), state.work.emitted.len());
         state.savepoints.push(position);
     }
 
@@ -124,9 +142,10 @@ impl Pending {
     pub fn roll_back_to(&self, position: usize) {
         let mut state = self.state.lock();
         state.savepoints.truncate(position + 1);
-        let Some((messages, listening)) = state.savepoints.last().copied() else { return };
+        let Some((messages, listening, emitted)) = state.savepoints.last().copied() else { return };
         let work = &mut state.work;
         work.listening.truncate(listening);
+        work.emitted.truncate(emitted);
         for message in work.messages.split_off(messages) {
             work.bytes -= message.0.len() + message.1.len();
             work.known.remove(&message);

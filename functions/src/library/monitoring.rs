@@ -1,4 +1,5 @@
-//! What monitoring programs ask about the write-ahead log and about recovery.
+//! What monitoring programs ask about the write-ahead log and about recovery, and the functions of
+//! replication slots that return one value.
 
 use common::datum::Datum;
 
@@ -24,5 +25,11 @@ pub(crate) fn definitions() -> Vec<Definition> {
             }))
         }),
     ];
-    all.map(Definition::stable).into()
+    let of_slots = [
+        "pg_drop_replication_slot(name) void",
+        "pg_logical_emit_message(bool,text,text) pg_lsn",
+        "pg_logical_emit_message(bool,text,bytea) pg_lsn",
+    ];
+    let of_slots = of_slots.map(|signature| row(signature, ask_catalog).volatile());
+    all.map(Definition::stable).into_iter().chain(of_slots).collect()
 }

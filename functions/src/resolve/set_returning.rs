@@ -253,10 +253,21 @@ fn catalog_record(
 ) -> Option<Result<SetReturning>> {
     let record = catalog_records::named(name)?;
     let undefined = || FunctionError::UndefinedFunction(format!("{name}({})", type_list(args)));
-    if args.len() != record.arguments.len() {
+    let (mut all, count) = (args.to_vec(), record.arguments.len());
+    if (count - record.optional_flags()..count).contains(&all.len()) {
+        all.resize(count, literal(&Datum::Bool(false), Scalar::Bool.into()));
+    }
+    if record.decodes() && all.len() + 1 >= count && !all.last().is_some_and(|it| it.ty.is_array) {
+        let options = match all.split_off(count - 1) {
+            none if none.is_empty() => Ok(null(SqlType::array_of(Scalar::Text.into()))),
+            options => crate::resolve::array_constructor(cx, options),
+        };
+        all.extend(options);
+    }
+    if all.len() != count {
         return Some(Err(undefined()));
     }
-    let given = args.iter().zip(record.arguments);
+    let given = all.iter().zip(record.arguments);
     let given = given.map(|(value, ty)| {
         coerce(cx, value.clone(), ty.ty(), CastContext::Implicit).map_err(|_| undefined())
     });

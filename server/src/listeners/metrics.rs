@@ -71,12 +71,12 @@ impl Gauges {
         label: &'static str,
         name: &str,
         help: &str,
-        values: impl IntoIterator<Item = (&'static str, f64)>,
+        values: impl IntoIterator<Item = (impl Into<String>, f64)>,
     ) {
-        let family = Family::<[(&'static str, &'static str); 1], Gauge<f64, AtomicU64>>::default();
-        values
-            .into_iter()
-            .for_each(|(key, value)| _ = family.get_or_create(&[(label, key)]).inc_by(value));
+        let family = Family::<[(&'static str, String); 1], Gauge<f64, AtomicU64>>::default();
+        values.into_iter().for_each(|(key, value)| {
+            _ = family.get_or_create(&[(label, key.into())]).inc_by(value)
+        });
         self.0.register(name, help, family);
     }
 }
@@ -121,6 +121,7 @@ pub(super) async fn text(
             coordinator.connected().len() as f64,
         );
         gauges.one("connections_max", "Their limit", coordinator.options.connections_max as f64);
+        of_slots(&mut gauges, coordinator).await;
         let kinds = pg_catalog::problem_kinds(coordinator).await;
         gauges.by(
             "kind",
@@ -165,6 +166,20 @@ fn of_catalog(gauges: &mut Gauges, parts: &Parts) {
         "When the newest backup began whose hold lasts; 0 without one",
         newest as f64 / 1e6,
     );
+}
+
+async fn of_slots(gauges: &mut Gauges, coordinator: &Coordinator) {
+    if changes::slots::has_slots(coordinator) {
+        let slots = changes::slots::lag_of_slots(coordinator).await;
+        let kept =
+            slots.iter().filter_map(|(slot, kept)| Some((slot.name.clone(), (*kept)? as f64)));
+        gauges.by(
+            "slot",
+            "replication_slot_bytes",
+            "Changes that are kept for a replication slot",
+            kept,
+        );
+    }
 }
 
 async fn of_groups(gauges: &mut Gauges, parts: &Parts) {

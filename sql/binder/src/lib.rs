@@ -43,6 +43,7 @@ mod dml;
 pub mod error;
 pub mod expr;
 pub mod given_rows;
+pub mod incremental;
 pub mod pinning;
 mod query;
 pub mod schema;

@@ -70,6 +70,8 @@ pub struct ViewInfo {
     pub is_populated: bool,
     /// WITH (security_barrier): user-defined functions see no row that the view leaves out.
     pub is_barrier: bool,
+    /// A materialized view that follows its tables: see [`crate::incremental`].
+    pub is_incremental: bool,
 }
 
 /// Which changes of a view its INSTEAD OF triggers carry out.

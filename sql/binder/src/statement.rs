@@ -11,6 +11,7 @@ use functions::evaluation::live_settings::Readers;
 use sqlparser::ast::{Expr as Tree, Query, Statement, Value, visit_expressions};
 use syntax::parse::{ParsedStatement, Syntax};
 use syntax::statement::routine::RoutineStatement;
+use syntax::variables::Names;
 
 use crate::bound::{Bound, BoundStatement, ExplainFormat};
 use crate::context::Binder;
@@ -60,6 +61,9 @@ fn bind_with(
         Syntax::Cursor(cursor) => binder.cursor(cursor)?,
         Syntax::Database(statement) => BoundStatement::Database(Arc::clone(statement)),
         Syntax::TwoPhase(statement) => BoundStatement::TwoPhase(statement.clone()),
+        Syntax::Statement(tree) if names.is_some_and(Names::is_definition) => {
+            binder.in_definition(|| binder.statement(tree))?
+        }
         Syntax::Statement(tree) => binder.statement(tree)?,
     };
     let readers = binder.live_readers.get();

@@ -42,6 +42,7 @@ use crate::statement::extension;
 use crate::statement::maintenance::{self, MaintenanceStatement};
 use crate::statement::object::{self, ObjectStatement};
 use crate::statement::partition_clause::{self, PartitionClause};
+use crate::statement::publication;
 use crate::statement::role;
 use crate::statement::routine::{self, RoutineStatement};
 use crate::statement::statistics;
@@ -277,6 +278,11 @@ impl ParsedStatement {
         } else if subscription::begins(&tokens)? {
             let statement = parse_whole(tokens, source, subscription::parse)?;
             object(ObjectStatement::Subscription(Box::new(statement)))?
+        } else if publication::begins(&tokens) {
+            let filters = publication::filters(&tokens);
+            rewrite::expressions(&mut tokens, filters, source);
+            let statement = parse_whole(tokens, source, publication::parse)?;
+            object(ObjectStatement::Publication(Box::new(statement)))?
         } else if role::begins(&tokens) {
             let conditions = if is_policy(&tokens) { parenthesized(&tokens) } else { Vec::new() };
             rewrite::expressions(&mut tokens, conditions, source);

@@ -27,6 +27,7 @@ pub mod object;
 pub mod operator_and_cast;
 pub mod partition_clause;
 pub mod policy;
+pub mod publication;
 pub mod role;
 pub mod routine;
 pub mod statistics;

@@ -139,6 +139,14 @@ pub(crate) fn is_keyword(token: &TokenWithSpan, keyword: Keyword) -> bool {
     matches!(&token.token, Token::Word(word) if word.keyword == keyword)
 }
 
+/// Whether one of these words, without quotes, is at a position among the significant tokens.
+pub(crate) fn is_word_at(tokens: &[TokenWithSpan], at: usize, words: &[&str]) -> bool {
+    let Some(Token::Word(word)) = significant(tokens).nth(at).map(|(_, token)| &token.token) else {
+        return false;
+    };
+    word.quote_style.is_none() && words.iter().any(|it| word.value.eq_ignore_ascii_case(it))
+}
+
 /// Takes a word that is no keyword of the parser's.
 pub(crate) fn accepts(parser: &mut Parser<'_>, word: &str) -> bool {
     let found = matches!(&parser.peek_token_ref().token, Token::Word(w)

@@ -39,4 +39,39 @@ pub trait Names: Debug + Send + Sync {
     fn rows(&self, name: &str) -> Option<RowType>;
     /// What wins over what.
     fn preference(&self) -> Preference;
+    /// Whether `$1` is one of its names. Otherwise it is a parameter of the statement, as usual.
+    fn has_parameters(&self) -> bool {
+        true
+    }
+    /// Whether the statement is made of a stored definition, which no setting has a say in.
+    fn is_definition(&self) -> bool {
+        false
+    }
+}
+
+/// The names of a built-in statement that is made of a stored definition: no variables, and the
+/// types of the rows that it is given.
+#[derive(Debug, Default)]
+pub struct OfDefinition(pub Vec<(String, RowType)>);
+
+impl Names for OfDefinition {
+    fn find(&self, _: &[String]) -> Result<Option<NamedValue>, Report> {
+        Ok(None)
+    }
+
+    fn rows(&self, name: &str) -> Option<RowType> {
+        self.0.iter().find(|(known, _)| known == name).map(|(_, row)| *row)
+    }
+
+    fn preference(&self) -> Preference {
+        Preference::Column
+    }
+
+    fn has_parameters(&self) -> bool {
+        false
+    }
+
+    fn is_definition(&self) -> bool {
+        true
+    }
 }

@@ -25,7 +25,8 @@ const HAS_OBJECTS: &str = "SELECT EXISTS (SELECT FROM pg_namespace n WHERE nspna
 const PARTITIONS: &str = "SELECT concat_ws(' ', 'partition of', c.relnamespace::regnamespace, \
                           c.relname, p.lower_bound, '..', p.upper_bound)
     FROM partita.partitions p JOIN pg_class c ON c.oid = p.relation::oid WHERE c.relpersistence <> \
-                          't'";
+                          't'
+    AND c.relnamespace::regnamespace::text <> 'pg_incremental'";
 
 /// Whether a logic test's file has the mark that exempts it.
 pub fn is_exempt(path: &Path) -> bool {

@@ -11,9 +11,17 @@ use tests::process::{Process, Signal};
 
 use crate::replication::{await_rows, run};
 
-const FORMATS: [&str; 9] = [
-    "format-1", "format-2", "format-3", "format-4", "format-5", "format-6", "format-7", "format-8",
+pub(crate) const FORMATS: [&str; 10] = [
+    "format-1",
+    "format-2",
+    "format-3",
+    "format-4",
+    "format-5",
+    "format-6",
+    "format-7",
+    "format-8",
     "format-9",
+    "format-10",
 ];
 
 fn fixtures() -> PathBuf {

@@ -365,7 +365,6 @@ impl WorkerApi for FakeWorker {
         _: RelationId,
         _: Timestamp,
         wait_ms: u32,
-        _: Option<Vec<rpc::reads::Span>>,
     ) -> Answer<bool> {
         Ok(wait_ms > 0)
     }
@@ -630,5 +629,6 @@ pub(crate) fn session() -> SessionInfo {
         tls: None,
         exported_snapshots: vec!["snapshot".to_owned()],
         index_build: None,
+        sent_lsn: None,
     }
 }

@@ -61,13 +61,13 @@ async fn reads_cross_the_network() {
     assert_eq!(client.index_lag().await.unwrap(), vec![index_lag()]);
     assert!(
         client
-            .index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 500, None)
+            .index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 500)
             .await
             .unwrap()
     );
     assert!(
         !client
-            .index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 0, None)
+            .index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 0)
             .await
             .unwrap()
     );

@@ -1,5 +1,5 @@
-//! Reads the log for an asynchronous index: committed changes, in the order in which they were
-//! decided.
+//! Reads the log for an asynchronous index or the change stream: committed changes, in the order in
+//! which they were decided.
 
 use std::collections::HashMap;
 
@@ -100,6 +100,14 @@ impl LogReader {
     pub(crate) fn below_prepares(&self) -> Timestamp {
         let lowest = self.open.values().filter_map(|open| open.prepared_at).min();
         lowest.map_or(Timestamp::MAX, |prepared_at| Timestamp(prepared_at.0.saturating_sub(1)))
+    }
+
+    /// The changes of the undecided transactions that may commit at or below a timestamp; `None` if
+    /// some are not kept.
+    pub(crate) fn prepared_changes(&self, at: Timestamp) -> Option<impl Iterator<Item = &Change>> {
+        let prepared = self.open.values().filter(move |it| it.prepared_at.is_some_and(|p| p <= at));
+        let writes = prepared.clone().flat_map(|open| &open.writes);
+        prepared.clone().all(|open| !open.spilled).then(|| writes.flat_map(|(_, changes)| changes))
     }
 
     /// Takes the frames at its position, and reports what they commit of a table's rows.

@@ -91,11 +91,12 @@ pub(crate) fn load(core: &Core) {
     hold(core);
 }
 
-/// Lets the log go up to what the feeds and the copies of handovers need.
+/// Lets the log go up to what the feeds, the copies of handovers and the change stream need.
 pub(crate) fn hold(core: &Core) {
     // Locked until the engine knows it: a feed that begins meanwhile must not be overruled.
     let kept = core.feeds.kept.lock();
-    let from = kept.values().map(|saved| saved.position).chain(core.copies.oldest_position()).min();
+    let others = [core.copies.oldest_position(), core.capture.held_log()];
+    let from = kept.values().map(|saved| saved.position).chain(others.into_iter().flatten()).min();
     core.engine.hold_log(from.unwrap_or(LogPosition(u64::MAX)));
 }
 
@@ -142,6 +143,7 @@ pub(crate) async fn supervise(core: Arc<Core>, stop: CancellationToken) {
             .collect();
         core.feeds.reached.lock().retain(|storage, _| wanted.contains_key(storage));
         core.feeds.demands.lock().retain(|storage, _| wanted.contains_key(storage));
+        core.tails.0.lock().retain(|storage, _| wanted.contains_key(storage));
         if !unwanted.is_empty() && !stop.is_cancelled() {
             hold(&core);
         }
@@ -210,6 +212,9 @@ impl Feed {
             let next = tokio::time::Instant::now() + PERIOD;
             let owners = if tells_all { vec![None] } else { demand.owners() };
             self.step(&mut log, &mut sender, &owners).await?;
+            if common::fail_point::is_due("index.feed_paused") {
+                std::future::pending::<()>().await;
+            }
             let position = log.restart_position();
             if position.0.saturating_sub(saved.position.0)
                 >= SAVE_BYTES.min(self.core.feeds.backlog_bytes_max / BACKLOG_SEGMENTS)

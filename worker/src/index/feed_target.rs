@@ -23,11 +23,9 @@ use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, GroupId, Oid, RelationId, ShardId, Timestamp};
 use futures::FutureExt;
 use futures::future::join_all;
-use rpc::maintenance_api::{FeedProbe, MaintenanceReply, MaintenanceRequest};
-use rpc::reads::Span;
+use rpc::maintenance_api::MaintenanceRequest;
 use rpc::worker_api::IndexFeedRequest;
 use storage::{Change, Frame, Record};
-use tokio::sync::watch;
 
 use crate::commit::Job;
 use crate::core::Core;
@@ -243,13 +241,10 @@ impl Core {
         storage: RelationId,
         at: Timestamp,
         wait_ms: u32,
-        keys: Option<Vec<Span>>,
     ) -> Result<bool> {
         let limit = Duration::from_millis(u64::from(wait_ms)).min(FRESH_WAIT_MAX);
         let _known = self.state(version).await?;
         let mut moved = self.marks.moved.subscribe();
-        // The sources that have no changes of these keys to send.
-        let (vouch, mut vouched) = watch::channel(BTreeSet::new());
         let fresh = async {
             loop {
                 self.pass_gates(|gate| gate.seal.relations.contains(&storage)).await?;
@@ -259,9 +254,7 @@ impl Core {
                 if index.storage != storage || has_moved(&state, storage, version) {
                     return Ok(false);
                 }
-                let is_ready = |source| {
-                    self.mark(storage, source).watermark >= at || vouched.borrow().contains(&source)
-                };
+                let is_ready = |source| self.mark(storage, source).watermark >= at;
                 if self.sources(&state, &index).into_iter().all(is_ready) {
                     // A group whose rows have left may have fed this snapshot.
                     let mut gaps = state
@@ -269,51 +262,27 @@ impl Core {
                         .map(|group| self.mark(storage, (group.id, SOURCE_SHARD)).gap);
                     return Ok(!gaps.any(|gap| gap.has(at, self.engine.oldest_snapshot())));
                 }
-                // Both senders outlive this loop.
-                tokio::select! { biased; _ = moved.changed() => {}, _ = vouched.changed() => {} }
+                // The sender outlives this loop.
+                _ = moved.changed().await;
             }
         };
-        let hurried = self.hurry_sources(index, at, keys, &vouch).then(|()| std::future::pending());
+        let hurried = self.hurry_sources(index, at).then(|()| std::future::pending());
         let fresh = async {
             tokio::select! { biased; fresh = fresh => fresh, never = hurried => never }
         };
         tokio::time::timeout(limit, fresh).await.unwrap_or(Ok(false))
     }
 
-    /// Ends the pauses of the feeds that have not reached a timestamp, unless they vouch for the
-    /// keys. One that does not hear of it goes on by itself.
-    async fn hurry_sources(
-        &self,
-        index: Oid,
-        at: Timestamp,
-        keys: Option<Vec<Span>>,
-        vouch: &watch::Sender<BTreeSet<Source>>,
-    ) {
+    /// Ends the pauses of the feeds that have not reached a timestamp. One that does not hear of it
+    /// goes on by itself.
+    async fn hurry_sources(&self, index: Oid, at: Timestamp) {
         let state = self.cache.current();
         let Some(known) = state.index(index) else { return };
-        let (storage, keys) = (known.storage, &keys);
-        let marks = self
-            .sources(&state, &known)
-            .into_iter()
-            .map(|source| (source, self.mark(storage, source).watermark));
-        let hurried = marks.filter(|(_, after)| *after < at).map(|(source, after)| async move {
-            // Before its first watermark the index is not complete.
-            let unless = keys.clone().filter(|_| after > Timestamp::MIN).map(|keys| FeedProbe {
-                index,
-                after,
-                at,
-                keys,
-            });
-            if let MaintenanceReply::Untouched(version) = self
-                .directory
-                .leader(source.0)?
-                .maintenance(MaintenanceRequest::Hurry { storage, unless, owner: Some(self.id) })
-                .await?
-            {
-                self.state(version).await?;
-                vouch.send_modify(|vouched| _ = vouched.insert(source));
-            }
-            Ok::<_, WorkerError>(())
+        let (storage, sources) = (known.storage, self.sources(&state, &known));
+        let behind = sources.into_iter().filter(|it| self.mark(storage, *it).watermark < at);
+        let hurried = behind.map(|(group, _)| async move {
+            let request = MaintenanceRequest::Hurry { storage, owner: Some(self.id) };
+            self.directory.leader(group)?.maintenance(request).await
         });
         join_all(hurried).await;
     }

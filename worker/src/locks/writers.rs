@@ -246,6 +246,23 @@ impl Writers {
         .await
     }
 
+    /// The same for the writers of all rows.
+    pub(crate) async fn wait_for_all(
+        &self,
+        version: CatalogVersion,
+        limit: Duration,
+    ) -> Result<()> {
+        self.wait_until_gone(limit, |_, active| {
+            active.version < version && matches!(active.work, Work::Rows | Work::Lease)
+        })
+        .await
+    }
+
+    /// Whether nobody is at work.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entered.lock().active.is_empty()
+    }
+
     /// Waits until all who write `relation` now have ended.
     pub(crate) async fn wait_for_present(
         &self,

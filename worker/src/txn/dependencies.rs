@@ -23,7 +23,8 @@ pub(super) type Updates = Vec<(RelationId, Bytes, Bytes)>;
 
 pub(super) fn updates_in(parts: &[PartitionWrites]) -> Updates {
     let mut updates = Updates::new();
-    if parts.iter().map(|part| part.writes.len()).sum::<usize>() > OFFERED_ROWS_MAX {
+    let parts = parts.iter().filter(|part| part.relation != RelationId::NOTES);
+    if parts.clone().map(|part| part.writes.len()).sum::<usize>() > OFFERED_ROWS_MAX {
         return updates;
     }
     for PartitionWrites { relation, writes, .. } in parts {

@@ -14,12 +14,14 @@ use crate::txn::validator::KeySets;
 pub(crate) struct Plan {
     pub(super) shards: Vec<(ShardId, Vec<Change>)>,
     pub(crate) sizes: Vec<(PartitionId, SizeChange)>,
+    /// For the change stream.
+    pub(super) notes: Vec<Change>,
 }
 
 impl Plan {
     /// Whether there is nothing to write.
     pub(crate) fn is_empty(&self) -> bool {
-        self.shards.is_empty()
+        self.shards.is_empty() && self.notes.is_empty()
     }
 
     pub(super) fn push(&mut self, shard: ShardId, change: Change) {
@@ -62,7 +64,12 @@ impl Plan {
     }
 
     /// As a frame of one record for each shard.
-    pub(crate) fn frame(self, record: impl Fn(Vec<Change>) -> Record) -> Frame {
+    pub(crate) fn frame(mut self, record: impl Fn(Vec<Change>) -> Record) -> Frame {
+        if !self.notes.is_empty() {
+            let shard = self.shards.first().map_or(ShardId(0), |(shard, _)| *shard);
+            let notes = std::mem::take(&mut self.notes);
+            self.changes_of(shard).extend(notes);
+        }
         self.shards.into_iter().map(|(shard, changes)| (shard, record(changes))).collect()
     }
 }

@@ -160,7 +160,11 @@ impl Core {
         Ok(CommitResponse::Committed(at))
     }
 
-    async fn commit_statement(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
+    async fn commit_statement(
+        self: &Arc<Self>,
+        mut request: CommitRequest,
+    ) -> Result<CommitResponse> {
+        let notes = request.writes.pop_if(|part| part.relation == RelationId::NOTES);
         let mut held = Held::for_statement(&self.locks, request.wait.session);
         let (state, writing) = self
             .admit_writes(request.catalog_version, &request.writes, &mut held, request.wait)
@@ -170,6 +174,9 @@ impl Core {
                 Planned::Refused(outcome) => return Ok(CommitResponse::Refused(outcome)),
                 Planned::Ready(plan) => plan,
             };
+        if let Some(notes) = notes {
+            plan.notes = Box::pin(self.admit_notes(notes, self.id.0.into())).await?;
+        }
         if plan.is_empty() {
             return Ok(CommitResponse::Committed(self.confirmed_timestamp().await?));
         }
@@ -331,9 +338,10 @@ impl Core {
         self: &Arc<Self>,
         participant: &Arc<Participant>,
         Admission { version, stage, is_admitted, leased }: Admission,
-        writes: Vec<PartitionWrites>,
+        mut writes: Vec<PartitionWrites>,
         wait: LockWait,
     ) -> Result<Planned> {
+        let notes = writes.pop_if(|part| part.relation == RelationId::NOTES);
         let mut held = Held::new(&self.locks, Owner::Transaction(participant.id));
         let planning = async {
             for (relation, partition) in leased {
@@ -363,7 +371,12 @@ impl Core {
                 self.admit_participant(participant, (version, stage), &writes, &mut held, wait)
                     .await?
             };
-            plan(self, state, writes, Some(participant), &mut held, wait).await
+            let mut planned = plan(self, state, writes, Some(participant), &mut held, wait).await?;
+            if let (Planned::Ready(plan), Some(notes)) = (&mut planned, notes) {
+                self.await_version(version).await?;
+                plan.notes = Box::pin(self.admit_notes(notes, participant.id.0)).await?;
+            }
+            Ok(planned)
         };
         let planned = unless_aborted(participant, pin!(planning)).await;
         participant.keep(stage, held);

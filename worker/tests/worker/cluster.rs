@@ -307,6 +307,7 @@ impl Cluster {
             partition_key: None,
             partition_bound: None,
             mirroring: None,
+            published: Vec::new(),
             hints: Default::default(),
         };
         self.change(&[Change::CreateTable(table), Change::PutPartitionMap(map)]).await;

@@ -9,6 +9,8 @@ use catalog::objects::{Index, Maintenance, PartitionMap};
 use catalog::state::changes::Change;
 use common::datum::Datum;
 use common::ids::{GroupId, Oid, RelationId, ShardId, Timestamp};
+use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
+use rpc::reads::{Span, SpanEnd};
 use rpc::worker_api::*;
 
 use crate::cluster::{Cluster, SMALL_BYTES, TestTable, entry_key, n_of, row, until};
@@ -20,7 +22,7 @@ async fn fresh(cluster: &Cluster, index: &Index, at: Timestamp, workers: u32) {
         for _ in 0..10 {
             is_fresh = cluster
                 .worker(number)
-                .index_fresh(cluster.version(), index.oid, index.storage, at, 2_000, None)
+                .index_fresh(cluster.version(), index.oid, index.storage, at, 2_000)
                 .await
                 .unwrap();
             if is_fresh {
@@ -161,10 +163,8 @@ async fn transactions_are_fed_when_they_are_decided() {
         at = at.max(prepared);
     }
     let now = cluster.now().await;
-    let is_fresh =
-        |keys| first.index_fresh(cluster.version(), index.oid, index.storage, now, 300, keys);
-    assert!(!is_fresh(None).await.unwrap(), "an undecided prepare holds the closed timestamp back");
-    assert!(!is_fresh(Some(Vec::new())).await.unwrap(), "also for a reader of some entries");
+    let is_fresh = first.index_fresh(cluster.version(), index.oid, index.storage, now, 300);
+    assert!(!is_fresh.await.unwrap(), "an undecided prepare holds the closed timestamp back");
     keeping.abort();
     for worker in [&first, &second] {
         worker.decide(open, Outcome::Committed(at)).await.unwrap();
@@ -174,36 +174,31 @@ async fn transactions_are_fed_when_they_are_decided() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_of_some_entries_waits_for_their_changes() {
+async fn what_an_index_lacks_is_among_the_undelivered_entries() {
     let cluster = Cluster::start(2).await;
     let table = cluster.table(2).await;
     let index = cluster.index(&table, false, Some(Maintenance::Async)).await;
     fresh(&cluster, &index, cluster.now().await, 2).await;
-    let map = cluster.map(index.storage);
-    let (group, partition) = map
-        .partitions
-        .first()
-        .map(|first| {
-            (first.group, PartitionRef { id: first.id, epoch: first.epoch, shard: first.shard })
-        })
-        .unwrap();
-    let all = || {
-        Some(vec![rpc::reads::Span { partition, lo: Bytes::new(), end: rpc::reads::SpanEnd::Open }])
-    };
-    for id in 0..40 {
+    let (map, mut answered) = (cluster.map(index.storage), 0);
+    let first = &map.partitions[0];
+    let partition = PartitionRef { id: first.id, epoch: first.epoch, shard: first.shard };
+    let spans = vec![Span { partition, lo: Bytes::new(), end: SpanEnd::Open }];
+    'rows: for id in 0..40 {
         cluster.insert(&table, id * 50, Some(id as i32)).await;
-        let at = cluster.now().await;
-        for worker in [group.0, 3 - group.0] {
-            assert!(
-                cluster
-                    .worker(worker)
-                    .index_fresh(cluster.version(), index.oid, index.storage, at, 20_000, all())
-                    .await
-                    .unwrap()
-            );
+        let (at, mut keys) = (cluster.now().await, BTreeSet::new());
+        for worker in [1, 2] {
+            let (version, storage, spans) = (cluster.version(), index.storage, spans.clone());
+            let request = MaintenanceRequest::Undelivered { version, storage, at, spans };
+            let reply = cluster.worker(worker).maintenance(request).await.unwrap();
+            let MaintenanceReply::Undelivered(Some(entries)) = reply else { continue 'rows };
+            keys.extend(entries.into_iter().map(|(key, _)| key));
         }
-        assert_eq!(check(&cluster, &table, &index, at).await, id as usize + 1);
+        let delivered = cluster.all(index.storage, &map, ReadAt::Snapshot(at)).await;
+        keys.extend(delivered.into_iter().map(|(key, _)| key));
+        assert_eq!(keys.len(), id as usize + 1);
+        answered += 1;
     }
+    assert!(answered >= 30, "{answered}");
 }
 
 /// As when ALTER TABLE writes a table again: the index takes over the entries that another one was
@@ -343,12 +338,9 @@ async fn the_log_is_let_go_while_an_owner_is_away_and_the_index_is_rebuilt() {
         // Only a timestamp after the rebuild's snapshot is fresh.
         let is_fresh = async |at| {
             let (first, second) = (cluster.worker(1), cluster.worker(2));
-            first
-                .index_fresh(cluster.version(), index.oid, index.storage, at, 2_000, None)
-                .await
-                .unwrap()
+            first.index_fresh(cluster.version(), index.oid, index.storage, at, 2_000).await.unwrap()
                 && second
-                    .index_fresh(cluster.version(), index.oid, index.storage, at, 2_000, None)
+                    .index_fresh(cluster.version(), index.oid, index.storage, at, 2_000)
                     .await
                     .unwrap()
         };
@@ -391,5 +383,5 @@ async fn the_feed_of_another_key_space_moves_no_watermark() {
         ends_rebuild: false,
     };
     assert!(worker.index_feed(request).await.is_err());
-    assert!(!worker.index_fresh(cluster.version(), index.oid, old, at, 0, None).await.unwrap());
+    assert!(!worker.index_fresh(cluster.version(), index.oid, old, at, 0).await.unwrap());
 }

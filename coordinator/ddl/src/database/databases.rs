@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use catalog::objects::databases::{BEING_DROPPED, Database, TEMPLATE0, TEMPLATE1};
 use catalog::objects::privileges::Members;
+use catalog::objects::streams::Slot;
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::{Report, Severity};
@@ -277,6 +278,11 @@ async fn drop(
             SqlState::OBJECT_IN_USE,
             "cannot drop the currently open database",
         ));
+    }
+    let is_read = |slot: &&Arc<Slot>| slot.pid.is_some() && slot.consumer.plugin().is_some();
+    if state.slots().filter(is_read).any(|slot| slot.database == database.oid) {
+        let message = format!("database \"{name}\" is used by an active logical replication slot");
+        return Err(Report::new(SqlState::OBJECT_IN_USE, message));
     }
     let subscriptions =
         state.subscriptions().filter(|known| known.database == database.oid).count();

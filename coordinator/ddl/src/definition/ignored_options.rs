@@ -9,7 +9,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::names::folded;
 use schema::settings::parse_bool;
-use schema::storage_parameters::{OF_ENTRIES, OF_POLICIES, SWITCHES};
+use schema::storage_parameters::{OF_ENTRIES, OF_JOBS, OF_POLICIES, SWITCHES};
 use sqlparser::ast::{Expr, Ident};
 use syntax::rewrite::create_view::CHECK_OPTION;
 use syntax::statement::alter_table::{StorageHint, TableAction};
@@ -98,7 +98,7 @@ pub(crate) fn check_table(
     match action {
         TableAction::Options(options) => check_parameters(
             options,
-            |name| can_be_set(name) || SWITCHES.contains(&name),
+            |name| can_be_set(name) || SWITCHES.contains(&name) || OF_JOBS.contains(&name),
             |name| is_of_tables(name.strip_prefix("toast.").unwrap_or(name)),
         ),
         TableAction::Storage { column: Some(column), hint, .. } => {

@@ -4,6 +4,7 @@
 use crate::definition::ignored_options;
 use std::sync::Arc;
 
+use catalog::objects::EXPIRE_AT;
 use catalog::objects::{Maintenance, PartitionMethod, PartitionPolicy, Table};
 use catalog::state::CatalogState;
 use common::error::Report;
@@ -88,7 +89,7 @@ pub(crate) fn partition_options<'a>(
                     .map_err(|cause| invalid_value(name, value, cause))?;
             }
             COLOCATE_WITH => wish.colocate_with = Some(partner(value, context)?),
-            PARTITION_BY | SPLIT_AT | COLOCATION_GROUP => {}
+            PARTITION_BY | SPLIT_AT | COLOCATION_GROUP | EXPIRE_AT | MAINTENANCE => {}
             known
                 if is_ignored(known)
                     || OF_POLICIES.contains(&known)

@@ -129,6 +129,7 @@ impl<'a> TableBuilder<'a> {
             partition_key: None,
             partition_bound: None,
             mirroring: None,
+            published: Vec::new(),
             hints: Default::default(),
         };
         check_generated(&mut table.columns, |_| true, self.settings)?;

@@ -4,7 +4,9 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use catalog::objects::EXPIRE_AT;
 use catalog::objects::Enforcement;
+use catalog::objects::streams::Published;
 use catalog::objects::triggers::Trigger;
 use catalog::objects::{Column, Index, Table, View};
 use catalog::state::changes::Change;
@@ -49,6 +51,11 @@ pub(crate) fn without_column(table: &mut Table, number: i16, context: &DdlContex
             triggers_on_column(table, column).map(|trigger| trigger.oid).collect();
         table.triggers.retain(|trigger| !triggers.contains(&trigger.oid));
     }
+    let kept = table.published.iter().filter(|entry| !publishes(context, table, entry, number));
+    table.published = kept.cloned().collect();
+    if expires_by(context, table, number) {
+        table.options.retain(|(name, _)| name != EXPIRE_AT);
+    }
     let checks: Vec<Oid> = table
         .checks
         .iter()
@@ -87,6 +94,29 @@ pub(crate) fn without_column(table: &mut Table, number: i16, context: &DdlContex
         column.name = format!("........pg.dropped.{number}........");
     }
     changes
+}
+
+/// The publications whose column lists or row filters name a column, and the table's expiry if it
+/// does.
+pub(crate) fn server_uses(context: &DdlContext, table: &Table, attnum: i16) -> Vec<String> {
+    let entries = table.published.iter().filter(|entry| publishes(context, table, entry, attnum));
+    let publications = entries.filter_map(|entry| context.state.publication(entry.publication));
+    let name = &table.name;
+    let expiry = expires_by(context, table, attnum).then(|| format!("row expiry of table {name}"));
+    let described =
+        publications.map(|it| format!("publication of table {name} in publication {}", it.name));
+    described.chain(expiry).collect()
+}
+
+fn publishes(context: &DdlContext, table: &Table, entry: &Published, attnum: i16) -> bool {
+    let filtered =
+        entry.filter.iter().flat_map(|it| names_of(it, table, Scalar::Bool.into(), context));
+    entry.columns.iter().flatten().copied().chain(filtered).any(|used| used == attnum)
+}
+
+fn expires_by(context: &DdlContext, table: &Table, attnum: i16) -> bool {
+    let read = |text| names_of(text, table, Scalar::Timestamptz.into(), context);
+    table.expiry().is_some_and(|text| read(text).contains(&attnum))
 }
 
 /// The positions, among the visible columns, of those that an expression names.

@@ -209,6 +209,7 @@ async fn of_table(
         if let TableAction::Options(options) = action {
             let table = locked_as(session, oid, mode).await?;
             repartition::set(session, &table, options).await?;
+            ::views::check(session, oid).await?;
         }
     }
     Ok(())

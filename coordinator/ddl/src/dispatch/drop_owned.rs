@@ -40,6 +40,9 @@ pub(super) async fn drop_objects(
             state.privileges(*oid).is_some_and(|privileges| owners.contains(&privileges.owner))
         })
         .collect();
+    for (publication, _) in owned.iter().filter(|(_, kind)| *kind == "publication") {
+        crate::publication::drop(session, *publication).await?;
+    }
     let goes_with_range = |oid: Oid| {
         state
             .user_type(oid)

@@ -398,7 +398,7 @@ async fn async_entries(
         while !session
             .coordinator
             .leader(group)?
-            .index_fresh(state.version(), index.oid, index.storage, now, FRESH_WAIT_MS, None)
+            .index_fresh(state.version(), index.oid, index.storage, now, FRESH_WAIT_MS)
             .await?
         {
             attempts += 1;

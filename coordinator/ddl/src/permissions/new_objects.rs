@@ -72,6 +72,7 @@ fn made(change: &Change) -> Option<(Option<ObjectClass>, Oid, Oid)> {
         Change::CreateCollation(collation) => (None, collation.oid, collation.schema),
         Change::PutExtension(extension) => (None, extension.oid, extension.schema),
         Change::PutSearchObject(object) => (None, object.oid, object.schema),
+        Change::PutPublication(publication) => (None, publication.oid, Oid(0)),
         Change::PutSubscription(subscription) => (None, subscription.oid, Oid(0)),
         Change::PutOperator(operator) => (None, operator.oid, operator.schema),
         Change::CreateSchema(schema) if schema.owner.is_none() => {
@@ -85,6 +86,7 @@ fn made(change: &Change) -> Option<(Option<ObjectClass>, Oid, Oid)> {
 fn is_known(state: &CatalogState, oid: Oid) -> bool {
     state.view(oid).is_some()
         || state.sequence(oid).is_some()
+        || state.publication(oid).is_some()
         || state.subscriptions().any(|known| known.oid == oid)
         || state.routine(oid).is_some()
         || state

@@ -335,6 +335,7 @@ impl Checks<'_> {
             },
             ObjectStatement::SetConstraints { .. }
             | ObjectStatement::Role(_)
+            | ObjectStatement::Publication(_)
             | ObjectStatement::Subscription(_)
             | ObjectStatement::Extension(_) => Ok(()),
         }

@@ -57,6 +57,9 @@ fn described(state: &CatalogState, oid: Oid) -> String {
     if let Some(object) = state.search_objects().find(|object| object.oid == oid) {
         return named(search_kind(object), object.schema, &object.name);
     }
+    if let Some(publication) = state.publication(oid) {
+        return format!("publication {}", publication.name);
+    }
     if let Some(subscription) = state.subscriptions().find(|known| known.oid == oid) {
         return format!("subscription {}", subscription.name);
     }
@@ -89,7 +92,11 @@ fn database_of(all: &CatalogState, object: Oid) -> Option<Oid> {
         || all.extensions().find(|known| known.oid == object).map(|known| known.database);
     let subscription =
         || all.subscriptions().find(|known| known.oid == object).map(|known| known.database);
-    all.schema(schema).map(|schema| schema.database).or_else(extension).or_else(subscription)
+    all.schema(schema)
+        .map(|schema| schema.database)
+        .or_else(extension)
+        .or_else(subscription)
+        .or_else(|| Some(all.publication(object)?.database))
 }
 
 /// Whether an object is one of the database whose state this is, or a database itself.
@@ -226,6 +233,7 @@ pub(crate) fn owned_objects(state: &CatalogState) -> BTreeMap<Oid, &'static str>
     all.extend(state.collations().map(|collation| (collation.oid, "collation")));
     all.extend(state.operators().map(|operator| (operator.oid, "operator")));
     all.extend(state.extensions().map(|installed| (installed.oid, "extension")));
+    all.extend(state.publications().map(|publication| (publication.oid, "publication")));
     all.extend(state.search_objects().map(|object| (object.oid, search_kind(object))));
     all
 }

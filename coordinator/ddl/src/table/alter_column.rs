@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use binder::expr::type_name::named_type;
 use binder::pinning::type_name;
+use catalog::objects::EXPIRE_AT;
 use catalog::objects::{Column, ForeignKey, Generated, Table, View};
 use catalog::state::CatalogState;
 use catalog::state::changes::{Change, RoleChange};
@@ -21,6 +22,7 @@ use types::text::quoting::quote_ident;
 use crate::change::proposal::{propose, redefine, too_many_attempts};
 use crate::definition::foreign_key;
 use crate::definition::table_builder::key_schema;
+use crate::dependency::column_dependents::server_uses;
 use crate::dependency::column_dependents::{names_of, triggers_on_column, without_column};
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
 use crate::dependency::relation_dependents::{drop_view_change, policies_reading, views_reading};
@@ -157,6 +159,10 @@ pub(super) async fn set_type(
         None => ty.domain_collation(),
     };
     refuse_views(session, &context, &table, column.attnum)?;
+    if let Some(used) = server_uses(&context, &table, column.attnum).first() {
+        let message = format!("cannot alter type of a column used by {used}");
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
     let value = new_value(&context, &table, column, ty, using)?;
     let default = column.default.clone().filter(|_| column.generated.is_none());
     if let Some(default) = &default {
@@ -447,6 +453,10 @@ fn column_dependents(
             }
         }
     }
+    for used in server_uses(context, table, column.attnum) {
+        lines.push(format!("{used} depends on {what}"));
+        names.push(used);
+    }
     let reading = policies_reading(&context.state, table.oid, Some(column.attnum));
     for policy in &reading {
         let policy = describe_policy(context, policy);
@@ -510,6 +520,11 @@ pub(super) fn rename(table: &mut Table, old: &str, new: &str) -> Result<(), Repo
     }
     for check in &mut table.checks {
         check.expression = renamed_in(&check.expression, old, new)?;
+    }
+    let filters = table.published.iter_mut().filter_map(|entry| entry.filter.as_mut());
+    let expiry = table.options.iter_mut().filter(|(name, _)| name == EXPIRE_AT);
+    for text in filters.chain(expiry.map(|(_, text)| text)) {
+        *text = renamed_in(text, old, new)?;
     }
     for expression in table.partition_key.iter_mut().flat_map(|key| &mut key.expressions) {
         expression.text = renamed_in(&expression.text, old, new)?;

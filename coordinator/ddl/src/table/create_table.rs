@@ -1,7 +1,9 @@
 //! CREATE TABLE and CREATE TABLE AS.
 
+use crate::definition::expiry;
 use crate::definition::inverted::unused_warning;
 use crate::definition::partition_triggers;
+use crate::table::storage_hints;
 use std::sync::Arc;
 
 use binder::bound::BoundStatement;
@@ -136,6 +138,8 @@ async fn define(
         let query = materialized.as_ref().map(|(query, _)| stored_query(session, &context, query));
         table.materialized =
             query.transpose()?.map(|query| Materialized { query, is_populated: false });
+        expiry::settle(&context, &mut table)?;
+        storage_hints::check_maintenance(&context.state, &mut table)?;
         let unused: Vec<_> = indexes.iter().filter_map(|i| unused_warning(&table, i)).collect();
         let oid = table.oid;
         let mut changes = vec![Change::CreateTable(table)];

@@ -84,6 +84,7 @@ impl Definition {
             parents: Vec::new(),
             partition_key: None,
             hints: Default::default(),
+            published: Vec::new(),
             partition_bound: None,
         };
         let index = |(at, index): (usize, &Index)| {

@@ -129,6 +129,7 @@ pub(super) async fn hidden(
         partition_key: None,
         partition_bound: None,
         mirroring: None,
+        published: Vec::new(),
         checks: rewrite.table.checks.iter().filter(|check| !check.not_valid).cloned().collect(),
         ..rewrite.table.clone()
     };

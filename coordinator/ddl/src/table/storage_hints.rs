@@ -7,16 +7,20 @@ use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
+use common::sqlstate::SqlState;
 use executor::session::SessionState;
+use rpc::stream_api::FIRST_PROTOCOL;
 use schema::built_in::objects::indexes_of;
 use schema::names::folded;
 use schema::storage_parameters::Parameter;
+use schema::storage_parameters::{MAINTENANCE, OF_JOBS};
 use sqlparser::ast::{Ident, ObjectName};
 use sqlparser::keywords::Keyword;
 use syntax::statement::alter_table::{StorageHint, TableAction};
 
 use crate::change::proposal::{propose_now, redefine};
 use crate::change::table_locks::locked;
+use crate::definition::expiry;
 use crate::definition::ignored_options::{check_table, is_of_indexes, is_of_tables};
 use crate::definition::storage_parameters::option_value;
 use crate::lookup::context::DdlContext;
@@ -35,15 +39,12 @@ pub(super) async fn alter(
     let Some(old) = state.table(oid) else { return Ok(()) };
     check_table(&state, &old, action)?;
     let mut new = Table::clone(&old);
-    record(&state, &mut new, action);
+    record(&DdlContext::of(session), &mut new, action)?;
     if (&new.options, &new.hints) == (&old.options, &old.hints) {
         return Ok(());
     }
-    redefine(session, oid, |table, context| {
-        record(&context.state, table, action);
-        Ok(Vec::new())
-    })
-    .await
+    redefine(session, oid, |table, context| record(context, table, action).map(|()| Vec::new()))
+        .await
 }
 
 /// Records PostgreSQL's own among the checked parameters of an index.
@@ -63,7 +64,41 @@ pub(crate) async fn alter_index(
     propose_now(session, &[Change::AlterIndex(index)]).await
 }
 
-fn record(state: &CatalogState, table: &mut Table, action: &TableAction) {
+/// Checks the parameter `maintenance`, which only a materialized view has.
+pub(super) fn check_maintenance(state: &CatalogState, table: &mut Table) -> Result<(), Report> {
+    let is_view = table.materialized.is_some();
+    let Some((_, given)) = table.options.iter_mut().find(|(name, _)| name == MAINTENANCE) else {
+        return Ok(());
+    };
+    let invalid = |message| Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    given.make_ascii_lowercase();
+    match given.as_str() {
+        _ if !is_view => invalid(format!("unrecognized parameter \"{MAINTENANCE}\"")),
+        "async" => state.require_protocol(FIRST_PROTOCOL, "an incremental materialized view"),
+        "sync" => Err(Report::unsupported("a materialized view with maintenance = sync")),
+        other => invalid(format!("invalid value for option \"{MAINTENANCE}\": {other}")),
+    }
+}
+
+fn record(context: &DdlContext, table: &mut Table, action: &TableAction) -> Result<(), Report> {
+    record_hints(&context.state, table, action);
+    if let TableAction::Options(options) = action {
+        set(&mut table.options, options, |name| OF_JOBS.contains(&name));
+        expiry::settle(context, table)?;
+        check_maintenance(&context.state, table)?;
+    }
+    if table.hints.is_unlogged && !table.published.is_empty() {
+        let message = format!(
+            "cannot change table \"{}\" to unlogged because it is part of a publication",
+            table.name
+        );
+        return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_detail("Unlogged relations cannot be replicated."));
+    }
+    Ok(())
+}
+
+fn record_hints(state: &CatalogState, table: &mut Table, action: &TableAction) {
     match action {
         TableAction::Options(options) => set(&mut table.options, options, is_of_tables),
         // Older nodes would drop the hints from their copies of the catalog.

@@ -14,6 +14,9 @@ use executor::session::{SessionState, definer};
 use executor::triggers::{Event, fire_for_statement, of_table};
 use rpc::worker_api::LockMode;
 use schema::names::split_name;
+use schema::notes::Truncation;
+use schema::target_table::TargetTable;
+use schema::write_set::WriteSet;
 use sqlparser::ast::{CascadeOption, ObjectName, Truncate, TruncateIdentityOption};
 use types::text::quoting::quote_ident;
 
@@ -47,7 +50,7 @@ pub(crate) async fn truncate(
         return delete_all(session, truncate).await;
     }
     let done = renew(session, truncate).await;
-    if done.is_ok() {
+    if done.is_ok() && session.schema_changes.is_none() {
         let version = session.coordinator.cache.current().version();
         session.transaction.release_locks(version).await;
     }
@@ -61,6 +64,11 @@ async fn renew(session: &mut SessionState, truncate: &Truncate) -> Result<Statem
         }
         let context = DdlContext::of(session);
         let (tables, notices) = truncated_tables(&context, truncate)?;
+        // The change stream must have it exactly if it commits.
+        let mut notes = notes_of(session, truncate, &tables)?;
+        if !notes.is_empty() {
+            session.begin_schema_changes().await?;
+        }
         let parts: usize = tables.iter().map(|t| 2 + storages(&context.state, t)).sum();
         let mut ids = Ids::take(session, parts).await?;
         let mut changes = Vec::new();
@@ -71,11 +79,49 @@ async fn renew(session: &mut SessionState, truncate: &Truncate) -> Result<Statem
             }
         }
         if propose(session, context.state.version(), &changes).await?.is_some() {
+            write_notes(session, &mut notes).await?;
             session.notices.extend(notices);
             return Ok(StatementResult::Command("TRUNCATE TABLE".into()));
         }
     }
     Err(too_many_attempts())
+}
+
+/// What the change stream gets of each table. It goes to a group that has rows of that table.
+fn notes_of(
+    session: &SessionState,
+    truncate: &Truncate,
+    tables: &[Arc<Table>],
+) -> Result<Vec<WriteSet>, Report> {
+    let (view, mut targets) = (session.view(), Vec::new());
+    for table in tables.iter().filter(|table| view.state().capture_of(table).is_captured) {
+        targets.extend(view.target_table(table.oid, &session.expression_settings())?);
+    }
+    // Unless it is sent as a whole, a partitioned table is named by its partitions.
+    let is_sent = |table: &Arc<Table>| {
+        let publications = view.state().capture_of(table).publications;
+        !table.is_declaratively_partitioned()
+            || publications.iter().any(|it| it.publication.is_via_root)
+    };
+    targets.retain(|target| is_sent(&target.table));
+    let note = |(at, target): (usize, &Arc<TargetTable>)| {
+        let truncation = Truncation {
+            cascades: matches!(truncate.cascade, Some(CascadeOption::Cascade)),
+            restarts_identity: matches!(truncate.identity, Some(TruncateIdentityOption::Restart)),
+            is_last: at + 1 == targets.len(),
+        };
+        let (mut writes, group) = (WriteSet::default(), target.map.partitions.first()?.group);
+        target.captured.as_ref()?.note_truncation(&mut writes, group, truncation);
+        Some(writes)
+    };
+    Ok(targets.iter().enumerate().filter_map(note).collect())
+}
+
+async fn write_notes(session: &mut SessionState, notes: &mut [WriteSet]) -> Result<(), Report> {
+    for writes in notes {
+        session.write(session.state().version(), writes, session.lock_wait()).await?;
+    }
+    Ok(())
 }
 
 /// The tables of a TRUNCATE, with those that CASCADE adds, and the notices of it.
@@ -207,6 +253,7 @@ async fn delete_all(
     session.transaction.exchange_snapshot(snapshot);
     session.statement.ignores_row_events = false;
     done?;
+    write_notes(session, &mut notes_of(session, truncate, &tables)?).await?;
     if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
         session.begin_schema_changes().await?;
         let state = session.state();

@@ -2,7 +2,7 @@
 //!
 //! REFRESH fills a hidden table, which replaces the old rows in one step
 //! ([`crate::table::rewrite`]): readers see the old rows until then, and so CONCURRENTLY says
-//! nothing more.
+//! nothing more. An incremental one is emptied instead, and filled by its maintenance ([`views`]).
 
 use std::sync::Arc;
 
@@ -57,6 +57,7 @@ pub(crate) async fn create(
     else {
         return Ok(StatementResult::Command("CREATE MATERIALIZED VIEW".into()));
     };
+    views::check(session, oid).await?;
     if without_data {
         return Ok(StatementResult::Command("CREATE MATERIALIZED VIEW".into()));
     }
@@ -91,9 +92,12 @@ pub(crate) async fn refresh(
 /// Recomputes the rows as the view's owner, whoever the caller is, and returns their number.
 async fn refill(session: &mut SessionState, oid: Oid, with_data: bool) -> Result<u64, Report> {
     let session = &mut *AsOwner::of(session, oid)?;
-    let nothing = if with_data { "" } else { " WHERE false" };
+    let is_incremental = session.state().table(oid).is_some_and(|view| view.is_incremental());
+    let counted =
+        if is_incremental && with_data { Some(views::count(session, oid).await?) } else { None };
+    let nothing = if with_data && !is_incremental { "" } else { " WHERE false" };
     let source = format!("SELECT * FROM \"{}\"{nothing}", defining_query(oid));
-    rewrite::rewrite(session, oid, |_, old| {
+    let written = rewrite::rewrite(session, oid, |_, old| {
         let materialized =
             old.materialized.clone().map(|query| Materialized { is_populated: with_data, ..query });
         let table = Table { materialized, ..old.clone() };
@@ -105,6 +109,17 @@ async fn refill(session: &mut SessionState, oid: Oid, with_data: bool) -> Result
             more: Vec::new(),
             source: Some(source),
         })
-    })
-    .await
+    });
+    written.await.map(|written| counted.unwrap_or(written))
+}
+
+/// After a commit: waits until a view that is incremental has its rows.
+pub(crate) async fn await_maintenance(
+    session: &SessionState,
+    name: &ObjectName,
+) -> Result<(), Report> {
+    if let Some(view) = DdlContext::of(session).table(name)?.filter(|view| view.is_incremental()) {
+        views::await_built(&session.coordinator, view.oid).await;
+    }
+    Ok(())
 }

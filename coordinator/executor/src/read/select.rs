@@ -105,7 +105,8 @@ async fn in_context(
     Ok(by_rows.run(session, &context).await?.0)
 }
 
-fn with_transition_tables<'p>(
+/// The plan with the rows that the session was given in place of their names.
+pub(crate) fn with_transition_tables<'p>(
     session: &SessionState,
     plan: &'p LogicalPlan,
 ) -> Result<Cow<'p, LogicalPlan>, Report> {

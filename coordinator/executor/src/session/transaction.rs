@@ -50,10 +50,9 @@ impl SessionState {
         let version = self.coordinator.cache.peek().version();
         self.schema_marks.clear();
         self.new_labels.clear();
-        let notifications = self.notifications.take();
-        if let Some(work) = &notifications
-            && let Err(error) =
-                work.prepare(&self.coordinator, self.connected.pid, self.connected.database_oid())
+        let mut notifications = self.notifications.take();
+        if let Some(work) = &mut notifications
+            && let Err(error) = Box::pin(self.prepare_notifications(work)).await
         {
             self.rollback().await;
             return Err(error);
@@ -69,6 +68,14 @@ impl SessionState {
             Arc::clone(&self.hosts.statements).after_commit(self).await?;
         }
         Ok(at)
+    }
+
+    /// Writes the messages for the change stream, and makes sure that the rest can be sent.
+    async fn prepare_notifications(&mut self, work: &mut Work) -> Result<(), Report> {
+        for mut note in std::mem::take(&mut work.emitted) {
+            self.write(self.coordinator.state().version(), &mut note, self.lock_wait()).await?;
+        }
+        work.prepare(&self.coordinator, self.connected.pid, self.connected.database_oid())
     }
 
     /// Before a commit that needs the rows at their owners.
@@ -256,10 +263,10 @@ impl SessionState {
     /// The end of statements that were in no block: what they have notified goes out, unless one
     /// has failed.
     pub async fn end_notifications(&mut self, succeeded: bool) -> Result<(), Report> {
-        let Some(work) = self.notifications.take().filter(|_| succeeded) else { return Ok(()) };
+        let Some(mut work) = self.notifications.take().filter(|_| succeeded) else { return Ok(()) };
         let (coordinator, pid, database) =
             (Arc::clone(&self.coordinator), self.connected.pid, self.connected.database_oid());
-        work.prepare(&coordinator, pid, database)?;
+        Box::pin(self.prepare_notifications(&mut work)).await?;
         let settling = common::tasks::spawn("notify", async move {
             work.settle(&coordinator, pid, database, true).await
         });

@@ -339,6 +339,7 @@ pub(crate) async fn add_removal(
     old: &[Datum],
     writes: &mut WriteSet,
 ) -> Result<(), Report> {
+    writes.is_truncating = session.statement.ignores_row_events;
     answering(session, target, |_| target.add_delete(writes, key.clone(), old, Precondition::None))
         .await
 }

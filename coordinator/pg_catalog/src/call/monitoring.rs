@@ -1,12 +1,14 @@
 //! The write-ahead log and the progress of commands, in the form that monitoring programs read.
 //!
 //! Each group has its own log. The cluster's position is the sum of their ends, so the difference
-//! of two positions is the number of bytes logged between them, as in PostgreSQL.
+//! of two positions is the number of bytes logged between them, as in PostgreSQL. While there is a
+//! replication slot, the position is that of the change stream instead.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use catalog::objects::privileges::Members;
+use changes::slots::{current_lsn, has_slots};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{GroupId, Oid};
@@ -19,6 +21,7 @@ use txn::sequences::wait;
 
 use super::Arguments;
 use crate::context::SystemContext;
+use crate::rows::lsn;
 
 /// The role `pg_monitor`.
 const MONITOR: Oid = Oid(3373);
@@ -38,7 +41,12 @@ pub(super) fn call(
 ) -> Option<Result<Datum, Report>> {
     Some(match name {
         "pg_current_wal_lsn" | "pg_current_wal_insert_lsn" | "pg_current_wal_flush_lsn" => {
-            logs(system, name).map(position)
+            match &system.coordinator {
+                Some(coordinator) if has_slots(coordinator) => {
+                    wait(current_lsn(coordinator)).map(lsn)
+                }
+                _ => logs(system, name).map(position),
+            }
         }
         "pg_ls_waldir" | "pg_ls_archive_statusdir"
             if !system.catalog.has_privileges_of(system.settings.role, MONITOR) =>
@@ -73,7 +81,7 @@ fn logs(system: &SystemContext, function: &str) -> Result<Vec<Log>, Report> {
 /// NULL while a group is unreachable: a partial sum would seem to go backwards.
 fn position(logs: Vec<Log>) -> Datum {
     let sum: Option<u64> = logs.into_iter().map(|log| Some(log?.1.end)).sum();
-    sum.map_or(Datum::Null, |sum| Datum::Bytea(sum.to_be_bytes().to_vec().into()))
+    sum.map_or(Datum::Null, lsn)
 }
 
 /// A row for each log. Programs take only names of 24 hexadecimal digits for parts of the log.

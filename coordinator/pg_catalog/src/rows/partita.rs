@@ -4,6 +4,7 @@
 mod advice;
 mod cluster;
 mod hot_keys;
+mod incremental;
 mod lock_waits;
 mod plans;
 mod replicas;
@@ -34,6 +35,7 @@ pub(crate) fn source(name: &str) -> RowSource {
         "throughput" => RowSource::Asked(timeline::throughput),
         "load_history" => RowSource::Asked(timeline::load_history),
         "backup_holds" => RowSource::Computed(cluster::backup_holds),
+        "incremental_views" => RowSource::Asked(incremental::incremental_views),
         "subscriptions" => RowSource::Asked(subscriptions),
         _ => RowSource::Empty,
     }

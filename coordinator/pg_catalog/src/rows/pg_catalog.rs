@@ -12,6 +12,7 @@ pub(crate) mod extensions;
 pub(crate) mod functions;
 pub(crate) mod locks;
 pub(crate) mod policies;
+pub(crate) mod publications;
 pub(crate) mod relations;
 pub(crate) mod roles;
 pub(crate) mod routines;
@@ -45,6 +46,10 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_index" => constraints::pg_index,
         "pg_constraint" => constraints::pg_constraint,
         "pg_depend" => dependencies::pg_depend,
+        "pg_publication" => publications::pg_publication,
+        "pg_publication_namespace" => publications::pg_publication_namespace,
+        "pg_publication_rel" => publications::pg_publication_rel,
+        "pg_publication_tables" => publications::pg_publication_tables,
         "pg_subscription" => subscriptions::pg_subscription,
         "pg_trigger" => triggers::pg_trigger,
         "pg_type" => types::pg_type,
@@ -98,6 +103,8 @@ fn of_cluster(name: &str) -> RowSource {
         "pg_stat_activity" => activity::pg_stat_activity,
         "pg_stat_ssl" => activity::pg_stat_ssl,
         "pg_stat_gssapi" => activity::pg_stat_gssapi,
+        "pg_replication_slots" => publications::pg_replication_slots,
+        "pg_stat_replication" => publications::pg_stat_replication,
         "pg_subscription_rel" => subscriptions::pg_subscription_rel,
         "pg_stat_subscription" => subscriptions::pg_stat_subscription,
         "pg_locks" => locks::pg_locks,

@@ -9,7 +9,7 @@ use telemetry::tally::{self, Use};
 use bytes::Bytes;
 
 use catalog::objects::Index;
-use common::ids::{GroupId, RelationId};
+use common::ids::{GroupId, RelationId, Timestamp};
 use common::row::{Field, RowReader};
 use common::types::Scalar;
 use futures::FutureExt;
@@ -109,33 +109,36 @@ pub(super) fn read_order(read: &Read, path: &Path) -> ReadOrder {
 }
 
 impl Run<'_> {
-    pub(super) async fn require_fresh(
+    /// The entries of these lookups that an asynchronous index may still lack. Where that cannot be
+    /// told, it waits until the index lacks none.
+    pub(super) async fn undelivered(
         &mut self,
         index: &Index,
         lookups: &[Lookup],
-    ) -> Result<(), Stop> {
-        let mut groups: BTreeMap<GroupId, Vec<Span>> = BTreeMap::new();
-        lookups
-            .iter()
-            .flatten()
-            .for_each(|(group, span)| groups.entry(*group).or_default().push(span.clone()));
-        let groups = groups.into_iter().map(|(group, spans)| (group, Some(spans))).collect();
+    ) -> Result<Vec<Hit>, Stop> {
+        let (reader, parts) = (&self.execution.reader, || lookups.iter().flatten());
+        let spans: Vec<Span> = parts().map(|(_, span)| span.clone()).collect();
+        if let Some(entries) = reader.undelivered(index, &spans).await {
+            let hit = |(key, value)| Hit { key, row_key: None, version: Timestamp::MAX, value };
+            return Ok(entries.into_iter().map(hit).collect());
+        }
         // A statement waits for an index only once.
         if !self.shared.lagging.contains(&index.oid)
-            && self.execution.reader.is_fresh(index, groups).await?
+            && reader.is_fresh(index, parts().map(|(group, _)| *group).collect()).await?
         {
-            return Ok(());
+            return Ok(Vec::new());
         }
         self.shared.lagging.insert(index.oid);
         Err(Stop::Unsuited)
     }
 
-    /// `is_first`: the lookups do not continue earlier ones.
+    /// `is_first`: the lookups do not continue earlier ones. The [undelivered](Self::undelivered)
+    /// entries are found beside those of the index.
     pub(super) async fn fetch(
         &mut self,
         read: &Read,
         path: &Path,
-        lookups: Vec<Lookup>,
+        (lookups, undelivered): (Vec<Lookup>, &[Hit]),
         Amount { limit, rows_max, drops_ties }: Amount,
         is_first: bool,
     ) -> Result<Vec<Found>, Stop> {
@@ -157,7 +160,14 @@ impl Run<'_> {
         let relation = structure.partitioned_by;
         let asked = ReadOptions { relation, source, order, limit, rows_max, rows_of };
         let is_counted = !self.shared.is_rehearsal();
+        let lacking = |lookup: &Lookup| {
+            let is_read = |hit: &&Hit| lookup.iter().any(|(_, span)| span.contains(&hit.key));
+            undelivered.iter().filter(is_read).cloned().collect::<Vec<_>>()
+        };
+        let lacking: Vec<_> =
+            lookups.iter().filter(|_| !undelivered.is_empty()).map(lacking).collect();
         let mut found = self.call_groups(asked, lookups).await?;
+        found.iter_mut().zip(lacking).for_each(|(found, more)| found.hits.extend(more));
         let is_scan =
             read.order.columns == 0 && path.alternatives.iter().all(|bounds| bounds.is_empty());
         let kind = structure

@@ -43,6 +43,13 @@ struct Page {
     path: Option<usize>,
     lookup: Lookup,
     is_first: bool,
+    undelivered: Vec<Hit>,
+}
+
+impl Page {
+    fn of(path: Option<usize>, lookup: Lookup, is_first: bool) -> Self {
+        Self { path, lookup, is_first, undelivered: Vec::new() }
+    }
 }
 
 /// What one path has found for each of its lookups, and the lookup of each row.
@@ -132,9 +139,13 @@ impl Run<'_> {
     ) -> Result<Vec<Answers>, Stop> {
         let mut answers = Vec::with_capacity(read.paths.len());
         for (at, path) in read.paths.iter().enumerate() {
-            let Lookups { distinct, of_row, .. } = self.usable_lookups(read, path, rows).await?;
+            let (Lookups { distinct, of_row, .. }, undelivered) =
+                self.usable_lookups(read, path, rows).await?;
             self.trace_partitions(stage, at, &distinct);
-            answers.push((self.fetch(read, path, distinct, amount, true).await?, of_row));
+            answers.push((
+                self.fetch(read, path, (distinct, &undelivered), amount, true).await?,
+                of_row,
+            ));
         }
         Ok(answers)
     }
@@ -144,8 +155,8 @@ impl Run<'_> {
         read: &Read,
         path: &Path,
         rows: Rows<'_>,
-    ) -> Result<Lookups, Stop> {
-        let mut lookups = self.lookups(read, path, rows)?;
+    ) -> Result<(Lookups, Vec<Hit>), Stop> {
+        let (mut lookups, mut undelivered) = (self.lookups(read, path, rows)?, Vec::new());
         match &path.structure.index {
             Some(index) if lookups.needs_all => {
                 Box::pin(self.keep_rarest_tokens(
@@ -156,11 +167,11 @@ impl Run<'_> {
                 .await?
             }
             Some(index) if index.is_asynchronous() => {
-                Box::pin(self.require_fresh(index, &lookups.distinct)).await?
+                undelivered = Box::pin(self.undelivered(index, &lookups.distinct)).await?
             }
             _ => {}
         }
-        Ok(lookups)
+        Ok((lookups, undelivered))
     }
 
     /// Each row with what all paths have found for it, each once.
@@ -213,27 +224,28 @@ impl Run<'_> {
         state.from += 1;
         (state.seen, state.held) = Default::default();
         for (at, path) in read.paths.iter().enumerate() {
-            let mut lookup = match (self.usable_lookups(read, path, row).await, &read.scan) {
-                (Err(Stop::Unsuited), Some(scan)) => {
-                    let lookup = self.lookups(read, scan, row)?.distinct.remove(0);
-                    state.pages = VecDeque::from([Page { path: None, lookup, is_first: true }]);
-                    return Ok(());
-                }
-                (lookups, _) => lookups?.distinct.remove(0),
-            };
+            let (mut lookups, undelivered) =
+                match (self.usable_lookups(read, path, row).await, &read.scan) {
+                    (Err(Stop::Unsuited), Some(scan)) => {
+                        let lookup = self.lookups(read, scan, row)?.distinct.remove(0);
+                        state.pages = VecDeque::from([Page::of(None, lookup, true)]);
+                        return Ok(());
+                    }
+                    (lookups, _) => lookups?,
+                };
+            let mut lookup = lookups.distinct.remove(0);
             self.trace_partitions(stage, at, std::slice::from_ref(&lookup));
             // Each page sends all the spans that are left, so a long list goes in parts.
-            if lookup.len() > FIRST_ROWS && (path.is_by_key || read.order.columns == 0) {
+            let may_part = undelivered.is_empty() && (path.is_by_key || read.order.columns == 0);
+            if lookup.len() > FIRST_ROWS && may_part {
                 let order = read_order(read, path);
                 lookup.sort_by(|(_, left), (_, right)| order.compare(&left.lo, &right.lo));
                 let parts = lookup.chunks(FIRST_ROWS).enumerate();
-                state.pages.extend(parts.map(|(part, spans)| Page {
-                    path: Some(at),
-                    lookup: spans.to_vec(),
-                    is_first: part == 0,
-                }));
+                state
+                    .pages
+                    .extend(parts.map(|(part, it)| Page::of(Some(at), it.to_vec(), part == 0)));
             } else {
-                state.pages.push_back(Page { path: Some(at), lookup, is_first: true });
+                state.pages.push_back(Page { undelivered, ..Page::of(Some(at), lookup, true) });
             }
         }
         Ok(())
@@ -245,8 +257,9 @@ impl Run<'_> {
             page.path.map(|at| &read.paths[at]).or(read.scan.as_ref()).ok_or(Stop::Unsuited)?;
         let amount =
             Amount { limit: Some(state.rows_max), rows_max: state.rows_max, drops_ties: false };
+        let lookups = (vec![page.lookup.clone()], &page.undelivered[..]);
         let Found { hits, last } =
-            match self.fetch(read, path, vec![page.lookup.clone()], amount, page.is_first).await {
+            match self.fetch(read, path, lookups, amount, page.is_first).await {
                 // One row is never too large, unless it is gone with its partition.
                 Err(Stop::TooLarge) if state.rows_max == 1 => return Err(Stop::Unsuited),
                 Err(Stop::TooLarge) => {
@@ -270,9 +283,10 @@ impl Run<'_> {
                         .or_default()
                         .push(span);
                 }
-                parts.into_values().rev().for_each(|lookup| {
-                    state.pages.push_front(Page { path: page.path, lookup, is_first: false })
-                });
+                parts
+                    .into_values()
+                    .rev()
+                    .for_each(|lookup| state.pages.push_front(Page::of(page.path, lookup, false)));
             }
             None if page.is_first && page.path.is_some() && hits.len() < FIRST_ROWS => {
                 state.at_once = GROWTH

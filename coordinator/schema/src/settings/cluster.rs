@@ -16,6 +16,8 @@ const DEAD_AFTER: &str = "partita.dead_after";
 const REBALANCE: &str = "partita.rebalance";
 const REBALANCE_RATE: &str = "partita.rebalance_rate";
 const GROUP_SIZE: &str = "partita.group_size";
+const STREAM_SIZE: &str = "partita.stream_size";
+const EXPIRY_RATE: &str = "partita.expiry_rate";
 const TIMESTAMPS: &str = "partita.timestamps";
 const VERIFY_INTERVAL: &str = "partita.verify_interval";
 /// A session may override this one.
@@ -50,6 +52,8 @@ pub(super) fn has(name: &str) -> bool {
             | REBALANCE
             | REBALANCE_RATE
             | GROUP_SIZE
+            | STREAM_SIZE
+            | EXPIRY_RATE
             | TIMESTAMPS
             | VERIFY_INTERVAL
     )
@@ -65,6 +69,10 @@ pub(super) fn shown(cluster: &ClusterSettings, name: &str) -> Option<String> {
         }
         REBALANCE => word_for(&MODES, &cluster.rebalance),
         TIMESTAMPS => word_for(&SOURCES, &cluster.timestamps),
+        EXPIRY_RATE => Some(cluster.expiry_rate.to_string()),
+        STREAM_SIZE => {
+            Some(print_integer(i64::try_from(cluster.stream_size_kb).unwrap_or(i64::MAX), "kB"))
+        }
         GROUP_SIZE => {
             Some(print_integer(i64::try_from(cluster.group_size_kb).unwrap_or(i64::MAX), "kB"))
         }
@@ -97,6 +105,10 @@ pub fn changed(
         }
         REBALANCE => cluster.rebalance = choice(&MODES, name, &value)?,
         TIMESTAMPS => cluster.timestamps = choice(&SOURCES, name, &value)?,
+        EXPIRY_RATE => cluster.expiry_rate = value.parse().map_err(|_| invalid(name, &value))?,
+        STREAM_SIZE => {
+            cluster.stream_size_kb = parse_size(&value).ok_or_else(|| invalid(name, &value))? >> 10
+        }
         GROUP_SIZE => {
             cluster.group_size_kb = parse_size(&value).ok_or_else(|| invalid(name, &value))? >> 10
         }
@@ -133,6 +145,8 @@ mod tests {
             rebalance: RebalanceMode::Auto,
             rebalance_rate_kb: 0,
             group_size_kb: 0,
+            stream_size_kb: 1,
+            expiry_rate: 1,
             timestamps: TimestampSource::Oracle,
             verify_interval_ms: 1,
             log_min_duration_ms: Some(1),
@@ -146,6 +160,8 @@ mod tests {
                 REBALANCE,
                 REBALANCE_RATE,
                 GROUP_SIZE,
+                STREAM_SIZE,
+                EXPIRY_RATE,
                 TIMESTAMPS,
                 VERIFY_INTERVAL,
                 LOG_MIN_DURATION

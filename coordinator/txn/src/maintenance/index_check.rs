@@ -159,7 +159,6 @@ impl Coordinator {
                     index.storage,
                     snapshot.at(),
                     FRESH_WAIT_MS,
-                    None,
                 )
                 .await?
             {

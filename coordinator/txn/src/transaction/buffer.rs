@@ -110,6 +110,9 @@ impl WriteBuffer {
                 }),
             }
         }
+        for parts in by_group.values_mut() {
+            parts.sort_by_key(|part| part.relation == RelationId::NOTES);
+        }
         (version, by_group)
     }
 }

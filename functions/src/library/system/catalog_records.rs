@@ -22,11 +22,24 @@ pub(crate) struct CatalogRecord {
     is_set: bool,
 }
 
+impl CatalogRecord {
+    /// Whether it decodes changes: its last argument is variadic, and any may be NULL.
+    pub(crate) fn decodes(&self) -> bool {
+        self.name.starts_with("pg_logical_slot_")
+    }
+
+    /// The flags at the end that may be left out, and are then false.
+    pub(crate) fn optional_flags(&self) -> usize {
+        if self.name == "pg_create_logical_replication_slot" { 2 } else { 0 }
+    }
+}
+
 /// The type of an argument or a column.
 #[derive(Clone, Copy)]
 pub(crate) enum Given {
     One(Scalar),
     Array(Scalar),
+    Vector(&'static str),
 }
 
 impl Given {
@@ -34,6 +47,7 @@ impl Given {
         match self {
             Self::One(ty) => ty.into(),
             Self::Array(element) => SqlType::array_of(element.into()),
+            Self::Vector(name) => SqlType::vector_named(name).expect("a built-in vector type"),
         }
     }
 }
@@ -53,7 +67,46 @@ const FILES: &[(&str, Given)] = &[
     ("modification", Given::One(Scalar::Timestamptz)),
 ];
 
-const RECORDS: [CatalogRecord; 21] = [
+const SLOT: Given = Given::One(Scalar::Name);
+const LSN: Given = Given::One(Scalar::PgLsn);
+const FLAG: Given = Given::One(Scalar::Bool);
+const DECODED: &[Given] = &[SLOT, LSN, Given::One(Scalar::Int4), Given::Array(Scalar::Text)];
+const TEXTS: &[(&str, Given)] =
+    &[("lsn", LSN), ("xid", Given::One(Scalar::Xid)), ("data", Given::One(Scalar::Text))];
+const BYTES: &[(&str, Given)] =
+    &[("lsn", LSN), ("xid", Given::One(Scalar::Xid)), ("data", Given::One(Scalar::Bytea))];
+
+const fn decoding(name: &'static str, columns: &'static [(&'static str, Given)]) -> CatalogRecord {
+    CatalogRecord { name, arguments: DECODED, columns, is_set: true }
+}
+
+const RECORDS: [CatalogRecord; 28] = [
+    decoding("pg_logical_slot_get_changes", TEXTS),
+    decoding("pg_logical_slot_peek_changes", TEXTS),
+    decoding("pg_logical_slot_get_binary_changes", BYTES),
+    decoding("pg_logical_slot_peek_binary_changes", BYTES),
+    CatalogRecord {
+        name: "pg_create_logical_replication_slot",
+        arguments: &[SLOT, SLOT, FLAG, FLAG],
+        columns: &[("slot_name", SLOT), ("lsn", LSN)],
+        is_set: false,
+    },
+    CatalogRecord {
+        name: "pg_replication_slot_advance",
+        arguments: &[SLOT, LSN],
+        columns: &[("slot_name", SLOT), ("end_lsn", LSN)],
+        is_set: false,
+    },
+    CatalogRecord {
+        name: "pg_get_publication_tables",
+        arguments: &[Given::One(Scalar::Text)],
+        columns: &[
+            ("relid", Given::One(Scalar::Oid)),
+            ("attrs", Given::Vector("int2vector")),
+            ("qual", Given::One(Scalar::Text)),
+        ],
+        is_set: true,
+    },
     CatalogRecord { name: "pg_ls_waldir", arguments: &[], columns: FILES, is_set: true },
     CatalogRecord { name: "pg_ls_archive_statusdir", arguments: &[], columns: FILES, is_set: true },
     CatalogRecord {
@@ -334,6 +387,13 @@ const ROWS: [ArrowTypeFn; RECORDS.len()] = [
     rows_of::<18>,
     rows_of::<19>,
     rows_of::<20>,
+    rows_of::<21>,
+    rows_of::<22>,
+    rows_of::<23>,
+    rows_of::<24>,
+    rows_of::<25>,
+    rows_of::<26>,
+    rows_of::<27>,
 ];
 
 fn rows_of<const AT: usize>(_: &[DataType]) -> DataType {
@@ -352,7 +412,8 @@ fn arrow_types(columns: &[(&str, Given)]) -> Vec<DataType> {
 pub(crate) fn definitions() -> Vec<Definition> {
     let all = RECORDS.iter().zip(ROWS);
     all.map(|(record, rows)| {
-        columns_typed(&defined_key(record.name), ask, rows).nullable().stable().hidden()
+        let definition = columns_typed(&defined_key(record.name), ask, rows).nullable().hidden();
+        if record.name.contains("_slot") { definition.volatile() } else { definition.stable() }
     })
     .collect()
 }
@@ -384,7 +445,7 @@ fn ask(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarV
             .zip(record.arguments)
             .map(|(array, ty)| cell(array, row, ty.ty()).map_err(raise_row));
         let arguments = arguments.collect::<DataFusionResult<Vec<Datum>>>()?;
-        let answer = match arguments.iter().any(Datum::is_null) {
+        let answer = match !record.decodes() && arguments.iter().any(Datum::is_null) {
             true => Datum::Null,
             false => catalog.call(name, &arguments).map_err(|report| raise(from_report(report)))?,
         };

@@ -11,6 +11,7 @@ use functions::error::FunctionError;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{DataType, DateTimeField, Interval, TypedString, Value};
+use syntax::variables::Names;
 
 use crate::context::Binder;
 use crate::error::{BindError, Result};
@@ -34,7 +35,7 @@ impl Binder<'_> {
     fn parameter(&self, name: &str) -> Result<TypedExpr> {
         /// The protocol counts parameters in 16 bits.
         const PARAMETERS_MAX: usize = 65_535;
-        if self.names.is_some() || self.arguments.is_some() {
+        if self.names.is_some_and(Names::has_parameters) || self.arguments.is_some() {
             let missing = || {
                 BindError::new(
                     SqlState::UNDEFINED_PARAMETER,

@@ -1,6 +1,7 @@
 //! FROM items.
 
 use crate::context::system_columns;
+use crate::incremental;
 use crate::schema::ROW_XMIN;
 use arrow::datatypes::DataType;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use crate::context::relation::{Output, Relation, one_row};
 use crate::context::scope::{Scope, ScopeColumn, ScopeRow, ScopeTable, Source, rename_scope};
 use crate::error::{BindError, Result};
 use crate::query::set_returning::FunctionItem;
-use crate::schema::{CatalogView, ROW_KEY, RelationInfo, RelationKind};
+use crate::schema::{CatalogView, ROW_KEY, RelationInfo, RelationKind, ViewInfo};
 
 impl Binder<'_> {
     /// The FROM clause: its items joined in order. None: one row without columns.
@@ -241,6 +242,7 @@ impl Binder<'_> {
         let Some((name, row)) = part
             .as_ident()
             .map(ident_name)
+            .filter(|name| incremental::of_stored(name).is_none())
             .and_then(|name| names.rows(&name).map(|row| (name, row)))
         else {
             return Ok(None);
@@ -289,6 +291,13 @@ impl Binder<'_> {
                 kind: RelationKind::View,
                 ..RelationInfo::clone(&info)
             }));
+        }
+        if let ([only], true) = (parts.as_slice(), is_reference)
+            && let Some((schema, view)) =
+                incremental::of_stored(only).and_then(|it| self.view.relation_by_oid(it))
+            && let Some(info) = self.view.relation(&schema, &view)
+        {
+            return Ok(Arc::new(RelationInfo { view: None, ..RelationInfo::clone(&info) }));
         }
         let found = match parts.as_slice() {
             [_] if is_reference && crate::view::referenced(name)?.is_some() => {
@@ -370,6 +379,19 @@ impl Binder<'_> {
         Ok(())
     }
 
+    /// The query that an incremental view is read by, unless its stored rows will do.
+    fn computed_view(&self, info: &RelationInfo) -> Option<Arc<ViewInfo>> {
+        let view = info.view.as_ref().filter(|view| view.is_incremental)?;
+        let has = |name: &str| self.names.is_some_and(|names| names.rows(name).is_some());
+        if has(&incremental::corrections(info.oid)[0]) {
+            return Some(Arc::new(ViewInfo {
+                query: incremental::corrected(info),
+                ..ViewInfo::clone(view)
+            }));
+        }
+        (!has(&incremental::stored(info.oid))).then(|| Arc::clone(view))
+    }
+
     /// 0A000 for a relation in the schema of another session's temporary objects.
     fn refuse_temporary_of_others(&self, parts: &[String]) -> Result<()> {
         let is_foreign = |schema: &str| {
@@ -398,6 +420,9 @@ impl Binder<'_> {
         }
         if info.kind == RelationKind::MaterializedView {
             self.check_materialized(info)?;
+            if let Some(view) = self.computed_view(info) {
+                return self.view(info, &view);
+            }
         }
         let alias = TableReference::bare(self.unique("r"));
         let source = info.tree.as_ref().unwrap_or(&info.source);
@@ -422,6 +447,12 @@ impl Binder<'_> {
             .map(|k| k.attnums.as_slice())
             .unwrap_or_default();
         let position = |attnum: &i16| info.columns.iter().position(|c| c.attnum == *attnum);
+        let mut system = system_columns::of_scan(info, &alias)?;
+        if info.kind == RelationKind::MaterializedView && info.view.is_none() {
+            let key = Expr::Column(Column::new(Some(alias.clone()), ROW_KEY));
+            system
+                .push(system_columns::named(incremental::KEY, TypedExpr::new(key, Scalar::Bytea)));
+        }
         let table = ScopeTable {
             schema: Some(info.schema.clone()),
             name: info.name.clone(),
@@ -430,7 +461,7 @@ impl Binder<'_> {
             beneath: [(ROW_KEY, DataType::Binary), (ROW_XMIN, DataType::UInt32)]
                 .map(|(name, ty)| (Column::new(Some(alias.clone()), name), ty))
                 .into(),
-            system: system_columns::of_scan(info, &alias)?,
+            system,
             primary_key: primary.iter().filter_map(position).collect(),
             row: (info.kind == RelationKind::Table).then_some(ScopeRow {
                 reference: alias,

@@ -12,6 +12,7 @@ use crate::statement::alter_table::TableAction;
 use crate::statement::cursor::CursorStatement;
 use crate::statement::object::ObjectStatement;
 use crate::statement::policy::PolicyStatement;
+use crate::statement::publication::Object;
 use crate::statement::role::RoleStatement;
 use crate::statement::routine::RoutineStatement;
 use crate::statement::statistics::StatisticsStatement;
@@ -74,6 +75,12 @@ impl Finisher<'_> {
                 }
                 _ => Ok(()),
             },
+            ObjectStatement::Publication(publication) => {
+                publication.objects.iter_mut().try_for_each(|object| match object {
+                    Object::Table { filter, .. } => self.tree(filter),
+                    Object::Schema(_) => Ok(()),
+                })
+            }
             ObjectStatement::Statistics(statistics) => match statistics.as_mut() {
                 StatisticsStatement::Create { columns, .. } => self.tree(columns),
                 _ => Ok(()),

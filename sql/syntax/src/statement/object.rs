@@ -11,6 +11,7 @@ use crate::sequence_options::{self, SequenceOptions};
 use crate::statement::alter_table::{self, AlterTable};
 use crate::statement::alter_type::{self, AttributeChange};
 use crate::statement::extension::ExtensionStatement;
+use crate::statement::publication::PublicationStatement;
 use crate::statement::role::RoleStatement;
 use crate::statement::statistics::StatisticsStatement;
 use crate::statement::subscription::SubscriptionStatement;
@@ -62,6 +63,7 @@ pub enum ObjectStatement {
         options: SequenceOptions,
     },
     AlterTable(Box<AlterTable>),
+    Publication(Box<PublicationStatement>),
     Subscription(Box<SubscriptionStatement>),
     RenameSchema {
         name: Ident,

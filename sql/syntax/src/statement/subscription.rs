@@ -8,7 +8,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::ident::ident_name;
 use crate::statement::extension::{NamedOption, expect, options};
 use crate::statement::role::{RoleName, role_name};
-use crate::tokens::{accepts, significant};
+use crate::tokens::{accepts, is_word_at};
 
 type Parsed<T> = Result<T, ParserError>;
 
@@ -49,17 +49,10 @@ impl SubscriptionStatement {
     }
 }
 
-/// Whether the tokens begin such a statement. 0A000 for those of logical replication that are
-/// missing.
+/// Whether the tokens begin such a statement. 0A000 for a comment on a subscription.
 pub(crate) fn begins(tokens: &[TokenWithSpan]) -> Result<bool, Report> {
-    let is = |at: usize, words: &[&str]| {
-        matches!(significant(tokens).nth(at).map(|(_, token)| &token.token), Some(Token::Word(word))
-            if word.quote_style.is_none() && words.iter().any(|it| word.value.eq_ignore_ascii_case(it)))
-    };
+    let is = |at, words: &[&str]| is_word_at(tokens, at, words);
     let is_definition = is(0, &["create", "alter", "drop"]);
-    if is_definition && is(1, &["publication"]) {
-        return Err(Report::unsupported("PUBLICATION"));
-    }
     if is(0, &["comment"]) && is(2, &["subscription"]) {
         return Err(Report::unsupported("COMMENT ON SUBSCRIPTION"));
     }
@@ -125,7 +118,7 @@ fn alteration(parser: &mut Parser<'_>) -> Parsed<Action> {
     })
 }
 
-fn name(parser: &mut Parser<'_>) -> Parsed<String> {
+pub(super) fn name(parser: &mut Parser<'_>) -> Parsed<String> {
     parser.parse_identifier().map(|ident| ident_name(&ident))
 }
 
@@ -134,7 +127,7 @@ fn publications(parser: &mut Parser<'_>) -> Parsed<Vec<String>> {
     parser.parse_comma_separated(name)
 }
 
-fn string(parser: &mut Parser<'_>) -> Parsed<String> {
+pub(super) fn string(parser: &mut Parser<'_>) -> Parsed<String> {
     let next = parser.next_token();
     match next.token {
         Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Ok(text),

@@ -34,7 +34,9 @@ const SETUP: &str = "
     INSERT INTO ranged VALUES ('classified', 'a'); UPDATE ranged SET v = 'b';
     CREATE TABLE hashed (k text, n int, PRIMARY KEY (k, n)) PARTITION BY HASH (k)
         WITH (partitions = 2);
-    SELECT partita.salt_key('hashed', 'classified', 2);
+    SELECT partita.salt_key('hashed', 'classified', 2); CREATE TABLE words (word text);
+    CREATE MATERIALIZED VIEW numbers WITH (maintenance = async) AS SELECT word::int FROM words;
+    INSERT INTO words VALUES ('classified');
     ALTER TABLE ranged ENABLE ROW LEVEL SECURITY; ALTER TABLE hashed ENABLE ROW LEVEL SECURITY;
     GRANT SELECT ON ranged, hashed TO reader, restricted; RESET ROLE; ALTER ROLE reader BYPASSRLS;
     CREATE SUBSCRIPTION failing CONNECTION 'host=/classified' PUBLICATION p WITH (connect = false);

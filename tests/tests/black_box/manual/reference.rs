@@ -66,7 +66,8 @@ fn the_reference_has_every_storage_parameter() {
         let (_, text) = sections.iter().find(|(found, _)| found == heading).unwrap();
         rows(text, "parameter").iter().flat_map(|row| quoted(row[0])).collect()
     };
-    assert_same(&(&listed("OF_TABLES") | &listed("SWITCHES")), &described("Parameters of tables"));
+    let of_tables = ["OF_TABLES", "SWITCHES", "OF_JOBS"].into_iter().flat_map(listed).collect();
+    assert_same(&of_tables, &described("Parameters of tables"));
     assert_same(&listed("OF_INDEXES"), &described("Parameters of indexes"));
 }
 

@@ -1,9 +1,16 @@
-//! Subscriptions and imports, with real PostgreSQL servers as publishers.
+//! Changes that come from real PostgreSQL servers, and go to them, to other consumers and to views.
 
+mod consumers;
+mod expiry;
 mod failures;
 mod import;
+mod indexes;
+mod publications;
+mod slots;
 mod subscriptions;
+mod views;
 
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
@@ -61,6 +68,23 @@ impl Pair {
         self.catch_up();
         assert_equal(&mut self.source, &mut self.target, tables);
     }
+}
+
+/// The folder of PostgreSQL 18's programs.
+fn newer_programs() -> PathBuf {
+    let caches = [PathBuf::from("/var/cache/partita"), tests::cache()];
+    let installed =
+        caches.iter().map(|cache| cache.join("postgresql-18/bin")).find(|it| it.is_dir());
+    installed.expect("`tests/install full` installs PostgreSQL 18")
+}
+
+/// One process of Partita with a schema, and a session.
+fn alone(schema: &str) -> (Client, Partita, TempDir) {
+    let directory = directory();
+    let partita = Partita::start(directory.path(), 2).unwrap();
+    let mut client = Client::connect(partita.address()).unwrap();
+    run(&mut client, schema);
+    (client, partita, directory)
 }
 
 /// Creates the subscription `s`. `rest` follows the word PUBLICATION.

@@ -53,7 +53,7 @@ fn a_node_takes_over_one_process_with_one_worker() {
     await_copies(&mut nodes.client(0), 3);
     nodes.kill(0);
     extend_items(&mut nodes.client(2), 101);
-    assert!(Partita::start(directory.path(), 1).unwrap_err().contains("partita node 9"));
+    assert!(Partita::start(directory.path(), 1).unwrap_err().contains("partita node 10"));
 }
 
 #[test]
@@ -75,9 +75,7 @@ fn a_cluster_of_format_1_grows_to_three_copies() {
 fn three_killed_nodes_open() {
     let _lock = wait::until(Duration::from_secs(600), || TcpListener::bind(FIXTURE_LOCK).ok())
         .expect("the fixture's addresses");
-    for format in
-        ["format-3", "format-4", "format-5", "format-6", "format-7", "format-8", "format-9"]
-    {
+    for format in &crate::upgrade::FORMATS[2..] {
         let directory = unpack(format, "nodes-killed");
         let mut nodes = Nodes::at(directory.path(), FIXTURE_SUBNET);
         let all = ["node-1", "node-2", "node-3"]

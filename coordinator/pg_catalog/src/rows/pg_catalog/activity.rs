@@ -171,7 +171,7 @@ pub(crate) fn uncounted(_: &Reading<'_>) -> Vec<Row> {
     vec![Vec::new()]
 }
 
-fn session_row(
+pub(super) fn session_row(
     reading: &Reading<'_>,
     session: &SessionInfo,
     waits: &[(GroupId, LockWaiter)],
@@ -227,7 +227,7 @@ fn session_row(
 }
 
 /// Whether the reader may see the details of a session.
-fn is_open(reading: &Reading<'_>, session: &SessionInfo) -> bool {
+pub(super) fn is_open(reading: &Reading<'_>, session: &SessionInfo) -> bool {
     let role = reading.system.settings.role;
     reading.catalog.has_privileges_of(role, role_oid(reading.catalog, &session.user))
         || reading.catalog.has_privileges_of(role, READ_ALL_STATS)

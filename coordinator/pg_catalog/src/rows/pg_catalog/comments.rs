@@ -34,6 +34,8 @@ pub(crate) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
             trigger
         } else if reading.catalog.routine(comment.object).is_some() {
             class("pg_proc")
+        } else if reading.catalog.publications().any(|it| it.oid == comment.object) {
+            class("pg_publication")
         } else if policies.contains(&comment.object) {
             class("pg_policy")
         } else if reading.catalog.collations().any(|collation| collation.oid == comment.object) {

@@ -7,12 +7,8 @@ use common::datum::Datum;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use crate::rows::{NULL, Reading, Row, big, oid, text};
+use crate::rows::{NULL, Reading, Row, big, lsn, oid, text};
 use crate::subscription_progress::Progress;
-
-fn lsn(position: u64) -> Datum {
-    Datum::Bytea(position.to_be_bytes().to_vec().into())
-}
 
 pub(crate) fn pg_subscription(reading: &Reading<'_>) -> Vec<Row> {
     let row = |it: &Arc<Subscription>| {

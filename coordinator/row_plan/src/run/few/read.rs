@@ -52,7 +52,8 @@ impl Few<'_> {
                 self.run.lookups_of(read, path, input.len(), value_of).or(Err(GIVEN_UP))?;
             operands = &operands[path.operands.iter().filter(|it| it.of_row().is_some()).count()..];
             self.run.trace_partitions(stage, at, &distinct);
-            answers.push((self.run.fetch(read, path, distinct, amount, true).await?, of_row));
+            answers
+                .push((self.run.fetch(read, path, (distinct, &[]), amount, true).await?, of_row));
         }
         let mut comparisons = SmallVec::<[_; 2]>::new();
         for comparison in &own.comparisons {

@@ -131,10 +131,7 @@ fn postgresql_15_cuts_over_and_rolls_back_under_pgbench() {
 
 #[test]
 fn postgresql_18_cuts_over_and_rolls_back_under_pgbench() {
-    let caches = [PathBuf::from("/var/cache/partita"), tests::cache()];
-    let installed =
-        caches.iter().map(|cache| cache.join("postgresql-18/bin")).find(|it| it.is_dir());
-    cut_over_and_roll_back(&installed.expect("`tests/install full` installs PostgreSQL 18"));
+    cut_over_and_roll_back(&super::newer_programs());
 }
 
 #[test]

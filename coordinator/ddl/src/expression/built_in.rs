@@ -1,0 +1,49 @@
+//! Expressions over a table's rows that the server evaluates by itself: row filters and times of
+//! expiry. They may use nothing that a user has defined, so they depend only on columns.
+
+use binder::pinning::{pinned_text, used};
+use catalog::objects::{Column, Table};
+use common::error::{Report, SqlError};
+use common::types::SqlType;
+use functions::context::SessionSettings;
+use functions::routines::{has_call, is_immutable};
+use sqlparser::ast::Expr;
+
+use crate::expression::stored_expression::{stored_text, unqualified};
+use crate::lookup::context::DdlContext;
+
+/// What such an expression is.
+pub(crate) struct OverRow {
+    /// As the catalog keeps it.
+    pub(crate) text: String,
+    pub(crate) columns: Vec<Column>,
+    pub(crate) is_immutable: bool,
+    pub(crate) calls_routines: bool,
+}
+
+/// Binds one that is to be of a type. Errors name the `clause`.
+pub(crate) fn over_row(
+    context: &DdlContext,
+    table: &Table,
+    (expr, ty): (&Expr, SqlType),
+    clause: &'static str,
+) -> Result<OverRow, Report> {
+    let text = stored_text(&unqualified(expr, table), context)?;
+    let visible: Vec<&Column> = table.visible_columns().collect();
+    let named: Vec<_> = visible.iter().map(|column| column.named()).collect();
+    let bind = |text: &str, settings: &SessionSettings| {
+        binder::bind_expression_in(clause, text, &named, ty, settings)
+            .map_err(|error| error.report())
+    };
+    let bound = bind(&text, &context.settings)?;
+    let meaning = |text: &str, settings: &SessionSettings| Some(bind(text, settings).ok()?.expr);
+    let text = pinned_text(&text, &context.settings, meaning)?;
+    let read = bound.expr.column_refs().into_iter().filter_map(|it| it.name.parse::<usize>().ok());
+    Ok(OverRow {
+        columns: read.filter_map(|at| visible.get(at).copied().cloned()).collect(),
+        is_immutable: is_immutable(&bound.expr, &context.settings.routines),
+        // A function in SQL may have been inlined.
+        calls_routines: has_call(&bound.expr) || used(&text).next().is_some(),
+        text,
+    })
+}

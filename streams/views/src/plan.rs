@@ -1,0 +1,345 @@
+//! The statements that compute how a view changes.
+//!
+//! Let `Q` join some inputs as they are now, and `d` be the change of one, with weights. `Q` is
+//! linear in each input, and the inputs were `now - d`. So its change is a sum of *terms*, one for
+//! each non-empty set of changed inputs: `Q` with `d` in place of those, negated if their number is
+//! even. The term of the empty set is the whole result.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use binder::bound::{BoundStatement, OutputColumn};
+use common::collations::in_effect;
+use common::composites::{RowDefinition, RowType};
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::logical_expr::LogicalPlan;
+use executor::execute::execute_inside;
+use executor::prepared::Prepared;
+use executor::result::{RowReader, StatementResult};
+use executor::session::SessionState;
+use executor::session::definer::prepare_as_server;
+use functions::routines::{has_call, is_immutable};
+use parking_lot::Mutex;
+use partition::key::KeyColumn;
+use sqlparser::ast::Ident;
+use syntax::variables::OfDefinition;
+
+use crate::definition::{Definition, Shape, refuse, refused};
+use crate::grouping::{Grouping, Kind, part};
+use crate::groups::Layout;
+use crate::sources::Sources;
+
+/// The name of the rows that [`Plan::outputs`] reads.
+pub(crate) const SUMMARIES: &str = "\u{1}summaries";
+
+/// A set of inputs, as bits.
+pub(crate) type Term = u32;
+
+/// Those of one view, in one state of the catalog.
+pub(crate) struct Plan {
+    pub(crate) definition: Definition,
+    /// `None` for a view without groups.
+    pub(crate) layout: Option<Layout>,
+    /// From weighted summaries of groups to weighted rows; `None` if they are the same.
+    pub(crate) outputs: Option<Arc<Prepared>>,
+    terms: Mutex<BTreeMap<Term, Arc<Prepared>>>,
+}
+
+/// Refuses an incremental view that cannot be maintained, and says why. Other relations pass.
+pub async fn check(session: &mut SessionState, view: Oid) -> Result<(), Report> {
+    let state = session.state();
+    let Some(view) = state.table(view).filter(|view| view.is_incremental()) else { return Ok(()) };
+    let sources = Sources::of(&state, view);
+    let plan = Plan::new(session, &sources)?;
+    plan.term(session, &sources, (1 << plan.definition.inputs.len()) - 1).map(drop)
+}
+
+/// The number of rows of a materialized view's query. It computes them all, so it meets their
+/// errors.
+pub async fn count(session: &mut SessionState, view: Oid) -> Result<u64, Report> {
+    let text = format!("SELECT count(q::text) FROM \"{}\" q", binder::schema::defining_query(view));
+    let prepared = bind(session, &text, OfDefinition::default())?;
+    let StatementResult::Rows { columns, rows, .. } = execute_inside(session, &prepared).await?
+    else {
+        return Err(Report::internal("a query has no rows"));
+    };
+    match RowReader::new(rows, &columns)?.next().await?.as_deref() {
+        Some([Datum::Int8(count)]) => Ok(count.cast_unsigned()),
+        _ => Err(Report::internal("a count is no number")),
+    }
+}
+
+/// The name of the changes of one of [`Sources::tables`].
+pub(crate) fn changes_name(source: usize) -> String {
+    format!("\u{1}changes {source}")
+}
+
+/// Whether a result has a column only because `*` has met the weights of an input.
+pub(crate) fn is_stray(column: &OutputColumn) -> bool {
+    column.name.starts_with("\u{1}w")
+}
+
+/// The types of [`crate::weighted::Weighted::values`].
+pub(crate) fn with_weight(types: &[SqlType]) -> Vec<SqlType> {
+    [&[Scalar::Int8.into()], types].concat()
+}
+
+/// Of columns `c0`…, the first of which is a weight.
+fn weighted_row(types: &[SqlType]) -> RowType {
+    let columns = with_weight(types).into_iter().enumerate().map(|(at, ty)| (format!("c{at}"), ty));
+    RowType::intern(RowDefinition::anonymous(columns))
+}
+
+fn listed(items: impl IntoIterator<Item = impl ToString>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+fn quoted(name: &str) -> Ident {
+    Ident::with_quote('"', name)
+}
+
+fn bind(
+    session: &mut SessionState,
+    text: &str,
+    given: OfDefinition,
+) -> Result<Arc<Prepared>, Report> {
+    let statement =
+        syntax::parse::parse_generated(text)?.pop().ok_or_else(|| refused("no query"))?;
+    let bound =
+        prepare_as_server(session, &statement.own().with_names(Arc::new(given)), Vec::new());
+    bound.map_err(|error| match error.sqlstate {
+        SqlState::UNDEFINED_COLUMN => refused("a whole row or a system column as a value"),
+        _ => refused("this query").with_detail(error.message.clone()),
+    })
+}
+
+/// Refuses a statement whose rows depend on more than the rows that it reads, one by one.
+fn require_linear(session: &SessionState, prepared: &Prepared) -> Result<(), Report> {
+    let BoundStatement::Query { query, .. } = &prepared.bound.statement else {
+        return Err(refused("no query"));
+    };
+    let (routines, mut outcome) = (session.expression_settings().routines, Ok(()));
+    let _ = query.plan.apply_with_subqueries(|node| {
+        use LogicalPlan::{EmptyRelation, Filter, Join, Projection, SubqueryAlias, TableScan};
+        let is_plain = matches!(
+            node,
+            Projection(_)
+                | Filter(_)
+                | Join(_)
+                | SubqueryAlias(_)
+                | TableScan(_)
+                | EmptyRelation(_)
+        );
+        let expressions = node.expressions();
+        outcome = refuse([
+            (!is_plain, "a set-returning function"),
+            (expressions.iter().any(has_call), "a user-defined function"),
+            (
+                !expressions.iter().all(|it| is_immutable(it, &routines)),
+                "a function that is not immutable",
+            ),
+        ]);
+        Ok(if outcome.is_ok() { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
+    });
+    outcome
+}
+
+impl Plan {
+    pub(crate) fn new(session: &mut SessionState, sources: &Sources) -> Result<Self, Report> {
+        let (state, query) = (session.state(), sources.query()?);
+        let definition = Definition::of(query)?;
+        sources.check(&state)?;
+        // A function may be replaced, and then the stored rows would be those of the old one.
+        let is_code = |oid| state.routine(oid).is_some() || state.operator(oid).is_some();
+        refuse([(binder::pinning::used(&query.text).any(is_code), "a user-defined function")])?;
+        let mut plan = Self { definition, layout: None, outputs: None, terms: Mutex::default() };
+        let rows = bind(session, &plan.rows_text(sources, 0)?, OfDefinition(Vec::new()))?;
+        require_linear(session, &rows)?;
+        let columns = &rows.columns()[1..];
+        match &plan.definition.shape {
+            Shape::Rows => {}
+            Shape::Distinct => plan.layout = Some(layout(session, columns, &Grouping::default())?),
+            Shape::Groups(grouping) => {
+                let layout = layout(session, columns, grouping)?;
+                let given = OfDefinition(vec![(
+                    SUMMARIES.to_owned(),
+                    weighted_row(&layout.summary_types()),
+                )]);
+                let outputs = bind(session, &outputs_text(grouping, &layout), given)?;
+                require_linear(session, &outputs)?;
+                (plan.layout, plan.outputs) = (Some(layout), Some(outputs));
+            }
+        }
+        let kind = |ty: SqlType| (ty.scalar, ty.is_array);
+        let computed =
+            plan.outputs.as_ref().unwrap_or(&rows).columns()[1..].iter().map(|it| kind(it.ty));
+        let is_same = computed.eq(sources.view.visible_columns().map(|column| kind(column.ty)));
+        refuse([(!is_same, "an aggregate of this type")])?;
+        Ok(plan)
+    }
+
+    /// Its rows are a weight and what [`crate::correction`] expects of the view's shape.
+    pub(crate) fn term(
+        &self,
+        session: &mut SessionState,
+        sources: &Sources,
+        term: Term,
+    ) -> Result<Arc<Prepared>, Report> {
+        if let Some(known) = self.terms.lock().get(&term) {
+            return Ok(Arc::clone(known));
+        }
+        let rows = self.rows_text(sources, term)?;
+        let text = match (&self.definition.shape, &self.layout) {
+            (Shape::Groups(_), Some(layout)) => partial_text(&rows, layout, term),
+            _ => rows,
+        };
+        let given = sources.tables.iter().enumerate();
+        let given = given.map(|(at, source)| (changes_name(at), weighted_row(&source.types())));
+        let prepared = bind(session, &text, OfDefinition(given.collect()))?;
+        self.terms.lock().insert(term, Arc::clone(&prepared));
+        Ok(prepared)
+    }
+
+    /// For each joined row: its weight, and its outputs or its keys and arguments.
+    fn rows_text(&self, sources: &Sources, term: Term) -> Result<String, Report> {
+        let Definition { select, inputs, shape } = &self.definition;
+        let is_changed = |input: usize| term & (1 << input) != 0;
+        let from = self.definition.joined(|input| {
+            let source = &sources.tables[inputs[input].used];
+            let columns =
+                source.columns.iter().zip(1..).map(|((column, name), at)| {
+                    match is_changed(input) {
+                        true => format!("c{at} AS {}", quoted(name)),
+                        false => format!("{} AS {}", quoted(&column.name), quoted(name)),
+                    }
+                });
+            let weight = is_changed(input).then(|| format!("c0 AS {}", part('w', input)));
+            let name = if is_changed(input) {
+                changes_name(inputs[input].used)
+            } else {
+                source.oid.reference()
+            };
+            format!("SELECT {} FROM {}", listed(columns.chain(weight)), quoted(&name))
+        })?;
+        let sign = if term != 0 && term.count_ones().is_multiple_of(2) { "-1" } else { "1" };
+        let factors = (0..inputs.len())
+            .filter(|input| is_changed(*input))
+            .map(|it| format!(" * {}", part('w', it)));
+        let weight = format!("({sign})::int8{} AS weight", factors.collect::<String>());
+        let columns: Vec<String> = match shape {
+            Shape::Groups(grouping) => {
+                let keys =
+                    grouping.keys.iter().enumerate().map(|(at, key)| format!("{key} AS k{at}"));
+                let arguments = grouping.aggregates.iter().enumerate();
+                keys.chain(arguments.map(|(at, it)| format!("{} AS a{at}", it.argument))).collect()
+            }
+            _ => select.projection.iter().map(ToString::to_string).collect(),
+        };
+        Ok(format!("SELECT {} {from}", listed([weight].into_iter().chain(columns))))
+    }
+}
+
+/// `columns` are the keys, and then the arguments.
+fn layout(
+    session: &SessionState,
+    columns: &[OutputColumn],
+    grouping: &Grouping,
+) -> Result<Layout, Report> {
+    let (keys, arguments) = columns.split_at(columns.len() - grouping.aggregates.len());
+    let aggregates: Vec<_> = grouping
+        .aggregates
+        .iter()
+        .zip(arguments)
+        .map(|(it, column)| (it.kind, column.ty))
+        .collect();
+    let of_database = session.state().user_types().default_collation;
+    let is_unordered = |ty| !KeyColumn::ascending(ty).is_ordered();
+    let is_exact = |ty: SqlType| {
+        !ty.is_array
+            && matches!(ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8 | Scalar::Numeric)
+    };
+    refuse([
+        (columns.iter().any(|column| column.collation.is_some()), "groups under a collation"),
+        (keys.iter().any(|key| is_unordered(key.ty)), "groups of this type"),
+    ])?;
+    for (kind, ty) in aggregates.iter().copied() {
+        let has_locale =
+            in_effect(None, ty, of_database).is_some_and(|it| it.definition().locale.is_some());
+        refuse([
+            (
+                matches!(kind, Kind::Sum | Kind::Average) && !is_exact(ty),
+                &format!("a sum or an average of {ty}"),
+            ),
+            (
+                matches!(kind, Kind::Least | Kind::Greatest) && has_locale,
+                "min or max of text in the order of a locale",
+            ),
+            (kind != Kind::Count && is_unordered(ty), "an aggregate of this type"),
+        ])?;
+    }
+    Ok(Layout {
+        keys: keys.iter().map(|key| key.ty).collect(),
+        aggregates,
+        is_total: grouping.is_total,
+    })
+}
+
+/// A weight, the keys, a number of rows, and the parts that [`crate::groups::Groups::add`] takes.
+fn partial_text(rows: &str, layout: &Layout, term: Term) -> String {
+    let keys = (0..layout.keys.len()).map(|at| format!("k{at}"));
+    let mut grouped: Vec<String> =
+        (term != 0).then(|| "weight".to_owned()).into_iter().chain(keys.clone()).collect();
+    let weight = if term == 0 { "1::int8" } else { "weight" }.to_owned();
+    let mut columns: Vec<String> =
+        [weight].into_iter().chain(keys).chain(["count(*)".to_owned()]).collect();
+    for (at, (kind, ty)) in layout.aggregates.iter().enumerate() {
+        let argument = format!("a{at}");
+        columns.push(format!("count({argument})"));
+        columns.push(match kind {
+            Kind::Count => "NULL::numeric".to_owned(),
+            Kind::Sum | Kind::Average => {
+                if ty.scalar == Scalar::Numeric {
+                    grouped.push(format!(
+                        "scale({argument}), CASE WHEN scale({argument}) IS NULL THEN {argument} END"
+                    ));
+                }
+                format!("sum({argument})::numeric")
+            }
+            _ => {
+                grouped.push(argument.clone());
+                argument
+            }
+        });
+    }
+    let grouped =
+        if grouped.is_empty() { String::new() } else { format!(" GROUP BY {}", listed(grouped)) };
+    format!("SELECT {} FROM ({rows}) q{grouped}", listed(columns))
+}
+
+fn outputs_text(grouping: &Grouping, layout: &Layout) -> String {
+    let keys = (0..layout.keys.len()).map(|at| format!("c{} AS {}", at + 1, part('k', at)));
+    let aggregates = layout.aggregates.iter().enumerate().map(|(at, (kind, ty))| {
+        let [count, value] = [1, 2].map(|own| format!("c{}", layout.keys.len() + 2 * at + own));
+        let result = match (kind, ty.scalar) {
+            (Kind::Count | Kind::CountDistinct, _) => count,
+            (Kind::Sum, Scalar::Int2 | Scalar::Int4) => format!("{value}::int8"),
+            (Kind::Average, _) => format!("{value} / nullif({count}, 0)::numeric"),
+            (Kind::Least | Kind::Greatest, Scalar::Varchar) if !ty.is_array => {
+                format!("{value}::text")
+            }
+            _ => value,
+        };
+        format!("{result} AS {}", part('a', at))
+    });
+    let parts = listed(["c0".to_owned()].into_iter().chain(keys).chain(aggregates));
+    let outputs = listed(
+        ["c0".to_owned()].into_iter().chain(grouping.outputs.iter().map(ToString::to_string)),
+    );
+    let having = grouping.having.as_ref().map(|it| format!(" WHERE {it}")).unwrap_or_default();
+    format!("SELECT {outputs} FROM (SELECT {parts} FROM {}) g{having}", quoted(SUMMARIES))
+}
