@@ -1,7 +1,6 @@
 //! The simulated cluster, each node of which can die at any step and begin another life: a catalog,
 //! some workers and some coordinators, or the [`nodes`](crate::nodes) of a replicated cluster.
 
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -59,9 +58,6 @@ pub(crate) enum Topology {
     Growing,
 }
 
-/// A [`Dispatcher`]. With its type, the compiler takes minutes longer to find the tasks `Send`.
-type AnyDispatcher = Arc<dyn Any + Send + Sync>;
-
 /// The cluster.
 pub(crate) struct Cluster {
     pub(crate) topology: Topology,
@@ -70,7 +66,7 @@ pub(crate) struct Cluster {
     pub(crate) registry: Arc<Registry>,
     clock: Arc<dyn Clock>,
     pub(crate) catalog_files: [CatalogFile; 2],
-    coordinators: Mutex<BTreeMap<Address, (SimulatedNode, AnyDispatcher)>>,
+    coordinators: Mutex<BTreeMap<Address, (SimulatedNode, Arc<Dispatcher>)>>,
 }
 
 /// A worker's disk notifies the network when its node dies.
@@ -163,8 +159,8 @@ impl Cluster {
 
     /// A coordinator that is there, and its life.
     pub(crate) fn coordinator(&self, address: Address) -> Option<(SimulatedNode, Arc<Dispatcher>)> {
-        let (node, found) = self.coordinators.lock().get(&address).cloned()?;
-        Some((node, found.downcast().ok()?)).filter(|_| self.network.at(address) == Some(node))
+        let found = self.coordinators.lock().get(&address).cloned();
+        found.filter(|(node, _)| self.network.at(address) == Some(*node))
     }
 
     /// Whether all nodes are there.
@@ -334,7 +330,7 @@ impl Cluster {
             "oldest_snapshot",
             report_oldest_snapshot(Arc::clone(coordinator), stop),
         );
-        self.coordinators.lock().insert(address, (node, Arc::clone(&dispatcher) as _));
+        self.coordinators.lock().insert(address, (node, Arc::clone(&dispatcher)));
         Ok(dispatcher)
     }
 }

@@ -7,6 +7,7 @@
 //! called there ([`common::simulation::preemption_point`]) and asks the workers directly. It gives
 //! up any read that would have to wait.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +59,8 @@ struct Family {
 
 #[derive(Default)]
 struct State {
-    cluster: Option<Arc<Cluster>>,
+    /// The [`Cluster`], which contains this. A cycle of types takes the compiler minutes.
+    cluster: Option<Arc<dyn Any + Send + Sync>>,
     families: Vec<Family>,
     failure: Option<String>,
 }
@@ -73,6 +75,7 @@ impl Observer {
         let State { cluster: Some(cluster), families, failure } = &mut *self.0.lock() else {
             return;
         };
+        let Some(cluster) = cluster.downcast_ref() else { return };
         for Family { table, counters, highest } in families {
             for counter in counters {
                 let Some(value) = read(cluster, counter) else { continue };
@@ -153,7 +156,7 @@ pub(crate) fn watch(cluster: &Arc<Cluster>) -> Result<Vec<String>, String> {
     };
     let statements = families.iter().map(increment).collect();
     *cluster.network.observer.0.lock() =
-        State { cluster: Some(Arc::clone(cluster)), families, failure: None };
+        State { cluster: Some(Arc::clone(cluster) as _), families, failure: None };
     Ok(statements)
 }
 
