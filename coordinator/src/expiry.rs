@@ -17,7 +17,7 @@ use executor::execute::Origin;
 use executor::prepared::Prepared;
 use executor::result::{RowReader, StatementResult};
 use executor::session::SessionState;
-use executor::session::definer::{AsOwner, prepare_as_server};
+use executor::session::definer::AsOwner;
 use executor::transaction_control::end_implicit;
 use futures::FutureExt;
 use sqlparser::ast::{BinaryOperator, Expr};
@@ -161,19 +161,15 @@ fn bound_on_column(expiry: &str) -> Option<String> {
     ))
 }
 
-fn bind(
-    session: &mut SessionState,
-    text: &str,
-    types: &[SqlType],
-) -> Result<Arc<Prepared>, Report> {
+fn bind(session: &SessionState, text: &str, types: &[SqlType]) -> Result<Arc<Prepared>, Report> {
     let statement = syntax::parse::parse_generated(text)?.pop();
     let statement = statement.ok_or_else(|| Report::internal("no statement"))?;
     let statement = statement.own().with_names(Arc::new(OfDefinition::default()));
-    prepare_as_server(session, &statement, types.iter().copied().map(Some).collect())
+    session.prepare(&statement, types.iter().copied().map(Some).collect())
 }
 
 impl Pass {
-    fn new(session: &mut SessionState, table: &Table) -> Result<Self, Report> {
+    fn new(session: &SessionState, table: &Table) -> Result<Self, Report> {
         let only = if table.is_declaratively_partitioned() { "" } else { "ONLY " };
         let name = format!("{only}{}", quote_ident(&table.oid.reference()));
         let key = table

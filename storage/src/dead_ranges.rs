@@ -178,7 +178,7 @@ impl State {
 mod tests {
     use super::*;
 
-    const TABLE: RelationId = RelationId(1);
+    const TABLE: RelationId = RelationId(7);
 
     fn write(ranges: &DeadRanges, key: &[u8]) {
         let key = key.to_vec().into();

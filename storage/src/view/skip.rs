@@ -163,7 +163,7 @@ mod tests {
     fn a_scan_saves_later_ones_from_reading_deleted_rows() {
         for (reverse, start) in [(false, [0, 0]), (true, [0xff, 0xff])] {
             let (layers, transactions) = (Layers::default(), TransactionTable::new());
-            let relation = RelationId(1);
+            let relation = RelationId(7);
             let deletion = |key: u16| Change {
                 relation,
                 key: key.to_be_bytes().to_vec().into(),

@@ -11,7 +11,7 @@ use crate::Mutex;
 use crate::tree::{Leaf, Position, Seek, Sorted, Version};
 use crate::version::Content;
 
-const TABLE: RelationId = RelationId(1);
+const TABLE: RelationId = RelationId(7);
 const KEYS: u8 = 4;
 /// For two or three leaves.
 const BUDGET_BYTES: usize = 1_000;

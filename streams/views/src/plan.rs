@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use binder::bound::{BoundStatement, OutputColumn};
+use binder::schema::defining_query;
 use common::collations::in_effect;
 use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
@@ -62,7 +63,7 @@ pub async fn check(session: &mut SessionState, view: Oid) -> Result<(), Report> 
 /// The number of rows of a materialized view's query. It computes them all, so it meets their
 /// errors.
 pub async fn count(session: &mut SessionState, view: Oid) -> Result<u64, Report> {
-    let text = format!("SELECT count(q::text) FROM \"{}\" q", binder::schema::defining_query(view));
+    let text = format!("SELECT count(q::text) FROM \"{}\" q", defining_query(view));
     let prepared = bind(session, &text, OfDefinition::default())?;
     let StatementResult::Rows { columns, rows, .. } = execute_inside(session, &prepared).await?
     else {
@@ -154,6 +155,9 @@ impl Plan {
         let (state, query) = (session.state(), sources.query()?);
         let definition = Definition::of(query)?;
         sources.check(&state)?;
+        // The statements below are bound with all privileges, and this one with the owner's.
+        let own = format!("SELECT FROM {}", quoted(&defining_query(sources.view.oid)));
+        bind(session, &own, OfDefinition::default())?.denied.clone().map_or(Ok(()), Err)?;
         // A function may be replaced, and then the stored rows would be those of the old one.
         let is_code = |oid| state.routine(oid).is_some() || state.operator(oid).is_some();
         refuse([(binder::pinning::used(&query.text).any(is_code), "a user-defined function")])?;

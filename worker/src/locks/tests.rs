@@ -11,7 +11,7 @@ use super::*;
 use crate::error::WorkerError;
 
 fn key(n: u8) -> LockKey {
-    LockKey::row(RelationId(1), Bytes::copy_from_slice(&[n]))
+    LockKey::row(RelationId(7), Bytes::copy_from_slice(&[n]))
 }
 
 fn owner(n: u64) -> Owner {
@@ -70,7 +70,7 @@ async fn run(table: Arc<LockTable>, holders: Arc<Vec<AtomicUsize>>, me: u64, wor
 fn an_intent_stands_for_its_lock() {
     let directory = tempfile::tempdir().unwrap();
     let engine = Engine::open(EngineOptions::new(directory.path())).unwrap();
-    let (table, relation, shard) = (LockTable::new(), RelationId(1), ShardId(0));
+    let (table, relation, shard) = (LockTable::new(), RelationId(7), ShardId(0));
     let [mut loader, mut other] = [1, 2].map(|n| Held::new(&table, owner(n)));
     assert!((0..100).all(|n| loader.take_free(&key(n), LockMode::ForUpdate)));
     let change =

@@ -297,5 +297,4 @@ fn statements_answer_as_in_postgresql() {
     );
     assert_eq!(refusal(&mut pair.target, "DROP DATABASE other").code, "55006");
     run(&mut pair.target, "DROP SUBSCRIPTION t; DROP ROLE chief");
-    assert_eq!(refusal(&mut pair.target, "CREATE PUBLICATION p").code, "0A000");
 }

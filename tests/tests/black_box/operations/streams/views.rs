@@ -216,3 +216,22 @@ fn a_snapshot_keeps_its_rows_and_a_reader_needs_only_the_view() {
     let state = run(&mut client, "SELECT 'pg_incremental.state_' || 'v'::regclass::oid");
     assert_eq!(refusal(&mut reader, &format!("TABLE {state}")).code, "42501");
 }
+
+#[test]
+fn maintenance_reads_only_what_the_owner_may() {
+    let (mut client, _partita, _directory) =
+        alone(&format!("{SCHEMA}; CREATE ROLE keeper; GRANT SELECT (id) ON orders TO keeper"));
+    create(&mut client, "v", "SELECT id FROM orders");
+    run(&mut client, "ALTER MATERIALIZED VIEW v OWNER TO keeper; INSERT INTO orders VALUES (1)");
+    await_stored_rows(&mut client, "v", "SELECT id FROM orders");
+    run(&mut client, "REVOKE SELECT (id) ON orders FROM keeper");
+    run(&mut client, "INSERT INTO orders VALUES (2)");
+    await_rows(&mut client, STATES, "failing");
+    run(&mut client, "SET ROLE keeper");
+    assert_eq!(refusal(&mut client, "TABLE v").code, "42501");
+    assert_eq!(run(&mut client, "ALTER MATERIALIZED VIEW v RESET (maintenance); TABLE v"), "1");
+    assert_eq!(
+        refusal(&mut client, "ALTER MATERIALIZED VIEW v SET (maintenance = async)").code,
+        "42501"
+    );
+}
