@@ -96,11 +96,14 @@ pub(crate) fn check_table(
     action: &TableAction,
 ) -> Result<(), Report> {
     match action {
-        TableAction::Options(options) => check_parameters(
-            options,
-            |name| can_be_set(name) || SWITCHES.contains(&name) || OF_JOBS.contains(&name),
-            |name| is_of_tables(name.strip_prefix("toast.").unwrap_or(name)),
-        ),
+        TableAction::Options(options) => {
+            let is_other = |(name, _): &&(Ident, _)| !OF_JOBS.contains(&folded(name).as_str());
+            check_parameters(
+                &options.iter().filter(is_other).cloned().collect::<Vec<_>>(),
+                |name| can_be_set(name) || SWITCHES.contains(&name),
+                |name| is_of_tables(name.strip_prefix("toast.").unwrap_or(name)),
+            )
+        }
         TableAction::Storage { column: Some(column), hint, .. } => {
             column_index(table, &folded(column)).and_then(|_| check_column(hint))
         }
