@@ -14,6 +14,8 @@ pub(crate) type Listener<'a> = dyn FnMut(Timestamp, &Change) -> Result<()> + Sen
 /// Changes of open transactions that are kept in memory; more are read from the log again when they
 /// are decided.
 const OPEN_BYTES_MAX: usize = 64 << 20;
+/// The same for notes. Their reader runs whenever there is a slot, in every group.
+const OPEN_NOTES_BYTES_MAX: usize = 4 << 20;
 
 /// Precedes versions that come from another partition, and are no changes. They end at the first
 /// record that is no write, and not with the frame: a replicated group joins the frames of one Raft
@@ -210,6 +212,13 @@ impl LogReader {
         if open.spilled {
             return;
         }
+        let is_notes = table == RelationId::NOTES;
+        // They would keep the rows of their frames in memory.
+        for note in changes.iter_mut().filter(|_| is_notes) {
+            note.key = note.key.to_vec().into();
+            note.value = note.value.as_deref().map(bytes::Bytes::copy_from_slice);
+        }
+        changes.shrink_to_fit();
         let size = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
         let bytes: usize = changes
             .iter()
@@ -218,7 +227,7 @@ impl LogReader {
         open.bytes += bytes;
         open.writes.push((at, changes));
         self.bytes += bytes;
-        if self.bytes > OPEN_BYTES_MAX
+        if self.bytes > if is_notes { OPEN_NOTES_BYTES_MAX } else { OPEN_BYTES_MAX }
             && let Some(largest) = self.open.values_mut().max_by_key(|open| open.bytes)
         {
             self.bytes -= std::mem::take(&mut largest.bytes);
