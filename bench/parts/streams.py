@@ -78,7 +78,7 @@ def view_reads_ms(bench: Bench, server: Server, rows: int) -> list[float]:
     server.sql(f"INSERT INTO orders {values}")
     options = "maintenance = async, partition_by = 'hash (customer)'"
     server.sql(f"CREATE MATERIALIZED VIEW totals WITH ({options}) AS {VIEW}")
-    reads = ["SELECT * FROM orders WHERE id = :n", "SELECT * FROM totals WHERE customer = :n"]
+    reads = ["SELECT * FROM orders WHERE id = :n;", "SELECT * FROM totals WHERE customer = :n;"]
     loads = [Load(CUSTOMER + read, clients=1) for read in reads]
     return [1e3 / load.run(server, bench.seconds).rate for load in loads]
 

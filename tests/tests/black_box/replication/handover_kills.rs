@@ -31,6 +31,8 @@ fn a_move_survives_a_crash_at_each_stage() {
     let directory = directory();
     let mut cluster = Cluster::start(directory.path(), 3).unwrap();
     let mut client = Client::connect(cluster.address()).unwrap();
+    // A proposal would take the number of a move's plan.
+    run(&mut client, "ALTER SYSTEM SET partita.rebalance = manual");
     run(&mut client, BANK);
     for (index, (stage, victim)) in STAGES.into_iter().enumerate() {
         (0..5).for_each(|_| transfer(&mut client, 1).unwrap());

@@ -137,6 +137,11 @@ fn the_survivor_of_a_lost_majority_is_recovered_and_grows_again() {
     let directory = directory();
     let mut nodes = cluster(&directory, 3);
     define(&nodes, "CREATE SEQUENCE tickets");
+    define(
+        &nodes,
+        "CREATE MATERIALIZED VIEW counted WITH (maintenance = async) AS SELECT count(*) FROM items",
+    );
+    define(&nodes, "SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
     nodes.kill(0);
     // With one node down, each commit has reached both others.
     let mut client = nodes.client(2);
@@ -168,6 +173,14 @@ fn the_survivor_of_a_lost_majority_is_recovered_and_grows_again() {
     await_rows(&mut client, "SELECT count(*) FROM items", "101");
     extend_items(&mut client, 102);
     assert_eq!(run(&mut client, &format!("SELECT nextval('tickets') > {ticket}")), "t");
+    // A consumer may have seen commits that are gone.
+    await_rows(&mut client, "SELECT wal_status FROM pg_replication_slots", "lost");
+    run(&mut client, "SELECT pg_drop_replication_slot('s')");
+    await_rows(
+        &mut client,
+        "SELECT state, (TABLE counted) FROM partita.incremental_views",
+        "following|102",
+    );
     let new = [(); 2].map(|()| nodes.add(Role::Node, &[]));
     await_copies(&mut client, 3);
     nodes.await_health();

@@ -57,7 +57,10 @@ fn a_fourth_node_takes_its_share_and_gives_it_back() {
     let mut client = nodes.client(1);
     run(&mut client, &format!("SELECT partita.wait_plan({plan})"));
     await_rows(&mut client, &spread("items"), "3|3|4");
+    run(&mut client, "SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
     extend_items(&mut client, 101);
+    let unread = "SELECT * FROM pg_logical_slot_peek_changes('s', NULL, NULL)";
+    let changes = run(&mut client, unread);
 
     let plan = run(&mut client, "SELECT partita.drain_worker(4)");
     run(&mut client, &format!("SELECT partita.wait_plan({plan})"));
@@ -66,6 +69,7 @@ fn a_fourth_node_takes_its_share_and_gives_it_back() {
     await_rows(&mut client, &spread("items"), "4|4|3");
     await_rows(&mut client, &spread("tokens"), "2|2|3");
     assert_eq!(run(&mut client, "SELECT count(*) FROM tokens"), "200");
+    assert_eq!((changes.matches("UPDATE").count(), run(&mut client, unread)), (101, changes));
     extend_items(&mut client, 102);
 }
 
