@@ -61,7 +61,7 @@ impl Kind {
         match self {
             Self::FailingSubscription => ("failing_subscription", "See partita.subscriptions."),
             Self::LaggingSlot => ("lagging_slot", "Start its consumer, or drop the slot."),
-            Self::LostSlot => ("lost_slot", "Drop the slot. Its consumer must copy anew."),
+            Self::LostSlot => ("lost_slot", "Drop the slot. Its consumer must copy again."),
             Self::FailingView => ("failing_view", "See partita.incremental_views."),
             Self::WorkerDown => (
                 "worker_down",

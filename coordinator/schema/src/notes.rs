@@ -39,7 +39,7 @@ pub struct NotedTable {
     pub publications: Vec<NotedPublication>,
 }
 
-/// What consumers are told of a table.
+/// What is sent to consumers about a table.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct NotedRelation {
     pub oid: Oid,

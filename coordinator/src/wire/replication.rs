@@ -6,7 +6,7 @@ mod sending;
 
 use std::sync::Arc;
 
-use changes::lsn_text;
+use changes::Lsn;
 use changes::slots::{Held, Wish, current_lsn, drop_slot};
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -107,7 +107,7 @@ async fn identify(session: &SessionState) -> Result<Row, Report> {
     Ok(vec![
         ("systemid", Scalar::Text, Some(system.to_string())),
         ("timeline", Scalar::Int4, Some("1".to_owned())),
-        ("xlogpos", Scalar::Text, Some(lsn_text(current_lsn(&session.coordinator).await?))),
+        ("xlogpos", Scalar::Text, Some(Lsn(current_lsn(&session.coordinator).await?).to_string())),
         (
             "dbname",
             Scalar::Text,
@@ -144,7 +144,7 @@ async fn create(session: &mut SessionState, slot: NewSlot) -> Result<Row, Report
     let wish =
         Wish::of(&slot.name, session.connected.database_oid(), &slot.plugin, slot.is_temporary)?;
     let (held, snapshot) = Held::create(&session.coordinator, wish, session.connected.pid).await?;
-    let consistent = lsn_text(held.slot().confirmed);
+    let consistent = Lsn(held.slot().confirmed).to_string();
     held.release().await?;
     if slot.snapshot == SnapshotUse::Use {
         session.transaction.import_snapshot(Arc::clone(&snapshot));

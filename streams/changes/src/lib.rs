@@ -19,10 +19,7 @@ pub mod slots;
 pub mod tables;
 mod test_decoding;
 
+pub use publisher::Lsn;
+
 /// Microseconds from 1970 to 2000, where the times of the replication protocol begin.
 pub const EPOCH_MICROS: i64 = 946_684_800_000_000;
-
-/// An LSN as PostgreSQL writes it.
-pub fn lsn_text(lsn: u64) -> String {
-    format!("{:X}/{:X}", lsn >> 32, lsn & u64::from(u32::MAX))
-}

@@ -116,7 +116,7 @@ pub fn lost(name: &str) -> Report {
     let message = format!("can no longer get changes from replication slot \"{name}\"");
     Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         .with_detail("This slot has been invalidated because changes that it needs are gone.")
-        .with_hint("Drop the slot, create it again, and copy the tables anew.")
+        .with_hint("Drop the slot, create it again, and copy the tables again.")
 }
 
 /// A user's slot, unless another session holds it.

@@ -29,7 +29,7 @@ use crate::store::{Access, Digest, PROGRESS_KEY, Progress, is_progress, packed, 
 /// The memory of the changes, or of the rows, that are applied at once.
 const STEP_BYTES: usize = 4 << 20;
 /// The same for a join, whose changes of one timestamp must be applied together. Beyond it, the
-/// view is built anew.
+/// view is rebuilt.
 const JOIN_BYTES_MAX: usize = 48 << 20;
 /// Rows that are removed at once before that.
 const CLEARED_ROWS: usize = 4_096;
@@ -124,7 +124,7 @@ impl Maintainer {
         propose(coordinator, StreamChange::Update { from: slot.pid, slot }).await
     }
 
-    /// Applies changes, or builds the view anew, or notes why neither can be done. The session is
+    /// Applies changes, or rebuilds the view, or notes why neither can be done. The session is
     /// in the view's database, which has the view's state.
     pub async fn step(
         &mut self,
@@ -140,7 +140,7 @@ impl Maintainer {
             Err(error) if is_passing(&error) => return Err(error),
             // The terms of a join may fail for rows that never were there together.
             Err(error) => {
-                tracing::info!(view = program.sources.view.name, %error, "a view is built anew")
+                tracing::info!(view = program.sources.view.name, %error, "a view is rebuilt")
             }
             Ok(false) => {}
         }

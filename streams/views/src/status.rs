@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// See the module.
 pub enum Status {
     Unpopulated,
-    /// Or it cannot be told now.
+    /// Or its progress cannot be read now.
     Building,
     /// With the timestamp of its stored rows.
     Following(Timestamp),

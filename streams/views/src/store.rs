@@ -87,7 +87,7 @@ pub(crate) fn unpacked<T: DeserializeOwned>(value: &[u8]) -> Result<T, Report> {
     rmp_serde::from_slice(value).map_err(|_| damaged())
 }
 
-/// Maintenance answers it by building the view anew.
+/// Maintenance answers it by rebuilding the view.
 pub(crate) fn damaged() -> Report {
     Report::internal("the state of a materialized view does not fit the changes of its tables")
 }

@@ -118,7 +118,7 @@ impl Call<'_> {
     async fn advance(&self, name: &str) -> Result<u64, Report> {
         let (mut decoding, end) = self.begin(name, None).await?;
         if end < decoding.confirmed() {
-            let [end, least] = [end, decoding.confirmed()].map(changes::lsn_text);
+            let [end, least] = [end, decoding.confirmed()].map(changes::Lsn);
             let message = format!("cannot advance replication slot to {end}, minimum is {least}");
             return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }

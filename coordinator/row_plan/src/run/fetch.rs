@@ -110,7 +110,7 @@ pub(super) fn read_order(read: &Read, path: &Path) -> ReadOrder {
 
 impl Run<'_> {
     /// The entries of these lookups that an asynchronous index may still lack. Where that cannot be
-    /// told, it waits until the index lacks none.
+    /// known, it waits until the index lacks none.
     pub(super) async fn undelivered(
         &mut self,
         index: &Index,

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_is_told_from_what_is_wrong() {
+    fn missing_features_and_syntax_errors_have_their_codes() {
         let code = |text| parse(text).unwrap_err().sqlstate;
         assert_eq!(code("START_REPLICATION 0/0"), SqlState::FEATURE_NOT_SUPPORTED);
         assert_eq!(code("BASE_BACKUP"), SqlState::FEATURE_NOT_SUPPORTED);

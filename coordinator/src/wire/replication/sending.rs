@@ -48,7 +48,7 @@ struct Link<'a> {
     /// The LSN that it has made durable.
     flushed: u64,
     heard: Instant,
-    told: Instant,
+    last_keepalive: Instant,
     /// Whether it was asked for a reply since it was heard.
     is_asked: bool,
     is_owed_keepalive: bool,
@@ -88,7 +88,7 @@ pub(super) async fn send(
         sent: decoding.sent(),
         flushed: 0,
         heard: Instant::now(),
-        told: Instant::now(),
+        last_keepalive: Instant::now(),
         is_asked: false,
         is_owed_keepalive: true,
         is_done: false,
@@ -220,13 +220,13 @@ impl Link<'_> {
             return Err(io::Error::from(io::ErrorKind::TimedOut).into());
         }
         let asks = !self.is_asked && self.patience.is_some_and(|patience| silence >= patience / 2);
-        let is_due = self.told.elapsed() >= SILENCE_MAX && self.connection.pending() == 0;
+        let is_due = self.last_keepalive.elapsed() >= SILENCE_MAX && self.connection.pending() == 0;
         if asks || is_due || std::mem::take(&mut self.is_owed_keepalive) {
             let head = [self.sent, self.clock()].map(u64::to_be_bytes);
             self.connection.put_raw(b'd', |out| {
                 out.extend([b"k", head.as_flattened(), &[asks.into()]].concat())
             });
-            (self.told, self.is_asked) = (Instant::now(), self.is_asked || asks);
+            (self.last_keepalive, self.is_asked) = (Instant::now(), self.is_asked || asks);
         }
         Ok(())
     }

@@ -114,11 +114,15 @@ fn random_changes_are_read_exactly_before_and_after_their_maintenance() {
         run(&mut holder, "COMMIT");
         views.iter().for_each(|(view, query)| await_stored_rows(&mut client, view, query));
     }
-    assert!(!partita.process.log_end().contains("built anew"), "{}", partita.process.log_end());
+    assert!(
+        !partita.process.log_end().contains("a view is rebuilt"),
+        "{}",
+        partita.process.log_end()
+    );
 }
 
 #[test]
-fn what_the_stream_does_not_tell_builds_the_view_anew() {
+fn changes_that_the_stream_lacks_rebuild_the_view() {
     let (mut client, mut partita, directory) =
         alone(&format!("{SCHEMA}; INSERT INTO parts VALUES (0, 1), (5, 2)"));
     let query = QUERIES[11];
