@@ -72,7 +72,7 @@ impl Local {
         types::text::utf8::read_text(bytes).and_then(parse).map_err(|error| error.report())
     }
 
-    /// Returns the number of rows that the statement has changed.
+    /// Returns the number of rows that the statement has changed or found.
     pub(super) async fn execute(
         &mut self,
         prepared: &Arc<Prepared>,
@@ -80,8 +80,19 @@ impl Local {
     ) -> Result<u64, Report> {
         let result = self.session.execute(prepared, parameters).boxed().await;
         self.session.notices.clear();
-        let StatementResult::Command(tag) = result? else { return Ok(0) };
-        Ok(tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0))
+        match result? {
+            StatementResult::Command(tag) => {
+                Ok(tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0))
+            }
+            StatementResult::Rows { columns, rows, .. } => {
+                let (mut rows, mut count) = (RowReader::new(rows, &columns)?, 0);
+                while rows.next().await?.is_some() {
+                    count += 1;
+                }
+                Ok(count)
+            }
+            _ => Ok(0),
+        }
     }
 
     pub(super) async fn command(&mut self, sql: &str) -> Result<(), Report> {

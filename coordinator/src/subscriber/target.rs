@@ -34,6 +34,8 @@ enum Shape {
     /// With the assigned columns, as indexes into [`Target::columns`].
     Update(Vec<usize>),
     Delete,
+    /// Finds the row if it has another value in this column.
+    Differs(usize),
 }
 
 /// Holds for one definition of each table.
@@ -164,13 +166,24 @@ impl Target {
         };
         let is_sent = |column: &usize| new[self.columns[*column].at] != Value::Unchanged;
         let sent: Vec<usize> = (0..self.columns.len()).filter(is_sent).collect();
-        let (is_whole, has_fixed) =
-            (sent.len() == self.columns.len(), sent.iter().any(|at| self.columns[*at].is_fixed));
+        let is_whole = sent.len() == self.columns.len();
+        let fixed: Vec<usize> =
+            sent.iter().copied().filter(|at| self.columns[*at].is_fixed).collect();
         if sent.is_empty() || self.run(local, Shape::Update(sent), old, new).await? {
             return Ok(true);
         }
         // An identity column may have a new value, which only an INSERT can give it.
-        if !has_fixed || self.has_triggers || !self.run(local, Shape::Delete, old, old).await? {
+        if self.has_triggers {
+            for column in fixed {
+                if self.run(local, Shape::Differs(column), old, new).await? {
+                    return Err(Report::unsupported(
+                        "a replicated change of an identity column beside a replica trigger",
+                    ));
+                }
+            }
+            return Ok(false);
+        }
+        if fixed.is_empty() || !self.run(local, Shape::Delete, old, old).await? {
             return Ok(false);
         }
         if !is_whole || !self.is_complete {
@@ -212,6 +225,7 @@ impl Target {
             Shape::Insert => ((0..self.columns.len()).collect(), &[]),
             Shape::Update(sent) => (sent.clone(), &self.key),
             Shape::Delete => (Vec::new(), &self.key),
+            Shape::Differs(column) => (vec![*column], &self.key),
         }
     }
 
@@ -242,9 +256,10 @@ impl Target {
                 false => format!("{name}::text IS NOT DISTINCT FROM ${n}::text"),
             });
         }
+        let operator = if matches!(shape, Shape::Differs(_)) { "<>" } else { "=" };
         for (column, n) in new.iter().map(|at| &columns[*at]).zip(1..) {
             let list = if column.is_fixed { &mut conditions } else { &mut assignments };
-            list.push(format!("{} = ${n}", column.name));
+            list.push(format!("{} {operator} ${n}", column.name));
         }
         let mut condition = conditions.join(" AND ");
         if !self.is_unique {
@@ -267,6 +282,7 @@ impl Target {
                 format!("UPDATE {only} SET {} WHERE {condition}", assignments.join(", "))
             }
             Shape::Delete => format!("DELETE FROM {only} WHERE {condition}"),
+            Shape::Differs(_) => format!("SELECT 1 FROM {only} WHERE {condition}"),
         };
         (sql, declared)
     }

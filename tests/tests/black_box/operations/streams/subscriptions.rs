@@ -143,6 +143,31 @@ fn filters_local_columns_and_triggers_act_as_in_postgresql() {
 }
 
 #[test]
+fn a_new_identity_value_beside_a_replica_trigger_is_refused() {
+    let mut pair =
+        Pair::new("CREATE TABLE t (id int PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY, v int)");
+    run(
+        &mut pair.target,
+        "CREATE FUNCTION positive() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            RETURN CASE WHEN NEW.v > 0 THEN NEW END; END $$;
+        CREATE TRIGGER positive BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION positive();
+        ALTER TABLE t ENABLE REPLICA TRIGGER positive",
+    );
+    run(&mut pair.source, "INSERT INTO t (id, v) VALUES (1, 1)");
+    pair.subscribe("p");
+    pair.catch_up();
+    run(&mut pair.source, "UPDATE t SET v = 2; UPDATE t SET v = -1");
+    pair.catch_up();
+    assert_eq!(run(&mut pair.target, "TABLE t"), "1|1|2");
+
+    run(&mut pair.source, "UPDATE t SET n = DEFAULT, v = 3");
+    let state = "SELECT state, error ~ 'identity column' FROM partita.subscriptions";
+    await_rows(&mut pair.target, state, "failing|t");
+    run(&mut pair.target, "DROP TRIGGER positive ON t");
+    pair.assert_equal(&["t"]);
+}
+
+#[test]
 fn a_conflict_is_named_and_can_be_skipped() {
     let mut pair = Pair::new("CREATE TABLE t (id int PRIMARY KEY, v int)");
     pair.subscribe("p WITH (enabled = false, copy_data = false)");
