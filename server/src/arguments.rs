@@ -184,11 +184,11 @@ pub(crate) struct ImportArguments {
     /// Only reports what is in the way.
     #[arg(long, group = "step")]
     pub(crate) check: bool,
-    /// Blocks the source's writers, waits for their last rows, and ends the subscription.
+    /// Blocks the source's writers, waits for their last rows, and reverses the subscription.
     #[arg(long, group = "step")]
     pub(crate) cutover: bool,
-    /// Ends the import. After a cutover it blocks the target's writers, and copies their changes
-    /// back.
+    /// Ends the import. After a cutover it blocks the target's writers, and gives the source their
+    /// changes.
     #[arg(long, group = "step")]
     pub(crate) rollback: bool,
     /// The folder of pg_dump and psql, in the source's version or a later one [default: the path].

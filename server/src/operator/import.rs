@@ -7,6 +7,7 @@
 //! | `schema` | roles and schema, through `pg_dump` and `psql` |
 //! | `follow` | the publication and the subscription, and waiting for them |
 //! | `compare` | the rows of both servers |
+//! | `reverse` | the source's subscription to the target, after a cutover |
 //! | `switch` | `--cutover` and `--rollback` |
 //!
 //! The command keeps no state. Each step is one transaction or can be repeated, and what the two
@@ -15,6 +16,7 @@
 mod check;
 mod compare;
 mod follow;
+mod reverse;
 mod schema;
 mod side;
 mod switch;

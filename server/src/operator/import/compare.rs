@@ -101,6 +101,31 @@ impl Rows {
     }
 }
 
+/// Fails if any table differs, and names some of its keys.
+pub(super) async fn compare_all(
+    source: &Side,
+    target: &Side,
+    listed: Vec<(&String, &Table)>,
+) -> Result<()> {
+    let (mut rows, mut tables, mut differing) = (0, 0, 0);
+    for (name, table) in listed {
+        let both = Rows::of(name, table);
+        let ([theirs, ours], buckets) = both.compare(source, target).await?;
+        if !buckets.is_empty() {
+            say(&format!(
+                "{name} differs. The source has {theirs} rows, and the target {ours}. Some keys:"
+            ))?;
+            both.show_keys(source, target, &buckets).await?;
+            differing += 1;
+        }
+        (rows, tables) = (rows + theirs, tables + 1);
+    }
+    if differing > 0 {
+        return Err(refused(format!("{differing} table(s) differ")));
+    }
+    say(&format!("All {rows} rows of {tables} tables are equal."))
+}
+
 impl Import {
     /// Compares both at one position of the source's log, while its writers go on.
     pub(super) async fn verify(&mut self) -> Result<()> {
@@ -108,24 +133,8 @@ impl Import {
         let sessions = self.at_one_position().await;
         let resumed = self.alter("SET (stop_at = NONE)").await;
         let ((source, target), ()) = (sessions?, resumed?);
-        let (mut rows, mut tables, mut differing) = (0, 0, 0);
-        for (name, table) in source.same_tables(&target).await?.iter().filter(|(_, it)| it.has_rows)
-        {
-            let both = Rows::of(name, table);
-            let ([theirs, ours], buckets) = both.compare(&source, &target).await?;
-            if !buckets.is_empty() {
-                say(&format!(
-                    "{name} differs. The source has {theirs} rows, and the target {ours}. Some keys:"
-                ))?;
-                both.show_keys(&source, &target, &buckets).await?;
-                differing += 1;
-            }
-            (rows, tables) = (rows + theirs, tables + 1);
-        }
-        if differing > 0 {
-            return Err(refused(format!("{differing} table(s) differ")));
-        }
-        say(&format!("All {rows} rows of {tables} tables are equal."))
+        let tables = source.same_tables(&target).await?;
+        compare_all(&source, &target, tables.iter().filter(|(_, it)| it.has_rows).collect()).await
     }
 
     /// A transaction at each server. The subscription is stopped before the position is chosen.
@@ -140,8 +149,7 @@ impl Import {
         self.marker().await?;
         self.alter(&format!("SET (stop_at = '{at}')")).await?;
         self.reach(at).await?;
-        let target = self.target.again().await?;
-        target.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT 1").await?;
+        let target = self.target.frozen().await?;
         if self.status().await?.applied != at {
             return Err(refused(
                 "the subscription has passed the position to compare; run the command again",

@@ -9,11 +9,11 @@ use super::{Import, NAME, Result, refused, say};
 use crate::error::ServerError;
 
 /// Between looks at the subscription.
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// Between lines that show how far it is behind.
-const REPORT_PAUSE: Duration = Duration::from_secs(5);
+pub(super) const REPORT_PAUSE: Duration = Duration::from_secs(5);
 /// The command ends when the subscription or the target has failed for so long.
-const FAILING_TIME_MAX: Duration = Duration::from_secs(30);
+pub(super) const FAILING_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The subscription's row of `partita.subscriptions`.
 pub(super) struct Status {
@@ -66,10 +66,7 @@ impl Import {
         let status = self.status().await?;
         if status.tables == "0" && status.applied == Lsn::default() {
             if !self.has_publication().await? {
-                let tables = self.source.relations("relkind = 'r'").await?.join(", ONLY ");
-                let tables =
-                    if tables.is_empty() { tables } else { format!("FOR TABLE ONLY {tables}") };
-                self.source.execute(&format!("CREATE PUBLICATION {NAME} {tables}")).await?;
+                self.source.publish(NAME).await?;
             }
             if !self.has_slot().await? {
                 say(

@@ -109,6 +109,21 @@ impl Side {
         self.lines(&format!("SELECT name FROM {RELATIONS} WHERE {condition} ORDER BY c.oid")).await
     }
 
+    /// Creates a publication of the tables that it has now. Returns their number.
+    pub(super) async fn publish(&self, name: &str) -> Result<usize> {
+        let tables = self.relations("relkind = 'r'").await?;
+        let list = format!("FOR TABLE ONLY {}", tables.join(", ONLY "));
+        let list = if tables.is_empty() { "" } else { &list };
+        self.execute(&format!("CREATE PUBLICATION {name} {list}")).await.map(|()| tables.len())
+    }
+
+    /// Another session, which goes on seeing the rows as they are now.
+    pub(super) async fn frozen(&self) -> Result<Self> {
+        let side = self.again().await?;
+        side.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT 1").await?;
+        Ok(side)
+    }
+
     /// By quoted name.
     async fn tables(&self) -> Result<BTreeMap<String, Table>> {
         let sql = format!(

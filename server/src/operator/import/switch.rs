@@ -11,7 +11,7 @@ use common::sqlstate::SqlState;
 use futures::{SinkExt, TryStreamExt};
 use types::text::quoting::quote_literal;
 
-use super::compare::Rows;
+use super::compare::{Rows, compare_all};
 use super::side::{Side, Table};
 use super::{Import, NAME, Result, refused, say};
 
@@ -30,6 +30,10 @@ fn mark(token: &str) -> String {
         "CREATE SCHEMA IF NOT EXISTS {NAME}; COMMENT ON SCHEMA {NAME} IS {};",
         quote_literal(token)
     )
+}
+
+fn unblock() -> String {
+    format!("DROP SCHEMA IF EXISTS {NAME} CASCADE")
 }
 
 async fn block(side: &Side, token: &str, destination: &str) -> Result<()> {
@@ -105,6 +109,7 @@ impl Import {
     }
 
     pub(super) async fn cut_over(&mut self) -> Result<()> {
+        self.prepare_reverse().await?;
         self.catch_up().await?;
         say("Blocking the source's writers. If a step fails now, repeat it, or use --rollback.")?;
         let token = token(&self.source).await?.unwrap_or_else(|| uuid::Uuid::new_v4().to_string());
@@ -112,6 +117,7 @@ impl Import {
         self.catch_up().await?;
         self.source.same_tables(&self.target).await?;
         copy_state(&self.source, &self.target).await?;
+        self.create_reverse_slot().await?;
         self.target.execute(&mark(&token)).await?;
         self.end_cutover().await
     }
@@ -121,6 +127,9 @@ impl Import {
             return Err(refused("a rollback has begun: run the command with --rollback again"));
         }
         self.unsubscribe().await?;
+        if self.enable_reverse().await? {
+            say("The source now follows the target, in case of a rollback.")?;
+        }
         say("The target has all rows. Point the application at it. The source refuses writes.")
     }
 
@@ -135,31 +144,50 @@ impl Import {
     }
 
     pub(super) async fn roll_back(&self) -> Result<()> {
-        let (Self { source, target, .. }, unblock) =
-            (self, format!("DROP SCHEMA IF EXISTS {NAME} CASCADE"));
-        if !self.is_cut_over().await? {
-            if !self.is_subscribed().await? {
-                return Err(refused("there is no import into this target to roll back"));
-            }
-            source.execute(&unblock).await?;
-            self.unsubscribe().await?;
-            return say("The import has ended. The source is as it was before.");
+        if self.is_cut_over().await? {
+            return self.switch_back().await;
         }
+        if !self.is_subscribed().await? {
+            return Err(refused("there is no import into this target to roll back"));
+        }
+        self.drop_reverse().await?;
+        self.source.execute(&unblock()).await?;
+        self.unsubscribe().await?;
+        say("The import has ended. The source is as it was before.")
+    }
+
+    async fn switch_back(&self) -> Result<()> {
+        let Self { source, target, .. } = self;
         // Neither the triggers nor foreign keys act then. It fails for a role that may not do this.
         source.execute("SET session_replication_role = replica").await?;
         self.unsubscribe().await?;
-        let tables = source.same_tables(target).await?;
+        source.same_tables(target).await?;
+        self.enable_reverse().await?;
+        let mut followed = self.catch_up_source().await?;
         say("Blocking the target's writers.")?;
         block(target, &token(target).await?.unwrap_or_default(), "PostgreSQL").await?;
+        if !followed.is_empty() {
+            followed = self.catch_up_source().await?;
+        }
+        self.drop_reverse().await?;
+        let before = source.frozen().await?;
         source.execute("BEGIN").await?;
+        let (mut unchecked, tables) = (Vec::new(), source.same_tables(target).await?);
         for (name, table) in tables.iter().filter(|(_, table)| table.has_rows) {
-            if !Rows::of(name, table).compare(source, target).await?.1.is_empty() {
+            if followed.contains(name) {
+                unchecked.push((name, table));
+            } else if !Rows::of(name, table).compare(source, target).await?.1.is_empty() {
                 let rows = replace_rows(name, table, target, source).await?;
                 say(&format!("Copied {rows} rows of {name} back."))?;
             }
         }
         copy_state(target, source).await?;
-        source.execute(&format!("{unblock}; COMMIT")).await?;
-        say("The source has all rows. Point the application at it. The target refuses writes.")
+        source.execute(&format!("{}; COMMIT", unblock())).await?;
+        say("The source has all rows. Point the application at it. The target refuses writes.")?;
+        if unchecked.is_empty() {
+            return Ok(());
+        }
+        say("Meanwhile, comparing the rows as they were at the switch.")?;
+        compare_all(&before, target, unchecked).await
     }
 }

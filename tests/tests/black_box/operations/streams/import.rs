@@ -15,6 +15,8 @@ use super::{
 use crate::replication::{await_rows, refusal, run};
 
 const PASSWORD: &str = "hid den'\\";
+/// The part of it that no quoting changes.
+const SECRET: &str = "hid den";
 const SHOP: &str = "
     CREATE ROLE staff; CREATE ROLE clerk LOGIN PASSWORD 'of clerk' IN ROLE staff;
     CREATE SCHEMA shop AUTHORIZATION clerk; SET ROLE clerk;
@@ -24,6 +26,9 @@ const SHOP: &str = "
     INSERT INTO shop.orders (total) SELECT generate_series(1, 50); INSERT INTO shop.lines (of) VALUES (1), (2);
     CREATE MATERIALIZED VIEW shop.turnover AS SELECT sum(total) FROM shop.orders; RESET ROLE";
 const SHOP_TABLES: [&str; 2] = ["shop.orders", "shop.lines"];
+/// Counts the slots and the publications.
+const LEFT: &str =
+    "SELECT (SELECT count(*) FROM pg_replication_slots) + count(*) FROM pg_publication";
 
 /// Runs the command. Returns whether it has succeeded, and all that it has printed.
 fn import(pair: &Pair, from: &str, programs: &Path, options: &[&str]) -> (bool, String) {
@@ -51,6 +56,7 @@ fn secure(pair: &mut Pair) -> String {
     fs::write(data.join("pg_hba.conf"), rules).unwrap();
     run(&mut pair.source, &format!("CREATE ROLE mover LOGIN SUPERUSER PASSWORD $${PASSWORD}$$"));
     run(&mut pair.source, "ALTER SYSTEM SET ssl = on");
+    run(&mut pair.source, "ALTER SYSTEM SET log_statement = ddl");
     run(&mut pair.source, "SELECT pg_reload_conf()");
     await_rows(&mut pair.source, "SHOW ssl", "on");
     let (port, root) = (pair.postgres.address().port, certificates.join("ca.crt"));
@@ -68,7 +74,7 @@ fn cut_over_and_roll_back(programs: &Path) {
     let step = |pair: &Pair, options: &[&str], succeeds: bool, expected: &[&str]| {
         let (has_succeeded, printed) = import(pair, &from, programs, options);
         let is_expected =
-            expected.iter().all(|text| printed.contains(text)) && !printed.contains("hid den");
+            expected.iter().all(|text| printed.contains(text)) && !printed.contains(SECRET);
         assert!(has_succeeded == succeeds && is_expected, "{options:?}: {printed}");
     };
     step(&pair, &["--cutover"], false, &["no import has begun"]);
@@ -91,12 +97,11 @@ fn cut_over_and_roll_back(programs: &Path) {
     );
     run(&mut pair.source, "INSERT INTO shop.orders (total) VALUES (1000)");
     for _ in 0..2 {
-        step(&pair, &["--cutover"], true, &["The target has all rows"]);
+        step(&pair, &["--cutover"], true, &["The target has all rows", "source now follows"]);
     }
     step(&pair, &["--check"], true, &["has been cut over already"]);
     assert_eq!(refusal(&mut pair.source, "DELETE FROM shop.lines").code, "25006");
-    let left = "SELECT (SELECT count(*) FROM pg_replication_slots) + count(*) FROM pg_publication";
-    assert_eq!(run(&mut pair.source, left), "0");
+    assert_eq!(run(&mut pair.source, LEFT), "0");
     drop(load);
     assert_equal(&mut pair.source, &mut pair.target, &[&PGBENCH_TABLES[..], &SHOP_TABLES].concat());
     assert_eq!(run(&mut pair.target, "TABLE shop.turnover"), "2275");
@@ -112,12 +117,14 @@ fn cut_over_and_roll_back(programs: &Path) {
             .success()
     );
     let _load = start_pgbench(pair.partita.address(), &pair.directory);
-    step(&pair, &["--rollback"], true, &["rows of shop.orders back", "The source has all rows"]);
+    step(&pair, &["--rollback"], true, &["The source has all rows", "of 6 tables are equal"]);
+    assert_eq!(run(&mut pair.target, LEFT), "0");
     assert_equal(&mut pair.source, &mut pair.target, &[&PGBENCH_TABLES[..], &SHOP_TABLES].concat());
     assert_eq!(refusal(&mut pair.target, order).code, "25006");
     assert!(run(&mut pair.source, order).parse::<u32>().unwrap() > 52);
     step(&pair, &["--rollback"], false, &["was rolled back"]);
-    assert!(!pair.partita.process.log_end().contains("hid den"));
+    let log = fs::read_to_string(pair.postgres.directory().join("log")).unwrap();
+    assert!(!(pair.partita.process.log_end() + &log).contains(SECRET));
 }
 
 fn programs() -> PathBuf {
@@ -173,7 +180,53 @@ fn an_import_that_is_rolled_back_before_its_cutover_leaves_nothing_at_the_source
     let (has_succeeded, printed) = import(&pair, &from, &programs(), &["--cutover"]);
     assert!(!has_succeeded && printed.contains("public.late"), "{printed}");
     assert!(import(&pair, &from, &programs(), &["--rollback"]).0);
-    let left = "SELECT (SELECT count(*) FROM pg_replication_slots) + count(*) FROM pg_publication";
-    assert_eq!(run(&mut Client::connect(pair.postgres.address()).unwrap(), left), "0");
+    assert_eq!(run(&mut Client::connect(pair.postgres.address()).unwrap(), LEFT), "0");
     run(&mut pair.source, "DELETE FROM shop.lines");
+}
+
+/// Cuts over, runs a statement at the source and one at the target, and rolls back. Returns the
+/// pair, and the rollback's outcome.
+fn roll_back_after(at_source: &str, at_target: &str) -> (Pair, bool, String) {
+    let mut pair = Pair::of(Postgres::start_with(postgres::program, &LOGICAL));
+    run(&mut pair.source, SHOP);
+    let from = pair.postgres.address().dsn();
+    for options in [&[][..], &["--cutover"]] {
+        let (has_succeeded, printed) = import(&pair, &from, &programs(), options);
+        assert!(has_succeeded, "{printed}");
+    }
+    run(&mut pair.source, at_source);
+    run(&mut pair.target, at_target);
+    let (has_succeeded, printed) = import(&pair, &from, &programs(), &["--rollback"]);
+    (pair, has_succeeded, printed)
+}
+
+const ORDER: &str = "INSERT INTO shop.orders (total) VALUES (7)";
+
+#[test]
+fn a_rollback_copies_only_the_tables_that_the_source_has_not_followed() {
+    let late = "CREATE TABLE late (id int PRIMARY KEY)";
+    let (mut pair, has_succeeded, printed) =
+        roll_back_after(late, &format!("{late}; INSERT INTO late VALUES (1); {ORDER}"));
+    assert!(has_succeeded && printed.contains("Copied 1 rows of public.late back"), "{printed}");
+    assert!(!printed.contains("of shop.orders back"), "{printed}");
+    assert_equal(&mut pair.source, &mut pair.target, &["late", "shop.orders"]);
+}
+
+#[test]
+fn a_rollback_copies_rows_if_the_subscription_is_gone_or_fails() {
+    let conflict =
+        "SET session_replication_role = replica; INSERT INTO shop.orders VALUES (51, 0); RESET ALL";
+    for at_source in ["DROP SUBSCRIPTION partita_rollback", conflict] {
+        let (mut pair, has_succeeded, printed) = roll_back_after(at_source, ORDER);
+        assert!(has_succeeded && printed.contains("51 rows of shop.orders back"), "{printed}");
+        assert_equal(&mut pair.source, &mut pair.target, &SHOP_TABLES);
+        assert_eq!(run(&mut pair.target, LEFT), "0");
+    }
+}
+
+#[test]
+fn a_rollback_names_the_rows_that_differ_at_the_switch() {
+    let spoil = "SET session_replication_role = replica; DELETE FROM shop.orders WHERE id = 9";
+    let (_, has_succeeded, printed) = roll_back_after(spoil, ORDER);
+    assert!(!has_succeeded && printed.contains("(9) is only at the target"), "{printed}");
 }
