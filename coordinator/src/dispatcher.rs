@@ -139,7 +139,8 @@ impl StatementRunner for Dispatcher {
         parameters: Vec<Datum>,
     ) -> Running<'a, StatementResult> {
         Box::pin(async move {
-            let (mut session, chosen) = views::read::choose(&self.views, session, prepared).await?;
+            let (mut session, chosen) =
+                views::read::choose(&self.views, session, prepared, &parameters).await?;
             run_bound(&mut session, &chosen, parameters, Origin::Nested).await
         })
     }

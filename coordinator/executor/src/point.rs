@@ -20,10 +20,11 @@
 //!
 //! `select`, `locking_select`, `insert` and `change` each build and run one kind of template, with
 //! `shape`, `planner`, `key` and `expression`. `partitioned` picks the partition of a declaratively
-//! partitioned table first.
+//! partitioned table first. `equalities` finds the same kind of conditions in other queries.
 
 mod at_owner;
 mod change;
+mod equalities;
 mod expression;
 mod insert;
 mod key;
@@ -56,6 +57,7 @@ use crate::prepared::Prepared;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
 
+pub(crate) use self::equalities::Equalities;
 pub(crate) use self::key::is_lossless;
 
 /// A statement that touches one row by its key.

@@ -27,7 +27,7 @@ use crate::constraints::foreign_keys;
 use crate::constraints::foreign_keys::new_row::Parents;
 use crate::footprint::Footprint;
 use crate::locks::{for_update, locked_value};
-use crate::point::PointPlan;
+use crate::point::{Equalities, PointPlan};
 use crate::read::by_rows::{ByRows, RowPlanCache, Wanted};
 use crate::routine_calls::expression::CompiledExpressions;
 use crate::session::SessionState;
@@ -79,6 +79,7 @@ pub struct Binding {
     pub incremental_views: Vec<Oid>,
     /// See [`Prepared::variant`].
     variants: Mutex<Vec<(Vec<u8>, Arc<Self>)>>,
+    pub(crate) equalities: OnceLock<Option<Equalities>>,
     pub(crate) has_triggers: bool,
     /// The role whose privileges it is bound with.
     pub role: Oid,
@@ -133,6 +134,7 @@ impl Binding {
                 .into_iter()
                 .collect(),
             variants: Mutex::default(),
+            equalities: OnceLock::new(),
             around_locked_value: None,
             role: session.role(),
             denied,
@@ -171,6 +173,7 @@ impl Binding {
         Self {
             incremental_views: Vec::new(),
             variants: Mutex::default(),
+            equalities: OnceLock::new(),
             around_locked_value: None,
             statement: self.statement.clone(),
             bound,

@@ -7,7 +7,7 @@ use common::error::Report;
 use common::ids::Oid;
 use sqlparser::ast::{
     Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, JoinOperator, Select,
-    SetExpr, Statement, TableFactor, TableWithJoins, visit_expressions,
+    SelectItem, SetExpr, Statement, TableFactor, TableWithJoins, visit_expressions,
 };
 use syntax::ident::{ident_name, name_parts};
 use syntax::parse::{Syntax, parse_generated};
@@ -76,6 +76,38 @@ impl Definition {
             (None, _) => Shape::Rows,
         };
         Ok(Self { select, inputs, shape })
+    }
+
+    /// The first columns of the result. One that shows a column of a table as it is has that
+    /// table's position in [`ViewQuery::uses`] and the column's name, unless FROM has it twice.
+    pub(crate) fn shown_columns(&self) -> Vec<Option<(usize, String)>> {
+        let shown = |expr: &Expr| {
+            let (table, column) = match expr {
+                Expr::Identifier(column) => (None, column),
+                Expr::CompoundIdentifier(parts) if let [table, column] = &parts[..] => {
+                    (Some(ident_name(table)), column)
+                }
+                _ => return None,
+            };
+            let is_named = |input: &Input| table.as_ref().is_none_or(|name| *name == input.alias);
+            let mut inputs = self.inputs.iter().filter(|it| is_named(it) && it.has(column));
+            let used = inputs.next().filter(|_| inputs.next().is_none())?.used;
+            let mentions = self.inputs.iter().filter(|it| it.used == used).count();
+            (mentions == 1).then(|| (used, ident_name(column)))
+        };
+        let mut columns = Vec::new();
+        for item in &self.select.projection {
+            match (item, &self.inputs[..]) {
+                (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }, _) => {
+                    columns.push(shown(expr));
+                }
+                (SelectItem::Wildcard(_), [only]) => {
+                    columns.extend(only.columns.iter().map(|it| Some((only.used, it.clone()))));
+                }
+                _ => break,
+            }
+        }
+        columns
     }
 
     /// FROM and WHERE, with a subquery in place of each input.

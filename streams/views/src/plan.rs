@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use binder::bound::{BoundStatement, OutputColumn};
 use binder::schema::defining_query;
+use changes::tables::row_of;
 use common::collations::in_effect;
 use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
@@ -34,6 +35,7 @@ use crate::definition::{Definition, Shape, refuse, refused};
 use crate::grouping::{Grouping, Kind, part};
 use crate::groups::Layout;
 use crate::sources::Sources;
+use crate::weighted::Weighted;
 
 /// The name of the rows that [`Plan::outputs`] reads.
 pub(crate) const SUMMARIES: &str = "\u{1}summaries";
@@ -48,6 +50,8 @@ pub(crate) struct Plan {
     pub(crate) layout: Option<Layout>,
     /// From weighted summaries of groups to weighted rows; `None` if they are the same.
     pub(crate) outputs: Option<Arc<Prepared>>,
+    /// For the view's first columns: the source and its column that each shows as it is.
+    origins: Vec<Option<(usize, usize)>>,
     terms: Mutex<BTreeMap<Term, Arc<Prepared>>>,
 }
 
@@ -85,7 +89,7 @@ pub(crate) fn is_stray(column: &OutputColumn) -> bool {
     column.name.starts_with("\u{1}w")
 }
 
-/// The types of [`crate::weighted::Weighted::values`].
+/// The types of [`Weighted::values`].
 pub(crate) fn with_weight(types: &[SqlType]) -> Vec<SqlType> {
     [&[Scalar::Int8.into()], types].concat()
 }
@@ -161,7 +165,12 @@ impl Plan {
         // A function may be replaced, and then the stored rows would be those of the old one.
         let is_code = |oid| state.routine(oid).is_some() || state.operator(oid).is_some();
         refuse([(binder::pinning::used(&query.text).any(is_code), "a user-defined function")])?;
-        let mut plan = Self { definition, layout: None, outputs: None, terms: Mutex::default() };
+        let origin = |(source, name): (usize, String)| {
+            Some((source, sources.tables[source].columns.iter().position(|it| it.1 == name)?))
+        };
+        let origins = definition.shown_columns().into_iter().map(|it| origin(it?)).collect();
+        let mut plan =
+            Self { definition, layout: None, outputs: None, origins, terms: Mutex::default() };
         let rows = bind(session, &plan.rows_text(sources, 0)?, OfDefinition(Vec::new()))?;
         require_linear(session, &rows)?;
         let columns = &rows.columns()[1..];
@@ -185,6 +194,27 @@ impl Plan {
         let is_same = computed.eq(sources.view.visible_columns().map(|column| kind(column.ty)));
         refuse([(!is_same, "an aggregate of this type")])?;
         Ok(plan)
+    }
+
+    /// Whether changes of the sources may concern rows of the view that have these values.
+    pub(crate) fn may_concern(
+        &self,
+        changes: &[Weighted],
+        values: &[(usize, Datum)],
+    ) -> Result<bool, Report> {
+        for (source, changes) in changes.iter().enumerate() {
+            for row in changes.rows.keys() {
+                let row = row_of(&changes.types, row)?;
+                let differs = |(column, value): &(usize, Datum)| {
+                    let origin = self.origins.get(*column).copied().flatten();
+                    origin.is_some_and(|(own, at)| own == source && row[at] != *value)
+                };
+                if !values.iter().any(differs) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     /// Its rows are a weight and what [`crate::correction`] expects of the view's shape.

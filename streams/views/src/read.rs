@@ -75,6 +75,7 @@ pub async fn choose<'a>(
     programs: &Programs,
     session: &'a mut SessionState,
     prepared: &Arc<Prepared>,
+    parameters: &[Datum],
 ) -> Result<(Scoped<'a>, Arc<Prepared>), Report> {
     let mut session = Scoped::new(session);
     // A serializable transaction must note the rows that a view is made of.
@@ -91,7 +92,7 @@ pub async fn choose<'a>(
     let mut chosen = Vec::new();
     for view in &prepared.incremental_views {
         let Some(program) = programs.of(prepared.view.state(), *view) else { continue };
-        match correction(&mut session, &program, &snapshot).await {
+        match correction(&mut session, &program, &snapshot, (prepared, parameters)).await {
             Ok(Some(correction)) => {
                 chosen.push((*view, give(&mut session, prepared, *view, correction)?))
             }
@@ -103,12 +104,20 @@ pub async fn choose<'a>(
     if chosen.is_empty() {
         return Ok((session, Arc::clone(prepared)));
     }
+    let variant = variant(&session, prepared, &chosen)?;
+    Ok((session, Arc::new(variant)))
+}
+
+/// The statement over the stored rows of some views, each with or without a correction.
+fn variant(
+    session: &SessionState,
+    prepared: &Prepared,
+    chosen: &[(Oid, bool)],
+) -> Result<Prepared, Report> {
     let key = chosen.iter().flat_map(|(view, is_corrected)| {
         view.0.to_be_bytes().into_iter().chain([u8::from(*is_corrected)])
     });
-    let variant =
-        prepared.variant(&session, &key.collect::<Vec<_>>(), || names(prepared, &chosen))?;
-    Ok((session, Arc::new(variant)))
+    prepared.variant(session, &key.collect::<Vec<_>>(), || names(prepared, chosen))
 }
 
 fn column_types(prepared: &Prepared, view: Oid) -> Vec<SqlType> {
@@ -155,11 +164,12 @@ fn give(
     Ok(true)
 }
 
-/// What the stored rows lack at a snapshot; `None` if only the defining query can tell.
+/// What the stored rows lack for a statement at a snapshot; `None` if the defining query must run.
 async fn correction(
     session: &mut SessionState,
     program: &Program,
     snapshot: &Arc<Snapshot>,
+    (prepared, parameters): (&Prepared, &[Datum]),
 ) -> Result<Option<Correction>, Report> {
     let (sources, coordinator) = (&program.sources, Arc::clone(&session.coordinator));
     let has_written = session.transaction.has_work()
@@ -183,7 +193,14 @@ async fn correction(
     if tail.bytes() == 0 {
         return Ok(Some(Correction::default()));
     }
-    let mut sum = Sum::new(sources, program.plan(session)?);
+    let plan = program.plan(session)?;
+    if prepared.incremental_views.len() == 1 {
+        let stored = variant(session, prepared, &[(sources.view.oid, false)])?;
+        if !plan.may_concern(&tail.changes, &stored.required_values(session, parameters)?)? {
+            return Ok(Some(Correction::default()));
+        }
+    }
+    let mut sum = Sum::new(sources, plan);
     if !Box::pin(sum.add_changes((session, snapshot), &tail.changes, BYTES_MAX)).await? {
         return Ok(None);
     }

@@ -21,10 +21,28 @@ use crate::session::SessionState;
 /// The key of the row, and what else must hold.
 pub(super) struct PointKey {
     pub(super) target: Arc<TargetTable>,
-    /// One expression for each key column, and the column's type if that is a narrower integer.
-    key: Vec<(RowExpression, Option<Scalar>)>,
+    /// One for each key column.
+    key: Vec<ColumnValue>,
     /// The whole WHERE condition, unless the key says it all.
     pub(super) residual: Option<RowExpression>,
+}
+
+/// The value that a condition allows a column.
+pub(super) struct ColumnValue {
+    value: RowExpression,
+    /// The column's type if that is a narrower integer.
+    narrow: Option<Scalar>,
+}
+
+impl ColumnValue {
+    /// NULL if no row can have it.
+    pub(super) fn evaluate(&self, parameters: &[Datum]) -> Result<Datum, Report> {
+        let value = self.value.evaluate(&[], parameters)?;
+        Ok(match self.narrow {
+            Some(narrow) => as_integer(&value, narrow).unwrap_or(Datum::Null),
+            None => value,
+        })
+    }
 }
 
 /// Whether the encoded key loses nothing of a type, so that equal keys are equal values.
@@ -83,6 +101,22 @@ fn equated(conjunct: &Expr, is_column: impl Fn(&Expr) -> bool) -> Option<&Expr> 
 }
 
 impl Planner<'_> {
+    pub(super) fn column_value(
+        &self,
+        conjuncts: &[&Expr],
+        visible: usize,
+        ty: SqlType,
+    ) -> Result<Option<ColumnValue>, Report> {
+        let found = conjuncts.iter().find_map(|conjunct| {
+            equals_column(conjunct, visible)
+                .zip(Some(ty))
+                .or_else(|| equals_widened(conjunct, visible, ty))
+        });
+        let Some((value, compared_as)) = found else { return Ok(None) };
+        let narrow = (compared_as != ty).then_some(ty.scalar);
+        Ok(self.compile(value, &[], compared_as)?.map(|value| ColumnValue { value, narrow }))
+    }
+
     pub(super) fn key(
         &self,
         target: &Arc<TargetTable>,
@@ -100,16 +134,8 @@ impl Planner<'_> {
             if !is_lossless(ty) {
                 return Ok(None);
             }
-            let found = conjuncts.iter().find_map(|conjunct| {
-                equals_column(conjunct, visible)
-                    .zip(Some(ty))
-                    .or_else(|| equals_widened(conjunct, visible, ty))
-            });
-            let Some((value, compared_as)) = found else {
-                return Ok(None);
-            };
-            let Some(value) = self.compile(value, &[], compared_as)? else { return Ok(None) };
-            key.push((value, (compared_as != ty).then_some(ty.scalar)));
+            let Some(value) = self.column_value(&conjuncts, visible, ty)? else { return Ok(None) };
+            key.push(value);
             used += 1;
         }
         let residual = if used == conjuncts.len() {
@@ -128,11 +154,8 @@ impl PointKey {
     /// The encoded key; `None` when a part of it is NULL or out of range: then no row matches.
     pub(super) fn encode(&self, parameters: &[Datum]) -> Result<Option<Bytes>, Report> {
         let mut values = SmallVec::<[Datum; 3]>::new();
-        for (part, narrow) in &self.key {
-            let mut value = part.evaluate(&[], parameters)?;
-            if let Some(narrow) = narrow {
-                value = as_integer(&value, *narrow).unwrap_or(Datum::Null);
-            }
+        for part in &self.key {
+            let value = part.evaluate(parameters)?;
             if value.is_null() {
                 return Ok(None);
             }

@@ -122,6 +122,50 @@ fn random_changes_are_read_exactly_before_and_after_their_maintenance() {
 }
 
 #[test]
+fn a_read_of_one_value_is_corrected_only_for_changes_that_may_concern_it() {
+    const READS: [(usize, &str); 9] = [
+        (0, "customer = 1"),
+        (0, "n = 2::bigint AND is_paid = true"),
+        (2, "tag = 'bo'"),
+        (4, "customer = 2"),
+        (4, "customer = 2 OR count = 1"),
+        (7, "name = 'ann'"),
+        (8, "id = 3"),
+        (9, "name = 'cy'"),
+        (11, "n = 1"),
+    ];
+    let (mut client, partita, _directory) = alone(SCHEMA);
+    let (mut holder, mut random) =
+        (Client::connect(partita.address()).unwrap(), Random::new(2, "views"));
+    (0..60).for_each(|_| drop(run(&mut client, &change(&mut random))));
+    let views = std::collections::BTreeSet::from(READS.map(|(at, _)| at));
+    views.iter().for_each(|at| create(&mut client, &format!("v{at}"), QUERIES[*at]));
+    let mut hold = |client: &mut Client| {
+        run(&mut holder, "COMMIT");
+        views.iter().for_each(|at| await_stored_rows(client, &format!("v{at}"), QUERIES[*at]));
+        hold_maintenance(&mut holder);
+    };
+    for _ in 0..8 {
+        hold(&mut client);
+        for _ in 0..3 {
+            run(&mut client, &change(&mut random));
+            for (at, condition) in READS {
+                let read = |rows| texts(&format!("SELECT * FROM {rows} WHERE {condition}"));
+                let expected = run(&mut client, &read(format!("({}) r", QUERIES[at])));
+                assert_eq!(run(&mut client, &read(format!("v{at}"))), expected, "{condition}");
+            }
+        }
+    }
+    hold(&mut client);
+    run(&mut client, "INSERT INTO orders VALUES (100, 9)");
+    for (customer, is_corrected) in [(2, false), (9, true)] {
+        let plan =
+            run(&mut client, &format!("EXPLAIN SELECT * FROM v4 WHERE customer = {customer}"));
+        assert_eq!(plan.contains("Append"), is_corrected, "{plan}");
+    }
+}
+
+#[test]
 fn changes_that_the_stream_lacks_rebuild_the_view() {
     let (mut client, mut partita, directory) =
         alone(&format!("{SCHEMA}; INSERT INTO parts VALUES (0, 1), (5, 2)"));
