@@ -48,6 +48,11 @@ def resident_megabytes(pid: int, peak: bool = False) -> float:
     return int(_status_field(pid, "VmHWM" if peak else "VmRSS")) / 1024
 
 
+def anonymous_megabytes(pid: int) -> float:
+    """Without the pages of the program and of other files, which the kernel can drop."""
+    return int(_status_field(pid, "RssAnon")) / 1024
+
+
 def catches_signal(pid: int, number: int) -> bool:
     return bool(int(_status_field(pid, "SigCgt"), 16) >> (number - 1) & 1)
 

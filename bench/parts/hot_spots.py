@@ -127,8 +127,8 @@ def global_indexes(bench: Bench) -> None:
             runs[name].append(inserts_into(name).run(server, bench.seconds / 2).rate)
         rates = {name: statistics.median(values) for name, values in runs.items()}
         table.add("none", rates["plain"])
+        rate = LOAD_SHARE * min(rates.values())
         for name in ("async", "sync"):
-            rate = LOAD_SHARE * rates[name]
             lags = lags_ms(server, bench.seconds, rate) if name == "async" else []
             reads = strong_reads_ms(server, name, bench.seconds, rate)
             table.add(

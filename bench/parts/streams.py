@@ -11,8 +11,9 @@ from harness import partita
 from harness.installation import postgres_program
 from harness.part import Bench, Kind, Part
 from harness.pgbench import Load
-from harness.processes import run
-from harness.servers import Server, connection_string
+from harness.processes import Failure, run
+from harness.report import Table
+from harness.servers import Server, connection_string, load
 
 SCALE = 10
 ORDERS, CUSTOMERS = 10_000_000, 10_000
@@ -24,6 +25,8 @@ PGOUTPUT = ["--plugin=pgoutput", "-o", "proto_version=1", "-o", "publication_nam
 STAMP = "INSERT INTO stamps VALUES (extract(epoch FROM clock_timestamp()))"
 VIEW = "SELECT customer, sum(amount) FROM orders GROUP BY customer"
 CUSTOMER = f"\\set n random(1, {CUSTOMERS})\n"
+READS = ["SELECT * FROM orders WHERE id = :n;", "SELECT * FROM totals WHERE customer = :n;"]
+CONSUMER, DELAY, VIEWS = "consumer", "delay", "view"
 
 
 @contextlib.contextmanager
@@ -65,22 +68,40 @@ def delay_p99_ms(bench: Bench, server: Server) -> float:
 
         reader = threading.Thread(target=read)
         reader.start()
-        Load(STAMP, options=[f"--rate={RATE}"]).run(server, bench.seconds)
+        sent = Load(STAMP, options=[f"--rate={RATE}"]).run(server, bench.seconds)
         time.sleep(1)
         child.kill()
         reader.join()
+    if len(delays) < sent.count or sent.rate < 0.9 * RATE:
+        raise Failure(
+            f"{len(delays)} of {sent.count} rows arrived, sent at {sent.rate:.0f} a second"
+        )
     return statistics.quantiles(delays, n=100)[-1]
 
 
-def view_reads_ms(bench: Bench, server: Server, rows: int) -> list[float]:
+def read_ms(bench: Bench, server: Server, read: str, writes: Load | None) -> float:
+    """The median time of one client's reads."""
+    reads, times = Load(CUSTOMER + read, clients=1), list[float]()
+    if writes is None:
+        return statistics.median(reads.latencies_ms(server, bench.seconds))
+    writes.latencies_ms(
+        server, bench.seconds, RATE, lambda: times.extend(reads.latencies_ms(server, 1))
+    )
+    return statistics.median(times)
+
+
+def view_reads(bench: Bench, server: Server, rows: int, table: Table) -> None:
     server.sql("CREATE TABLE orders (id int PRIMARY KEY, customer int, amount int)")
     values = f"SELECT i, 1 + i % {CUSTOMERS}, i % 100 FROM generate_series(1, {rows}) i"
     server.sql(f"INSERT INTO orders {values}")
     options = "maintenance = async, partition_by = 'hash (customer)'"
     server.sql(f"CREATE MATERIALIZED VIEW totals WITH ({options}) AS {VIEW}")
-    reads = ["SELECT * FROM orders WHERE id = :n;", "SELECT * FROM totals WHERE customer = :n;"]
-    loads = [Load(CUSTOMER + read, clients=1) for read in reads]
-    return [1e3 / load.run(server, bench.seconds).rate for load in loads]
+    load([server])
+    change = f"\\set n random(1, {rows})\nUPDATE orders SET amount = amount + 1 WHERE id = :n;"
+    for when, writes in (("", None), (f", beside {RATE:,} updates a second", Load(change))):
+        by_key, of_view = (read_ms(bench, server, read, writes) for read in READS)
+        table.add(f"read by key{when} (µs)", 1e3 * by_key, 1.0)
+        table.add(f"one row of a view{when} (µs)", 1e3 * of_view, of_view / by_key)
 
 
 def measure(bench: Bench) -> None:
@@ -89,23 +110,26 @@ def measure(bench: Bench) -> None:
         partita.start(bench.binary) as server,
         bench.table(f"Scale {scale}; {orders:,} orders.", "measure", "value", "ratio") as table,
     ):
-        run(postgres_program("pgbench"), "-i", "-q", "-I", "dtgp", "-s", scale, "-p", server.port)
-        rounds = [rates(bench, server) for _ in range(bench.rounds)]
-        found = [statistics.median(own) for own in zip(*rounds, strict=True)]
-        for name, rate in zip((PLAIN, PUBLISHED, CONSUMED), found, strict=True):
-            table.add(name, rate, rate / found[0])
-        table.add("commit to consumer, p99 (ms)", delay_p99_ms(bench, server))
-        by_key, of_view = view_reads_ms(bench, server, orders)
-        table.add("read by key (ms)", by_key, 1.0)
-        table.add("one row of a view (ms)", of_view, of_view / by_key)
+        if bench.wants(CONSUMER):
+            init = ["-i", "-q", "-I", "dtgp", "-s", str(scale), "-p", str(server.port)]
+            run(postgres_program("pgbench"), *init)
+            load([server])
+            rounds = [rates(bench, server) for _ in range(bench.rounds)]
+            for name, *found in zip((PLAIN, PUBLISHED, CONSUMED), *rounds, strict=True):
+                ratios = [rate / plain for rate, (plain, *_) in zip(found, rounds, strict=True)]
+                table.add(name, statistics.median(found), statistics.median(ratios))
+        if bench.wants(DELAY):
+            table.add("commit to consumer, p99 (ms)", delay_p99_ms(bench, server))
+        if bench.wants(VIEWS):
+            view_reads(bench, server, orders, table)
 
 
 STREAMS = Part(
     "streams",
     "the cost and the delay of a consumer, and reads of an incremental view",
     Kind.ALONE,
-    [PLAIN, PUBLISHED, CONSUMED],
+    [CONSUMER, DELAY, VIEWS],
     measure,
-    rounds=3,
-    seconds=10,
+    rounds=5,
+    seconds=3,
 )
