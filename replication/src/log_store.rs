@@ -55,7 +55,8 @@ pub(crate) struct Entries {
     cache_bytes: usize,
 }
 
-fn size(entry: &Entry) -> usize {
+/// The memory that an entry takes, about.
+pub(crate) fn size(entry: &Entry) -> usize {
     ENTRY_OVERHEAD
         + if let EntryPayload::Normal(payload) = &entry.payload { payload.0.len() } else { 0 }
 }

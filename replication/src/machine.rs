@@ -27,6 +27,7 @@ use parking_lot::Mutex;
 use storage::{Engine, Frame, StorageError};
 
 use crate::journal::{is_transient, put};
+use crate::log_store::size;
 use crate::raft::{Entry, LogId, Membership, Peer, SnapshotMeta, Types, blocking, pack, unpack};
 use crate::store::{ReplicaKey, Store, Stored};
 
@@ -35,6 +36,8 @@ pub(crate) const MEMBERS: &str = "raft/members";
 const GROUP: &str = "raft/group";
 /// Between attempts to apply an entry to a full disk.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
+/// Entries share a write up to this size, which the engine takes without a change of thread.
+const APPLY_BYTES: usize = 16 << 10;
 
 /// Where the data of a snapshot is.
 #[derive(Clone, Copy, Debug)]
@@ -181,48 +184,49 @@ impl Machine {
         self.adopt(engine).map(drop)
     }
 
-    pub(crate) async fn apply_entry(&self, Entry { log_id, payload }: Entry) -> Result<(), Report> {
-        self.store.journal().assert_invariant(
-            self.applied().is_none_or(|applied| applied.index + 1 == log_id.index),
-            "Raft entries are applied in order, once, and without a gap",
-        );
-        let (mut frame, members) = match payload {
-            EntryPayload::Blank => (Frame::new(), None),
-            EntryPayload::Normal(body) => {
-                let damaged = || {
-                    Report::new(
-                        SqlState::DATA_CORRUPTED,
-                        format!("entry {log_id} of replica {} is no frame", self.key()),
-                    )
-                };
-                (storage::decode_body(&body.0).ok_or_else(damaged)?, None)
-            }
-            EntryPayload::Membership(members) => {
-                (Frame::new(), Some(Membership::new(Some(log_id), members)))
-            }
-        };
-        frame.extend(members.iter().map(|members| put(MEMBERS, Some(pack(members)))));
-        frame.push(put(
-            APPLIED,
-            Some(rmp_serde::to_vec(&log_id).expect("plain data always serialises").into()),
-        ));
-        self.append(self.require_engine()?, Arc::new([frame])).await?;
+    /// Applies consecutive entries with one write.
+    pub(crate) async fn apply(&self, entries: Vec<Entry>) -> Result<(), Report> {
+        let (mut last, mut last_members) = (self.applied(), None);
+        let mut frames = Vec::with_capacity(entries.len());
+        for Entry { log_id, payload } in entries {
+            self.store.journal().assert_invariant(
+                last.replace(log_id).is_none_or(|before| before.index + 1 == log_id.index),
+                "Raft entries are applied in order, once, and without a gap",
+            );
+            let mut frame = match payload {
+                EntryPayload::Blank => Frame::new(),
+                EntryPayload::Normal(body) => storage::decode_body(&body.0).ok_or_else(|| {
+                    let message = format!("entry {log_id} of replica {} is no frame", self.key());
+                    Report::new(SqlState::DATA_CORRUPTED, message)
+                })?,
+                EntryPayload::Membership(members) => {
+                    let members = last_members.insert(Membership::new(Some(log_id), members));
+                    vec![put(MEMBERS, Some(pack(members)))]
+                }
+            };
+            frame.push(put(
+                APPLIED,
+                Some(rmp_serde::to_vec(&log_id).expect("plain data always serialises").into()),
+            ));
+            frames.push(frame);
+        }
+        self.append(self.require_engine()?, frames.into()).await?;
         let mut applied = self.applied.lock();
-        applied.last_log_id = Some(log_id);
-        if let Some(members) = members {
+        applied.last_log_id = last;
+        if let Some(members) = last_members {
             applied.last_membership = members;
         }
         Ok(())
     }
 
-    /// Appends a frame, however long the disk is full.
-    async fn append(&self, engine: Arc<Engine>, frames: Arc<[Frame; 1]>) -> Result<(), Report> {
-        if let Ok(Some(_)) = engine.append_committed_at_once(&*frames) {
+    /// Appends frames, however long the disk is full.
+    async fn append(&self, engine: Arc<Engine>, frames: Arc<[Frame]>) -> Result<(), Report> {
+        if let Ok(Some(_)) = engine.append_committed_at_once(&frames) {
             return Ok(());
         }
         loop {
             let (engine, frames) = (Arc::clone(&engine), Arc::clone(&frames));
-            match blocking(move || engine.append_committed(&*frames)).await {
+            match blocking(move || engine.append_committed(&frames)).await {
                 Err(error) if is_transient(&error) => {
                     if self.problem.lock().replace(error.message.clone()).is_none() {
                         tracing::error!(
@@ -280,9 +284,19 @@ impl RaftStateMachine<Types> for Handle {
         &mut self,
         mut entries: S,
     ) -> io::Result<()> {
-        while let Some((entry, responder)) = entries.try_next().await? {
-            self.0.apply_entry(entry).await.map_err(io::Error::other)?;
-            responder.into_iter().for_each(|responder| responder.send(()));
+        let mut next = entries.try_next().await?;
+        while next.is_some() {
+            let (mut batch, mut responders, mut bytes) = (Vec::new(), Vec::new(), 0);
+            while let Some((entry, responder)) = next.take_if(|(entry, _)| {
+                bytes += size(entry);
+                batch.is_empty() || bytes <= APPLY_BYTES
+            }) {
+                batch.push(entry);
+                responders.extend(responder);
+                next = entries.try_next().await?;
+            }
+            self.0.apply(batch).await.map_err(io::Error::other)?;
+            responders.into_iter().for_each(|responder| responder.send(()));
         }
         Ok(())
     }

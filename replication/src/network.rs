@@ -29,7 +29,7 @@ use tokio::time::Instant;
 
 use crate::contacts::Contacts;
 use crate::machine::{Data, Machine};
-use crate::notices::without_notices;
+use crate::notices::{Announced, without_notices};
 use crate::pipelining::in_order;
 use crate::progress::Progress;
 use crate::raft::{LeaderId, LogId, Peer, SnapshotMeta, Types, Vote, pack, unpack};
@@ -157,13 +157,15 @@ pub(crate) struct Link {
     pub(crate) to: u64,
     pub(crate) peer: Peer,
     thrift: Arc<Mutex<Thrift>>,
+    announced: Arc<Mutex<Announced<Option<LogId>>>>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, to: u64, peer: &Peer) -> Link {
-        Link { network: self.clone(), to, peer: peer.clone(), thrift: Arc::default() }
+        let (thrift, announced) = Default::default();
+        Link { network: self.clone(), to, peer: peer.clone(), thrift, announced }
     }
 }
 
@@ -208,10 +210,15 @@ impl Link {
 
     async fn append_in_stream(
         &self,
-        request: AppendEntriesRequest<Types>,
+        mut request: AppendEntriesRequest<Types>,
     ) -> Sent<StreamAppendResult<Types>> {
         let before = request.prev_log_id;
         let (last, sent) = (request.entries.last().map(|entry| entry.log_id), Instant::now());
+        // Raft sends a notice only of a commit that comes after the request.
+        if request.leader_commit < last {
+            request.leader_commit =
+                self.announced.lock().beside_entries(request.leader_commit, sent);
+        }
         let answer = self.append(request).await?;
         if last.is_some() {
             self.thrift.lock().note(sent, self.network.machine.applied() >= last);

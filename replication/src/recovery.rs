@@ -71,7 +71,7 @@ impl Survivor {
         while let Some(entry) =
             entries.try_next().await.map_err(|error| Report::internal(error.to_string()))?
         {
-            self.machine.apply_entry(entry).await?;
+            self.machine.apply(vec![entry]).await?;
         }
         self.machine.require_engine()
     }

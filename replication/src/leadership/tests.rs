@@ -79,5 +79,5 @@ async fn an_entry_after_a_gap_is_not_applied() {
     let machine = Machine::open(store, stored, engine, memory_bytes).await.unwrap();
     machine.seed(peer, 1, 0, Frame::new()).await.unwrap();
     let log_id = LogId::new(LeaderId { term: 1, node_id: 1 }, 3);
-    machine.apply_entry(Entry { log_id, payload: EntryPayload::Blank }).await.unwrap();
+    machine.apply(vec![Entry { log_id, payload: EntryPayload::Blank }]).await.unwrap();
 }
