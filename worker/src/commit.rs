@@ -18,6 +18,7 @@
 mod appender;
 mod doubts;
 mod flights;
+mod gathering;
 mod job;
 mod queue;
 pub(crate) mod replicated;
