@@ -230,3 +230,21 @@ fn a_rollback_names_the_rows_that_differ_at_the_switch() {
     let (_, has_succeeded, printed) = roll_back_after(spoil, ORDER);
     assert!(!has_succeeded && printed.contains("(9) is only at the target"), "{printed}");
 }
+
+#[test]
+fn a_cutover_goes_on_if_the_source_cannot_subscribe() {
+    let mut pair = Pair::of(Postgres::start_with(postgres::program, &LOGICAL));
+    run(&mut pair.source, &format!("{SHOP}; ALTER ROLE clerk REPLICATION"));
+    run(&mut pair.source, "GRANT CREATE ON DATABASE postgres TO clerk");
+    let from = format!("postgresql://clerk@127.0.0.1:{}/postgres", pair.postgres.address().port);
+    for (options, expected) in [(&[][..], "are equal"), (&["--cutover"], "cannot follow")] {
+        let (has_succeeded, printed) = import(&pair, &from, &programs(), options);
+        assert!(has_succeeded && printed.contains(expected), "{printed}");
+    }
+    assert_eq!(run(&mut pair.target, LEFT), "0");
+    run(&mut pair.target, ORDER);
+    let (has_succeeded, printed) =
+        import(&pair, &pair.postgres.address().dsn(), &programs(), &["--rollback"]);
+    assert!(has_succeeded, "{printed}");
+    assert_equal(&mut pair.source, &mut pair.target, &SHOP_TABLES);
+}
