@@ -12,6 +12,7 @@
 //! | `plan` | the statements that compute a correction |
 //! | `correction` | runs them; `groups` and `rows` apply their results to the state |
 //! | `weighted` | rows, each with the number of its added or removed copies |
+//! | `touched` | the recently changed rows, by which a read of a few keys avoids a correction |
 //! | `store` | the state's table, and the progress in it |
 //! | [`programs`] | what a coordinator keeps of each view |
 //! | [`read`], [`maintain`], `status` | the three users of all that |
@@ -35,6 +36,7 @@ mod rows;
 mod sources;
 mod status;
 mod store;
+mod touched;
 mod weighted;
 
 pub use plan::{check, count};

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use binder::bound::{BoundStatement, OutputColumn};
 use binder::schema::defining_query;
-use changes::tables::row_of;
 use common::collations::in_effect;
 use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
@@ -35,7 +34,6 @@ use crate::definition::{Definition, Shape, refuse, refused};
 use crate::grouping::{Grouping, Kind, part};
 use crate::groups::Layout;
 use crate::sources::Sources;
-use crate::weighted::Weighted;
 
 /// The name of the rows that [`Plan::outputs`] reads.
 pub(crate) const SUMMARIES: &str = "\u{1}summaries";
@@ -89,7 +87,7 @@ pub(crate) fn is_stray(column: &OutputColumn) -> bool {
     column.name.starts_with("\u{1}w")
 }
 
-/// The types of [`Weighted::values`].
+/// The types of [`crate::weighted::Weighted::values`].
 pub(crate) fn with_weight(types: &[SqlType]) -> Vec<SqlType> {
     [&[Scalar::Int8.into()], types].concat()
 }
@@ -196,25 +194,12 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Whether changes of the sources may concern rows of the view that have these values.
-    pub(crate) fn may_concern(
-        &self,
-        changes: &[Weighted],
-        values: &[(usize, Datum)],
-    ) -> Result<bool, Report> {
-        for (source, changes) in changes.iter().enumerate() {
-            for row in changes.rows.keys() {
-                let row = row_of(&changes.types, row)?;
-                let differs = |(column, value): &(usize, Datum)| {
-                    let origin = self.origins.get(*column).copied().flatten();
-                    origin.is_some_and(|(own, at)| own == source && row[at] != *value)
-                };
-                if !values.iter().any(differs) {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
+    /// Of values of the view's columns, those that a source shows as they are: each with the source
+    /// and its column.
+    pub(crate) fn of_sources(&self, values: Vec<(usize, Datum)>) -> Vec<((usize, usize), Datum)> {
+        let of_source =
+            |(column, value): (usize, Datum)| Some(((*self.origins.get(column)?)?, value));
+        values.into_iter().filter_map(of_source).collect()
     }
 
     /// Its rows are a weight and what [`crate::correction`] expects of the view's shape.

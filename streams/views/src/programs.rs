@@ -16,6 +16,7 @@ use txn::coordinator::Coordinator;
 use crate::plan::Plan;
 use crate::sources::Sources;
 use crate::store::{Access, STATE_SCHEMA, state_name};
+use crate::touched::Touched;
 
 /// Those of the views that were used under the newest version of the catalog.
 #[derive(Default)]
@@ -27,6 +28,7 @@ pub(crate) struct Program {
     /// `None` until maintenance has created it.
     pub(crate) store: Option<Arc<Table>>,
     plan: OnceLock<Plan>,
+    pub(crate) touched: Mutex<Touched>,
 }
 
 impl Programs {
@@ -52,6 +54,7 @@ impl Program {
             sources: Sources::of(state, table),
             store: state.table_named(STATE_SCHEMA, &state_name(view)),
             plan: OnceLock::new(),
+            touched: Mutex::default(),
         })
     }
 

@@ -23,6 +23,7 @@ use crate::programs::{Program, Programs};
 use crate::rows::Correction;
 use crate::sources::{Found, Tail};
 use crate::store::Access;
+use crate::touched::Fetch;
 
 /// The notes that a reader goes through, and the memory of its changes and of its correction.
 const BYTES_MAX: usize = 8 << 20;
@@ -186,6 +187,16 @@ async fn correction(
     {
         return Ok(Some(Correction::default()));
     }
+    let plan = program.plan(session)?;
+    if prepared.incremental_views.len() == 1 {
+        let stored = variant(session, prepared, &[(sources.view.oid, false)])?;
+        let values = plan.of_sources(stored.required_values(session, parameters)?);
+        let interval = (progress.watermark, snapshot.at());
+        match is_touched(session, program, interval, &values, is_valid).await? {
+            Some(true) => {}
+            untouched => return Ok(untouched.map(|_| Correction::default())),
+        }
+    }
     let mut tail = Tail::begin(&coordinator, sources, progress.watermark, snapshot.at()).await?;
     if !read_all(session, &mut tail, snapshot.at()).await? || !is_valid() {
         return Ok(None);
@@ -193,18 +204,40 @@ async fn correction(
     if tail.bytes() == 0 {
         return Ok(Some(Correction::default()));
     }
-    let plan = program.plan(session)?;
-    if prepared.incremental_views.len() == 1 {
-        let stored = variant(session, prepared, &[(sources.view.oid, false)])?;
-        if !plan.may_concern(&tail.changes, &stored.required_values(session, parameters)?)? {
-            return Ok(Some(Correction::default()));
-        }
-    }
     let mut sum = Sum::new(sources, plan);
     if !Box::pin(sum.add_changes((session, snapshot), &tail.changes, BYTES_MAX)).await? {
         return Ok(None);
     }
     Box::pin(sum.correction(session, store, false)).await.map(Some)
+}
+
+/// Whether the changes in an interval may concern the rows of the view that have these values of
+/// its sources. `None` if they cannot be read.
+async fn is_touched(
+    session: &SessionState,
+    program: &Program,
+    (watermark, at): (Timestamp, Timestamp),
+    values: &[((usize, usize), Datum)],
+    is_valid: impl Fn() -> bool,
+) -> Result<Option<bool>, Report> {
+    if values.is_empty() {
+        return Ok(Some(true));
+    }
+    let concerns = |source: usize, row: &[Datum]| {
+        values.iter().all(|((own, column), value)| *own != source || row[*column] == *value)
+    };
+    let known = program.touched.lock().free_until(watermark, concerns);
+    let Some(after) = known.filter(|known| *known < at) else { return Ok(Some(known.is_none())) };
+    let mut tail = Tail::begin(&session.coordinator, &program.sources, after, at).await?;
+    // Another reader's interval may have only one of two changes that cancel.
+    tail.cancels = false;
+    if !read_all(session, &mut tail, at).await? || !is_valid() {
+        return Ok(None);
+    }
+    let fetch = Fetch::of((after, at), &tail.changes)?;
+    let is_touched = fetch.has(concerns);
+    program.touched.lock().add(fetch);
+    Ok(Some(is_touched))
 }
 
 /// Whether it has come to the timestamp within the limits.

@@ -55,6 +55,8 @@ pub(crate) struct Tail<'a> {
     pub(crate) changes: Vec<Weighted>,
     /// The bytes of all notes so far.
     pub(crate) scanned: usize,
+    /// Whether a removed row cancels an added one. Otherwise each counts as added.
+    pub(crate) cancels: bool,
 }
 
 /// Where the notes of a table have the columns of each source that it belongs to.
@@ -179,6 +181,7 @@ impl<'a> Tail<'a> {
             layouts: Tables::default(),
             changes: sources.tables.iter().map(|source| Weighted::new(source.types())).collect(),
             scanned: 0,
+            cancels: true,
         })
     }
 
@@ -227,7 +230,7 @@ impl<'a> Tail<'a> {
             let row = row_of(&layout.types, row)?;
             for (source, positions) in &layout.positions {
                 let needed: Vec<Datum> = positions.iter().map(|at| row[*at].clone()).collect();
-                self.changes[*source].add(&needed, weight)?;
+                self.changes[*source].add(&needed, if self.cancels { weight } else { 1 })?;
             }
         }
         Ok(Found::Change)

@@ -163,6 +163,13 @@ fn a_read_of_one_value_is_corrected_only_for_changes_that_may_concern_it() {
             run(&mut client, &format!("EXPLAIN SELECT * FROM v4 WHERE customer = {customer}"));
         assert_eq!(plan.contains("Append"), is_corrected, "{plan}");
     }
+    // For the first reader two changes cancel. The snapshot of the second lies between them.
+    let mut earlier = Client::connect(partita.address()).unwrap();
+    run(&mut client, "INSERT INTO orders VALUES (101, 8)");
+    run(&mut earlier, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM orders");
+    run(&mut client, "DELETE FROM orders WHERE id = 101");
+    let read = "SELECT customer FROM v4 WHERE customer = 8";
+    assert_eq!([run(&mut client, read), run(&mut earlier, read)], ["", "8"]);
 }
 
 #[test]
