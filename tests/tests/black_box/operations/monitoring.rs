@@ -151,6 +151,7 @@ fn three_nodes_show_their_work_and_their_troubles() {
     );
 
     let probe = |path: &str| curl(&format!("http://127.0.0.1:{}/{path}", ports[0]), &[]).0;
+    run(&mut clients[0], "SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
     nodes.kill(2);
     wait::until(SOON, || {
         (probe("ready") == 200
