@@ -2,6 +2,7 @@
 
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use tests::client::Client;
@@ -89,7 +90,10 @@ fn copies_are_evened_out_only_when_the_cluster_may_rebalance() {
 
 /// Keeps the first node busy until the plan that the cluster proposes for that has run.
 fn run_plan_under(nodes: &mut Nodes, transaction: impl Fn(&mut Client) + Sync) -> String {
-    // With one core, a few clients keep the node busy on any machine.
+    // With one core, a few clients keep the node busy on any machine. It must get more than half of
+    // that core, so two such nodes cannot share it.
+    static CORE: Mutex<()> = Mutex::new(());
+    let _core = CORE.lock().unwrap_or_else(PoisonError::into_inner);
     let node = nodes.process(0).id().to_string();
     let pinned = Command::new("taskset").args(["-apc", "0", &node]).output().unwrap();
     assert!(pinned.status.success(), "{pinned:?}");
