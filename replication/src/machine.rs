@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use common::error::{Report, SqlError};
-use common::ids::{GroupId, ShardId};
+use common::ids::{GroupId, LogPosition, ShardId};
 use common::sqlstate::SqlState;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -182,6 +182,17 @@ impl Machine {
         let written = Arc::clone(&engine);
         blocking(move || written.append(&[frame])).await?;
         self.adopt(engine).map(drop)
+    }
+
+    /// For a follower: keeps what it applies until the leader announces what is needed. A former
+    /// leader holds nothing if it had no readers of its log, and its successor may have one.
+    pub(crate) fn hold_new_log(&self) {
+        if let Some(engine) = self.engine.load().as_ref()
+            && engine.log_held() == LogPosition(u64::MAX)
+            && self.key().group != GroupId::CATALOG
+        {
+            engine.hold_log(engine.log_end());
+        }
     }
 
     /// Applies consecutive entries with one write.

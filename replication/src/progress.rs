@@ -19,7 +19,8 @@ pub(crate) struct Progress {
     index: u64,
     closed: Timestamp,
     oldest_snapshot: Timestamp,
-    /// From where the index feeds need the engine's log.
+    /// From where index feeds and the change stream need the engine's log. It is never beyond the
+    /// log's end, where one of them may begin before the next announcement.
     log_held: LogPosition,
     /// Only now and then: it has an entry for each group of the cluster.
     decided_up_to: Option<HashMap<GroupId, Timestamp>>,
@@ -34,7 +35,7 @@ impl Progress {
             index,
             closed,
             oldest_snapshot: engine.oldest_snapshot(),
-            log_held: engine.log_held(),
+            log_held: engine.log_end().min(engine.log_held()),
             decided_up_to,
         }
     }
@@ -65,15 +66,16 @@ impl Announced {
         else {
             return;
         };
+        // Also while an undecided transaction keeps the closed timestamp where it is.
+        if let Some(engine) = engine.filter(|engine| engine.log_held() != progress.log_held) {
+            engine.hold_log(progress.log_held);
+        }
         if self.closed.is_some_and(|(closed, _)| closed >= progress.closed) {
             return;
         }
         self.closed = Some((progress.closed, came));
         if let Some(engine) = engine {
             engine.set_oldest_snapshot(progress.oldest_snapshot);
-            if engine.log_held() != progress.log_held {
-                engine.hold_log(progress.log_held);
-            }
             progress
                 .decided_up_to
                 .into_iter()

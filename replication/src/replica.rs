@@ -306,6 +306,7 @@ impl Replica {
         Ok(match unpack(body)? {
             Message::Append(request) => {
                 self.follow(request.vote.leader_id)?;
+                self.machine.hold_new_log();
                 pack(&self.raft.append_entries(request).await.map_err(stopped)?)
             }
             Message::Heartbeat { leader, promise } => pack(&self.answer_heartbeat(leader, promise)),
