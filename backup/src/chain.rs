@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use catalog::oracle::physical_micros;
-use chrono::DateTime;
+use chrono::{DateTime, Local, NaiveDateTime};
 use futures::{Stream, StreamExt};
 
 use crate::error::{BackupError, Result};
@@ -14,13 +14,19 @@ use crate::location::Location;
 /// Manifests that are read at once.
 const READS_MAX: usize = 16;
 
-/// Microseconds since 1970 UTC of a time with its offset, as PostgreSQL or RFC 3339 writes it.
+/// Microseconds since 1970 UTC of a time as PostgreSQL or RFC 3339 writes it. Without an offset it
+/// is one of this machine's time zone, unless that has it twice or not at all.
 pub fn parse_moment(text: &str) -> std::result::Result<i64, String> {
     let plain = text.trim().replace(" UTC", "Z").replacen('T', " ", 1);
     let parsed = ["%F %T%.f%#z", "%F %T%.f %#z", "%F %R%#z"]
         .into_iter()
         .find_map(|format| DateTime::parse_from_str(&plain, format).ok());
-    parsed.map(|time| time.timestamp_micros()).ok_or_else(|| {
+    let local = || {
+        let mut formats = ["%F %T%.f", "%F %R"].into_iter();
+        let time = formats.find_map(|format| NaiveDateTime::parse_from_str(&plain, format).ok())?;
+        Some(time.and_local_timezone(Local).single()?.timestamp_micros())
+    };
+    parsed.map(|time| time.timestamp_micros()).or_else(local).ok_or_else(|| {
         "expected a time with its offset, as in \"2031-05-04 17:30:00+02\"".to_owned()
     })
 }
@@ -267,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_needs_its_offset() {
+    fn a_moment_is_local_without_an_offset() {
         let micros = 1_935_675_000_250_000;
         for text in [
             "2031-05-04 15:30:00.25+00",
@@ -278,6 +284,8 @@ mod tests {
             assert_eq!(parse_moment(text), Ok(micros), "{text}");
         }
         assert_eq!(parse_moment(&show_moment(micros + 1)), Ok(micros + 1));
-        assert!(parse_moment("2031-05-04 15:30:00").is_err() && parse_moment("yesterday").is_err());
+        let local = DateTime::from_timestamp_micros(micros).unwrap().with_timezone(&Local);
+        assert_eq!(parse_moment(&local.format("%F %R").to_string()), Ok(micros - 250_000));
+        assert!(parse_moment("2031-05-04").is_err() && parse_moment("yesterday").is_err());
     }
 }

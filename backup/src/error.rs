@@ -33,6 +33,9 @@ pub enum BackupError {
     OtherCluster(String),
     #[error("another backup or restore is using {0}")]
     InUse(String),
+    /// Why a tenant cannot be rewound or exported.
+    #[error("{0}")]
+    Tenant(String),
     #[error(transparent)]
     Connect(#[from] ConnectError),
     #[error("{}", cause(.0))]

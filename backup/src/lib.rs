@@ -8,6 +8,8 @@
 //! | module | contents |
 //! | --- | --- |
 //! | [`take`], [`restore`], [`verify`] | the commands |
+//! | [`tenant`] | the rewind and the export of one tenant |
+//! | `past` | the objects and rows of one moment |
 //! | `chain` | which backups a location has, and which of them lead to a moment |
 //! | `files` | what the files hold, and their names |
 //! | [`location`] | the store, and the checksum of each file |
@@ -23,8 +25,10 @@ pub mod error;
 mod files;
 pub mod location;
 pub mod pace;
+mod past;
 pub mod restore;
 pub mod take;
+pub mod tenant;
 pub mod verify;
 
 pub use chain::parse_moment;

@@ -66,6 +66,19 @@ def open_sockets(pid: int) -> int:
     return count
 
 
+def has_connection(pid: int, from_port: int, to_port: int) -> bool:
+    """Whether a process is the one that has opened this TCP connection."""
+    ends = (f":{from_port:04X}", f":{to_port:04X}")
+    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    sockets = {f"socket:[{row[9]}]" for row in rows if (row[1][-5:], row[2][-5:]) == ends}
+    with contextlib.suppress(OSError):
+        for descriptor in Path(f"/proc/{pid}/fd").iterdir():
+            with contextlib.suppress(OSError):
+                if str(descriptor.readlink()) in sockets:
+                    return True
+    return False
+
+
 def running_compiler() -> str | None:
     return next((status.name for status in _all_processes() if status.name in COMPILERS), None)
 

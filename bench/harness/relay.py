@@ -1,21 +1,27 @@
 """A TCP relay that makes a node look slow to the other nodes."""
 
 import asyncio
+import functools
 import socket
 import statistics
 import threading
 import time
 from collections.abc import Callable
 
+from harness.machine import has_connection
 from harness.processes import wait_until
 from harness.servers import HOST, free_port
 
 
 class Relay:
-    """Forwards `port` to `target`, and holds the answers back for `delay_seconds`."""
+    """Forwards `port` to `target`. It holds the answers back for `delay_seconds`, and the calls for
+    `call_delay_seconds`, except on the connections of the processes in `neighbours`.
+    """
 
     def __init__(self) -> None:
         self.port, self.target, self.delay_seconds = free_port(), free_port(), 0.0
+        self.call_delay_seconds = 0.0
+        self.neighbours: list[int] = []
         self.is_listening = threading.Event()
         threading.Thread(target=lambda: asyncio.run(self._serve()), daemon=True).start()
 
@@ -25,10 +31,20 @@ class Relay:
         await server.serve_forever()
 
     async def _connect(self, calls: asyncio.StreamReader, caller: asyncio.StreamWriter) -> None:
+        source = caller.get_extra_info("peername")[1]
+        # A process is named a neighbour only after it has started, and perhaps connected.
+        is_far = functools.cache(
+            lambda: not any(has_connection(pid, source, self.port) for pid in self.neighbours)
+        )
+
+        def own(seconds: float) -> float:
+            return seconds if seconds and is_far() else 0
+
         try:
             answers, node = await asyncio.open_connection(HOST, self.target)
             await asyncio.gather(
-                _copy(calls, node, lambda: 0), _copy(answers, caller, lambda: self.delay_seconds)
+                _copy(calls, node, lambda: own(self.call_delay_seconds)),
+                _copy(answers, caller, lambda: own(self.delay_seconds)),
             )
         except OSError:
             caller.close()

@@ -23,7 +23,8 @@ READ = "read by key"
 PAGES = {
     "cluster": ["nodes", "health", "throughput"],
     "tables": ["relations", "partitions", "heat", "hot_keys"],
-    "rebalancing": ["plans", "steps", "effect"],
+    "tenants": ["tenants", "placements"],
+    "rebalancing": ["plans", "layouts", "steps", "effect"],
     "indexes": ["indexes"],
     "statements": ["slowest", "scattering"],
 }

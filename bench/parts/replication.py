@@ -4,6 +4,7 @@ import signal
 import statistics
 import subprocess
 import time
+from collections.abc import Sequence
 
 from harness import machine, partita
 from harness.part import Bench, Kind, Part
@@ -20,6 +21,7 @@ FAULTS = {
 }
 PROBE = """CREATE TABLE probe (id int PRIMARY KEY, n int) WITH (partitions = 6);
     INSERT INTO probe SELECT generate_series(1, 30), 0"""
+IN_EVERY_GROUP = "UPDATE probe SET n = n + 1;"
 CATALOG_LEADER = """SELECT address FROM partita.workers JOIN partita.replicas USING (worker)
     WHERE group_id = 0 AND role = 'leader'"""
 LEADING_NODES = """SELECT count(DISTINCT worker) FROM partita.replicas
@@ -29,21 +31,24 @@ CLEANUP_SECONDS = 18
 IDLE_SIZES = {f"{size} nodes": size for size in (3, 12)}
 
 
-def seconds_to_commit(victim: Process, observer: Process, fault: signal.Signals) -> float:
-    """From the signal until a session of another node has committed in every group."""
+def seconds_to_commit(
+    victims: Sequence[Process], observer: Process, fault: signal.Signals, write: str
+) -> float:
+    """From the signal until a session of another node has committed a write."""
     pipe = subprocess.PIPE
     with subprocess.Popen(psql(observer.port), stdin=pipe, stdout=pipe, text=True) as session:
 
         def commit() -> None:
             assert session.stdin and session.stdout
-            print("UPDATE probe SET n = n + 1;\n\\echo committed", file=session.stdin, flush=True)
+            print(f"{write}\n\\echo committed", file=session.stdin, flush=True)
             if session.stdout.readline() != "committed\n":
                 raise Failure(f"a statement failed around {fault.name}")
 
         try:
             commit()
             began = time.monotonic()
-            victim.child.send_signal(fault)
+            for victim in victims:
+                victim.child.send_signal(fault)
             commit()
             return time.monotonic() - began
         finally:
@@ -57,7 +62,7 @@ def fail_over(cluster: Partita, fault: signal.Signals, offset: int) -> float:
     nodes = cluster.processes
     leader = [node.rpc for node in nodes].index(cluster.sql(CATALOG_LEADER))
     victim = nodes[(leader + offset) % 3]
-    seconds = seconds_to_commit(victim, nodes[(leader + 2) % 3], fault)
+    seconds = seconds_to_commit([victim], nodes[(leader + 2) % 3], fault, IN_EVERY_GROUP)
     if fault == signal.SIGKILL:
         victim.kill()
         victim.start()

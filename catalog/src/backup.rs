@@ -8,6 +8,8 @@
 //! Neither has anything that belongs to the machines: workers, groups, plans, the cluster's
 //! settings, replication slots, or uncommitted schema changes.
 
+pub mod tenancy;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -18,6 +20,7 @@ use rpc::maintenance_api::{Exported, Versions};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use self::tenancy::Tenancy;
 use crate::error::CatalogError;
 use crate::objects::backups::{Hold, Restore};
 use crate::objects::subscriptions::Subscription;
@@ -58,6 +61,8 @@ pub enum Request {
         relation: RelationId,
         rows: Vec<(Bytes, Bytes)>,
     },
+    /// Describes the tables that are co-located with this one.
+    Tenancy(Oid),
 }
 
 /// What is asked of the catalog. Each can be repeated.
@@ -93,6 +98,7 @@ pub enum Reply {
     Rows(Exported),
     /// The key space was dropped at that time, and a group that had its rows is gone.
     Lost(Timestamp),
+    Tenancy(Tenancy),
 }
 
 /// The catalog at a backup's moment.

@@ -7,6 +7,7 @@
 //! | [`transaction_state`] | the catalog as a transaction with uncommitted schema changes sees it |
 //! | [`dependencies`] | what a bound statement depends on, so that a cached statement need not hold a state |
 //! | [`placement`] | partition maps for new relations |
+//! | [`partition_value`] | a value of a partition key as users write it |
 //! | [`rebalance`] | makes and runs the plans that move, split and merge partitions |
 //! | [`backup`] | the catalog as a backup has it, its history, and the calls of backups and restores |
 //! | [`service`] | what a catalog node does: accept proposals, serve watchers, hand out timestamps and ids, register nodes |
@@ -24,6 +25,7 @@ pub mod dependencies;
 pub mod error;
 pub mod objects;
 pub mod oracle;
+pub mod partition_value;
 pub mod placement;
 pub mod rebalance;
 pub mod sequences;

@@ -11,7 +11,9 @@
 pub mod backups;
 pub mod databases;
 pub mod declarative_partitions;
+pub mod layouts;
 pub mod operators;
+pub mod placements;
 pub mod policies;
 pub mod privileges;
 pub mod rebalancing;

@@ -121,7 +121,8 @@ impl Oracle {
         state.cover(&*self.store, until.0)?;
         timeline.until = timeline.until.max(until);
         state.timeline = Some(timeline);
-        Ok(Some(ClockReading { timeline: timeline.origin, at, until, is_crowded: false }))
+        let timeline = timeline.origin;
+        Ok(Some(ClockReading { timeline, at, until, is_crowded: false, max_offset_ms: 0 }))
     }
 
     /// How long the timestamps that were taken must be held back, because they would break a

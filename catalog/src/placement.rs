@@ -7,31 +7,54 @@ use bytes::Bytes;
 use common::ids::{PartitionId, RelationId, ShardId};
 
 use crate::error::CatalogError;
+use crate::objects::placements::Placement;
 use crate::objects::{FIRST_EPOCH, Group, Partition, PartitionMap};
 use crate::state::CatalogState;
 
 /// A map for a new relation whose partitions begin at `lowers` (the first one empty): spread over
-/// the live groups, and over each group's shards. `first_id` is the first of as many reserved ids.
+/// the live groups with that placement, and over each group's shards. `first_id` is the first of as
+/// many reserved ids.
 pub fn place(
     state: &CatalogState,
+    placement: Option<Arc<Placement>>,
     relation: RelationId,
     lowers: &[Bytes],
     first_id: u64,
 ) -> Result<PartitionMap, CatalogError> {
-    let groups = open_groups(state);
-    place_in(&groups, &mut loads(state, &groups), relation, lowers, first_id)
+    let groups = groups_with(state, placement.as_deref());
+    let map = place_in(&groups, &mut loads(state, &groups), relation, lowers, first_id)?;
+    Ok(with_placement(map, placement))
 }
 
 /// The same in the *home group*, the oldest live one. Tables that ask for no partitioning begin
 /// there, so that an application which has only such tables commits in one group.
 pub fn place_at_home(
     state: &CatalogState,
+    placement: Option<Arc<Placement>>,
     relation: RelationId,
     lowers: &[Bytes],
     first_id: u64,
 ) -> Result<PartitionMap, CatalogError> {
-    let home = open_groups(state).into_iter().min_by_key(|group| group.id);
-    place_in(home.as_slice(), &mut loads(state, home.as_slice()), relation, lowers, first_id)
+    let home = groups_with(state, placement.as_deref()).into_iter().min_by_key(|group| group.id);
+    let home = home.as_slice();
+    let map = place_in(home, &mut loads(state, home), relation, lowers, first_id)?;
+    Ok(with_placement(map, placement))
+}
+
+fn with_placement(mut map: PartitionMap, placement: Option<Arc<Placement>>) -> PartitionMap {
+    map.partitions.iter_mut().for_each(|partition| partition.placement.clone_from(&placement));
+    map
+}
+
+/// The live groups with a placement, one for each worker. While no group has it, as after a
+/// restore, ordinary ones stand in, and a plan moves the partitions when it can.
+fn groups_with<'a>(state: &'a CatalogState, wish: Option<&Placement>) -> Vec<&'a Arc<Group>> {
+    let leaders = if wish.is_some() { state.leaders_for(wish) } else { Vec::new() };
+    let ids: Vec<_> = leaders.into_iter().filter_map(|at| state.group_at(at, wish)).collect();
+    if ids.is_empty() {
+        return open_groups(state);
+    }
+    state.live_groups().filter(|group| ids.contains(&group.id)).collect()
 }
 
 /// The maps of a `backup` for the groups of this cluster, with their bounds. Relations that were
@@ -63,10 +86,10 @@ pub(crate) fn place_restored(
             }
             _ => place_in(&groups, &mut loads, old.relation, &lowers, first_id)?,
         };
-        map.partitions
-            .iter_mut()
-            .zip(&old.partitions)
-            .for_each(|(new, old)| new.is_split_by_policy = old.is_split_by_policy);
+        for (new, old) in map.partitions.iter_mut().zip(&old.partitions) {
+            (new.is_split_by_policy, new.is_isolated) = (old.is_split_by_policy, old.is_isolated);
+            new.placement.clone_from(&old.placement);
+        }
         first_id += lowers.len() as u64;
         maps.push(map);
     }
@@ -79,12 +102,13 @@ fn loads(state: &CatalogState, groups: &[&Arc<Group>]) -> Vec<usize> {
 
 /// The live groups that take new partitions: one for each worker that stays, or else any.
 fn open_groups(state: &CatalogState) -> Vec<&Arc<Group>> {
-    let homes = state.homes();
+    let homes = state.open_homes();
     let open: Vec<_> = state
         .live_groups()
         .filter(|group| homes.iter().any(|(_, home)| *home == group.id))
         .collect();
-    if open.is_empty() { state.live_groups().filter(|it| !it.is_closed).collect() } else { open }
+    let is_ordinary = |group: &&Arc<Group>| !group.is_closed && group.placement.is_none();
+    if open.is_empty() { state.live_groups().filter(is_ordinary).collect() } else { open }
 }
 
 fn place_in(

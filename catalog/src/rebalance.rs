@@ -30,6 +30,8 @@
 //! | module | contents |
 //! | --- | --- |
 //! | [`planning`] | the plans that users ask for |
+//! | [`pinning`] | those that isolate tenants and place rows in regions |
+//! | [`undoing`] | the inverse of a plan |
 //! | `resolve` | from a step to its next handover |
 //! | `executor`, `throttle` | run plans and remove retired partitions, within `partita.rebalance_rate` |
 //! | [`policies`] | the splits and merges of `dynamic` and `per_node` relations, and the cluster's own proposals |
@@ -39,6 +41,7 @@
 
 mod division;
 mod executor;
+pub mod pinning;
 pub mod planning;
 pub mod policies;
 pub mod readers;
@@ -46,6 +49,7 @@ mod resolve;
 mod spreading;
 mod survey;
 mod throttle;
+pub mod undoing;
 
 use std::sync::Arc;
 

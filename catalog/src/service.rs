@@ -208,7 +208,9 @@ impl CatalogService {
             return Ok(None);
         }
         let is_crowded = state.commits_spare_oracle();
-        Ok(self.oracle.read_clock(lease_left)?.map(|it| ClockReading { is_crowded, ..it }))
+        let max_offset_ms = state.cluster_settings().max_clock_offset_ms;
+        let reading = self.oracle.read_clock(lease_left)?;
+        Ok(reading.map(|it| ClockReading { is_crowded, max_offset_ms, ..it }))
     }
 
     /// Stores what is only written from time to time; every change is durable already.

@@ -15,6 +15,7 @@
 //! | [`claims`] | which schema changes conflict |
 //! | `index_changes` | which reads keep their plans when indexes change |
 //! | [`rebalancing`] | plans, and the partitions that are moving or have moved |
+//! | `placements` | which nodes and groups suit a placement, and the layout that a table has |
 //! | [`streams`] | slots, the members of the change stream, and which tables are captured |
 //! | `backups` | the holds of backups, and a restore in progress |
 //! | [`databases`], `renumbering` | creating, copying and dropping databases |
@@ -39,6 +40,7 @@ pub(crate) mod derived;
 mod index_changes;
 mod lookups;
 pub mod pending;
+mod placements;
 mod policies;
 mod projection;
 pub mod rebalancing;

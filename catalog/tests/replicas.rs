@@ -40,7 +40,7 @@ impl Cluster {
 
     /// Registers a new directory.
     async fn start_empty(&mut self, port: u32) -> Answer<WorkerId> {
-        let (id, cluster, seen, sql_address, zone, lost, adopted) = Default::default();
+        let (id, cluster, seen, sql_address, zone, region, lost, adopted) = Default::default();
         let (node, address, log_end, last_timestamp) =
             (NodeId::random(), format!("host:{port}"), LogPosition(0), Timestamp::MIN);
         let catalog_role =
@@ -54,6 +54,7 @@ impl Cluster {
             address,
             sql_address,
             zone,
+            region,
             shards: 1,
             catalog_role,
             lost,

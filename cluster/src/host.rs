@@ -15,6 +15,7 @@ mod api;
 mod placement;
 
 use common::sqlstate::SqlState;
+use rpc::route::Locality;
 use std::collections::BTreeMap;
 use std::ops::Add;
 use std::path::PathBuf;
@@ -78,7 +79,7 @@ pub struct HostOptions {
     /// replication.
     pub address: String,
     pub sql_address: String,
-    pub zone: String,
+    pub locality: Locality,
     /// Where to look for the catalog.
     pub join: Vec<String>,
     /// Whether it may hold a copy of the catalog.
@@ -217,7 +218,8 @@ impl Host {
         let (options, journal) = (&self.options, self.store().journal());
         let (transport, stop) = (Arc::clone(&self.around.transport), self.stop_view.clone());
         let view =
-            View::join(Arc::clone(&transport), self.seeds()?, options.zone.clone(), stop).await?;
+            View::join(Arc::clone(&transport), self.seeds()?, options.locality.clone(), stop)
+                .await?;
         self.adopt().await?;
         let founded = self.open_founded(&view).await?;
         let keepers = match &founded {
@@ -300,7 +302,7 @@ impl Host {
     }
 
     fn description(&self) -> Result<Description, Report> {
-        let HostOptions { address, sql_address, zone, runs_catalog, storage, .. } =
+        let HostOptions { address, sql_address, locality, runs_catalog, storage, .. } =
             self.options.clone();
         let is_adopted =
             |key: &ReplicaKey| key.id == ReplicaId::FIRST && key.group != GroupId::CATALOG;
@@ -322,7 +324,7 @@ impl Host {
         Ok(Description {
             address,
             sql_address,
-            zone,
+            locality,
             shards: storage.shards,
             catalog_role,
             lost,

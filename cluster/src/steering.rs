@@ -169,7 +169,7 @@ async fn change_members(
 
 /// The wanted replicas in the order in which they should lead; only those that are better than
 /// `than`, if that is given. Each group prefers its founder, which spreads the leaders over the
-/// nodes. The catalog stays where it is, but for the zone and for a slow node.
+/// nodes. The catalog stays where it is, but for the region, the zone and a slow node.
 fn ranked(
     view: &View,
     state: &CatalogState,
@@ -179,8 +179,17 @@ fn ranked(
     let zone = state.cluster_settings().preferred_zone;
     let is_elsewhere =
         |worker| !zone.is_empty() && state.worker(worker).is_none_or(|worker| worker.zone != zone);
+    let region = group.leading_region().filter(|_| group.placement.is_some() || zone.is_empty());
+    let is_abroad = |worker| {
+        region.is_some_and(|region| state.worker(worker).is_none_or(|it| it.region != region))
+    };
     let rank = |at: usize, worker| {
-        (is_elsewhere(worker), view.is_slow(worker), at > 0 && group.id != GroupId::CATALOG)
+        (
+            is_abroad(worker),
+            is_elsewhere(worker),
+            view.is_slow(worker),
+            at > 0 && group.id != GroupId::CATALOG,
+        )
     };
     let mut ranks: Vec<_> = group
         .wanted

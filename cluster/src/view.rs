@@ -13,7 +13,7 @@ use rpc::calls::ByValue;
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::{ClusterDirectory, Placement};
 use rpc::host_api::{Rumour, Transport};
-use rpc::route::{CatalogRoute, Member};
+use rpc::route::{CatalogRoute, Locality, Member};
 use tokio_util::sync::CancellationToken;
 
 /// A node's view of the cluster.
@@ -31,7 +31,7 @@ impl View {
     pub async fn join(
         transport: Arc<dyn Transport>,
         seeds: Vec<String>,
-        zone: String,
+        locality: Locality,
         stop: CancellationToken,
     ) -> Result<Self, Report> {
         let route = Arc::new(ByValue(CatalogRoute::new(Arc::clone(&transport), seeds)?));
@@ -39,7 +39,7 @@ impl View {
             CatalogCache::start(Arc::clone(&route) as Arc<dyn CatalogApi>, stop.clone()).await?;
         let view = Self {
             cache,
-            directory: Arc::new(ClusterDirectory::new(transport, zone)),
+            directory: Arc::new(ClusterDirectory::new(transport, locality)),
             route,
             rumours: Arc::default(),
         };
@@ -94,7 +94,7 @@ fn members(state: &CatalogState, group: &Group) -> Vec<Member> {
         .map(|worker| Member {
             worker: worker.id,
             address: worker.address.clone(),
-            zone: worker.zone.clone(),
+            locality: worker.locality(),
         })
         .collect()
 }

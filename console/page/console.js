@@ -41,7 +41,7 @@ const pages = {
     const [nodes, health, history] = await Promise.all(['nodes', 'health', 'throughput'].map((name) => query(name)));
     const state = (node) => h('span', { class: { live: 'good', slow: 'warn' }[node.health] ?? 'bad' }, node.health);
     const leads = (node) => `${node.leads} of ${node.copies} groups${node.leads_catalog ? ', catalog' : ''}`;
-    const columns = [['Node', (node) => workerName(node.worker)], ['Health', state], plain('Zone', 'zone'), plain('Address', 'address'), plain('SQL', 'sql_address'),
+    const columns = [['Node', (node) => workerName(node.worker)], ['Health', state], plain('Region', 'region'), plain('Zone', 'zone'), plain('Address', 'address'), plain('SQL', 'sql_address'),
       ['Leads', leads], numeric('Partitions', 'partitions'), numeric('Size', 'bytes', bytes), numeric('Requests/s', 'requests_per_s'), numeric('Lag (ms)', 'lag_ms')];
     const problems = health.length ? table(health, [['Problem', (row) => h('span', { class: 'warn' }, row.problem)], plain('Advice', 'advice')]) : h('p', { class: 'good' }, 'Nothing is wrong.');
     return [
@@ -74,13 +74,25 @@ const pages = {
     ];
   },
 
+  async tenants() {
+    const [tenants, placements] = await Promise.all(['tenants', 'placements'].map((name) => query(name)));
+    const columns = [plain('Table', 'relation'), plain('Key', 'key'), numeric('Tables', 'tables'), numeric('Rows', 'rows'), numeric('Size', 'bytes', bytes), numeric('Reads/s', 'reads_per_s'),
+      numeric('Writes/s', 'writes_per_s'), ['Node', (row) => workerName(row.worker) + (row.is_isolated ? ', isolated' : '')], plain('Region', 'region')];
+    const placed = [plain('Kind', 'kind'), plain('Table', 'relation'), plain('Key', 'key'), plain('Home region', 'region'), plain('Survives the loss of a', 'survives')];
+    return [
+      card('', 'The busiest and largest tenants', 'partita.tenants', table(tenants, columns, 'None that this role may see.')),
+      card('', 'Placements', 'partita.placements', table(placements, placed, 'Nothing has a home region.')),
+    ];
+  },
+
   async rebalancing() {
-    const plans = await query('plans');
+    const [plans, layouts] = await Promise.all(['plans', 'layouts'].map((name) => query(name)));
     const isOpen = (plan) => ['proposed', 'running'].includes(plan.state);
     const describe = async (plan) => {
       const [effect, steps] = await Promise.all(['effect', 'steps'].map((name) => query(name, plan.plan)));
       const imbalance = plan.imbalance_before == null ? '' : `, imbalance from ${number(plan.imbalance_before)} to ${number(plan.imbalance_after)}`;
-      const columns = [plain('Step', 'what'), numeric('From', 'from_worker'), numeric('To', 'to_worker'), numeric('Size', 'bytes', bytes), plain('State', 'state')];
+      const what = (step) => [step.what, step.reason && h('div', { class: 'faint' }, step.reason)];
+      const columns = [['Step', what], numeric('From', 'from_worker'), numeric('To', 'to_worker'), numeric('Size', 'bytes', bytes), plain('State', 'state')];
       return [
         card('half', `Plan ${plan.plan} is ${plan.state}`, 'partita.rebalance_plans, partita.workers',
           h('p', {}, `${plan.reason}: ${bytes(plan.bytes)}, about ${Math.ceil(plan.estimated_seconds)} s${imbalance}`), effectChart(effect),
@@ -90,9 +102,13 @@ const pages = {
     };
     const state = (plan) => h('span', { class: { done: 'good', failed: 'bad' }[plan.state], id: `plan-${plan.plan}` }, plan.state);
     const columns = [plain('Plan', 'plan'), ['State', state], plain('Reason', 'reason'), numeric('Size', 'bytes', bytes), numeric('Done (%)', 'progress', (share) => number(100 * share)), plain('Error', 'error')];
+    const share = (title, field) => numeric(`${title} (%)`, field, (part) => (part == null ? '–' : number(100 * part)));
+    const figures = [plain('Plan', 'plan'), numeric('Sampled transactions', 'transactions'), numeric('Expected gain', 'expected_gain'), share('In one group before', 'single_group_before'),
+      share('Predicted', 'single_group_predicted'), share('Measured', 'single_group_measured'), ['', (row) => (row.state === 'done' && action('Undo', 'undo', row.plan)) || '']];
     return [
       ...(await Promise.all(plans.filter(isOpen).slice(0, 2).map(describe))).flat(),
       card('', 'Plans', 'partita.rebalance_plans', table(plans, columns, 'There has been no plan.'), h('div', { class: 'row' }, action('Plan a rebalance', 'propose', 0))),
+      card('', 'Layouts', 'partita.layout_plans', table(layouts, figures, 'None has been proposed.'), h('div', { class: 'row' }, action('Propose a layout', 'propose_layout', 0))),
     ];
   },
 

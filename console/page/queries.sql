@@ -4,7 +4,7 @@
 SELECT current_user AS "user", current_database() AS database, rolsuper AS is_superuser FROM pg_roles WHERE rolname = current_user;
 
 -- name: nodes
-SELECT w.worker, w.address, w.sql_address, w.zone, w.health, w.total_partitions AS partitions, w.total_bytes AS bytes, w.requests_per_s,
+SELECT w.worker, w.address, w.sql_address, w.region, w.zone, w.health, w.total_partitions AS partitions, w.total_bytes AS bytes, w.requests_per_s,
        coalesce(r.leads, 0) AS leads, coalesce(r.copies, 0) AS copies, r.leads_catalog, r.lag_ms
 FROM partita.workers w
 LEFT JOIN (SELECT worker, count(*) FILTER (WHERE role = 'leader' AND group_id > 0) AS leads, count(*) FILTER (WHERE group_id > 0) AS copies,
@@ -45,7 +45,7 @@ SELECT key, kind, partition_id, reads_per_s, writes_per_s, share, advice FROM pa
 SELECT * FROM partita.rebalance_plans ORDER BY state IN ('proposed', 'running') DESC, plan DESC LIMIT 10;
 
 -- name: steps
-SELECT step, what, from_worker, to_worker, bytes, state FROM partita.rebalance_steps WHERE plan = $1 ORDER BY state = 'done', step LIMIT 50;
+SELECT step, what, reason, from_worker, to_worker, bytes, state FROM partita.rebalance_steps WHERE plan = $1 ORDER BY state = 'done', step LIMIT 50;
 
 -- name: effect
 SELECT w.worker, w.bytes AS now, w.bytes + coalesce(m.bytes, 0) AS after
@@ -58,11 +58,27 @@ WHERE w.health <> 'dead' ORDER BY w.worker LIMIT 1000;
 -- name: propose
 SELECT partita.plan_rebalance() AS plan;
 
+-- name: propose_layout
+SELECT partita.plan_layout() AS plan;
+
+-- name: layouts
+SELECT l.*, p.state FROM partita.layout_plans l JOIN partita.rebalance_plans p USING (plan) ORDER BY plan DESC LIMIT 10;
+
+-- name: undo
+SELECT partita.undo_plan($1) AS plan;
+
 -- name: approve
 SELECT partita.approve_plan($1)::text AS done;
 
 -- name: cancel
 SELECT partita.cancel_plan($1)::text AS done;
+
+-- name: tenants
+SELECT relation::text, key, tables, rows, bytes, reads_per_s, writes_per_s, worker, is_isolated, region
+FROM partita.tenants ORDER BY reads_per_s + writes_per_s DESC, bytes DESC NULLS LAST LIMIT 200;
+
+-- name: placements
+SELECT kind, relation::text, key, region, survives FROM partita.placements ORDER BY 1, 2, 3 LIMIT 500;
 
 -- name: indexes
 SELECT i.schemaname AS schema, i.relname AS "table", i.indexrelname AS name, i.idx_scan AS scans, i.idx_tup_fetch AS rows,

@@ -10,7 +10,7 @@
 //! - [`dispatcher`]: the steps that every statement goes through, and the choice of the crate that
 //!   runs it.
 //! - `statement_cache`: parsed and bound statements by text, shared by all sessions.
-//! - `own_session`: internal sessions. In them `salting` salts keys, `hashing` hashes tables,
+//! - `own_session`: internal sessions. In them `salting` salts keys, `plan_steps` changes keys,
 //!   `subscriber` applies a publisher's changes, [`maintainer`] maintains incremental views,
 //!   `expiry` deletes expired rows, and `old_indexes` fills the GIN indexes of earlier releases.
 //! - `utility`: SET, SHOW, PREPARE, DISCARD, LISTEN and the other statements that are neither
@@ -30,10 +30,10 @@
 
 pub mod dispatcher;
 mod expiry;
-mod hashing;
 pub mod maintainer;
 mod old_indexes;
 mod own_session;
+mod plan_steps;
 mod salting;
 pub mod session;
 mod statement_cache;

@@ -56,6 +56,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream, UnixListenerStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use txn::maintenance::following::follow_clients;
 use txn::schema_changes;
 
 use self::admission::Registration;
@@ -142,6 +143,7 @@ async fn accept_clients(
         "check_indexes",
         txn::maintenance::index_check::check_indexes(Arc::clone(coordinator), stop.clone()),
     );
+    common::tasks::spawn("following", follow_clients(Arc::clone(coordinator), stop.clone()));
     start_own_sessions(&dispatcher, &stop);
     common::tasks::spawn(
         "timeline",
@@ -188,7 +190,7 @@ fn start_own_sessions(dispatcher: &Arc<Dispatcher>, stop: &CancellationToken) {
     use common::tasks::spawn;
     let (dispatcher, stop) = (|| Arc::clone(dispatcher), || stop.clone());
     spawn("auto_salt", crate::salting::watch(dispatcher(), stop()));
-    spawn("hashing", crate::hashing::follow_plans(dispatcher(), stop()));
+    spawn("plan_steps", crate::plan_steps::follow_plans(dispatcher(), stop()));
     spawn("subscriptions", crate::subscriber::follow_subscriptions(dispatcher(), stop()));
     spawn("old_indexes", crate::old_indexes::fill(dispatcher(), stop()));
     spawn("views", crate::maintainer::maintain_views(dispatcher(), stop()));

@@ -56,10 +56,18 @@ pub fn hash_of(encoded: &[u8]) -> u64 {
 /// The prefix of a key whose encoded partition columns are `encoded`, in a relation of so many
 /// buckets.
 pub fn hash_prefix(encoded: &[u8], buckets: u32) -> [u8; HASH_PREFIX_LEN] {
-    let hash = xxh3_64(encoded) >> (64 - 8 * HASH_PREFIX_LEN);
-    // The last bucket whose first value is not above the hash.
-    let bucket = ((hash + 1) * u64::from(buckets) - 1) / u64::from(HASH_VALUES);
-    bucket_prefix(u32::try_from(bucket).unwrap_or(0), buckets)
+    bucket_prefix(bucket_of(short_hash_of(encoded), buckets), buckets)
+}
+
+/// The upper half of [`hash_of`], which decides the bucket.
+pub fn short_hash_of(encoded: &[u8]) -> u32 {
+    (xxh3_64(encoded) >> 32) as u32
+}
+
+/// The last of so many buckets whose first value is not above a [short hash](short_hash_of).
+pub fn bucket_of(short_hash: u32, buckets: u32) -> u32 {
+    let hash = u64::from(short_hash >> (32 - 8 * HASH_PREFIX_LEN));
+    u32::try_from(((hash + 1) * u64::from(buckets) - 1) / u64::from(HASH_VALUES)).unwrap_or(0)
 }
 
 /// The bounds between `partitions` equal shares of the hash space: one less than there are

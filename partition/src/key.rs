@@ -39,7 +39,7 @@ use common::{byte_form, object_name};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{KEY_BYTES_MAX, KeyError};
-use crate::hash::{HASH_PREFIX_LEN, HASH_VALUES, hash_prefix};
+use crate::hash::{HASH_PREFIX_LEN, HASH_VALUES, hash_prefix, short_hash_of};
 use crate::json_key;
 use crate::salt::Salt;
 
@@ -95,6 +95,12 @@ impl KeyColumn {
             }
         }
         Ok(())
+    }
+
+    /// The [short hash](short_hash_of) of a value as the only hashed column of a key.
+    pub fn short_hash(self, value: &Datum) -> Option<u32> {
+        let mut encoded = Vec::with_capacity(24);
+        self.encode(value, &mut encoded).ok().map(|()| short_hash_of(&encoded))
     }
 
     fn decode(self, bytes: &[u8]) -> Option<(Datum, usize)> {

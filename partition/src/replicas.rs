@@ -1,8 +1,9 @@
 //! Which nodes hold the copies of a group.
 //!
 //! A group has the largest odd number of copies that the setting and the nodes allow, each on
-//! another node, spread over the zones as evenly as possible. A copy stays where it is unless one
-//! of these rules needs it elsewhere; in particular it stays on a node that is only down.
+//! another node, spread as evenly as possible over the regions, and then over their zones. A copy
+//! stays where it is unless one of these rules needs it elsewhere; in particular it stays on a node
+//! that is only down.
 //! [`even_out`] also moves copies to nodes that hold fewer.
 
 use common::ids::WorkerId;
@@ -11,7 +12,10 @@ use common::ids::WorkerId;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Node<'a> {
     pub id: WorkerId,
+    pub region: &'a str,
     pub zone: &'a str,
+    /// So many copies go to its region before any goes to another.
+    pub home_copies: usize,
     pub is_up: bool,
     /// The copies of other groups that it holds.
     pub load: usize,
@@ -41,11 +45,12 @@ pub fn place(current: &[WorkerId], nodes: &[Node<'_>], setting: usize) -> Vec<Wo
     while let Some(next) = best(&spare, &chosen).filter(|_| chosen.len() < count) {
         chosen.push(spare.remove(next));
     }
-    while let Some(next) = best(&spare, &chosen).filter(|_| chosen.iter().all(|node| node.is_up)) {
+    while chosen.iter().all(|node| node.is_up) {
         let leaving = worst(&chosen);
-        if in_zone(&chosen, spare[next].zone) + 1 >= in_zone(&chosen, chosen[leaving].zone) {
-            break;
-        }
+        let rest = without(&chosen, leaving);
+        let is_better =
+            |next: &usize| crowding(&rest, &spare[*next]) < crowding(&rest, &chosen[leaving]);
+        let Some(next) = best(&spare, &rest).filter(is_better) else { break };
         chosen.remove(leaving);
         chosen.push(spare.remove(next));
     }
@@ -53,16 +58,16 @@ pub fn place(current: &[WorkerId], nodes: &[Node<'_>], setting: usize) -> Vec<Wo
 }
 
 /// A better placement of a group with one copy moved, and the difference between the loads of the
-/// two nodes. The first holder keeps its copy, and the zones are used no less evenly. Here a node's
-/// load includes its copy of this group.
+/// two nodes. The first holder keeps its copy, and regions and zones are used no less evenly.
+/// Here a node's load includes its copy of this group.
 pub fn even_out(current: &[WorkerId], nodes: &[Node<'_>]) -> Option<(usize, Vec<WorkerId>)> {
     let holder = |id: &WorkerId| nodes.iter().find(|node| node.id == *id).copied();
     let holders: Vec<Node<'_>> = current.iter().map(holder).collect::<Option<_>>()?;
     let spare = nodes.iter().filter(|node| node.is_up && !current.contains(&node.id));
     let moves = spare.flat_map(|to| (1..holders.len()).map(move |at| (at, to)));
     let keeps_zones = |(at, to): &(usize, &Node<'_>)| {
-        let zone = holders[*at].zone;
-        to.zone == zone || in_zone(&holders, to.zone) < in_zone(&holders, zone)
+        let rest = without(&holders, *at);
+        crowding(&rest, to) <= crowding(&rest, &holders[*at])
     };
     let gap = |(at, to): &(usize, &Node<'_>)| holders[*at].load.saturating_sub(to.load);
     let best = moves.filter(keeps_zones).max_by_key(gap).filter(|best| gap(best) > 1)?;
@@ -71,20 +76,27 @@ pub fn even_out(current: &[WorkerId], nodes: &[Node<'_>]) -> Option<(usize, Vec<
     Some((gap(&best), next))
 }
 
-fn in_zone(chosen: &[Node<'_>], zone: &str) -> usize {
-    chosen.iter().filter(|node| node.zone == zone).count()
+/// How little a copy on a node adds to the others: by their number in its region, and in its zone.
+fn crowding(others: &[Node<'_>], node: &Node<'_>) -> (usize, usize) {
+    let near = || others.iter().filter(|other| other.region == node.region);
+    let (in_region, in_zone) = (near().count(), near().filter(|it| it.zone == node.zone).count());
+    (if in_region < node.home_copies { 0 } else { in_region + 1 }, in_zone)
+}
+
+fn without<'a>(chosen: &[Node<'a>], at: usize) -> Vec<Node<'a>> {
+    [&chosen[..at], &chosen[at + 1..]].concat()
 }
 
 /// The position of the spare node that adds most.
 fn best(spare: &[Node<'_>], chosen: &[Node<'_>]) -> Option<usize> {
     (0..spare.len())
-        .min_by_key(|at| (in_zone(chosen, spare[*at].zone), spare[*at].load, spare[*at].id))
+        .min_by_key(|at| (crowding(chosen, &spare[*at]), spare[*at].load, spare[*at].id))
 }
 
 /// The position of the chosen node that adds least.
 fn worst(chosen: &[Node<'_>]) -> usize {
     (0..chosen.len())
-        .max_by_key(|at| (!chosen[*at].is_up, in_zone(chosen, chosen[*at].zone), *at))
+        .max_by_key(|at| (!chosen[*at].is_up, crowding(&without(chosen, *at), &chosen[*at]), *at))
         .unwrap_or_default()
 }
 
@@ -99,7 +111,14 @@ mod tests {
     fn nodes<'a>(described: &[(&'a str, bool)]) -> Vec<Node<'a>> {
         (1..)
             .zip(described)
-            .map(|(id, (zone, is_up))| Node { id: WorkerId(id), zone, is_up: *is_up, load: 0 })
+            .map(|(id, (zone, is_up))| Node {
+                id: WorkerId(id),
+                region: "",
+                zone,
+                home_copies: 0,
+                is_up: *is_up,
+                load: 0,
+            })
             .collect()
     }
 
@@ -127,6 +146,24 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn five_copies_have_two_at_home_and_no_majority_in_a_region(
+            sizes in prop::collection::vec(2..5usize, 3..6),
+            current in prop::collection::btree_set(2..20u32, 0..5),
+        ) {
+            let regions = ["eu", "us", "asia", "africa", "oceania"].into_iter().zip(sizes);
+            let regions: Vec<_> = regions.flat_map(|(name, size)| vec![name; size]).collect();
+            let mut nodes = nodes(&vec![("", true); regions.len()]);
+            for (node, region) in nodes.iter_mut().zip(&regions) {
+                (node.region, node.home_copies) = (region, if *region == "eu" { 2 } else { 0 });
+            }
+            let first = placed(&Vec::from_iter([1].into_iter().chain(current)), &nodes, 5);
+            let count = |name| first.iter().filter(|id| regions[**id as usize - 1] == name).count();
+            prop_assert_eq!((first.len(), first[0], count("eu")), (5, 1, 2));
+            prop_assert!(regions.iter().all(|region| count(region) <= 2), "{first:?}");
+            prop_assert_eq!(placed(&first, &nodes, 5), first);
+        }
+
         #[test]
         fn copies_are_evened_out_and_then_stay(zones in 1..4usize, per_zone in 2..8usize) {
             let described = ["a", "b", "c"][..zones].iter().cycle().take(zones * per_zone);

@@ -34,6 +34,9 @@ pub struct RegisterRequest {
     pub sql_address: String,
     /// Its failure domain; may be empty.
     pub zone: String,
+    /// Since protocol 13; may be empty.
+    #[serde(default)]
+    pub region: String,
     /// Those of the group that it founds; 0 for a node that stores no partitions.
     pub shards: u32,
     pub catalog_role: CatalogRole,
@@ -143,6 +146,10 @@ pub struct ClockReading {
     /// protocol 9.
     #[serde(default)]
     pub is_crowded: bool,
+    /// The operator's promise of how far the nodes' times of day differ at most; 0 for none. Since
+    /// protocol 13.
+    #[serde(default)]
+    pub max_offset_ms: u32,
 }
 
 impl ClockReading {

@@ -13,6 +13,7 @@ use crate::coordinator_api::RemoteCoordinator;
 use crate::error::RpcError;
 use crate::hedging::Budget;
 use crate::host_api::{HostApi, Transport};
+use crate::route::Locality;
 use crate::route::{GroupRoute, Member};
 use crate::worker_api::{Answer, CommitProgress, WorkerApi};
 
@@ -44,9 +45,9 @@ pub trait WorkerDirectory: Send + Sync {
         Err(RpcError::NotServed("member of a cluster").into())
     }
 
-    /// This node's zone.
-    fn zone(&self) -> &str {
-        ""
+    /// Where this node is.
+    fn locality(&self) -> Locality {
+        Locality::default()
     }
 
     /// A directory of the coordinators of the same cluster.
@@ -108,14 +109,14 @@ pub struct Placement {
 pub struct ClusterDirectory {
     routes: ArcSwap<HashMap<GroupId, Arc<ByValue<GroupRoute>>>>,
     transport: Arc<dyn Transport>,
-    zone: String,
+    locality: Locality,
     hedges: Budget,
 }
 
 impl ClusterDirectory {
-    /// A directory of nothing, for a node in that zone.
-    pub fn new(transport: Arc<dyn Transport>, zone: String) -> Self {
-        Self { routes: ArcSwap::default(), transport, zone, hedges: Budget::default() }
+    /// A directory of nothing, for a node that is there.
+    pub fn new(transport: Arc<dyn Transport>, locality: Locality) -> Self {
+        Self { routes: ArcSwap::default(), transport, locality, hedges: Budget::default() }
     }
 
     /// These are the groups now. One caller at a time.
@@ -126,7 +127,7 @@ impl ClusterDirectory {
                 Arc::new(ByValue(GroupRoute::new(
                     group,
                     Arc::clone(&self.transport),
-                    self.zone.clone(),
+                    self.locality.clone(),
                 )))
             };
             let route = known.get(&group).cloned().unwrap_or_else(new);
@@ -161,8 +162,8 @@ impl WorkerDirectory for ClusterDirectory {
         self.transport.host(address)
     }
 
-    fn zone(&self) -> &str {
-        &self.zone
+    fn locality(&self) -> Locality {
+        self.locality.clone()
     }
 
     fn coordinators(&self) -> CoordinatorDirectory {

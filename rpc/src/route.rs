@@ -16,4 +16,4 @@ mod oracle;
 
 pub use catalog::CatalogRoute;
 pub use group::GroupRoute;
-pub use leaders::{LEADER_WAIT, Member, leader_changes};
+pub use leaders::{LEADER_WAIT, Locality, Member, leader_changes};

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::ids::{Oid, RelationId};
+use common::ids::{CatalogVersion, GroupId, Oid, RelationId};
 use serde::{Deserialize, Serialize};
+use telemetry::sample::Sample;
 use telemetry::tally::Uses;
 
 /// Which part of [`Statistics`] is wanted, or is to be forgotten.
@@ -19,6 +20,15 @@ pub enum StatisticsCall {
     ResetStatements(StatementKey),
     /// Those of the tables of that database.
     ResetUses(Oid),
+    /// The latest sampled transactions of a database that ended under a later version of the
+    /// catalog than `after`. They have so many accesses at most; with 0 they come without them.
+    /// Since protocol 13, as is the next.
+    Samples {
+        database: Oid,
+        after: CatalogVersion,
+        accesses_max: usize,
+    },
+    Demand,
 }
 
 /// The parts that were not asked for are empty.
@@ -31,6 +41,19 @@ pub struct Statistics {
     /// By table; they come with the uses.
     #[serde(default)]
     pub analyses: Vec<(Oid, Analyses)>,
+    #[serde(default)]
+    pub samples: Vec<Sample>,
+    #[serde(default)]
+    pub demand: Vec<Demand>,
+}
+
+/// How much the clients in a region have lately used a group. All their transactions count for the
+/// catalog.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Demand {
+    pub group: GroupId,
+    pub region: String,
+    pub transactions_per_s: f64,
 }
 
 /// How often a table was sampled by ANALYZE and in the background, and when last (as

@@ -65,7 +65,8 @@ pub(crate) enum Command {
     Status(ConnectionArguments),
     /// Backs up a running cluster at one timestamp, or goes on with an interrupted backup.
     Backup(BackupArguments),
-    /// Fills a new, running cluster from a backup, or goes on with an interrupted restore.
+    /// Fills a new, running cluster from a backup, or goes on with an interrupted restore. With
+    /// --key it rewinds or exports one tenant.
     Restore(RestoreArguments),
     /// Moves a running PostgreSQL database in: checks, copies, follows and verifies it, or goes on
     /// with that.
@@ -73,6 +74,9 @@ pub(crate) enum Command {
     /// Plans the moves that make a running cluster even, shows them, asks, and follows them to
     /// their end.
     Rebalance(OperatorArguments),
+    /// Proposes partition keys for the tables of a database, with their reasons, asks, and follows
+    /// the plan to its end.
+    Layout(OperatorArguments),
     /// Moves everything off a worker of a running cluster, and removes the worker.
     Drain {
         /// Its number, as in partita.workers.
@@ -158,10 +162,20 @@ pub(crate) struct RestoreArguments {
     /// Where the backups are.
     #[arg(long, value_name = "URL")]
     pub(crate) from: String,
-    /// The moment to restore, with its offset, as in "2031-05-04 17:30:00+02" [default: that of the
-    /// last backup].
+    /// The moment to restore, as in "2031-05-04 17:30:00+02"; without an offset, in this machine's
+    /// time zone [default: that of the last backup].
     #[arg(long, value_name = "TIMESTAMP", value_parser = backup::parse_moment)]
     pub(crate) until: Option<i64>,
+    /// Rewinds only this tenant, in the database of --url: the rows with that partition key in the
+    /// table and in those that are co-located with it.
+    #[arg(long, value_name = "TABLE=VALUE", value_parser = tenant)]
+    pub(crate) key: Option<(String, String)>,
+    /// Writes the tenant's rows to a file as SQL instead. It needs no cluster.
+    #[arg(long, value_name = "FILE", requires = "key")]
+    pub(crate) to_file: Option<PathBuf>,
+    /// The database of that table in the backup [default: the only one that has it].
+    #[arg(long, value_name = "NAME", requires = "to_file")]
+    pub(crate) database: Option<String>,
     /// Megabytes a second [default: no limit].
     #[arg(long, value_name = "MB")]
     pub(crate) rate_mb: Option<u32>,
@@ -170,6 +184,14 @@ pub(crate) struct RestoreArguments {
     pub(crate) jobs: Option<u16>,
     #[command(flatten)]
     pub(crate) connection: ConnectionArguments,
+}
+
+/// Splits at the first `=` outside of a quoted name.
+fn tenant(text: &str) -> Result<(String, String), &'static str> {
+    let mut signs = text.match_indices('=').map(|(at, _)| at);
+    let at = signs.find(|at| text[..*at].matches('"').count().is_multiple_of(2));
+    let at = at.filter(|at| *at > 0).ok_or("expected a table and a value, as in accounts=42")?;
+    Ok((text[..at].to_owned(), text[at + 1..].to_owned()))
 }
 
 #[derive(Debug, Args)]
@@ -245,6 +267,10 @@ pub(crate) struct ClusterArguments {
     /// where they can [default: none].
     #[arg(long, env = "PARTITA_ZONE", value_name = "NAME")]
     pub(crate) zone: Option<String>,
+    /// This node's region: copies go to different regions, unless their rows are placed in one
+    /// [default: none].
+    #[arg(long, env = "PARTITA_REGION", value_name = "NAME")]
+    pub(crate) region: Option<String>,
 }
 
 #[derive(Debug, Default, Args)]

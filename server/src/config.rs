@@ -2,6 +2,7 @@
 
 use catalog::objects::ClusterSettings;
 use common::ids::WorkerId;
+use rpc::route::Locality;
 use std::path::{Path, PathBuf};
 
 use clap_complete::Shell;
@@ -87,7 +88,7 @@ pub(crate) struct NetworkSettings {
     pub(crate) rpc: String,
     pub(crate) advertise: Option<String>,
     pub(crate) cluster_tls: Option<PathBuf>,
-    pub(crate) zone: String,
+    pub(crate) locality: Locality,
     pub(crate) join: Vec<String>,
 }
 
@@ -139,6 +140,7 @@ struct File {
     join: Option<String>,
     cluster_tls: Option<PathBuf>,
     zone: Option<String>,
+    region: Option<String>,
     replicas: Option<u64>,
     insecure: Option<bool>,
 }
@@ -207,6 +209,7 @@ impl Config {
             | Command::Restore(_)
             | Command::Import(_)
             | Command::Rebalance(_)
+            | Command::Layout(_)
             | Command::Drain { .. }
             | Command::Certs(_)
             | Command::Completions { .. } => &CommonArguments::default(),
@@ -238,6 +241,7 @@ impl Config {
             Command::Restore(arguments) => {
                 Settings::Operator(operator::Request::Restore(arguments))
             }
+            Command::Layout(operator) => Settings::Operator(operator::Request::Layout(operator)),
             Command::Rebalance(operator) => {
                 Settings::Operator(operator::Request::Rebalance { drained: None, operator })
             }
@@ -369,7 +373,10 @@ fn network(
         rpc: rpc.or_else(|| file.rpc.clone()).unwrap_or_else(|| default_rpc.to_owned()),
         advertise: arguments.advertise.or_else(|| file.advertise.clone()),
         cluster_tls: arguments.cluster_tls.or_else(|| file.cluster_tls.clone()),
-        zone: arguments.zone.or_else(|| file.zone.clone()).unwrap_or_default(),
+        locality: Locality {
+            region: arguments.region.or_else(|| file.region.clone()).unwrap_or_default(),
+            zone: arguments.zone.or_else(|| file.zone.clone()).unwrap_or_default(),
+        },
         join: join
             .split(',')
             .map(str::trim)

@@ -4,6 +4,7 @@
 //! Each node is a process of this program, so stopping one is what it would be anywhere.
 
 mod load;
+mod shop;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -31,6 +32,7 @@ const HELP: &str = "\
 Commands: add          starts another node; then approve the plan in the console, or type rebalance
           stop N       stops node N; start N brings it back
           drain N      moves everything off node N, and removes it
+          layout       gives the database shop the proposed layout
           rebalance, status, help, quit
 ";
 
@@ -77,6 +79,10 @@ fn connection(ports: &[u16]) -> ConnectionArguments {
     }
 }
 
+fn in_shop(connection: ConnectionArguments) -> ConnectionArguments {
+    ConnectionArguments { url: connection.url.map(|url| url + " dbname=shop"), ..connection }
+}
+
 impl Demo {
     async fn serve(&mut self) -> Result<(), ServerError> {
         show(&format!(
@@ -86,7 +92,14 @@ impl Demo {
         for _ in 0..NODES {
             self.add().await?;
         }
-        Session::connect(&self.connection()).await?.rows(load::EXAMPLE).await?;
+        let session = Session::connect(&self.connection()).await?;
+        for statements in [load::EXAMPLE, "CREATE DATABASE shop"] {
+            session.rows(statements).await?;
+        }
+        let shop = Session::connect(&in_shop(self.connection())).await?;
+        shop::fill(&shop).await?;
+        show("The tables of the database shop have no partition clause. The cluster proposes:\n")?;
+        rebalance::propose_layout(&shop).await?;
         let _load = load::start(&self.running);
         show(&format!(
             "The table cars is under load, and dealer 42 is a hot key. Log in to the console as \
@@ -132,7 +145,9 @@ impl Demo {
             (["start" | "stop" | "drain", other], None) => {
                 show(&format!("There is no node {other}.\n"))
             }
-            (["drain", _] | ["rebalance" | "status"], _) if self.running.borrow().is_empty() => {
+            (["drain", _] | ["rebalance" | "status" | "layout"], _)
+                if self.running.borrow().is_empty() =>
+            {
                 show("No node is running.\n")
             }
             (["drain", _], Some(worker)) => {
@@ -148,6 +163,10 @@ impl Demo {
                 self.stop(worker).await
             }
             (["rebalance"], _) => rebalance::run(None, &operator).await,
+            (["layout"], _) => {
+                let connection = in_shop(operator.connection);
+                rebalance::lay_out(&OperatorArguments { connection, yes: true }).await
+            }
             (["status"], _) => status::run(&operator.connection).await,
             _ => show(HELP),
         }

@@ -1,8 +1,8 @@
 //! The commands that are clients of a running cluster.
 //!
 //! - [`session`]: the connection, and what is printed.
-//! - [`rebalance`]: `rebalance` and `drain`. [`status`]: `status`. `backups`: `backup` and
-//!   `restore`. `import`: `import`.
+//! - [`rebalance`]: `rebalance`, `drain` and `layout`. [`status`]: `status`. `backups`: `backup`
+//!   and `restore`. `import`: `import`.
 
 mod backups;
 mod import;
@@ -26,6 +26,7 @@ pub(crate) enum Request {
     Restore(RestoreArguments),
     Import(ImportArguments),
     Rebalance { drained: Option<u32>, operator: OperatorArguments },
+    Layout(OperatorArguments),
 }
 
 pub(crate) async fn run(request: Request, stop: &CancellationToken) -> Result<(), ServerError> {
@@ -45,6 +46,10 @@ pub(crate) async fn run(request: Request, stop: &CancellationToken) -> Result<()
         Request::Import(arguments) => (
             stop.run_until_cancelled(Box::pin(import::run(arguments))).await,
             "run the same command to go on",
+        ),
+        Request::Layout(operator) => (
+            stop.run_until_cancelled(rebalance::lay_out(&operator)).await,
+            "a running plan goes on until partita.cancel_plan stops it",
         ),
         Request::Rebalance { drained, operator } => (
             stop.run_until_cancelled(rebalance::run(drained, &operator)).await,

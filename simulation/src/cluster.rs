@@ -56,6 +56,8 @@ pub(crate) enum Topology {
     Replicated,
     /// Three nodes with one copy of everything, which are asked for more while things go wrong.
     Growing,
+    /// Six nodes in three regions, with placed rows. Whole regions fail.
+    Regions,
 }
 
 /// The cluster.
@@ -145,7 +147,7 @@ impl Cluster {
                 .chain((1..=WORKERS).map(Address::Worker))
                 .chain(self.entrances())
                 .collect(),
-            Topology::Replicated | Topology::Growing => self.nodes.addresses(),
+            Topology::Replicated | Topology::Growing | Topology::Regions => self.nodes.addresses(),
         }
     }
 
@@ -153,7 +155,7 @@ impl Cluster {
     pub(crate) fn entrances(&self) -> Vec<Address> {
         match self.topology {
             Topology::Unreplicated => (1..=COORDINATORS).map(Address::Coordinator).collect(),
-            Topology::Replicated | Topology::Growing => self.nodes.addresses(),
+            Topology::Replicated | Topology::Growing | Topology::Regions => self.nodes.addresses(),
         }
     }
 

@@ -193,7 +193,7 @@ fn one(
     let done = runtime.block_on(async {
         let run = match cluster.topology {
             Topology::Unreplicated => scenario::run(cluster, arguments.fault_profile).boxed_local(),
-            Topology::Replicated | Topology::Growing => {
+            Topology::Replicated | Topology::Growing | Topology::Regions => {
                 replicated::run(cluster, arguments.fault_profile).boxed_local()
             }
         };

@@ -163,5 +163,9 @@ async fn prepare(cluster: &Arc<Cluster>) -> Result<(), String> {
             }
         }
     }
-    if cluster.topology == Topology::Replicated { replicated::grow(cluster).await } else { Ok(()) }
+    match cluster.topology {
+        Topology::Unreplicated | Topology::Growing => Ok(()),
+        Topology::Replicated => replicated::grow(cluster).await,
+        Topology::Regions => replicated::regions::prepare(cluster).await,
+    }
 }

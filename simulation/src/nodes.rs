@@ -13,6 +13,7 @@ use common::ids::{GroupId, WorkerId};
 use common::simulation::{SimulatedNode, as_node};
 use parking_lot::Mutex;
 use rpc::identity::Membership;
+use rpc::route::Locality;
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 use txn::peers::send_heartbeats;
@@ -20,7 +21,7 @@ use worker::Environment;
 
 use crate::catalog_client::CatalogFile;
 use crate::clocks::FaultyClock;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Topology};
 use crate::host_client::{SimulatedTransport, rpc_address};
 use crate::injected_bugs::InjectedBug;
 use crate::network::{Address, Link};
@@ -29,6 +30,8 @@ use crate::scenario;
 /// The nodes that a cluster begins with, and the most that it gets.
 const NODES_FIRST: u32 = 3;
 const NODES_MAX: u32 = 5;
+/// That of each node, in a cluster with regions.
+const REGIONS: [&str; 6] = ["eu", "eu", "eu", "us", "us", "asia"];
 /// Small, so that a replica that was away needs a snapshot, and the journal is trimmed.
 const SEGMENT_BYTES: u64 = 4 << 10;
 const MEMORY_BYTES: usize = 256 << 20;
@@ -126,11 +129,23 @@ pub(crate) fn lease_holders(cluster: &Cluster, group: GroupId) -> Vec<Address> {
 
 /// Starts the first nodes, one after another, with one copy of everything.
 pub(crate) async fn found(cluster: &Arc<Cluster>) -> Result<(), Report> {
-    for _ in 0..NODES_FIRST {
-        add(cluster);
+    let size =
+        if cluster.topology == Topology::Regions { REGIONS.len() as u32 } else { NODES_FIRST };
+    for _ in 0..size {
+        add_up_to(cluster, size);
         scenario::whole(cluster).await.map_err(Report::internal)?;
     }
     Ok(())
+}
+
+/// Where the node at an address is.
+pub(crate) fn locality(cluster: &Cluster, address: Address) -> Locality {
+    match (cluster.topology, address) {
+        (Topology::Regions, Address::Node(number)) => {
+            Locality { region: REGIONS[number as usize - 1].to_owned(), zone: number.to_string() }
+        }
+        _ => Locality::default(),
+    }
 }
 
 /// Starts one more node, unless there are enough.
@@ -197,7 +212,7 @@ pub(crate) async fn begin(
         memory_bytes: MEMORY_BYTES,
         address: rpc_address(address),
         sql_address: String::new(),
-        zone: String::new(),
+        locality: locality(cluster, address),
         join: (1..=NODES_FIRST).map(|number| rpc_address(Address::Node(number))).collect(),
         runs_catalog: true,
         is_complete: directory.id.is_some(),

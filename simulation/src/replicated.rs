@@ -6,6 +6,7 @@
 //! | [`nemesis`] | failures of nodes and links, and changes of the membership |
 //! | [`relations`] | clients with foreign keys, an asynchronous index and DDL |
 //! | [`latency`] | leaders stay, and are replaced in time, on slow networks and disks |
+//! | [`regions`] | placed rows stay in their region, and outlast the loss of one if they are to |
 //! | [`copies`] | at the end, all replicas of a group are the same |
 //!
 //! Heartbeats make idle time expensive, so the end of a seed waits for conditions, and not for a
@@ -14,6 +15,7 @@
 mod copies;
 mod latency;
 mod nemesis;
+pub(crate) mod regions;
 pub(crate) mod relations;
 
 use crate::nodes;
@@ -22,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::objects::ClusterSettings;
+use futures::FutureExt;
 use tokio::time::Instant;
 
 use self::relations::Relations;
@@ -81,6 +84,10 @@ async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<See
     if !latency.is_zero() {
         Box::pin(latency::check(cluster, fault_rates)).await?;
     }
+    let has_regions = cluster.topology == Topology::Regions;
+    if has_regions {
+        Box::pin(regions::survive_a_loss(cluster)).await?;
+    }
     let streams = Streams::start(cluster, fault_profile).await?;
     random.set_fault_rates(fault_rates);
     nodes::drift(cluster);
@@ -100,11 +107,12 @@ async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<See
         clients.extend(relations.start());
     }
     let operator = moves::start(cluster, fault_profile);
-    let trouble = futures::future::join3(
-        nemesis::failures(cluster),
-        nemesis::changes(cluster, fault_profile),
-        nemesis::set_clocks(cluster),
-    );
+    let changes = match has_regions {
+        true => regions::changes(cluster).boxed_local(),
+        false => nemesis::changes(cluster, fault_profile).boxed_local(),
+    };
+    let trouble =
+        futures::future::join3(nemesis::failures(cluster), changes, nemesis::set_clocks(cluster));
     let time = TROUBLE + random.millis(TROUBLE_MS_MORE) + 20 * latency;
     _ = tokio::time::timeout(time, Box::pin(trouble)).await;
     random.set_fault_rates(FaultRates { delay_ms_max: 1, ..FaultRates::default() });
@@ -121,6 +129,7 @@ async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<See
     }
     eventually(async || copies::are_placed(cluster)).await?;
     moves::end(cluster, operator).await?;
+    eventually(async || regions::are_met(cluster)).await?;
     eventually(async || scenario::no_lock_remains(cluster).await).await?;
     history
         .check(&eventually(async || scenario::final_state(cluster, plan.has_plans).await).await?)?;

@@ -183,6 +183,11 @@ fn leaders_are_kept_and_elected_on_slow_networks_and_disks() {
 }
 
 #[test]
+fn placed_rows_stay_at_home_and_outlast_the_loss_of_regions() {
+    passes("--seeds 1000 --seconds 20 --cluster regions");
+}
+
+#[test]
 fn damaged_copies_are_rebuilt_among_failovers() {
     passes("--seeds 20 --cluster replicated --climate damage");
 }

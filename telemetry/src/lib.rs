@@ -3,8 +3,10 @@
 //!
 //! - [`metrics`]: counters and histograms of the whole process, for Prometheus.
 //! - [`tally`]: what the statement that runs in a task has touched.
+//! - [`sample`]: which rows a sampled transaction has asked for, without their values.
 //! - [`latency`]: a histogram that can be added, subtracted and asked for quantiles.
 
 pub mod latency;
 pub mod metrics;
+pub mod sample;
 pub mod tally;

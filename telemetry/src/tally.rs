@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 
+use crate::sample::Sample;
+
 /// Partitions are noted with repetitions; at so many more, those are removed.
 const REPEATS_MAX: usize = 1_024;
 
@@ -73,6 +75,8 @@ pub struct Tally {
     /// The statement whose plan is wanted, by a number that its executor knows it by.
     pub wants_plan_of: Option<usize>,
     pub plan: Option<Vec<String>>,
+    /// Of the transaction, if that is sampled. It outlasts the statement.
+    pub(crate) sample: Option<Box<Sample>>,
 }
 
 impl Tally {

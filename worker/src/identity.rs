@@ -22,6 +22,7 @@ use common::sqlstate::SqlState;
 use rpc::beat::{REPORT, beat, before_beat};
 use rpc::catalog_api::{CatalogApi, CatalogRole, Heartbeat, RegisterRequest};
 use rpc::identity::{CatalogPosition, ClusterId, NodeId, RunId};
+use rpc::route::Locality;
 use serde::{Deserialize, Serialize};
 use storage::{Engine, Frame, Record};
 use tokio::task::JoinHandle;
@@ -92,7 +93,7 @@ pub fn stored_id(engine: &Engine) -> Option<WorkerId> {
 pub struct Description {
     pub address: String,
     pub sql_address: String,
-    pub zone: String,
+    pub locality: Locality,
     pub shards: u32,
     pub catalog_role: CatalogRole,
     pub lost: Vec<WorkerId>,
@@ -154,7 +155,7 @@ impl Registered {
         };
         let (
             Identity { node, cluster, seen, .. },
-            Description { address, sql_address, zone, shards, catalog_role, lost, adopted },
+            Description { address, sql_address, locality, shards, catalog_role, lost, adopted },
         ) = (known, description);
         let (id, log_end, last_timestamp) =
             (stored_id(keeper), keepers.log_end(&known), keeper.last_timestamp());
@@ -166,7 +167,8 @@ impl Registered {
             log_end,
             address,
             sql_address,
-            zone,
+            zone: locality.zone,
+            region: locality.region,
             shards,
             catalog_role,
             lost,

@@ -3,7 +3,7 @@
 use common::collations::Collation;
 use common::datum::Datum;
 use common::ids::Oid;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use serde::{Deserialize, Serialize};
 
 /// A column of a table. A column's position in [`super::Table::columns`] is its position in the
@@ -37,6 +37,16 @@ pub struct Column {
 }
 
 impl Column {
+    /// Whether its values may identify something, so that a layout may take it as a key.
+    pub fn may_identify(&self) -> bool {
+        use Scalar::{Bpchar, Citext, Date, Int2, Int4, Int8, Text, Uuid, Varchar};
+        matches!(
+            self.ty.scalar,
+            Int2 | Int4 | Int8 | Uuid | Text | Varchar | Bpchar | Citext | Date
+        ) && !(self.ty.is_array || self.dropped || self.hidden)
+            && self.collation.is_none_or(|collation| collation.definition().compares_bytes())
+    }
+
     /// What an expression over the row knows of it: its name, type and collation.
     pub fn named(&self) -> (String, SqlType, Option<Collation>) {
         (self.name.clone(), self.ty, self.collation)

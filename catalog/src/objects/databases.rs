@@ -1,8 +1,12 @@
 //! Databases, and the three that every cluster starts with.
 
+use std::sync::Arc;
+
 use common::collations::{Collation, CollationDefinition};
 use common::ids::Oid;
 use serde::{Deserialize, Serialize};
+
+use crate::objects::placements::Placement;
 
 /// The database that is there from the beginning, with PostgreSQL's oid; so are the next two.
 pub const POSTGRES: Oid = Oid(5);
@@ -45,6 +49,9 @@ pub struct Database {
     /// Of a database whose locale provider is ICU.
     #[serde(default)]
     pub icu_locale: Option<String>,
+    /// That of its new tables.
+    #[serde(default)]
+    pub placement: Option<Arc<Placement>>,
 }
 
 impl Database {
@@ -62,6 +69,7 @@ impl Database {
             comment: None,
             settings: Vec::new(),
             icu_locale: None,
+            placement: None,
         }
     }
 

@@ -1,8 +1,13 @@
 //! The workers, groups and coordinators of the cluster, and its settings.
 
+use std::sync::Arc;
+
 use common::ids::{GroupId, ReplicaId, WorkerId};
 use rpc::host_api::{Members, Replica};
+use rpc::route::Locality;
 use serde::{Deserialize, Serialize};
+
+use crate::objects::placements::Placement;
 
 /// A worker as the catalog knows it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -18,6 +23,12 @@ pub struct Worker {
     /// Its failure domain; may be empty.
     #[serde(default)]
     pub zone: String,
+    /// The region of that zone; may be empty.
+    #[serde(default)]
+    pub region: String,
+    /// It leads isolated tenants and nothing else, so it gets other partitions only on request.
+    #[serde(default)]
+    pub is_reserved: bool,
     /// Where its coordinator serves clients; empty if it has none.
     #[serde(default)]
     pub sql_address: String,
@@ -38,19 +49,26 @@ pub struct Worker {
 impl Worker {
     /// One that is up, stores partitions, and has no other role.
     pub fn new(id: WorkerId, address: String, shards: u32) -> Self {
-        let (zone, sql_address) = Default::default();
+        let (zone, region, sql_address) = Default::default();
         Self {
             id,
             address,
             state: WorkerState::Up,
             shards,
             zone,
+            region,
+            is_reserved: false,
             sql_address,
             runs_catalog: false,
             is_removed: false,
             protocol: 0,
             groups_created: 0,
         }
+    }
+
+    /// Where it is.
+    pub fn locality(&self) -> Locality {
+        Locality { region: self.region.clone(), zone: self.zone.clone() }
     }
 
     /// The groups that it has founded or that were created for it, also those that are gone.
@@ -98,6 +116,12 @@ pub struct Group {
     /// It is empty for good, and will be dropped.
     #[serde(default)]
     pub is_closed: bool,
+    /// Where its copies must be. It is set when the group is created, and never changes.
+    #[serde(default)]
+    pub placement: Option<Arc<Placement>>,
+    /// The region that most of its clients have been in.
+    #[serde(default)]
+    pub clients_in: Option<String>,
 }
 
 impl Group {
@@ -137,6 +161,8 @@ impl Group {
             last_replica: ReplicaId::FIRST,
             readers,
             is_closed: false,
+            placement: None,
+            clients_in: None,
         }
     }
 
@@ -173,6 +199,16 @@ impl Group {
     /// The worker that leads it while all is well.
     pub fn home(&self) -> Option<WorkerId> {
         self.wanted.first().map(|replica| replica.worker)
+    }
+
+    /// The region in which its leader should be.
+    pub fn leading_region(&self) -> Option<&str> {
+        self.placement.as_ref().map(|it| it.region.as_str()).or(self.clients_in.as_deref())
+    }
+
+    /// Whether a worker may hold a copy of it.
+    pub fn admits(&self, worker: &Worker) -> bool {
+        worker.may_hold(self.id) && self.placement.as_ref().is_none_or(|it| it.admits(worker))
     }
 
     /// All replicas that their workers must keep.
@@ -217,6 +253,9 @@ pub struct ClusterSettings {
     /// Expired rows that are deleted in a second, at most; 0 for none.
     #[serde(default = "default_expiry_rate")]
     pub expiry_rate: u64,
+    /// How far the nodes' times of day differ at most; 0 if nothing is to rely on that.
+    #[serde(default)]
+    pub max_clock_offset_ms: u32,
     /// Counts the changes. A proposal has the revision that it started from, so that it cannot undo
     /// a change that it has not seen.
     #[serde(default)]
@@ -245,6 +284,7 @@ impl Default for ClusterSettings {
             log_min_duration_ms: None,
             stream_size_kb: default_stream_size(),
             expiry_rate: default_expiry_rate(),
+            max_clock_offset_ms: 0,
             revision: 0,
         }
     }

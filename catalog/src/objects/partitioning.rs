@@ -7,6 +7,8 @@ use common::ids::{CatalogVersion, Epoch, GroupId, PartitionId, RelationId, Shard
 use partition::key::KeySchema;
 use serde::{Deserialize, Serialize};
 
+use crate::objects::placements::Placement;
+
 /// The epoch of a new relation's partitions.
 pub const FIRST_EPOCH: Epoch = Epoch(1);
 
@@ -76,6 +78,12 @@ pub struct Partition {
     #[serde(default)]
     #[serde(rename = "is_cut_by_policy")]
     pub is_split_by_policy: bool,
+    /// What it asks of its group. It moves only between groups that give just that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<Arc<Placement>>,
+    /// It has the rows of one tenant. It never merges, and moves only on request or in a drain.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_isolated: bool,
 }
 
 impl Partition {
@@ -89,6 +97,8 @@ impl Partition {
             shard,
             arrival: None,
             is_split_by_policy: false,
+            placement: None,
+            is_isolated: false,
         }
     }
 
@@ -96,6 +106,16 @@ impl Partition {
     /// or merge.
     pub fn number(&self) -> PartitionId {
         self.arrival.map_or(self.id, |arrival| arrival.number)
+    }
+
+    /// Whether a user has said where it belongs, so that balancing leaves it alone.
+    pub fn is_pinned(&self) -> bool {
+        self.is_isolated || self.placement.is_some()
+    }
+
+    /// Whether it may become one with a neighbour.
+    pub fn may_merge_with(&self, other: &Self) -> bool {
+        !self.is_isolated && !other.is_isolated && self.placement == other.placement
     }
 
     /// How many handovers have led to it.
@@ -147,6 +167,16 @@ impl PartitionMap {
     /// The map of a new key space.
     pub fn new(relation: RelationId, partitions: Vec<Partition>) -> Self {
         Self { relation, partitions, raised_at: Timestamp::MIN, readable_from: None, origin: None }
+    }
+
+    /// Whether any partition [is pinned](Partition::is_pinned).
+    pub fn is_pinned(&self) -> bool {
+        self.partitions.iter().any(Partition::is_pinned)
+    }
+
+    /// That of the relation as a whole: isolated tenants may have others.
+    pub fn placement(&self) -> Option<&Arc<Placement>> {
+        self.partitions.iter().find(|partition| !partition.is_isolated)?.placement.as_ref()
     }
 
     /// Raises all epochs: what was planned before is refused.

@@ -1,12 +1,16 @@
 //! Plans of moves, splits and merges, the handovers that carry them out, and the partitions that
 //! those leave behind. See [`crate::rebalance`].
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, WorkerId};
 use partition::range::KeyRange;
 use serde::{Deserialize, Serialize};
 
 use crate::objects::Partition;
+use crate::objects::layouts::{Forecast, Rearrangement};
+use crate::objects::placements::Placement;
 
 /// The number of a plan, from 1.
 #[derive(
@@ -35,6 +39,12 @@ pub struct Plan {
     pub steps_done: usize,
     /// Why it has failed or is outdated.
     pub error: Option<String>,
+    /// Of a proposed layout.
+    #[serde(default)]
+    pub forecast: Option<Forecast>,
+    /// The version in which its last step ended.
+    #[serde(default)]
+    pub done_in: Option<CatalogVersion>,
 }
 
 /// How far a plan is.
@@ -77,6 +87,8 @@ pub enum PlanKind {
     /// It empties that worker, which gets no new partitions meanwhile.
     Drain(WorkerId),
     Policy,
+    /// It changes the keys of tables, or undoes that. Only a user starts it.
+    Layout,
 }
 
 /// The steps of a plan.
@@ -124,6 +136,27 @@ pub enum Action {
     },
     /// Moves away what the worker has got since the plan was made, and removes it from the cluster.
     Retire(WorkerId),
+    /// A coordinator does that too. Since protocol 13, as are the next two.
+    Rearrange(Box<Rearrangement>),
+    /// Brings the partitions that have keys from `lower` to `upper` to a position. Isolated ones
+    /// stay, unless they are meant: `from` is the position that the first one has had.
+    Place {
+        relation: RelationId,
+        lower: Bytes,
+        upper: Option<Bytes>,
+        from: Position,
+        to: Position,
+    },
+    /// Gives a worker a group with that placement, for the tables to come.
+    Provide(WorkerId, Arc<Placement>),
+}
+
+/// Where a partition is led, and what keeps it there.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Position {
+    pub worker: WorkerId,
+    pub placement: Option<Arc<Placement>>,
+    pub is_isolated: bool,
 }
 
 impl Action {
@@ -133,8 +166,10 @@ impl Action {
             Self::Move { relation, .. }
             | Self::Split { relation, .. }
             | Self::Merge { relation, .. }
-            | Self::Hash { relation, .. } => Some(*relation),
-            Self::Retire(_) => None,
+            | Self::Hash { relation, .. }
+            | Self::Place { relation, .. } => Some(*relation),
+            Self::Rearrange(change) => Some(change.relation),
+            Self::Retire(_) | Self::Provide(..) => None,
         }
     }
 
@@ -142,7 +177,16 @@ impl Action {
     pub fn target(&self) -> Option<GroupId> {
         match self {
             Self::Move { to, .. } | Self::Split { moves: Some((_, to)), .. } => Some(*to),
-            Self::Split { .. } | Self::Merge { .. } | Self::Hash { .. } | Self::Retire(_) => None,
+            _ => None,
+        }
+    }
+
+    /// The placement of the group that it needs.
+    pub fn placement(&self) -> Option<&Arc<Placement>> {
+        match self {
+            Self::Place { to, .. } => to.placement.as_ref(),
+            Self::Provide(_, placement) => Some(placement),
+            _ => None,
         }
     }
 

@@ -7,12 +7,17 @@
 //!
 //! A reading that was held up on its way says little, so each bound comes from the best of the
 //! last second.
+//!
+//! No reading shows how its round trip divides into two ways, so a node in another region has
+//! bounds as wide as that. Where the operator promises synchronized clocks, the time of day
+//! [narrows](Sample::narrowed) them.
 
 use std::time::Duration;
 
 use common::ids::Timestamp;
 use rpc::catalog_api::ClockReading;
 
+use super::physical_micros;
 use super::timeline::SLACK;
 
 const WANDER: f64 = 0.001;
@@ -24,13 +29,37 @@ const SAMPLE_AGE_MAX: Duration = Duration::from_secs(1);
 const WINDOW_MAX: Duration = Duration::from_secs(60);
 /// For so long after a reading outside of the bounds there are none.
 const DISTRUST: Duration = Duration::from_secs(60);
+/// What the timeline and the reading of two clocks may add to their offset, in microseconds.
+const OFFSET_MARGIN: i64 = 50;
 
-/// A reading, and when it was requested and received.
+/// A reading, which was taken between two moments.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
     pub(super) reading: ClockReading,
-    pub(super) sent: Duration,
-    pub(super) received: Duration,
+    sent: Duration,
+    received: Duration,
+    round_trip: Duration,
+}
+
+impl Sample {
+    pub(super) fn new(reading: ClockReading, sent: Duration, received: Duration) -> Self {
+        Self { reading, sent, received, round_trip: received - sent }
+    }
+
+    /// The same between the moments at which this node's time of day was as near to the reading as
+    /// it promises; `None` if it never was. The time of day was read just after the request's
+    /// moment, and just before the answer's, so that a pause only widens the result.
+    pub(super) fn narrowed(self, [at_sent, at_received]: [i64; 2]) -> Option<Self> {
+        if self.reading.max_offset_ms == 0 {
+            return Some(self);
+        }
+        let offset = i64::from(self.reading.max_offset_ms) * 1_000 + OFFSET_MARGIN;
+        let at = physical_micros(self.reading.at);
+        let time = |micros: i64| Duration::from_micros(u64::try_from(micros).unwrap_or(0));
+        let sent = self.sent + time(at - offset - at_sent);
+        let received = self.received.saturating_sub(time(at_received - at - offset));
+        (sent <= received).then_some(Self { sent, received, ..self })
+    }
 }
 
 /// What a node has read. Samples do not overlap.
@@ -74,6 +103,11 @@ impl Readings {
         let bounds = Bounds::between(&anchors[0], sample);
         (self.anchors, self.bounds) = (Some(anchors), bounds.map(|it| it.tightened(earlier)));
         is_sound
+    }
+
+    /// Has no bounds for a while.
+    pub(super) fn distrust(&mut self, now: Duration) {
+        *self = Self { distrusted_until: now + DISTRUST, ..Self::default() };
     }
 
     pub(super) fn bounds(&self, now: Duration) -> Option<Bounds> {
@@ -144,6 +178,6 @@ impl Bounds {
 
     /// What a call to the oracle has taken.
     pub(super) fn round_trip(&self) -> Duration {
-        self.sample.received - self.sample.sent
+        self.sample.round_trip
     }
 }

@@ -56,6 +56,8 @@ struct State {
     passed: Option<(Timestamp, Duration)>,
     /// No reading is asked for until then.
     unread_until: Duration,
+    /// About the offset of its clock.
+    has_warned: bool,
 }
 
 /// Consecutive timestamps that the oracle may not have reached yet.
@@ -178,6 +180,10 @@ impl LocalOracle {
                 PAUSE_MIN.max(lasts.saturating_sub(2 * took) * 2 / 3)
             });
             tokio::time::sleep(pause).await;
+            // The first commit after a rest would cost a round trip to another region.
+            if reading.is_some_and(|(it, took)| it.max_offset_ms > 0 && took > 2 * PATIENCE) {
+                continue;
+            }
             if self.state.lock().used.take_if(|used| *used + IDLE < self.now()).is_some() {
                 return;
             }
@@ -187,7 +193,9 @@ impl LocalOracle {
     /// A reading, and how long it has taken.
     async fn read_clock(&self) -> Option<(ClockReading, Duration)> {
         let sent = Some(self.now()).filter(|now| *now >= self.state.lock().unread_until)?;
+        let at_sent = self.clock.unix_micros();
         let answer = self.catalog.read_clock().await;
+        let times_of_day = [at_sent, self.clock.unix_micros()];
         let answer = answer.inspect_err(|error| tracing::debug!(%error, "no clock was read"));
         let (received, mut state) = (self.now(), self.state.lock());
         let Ok(Some(reading)) = answer else {
@@ -195,11 +203,22 @@ impl LocalOracle {
             return None;
         };
         state.passed = Some((Timestamp(reading.at.0.saturating_sub(1)), sent));
-        if !state.readings.add(Sample { reading, sent, received }) {
-            tracing::warn!(
-                "the monotonic clock of this node or of the catalog's leader has jumped or changed \
-                 its rate: commits ask the catalog for timestamps for a minute"
-            );
+        match Sample::new(reading, sent, received).narrowed(times_of_day) {
+            Some(sample) if state.readings.add(sample) => {}
+            Some(_) => tracing::warn!(
+                "a clock of this node or of the catalog's leader has jumped or changed its rate: \
+                 commits ask the catalog for timestamps for a minute"
+            ),
+            None => {
+                if state.readings.bounds(received).is_some() || !state.has_warned {
+                    tracing::warn!(
+                        "the clocks of this node and of the catalog's leader differ by more than \
+                         partita.max_clock_offset: commits ask the catalog for timestamps"
+                    );
+                }
+                state.has_warned = true;
+                state.readings.distrust(received);
+            }
         }
         Some((reading, received - sent))
     }

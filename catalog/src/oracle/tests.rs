@@ -37,6 +37,8 @@ struct Scene {
     readings: Readings,
     now: Duration,
     rate: f64,
+    /// What the oracle promises of the offset, and how far the node's time of day is ahead, in µs.
+    offsets: (u32, i64),
 }
 
 impl Scene {
@@ -46,7 +48,7 @@ impl Scene {
         let clock = Arc::new(SettableClock(Mutex::new((Duration::ZERO, 1 << 50))));
         let oracle = Oracle::open(Arc::clone(&store) as _, Arc::clone(&clock) as _);
         let (readings, now) = Default::default();
-        Self { _directory: directory, store, clock, oracle, readings, now, rate }
+        Self { _directory: directory, store, clock, oracle, readings, now, rate, offsets: (0, 0) }
     }
 
     fn pass(&mut self, time: Duration) {
@@ -55,12 +57,16 @@ impl Scene {
     }
 
     fn read(&mut self, there: Duration, back: Duration) -> bool {
-        let sent = self.now;
+        let (max_offset_ms, ahead) = self.offsets;
+        let (sent, at_sent) = (self.now, self.clock.unix_micros() + ahead);
         self.pass(there);
         let reading = self.oracle.read_clock(|| LEASE).unwrap();
         self.pass(back);
-        let received = self.now;
-        reading.is_none_or(|reading| self.readings.add(Sample { reading, sent, received }))
+        reading.is_none_or(|reading| {
+            let sample = Sample::new(ClockReading { max_offset_ms, ..reading }, sent, self.now);
+            let sample = sample.narrowed([at_sent, self.clock.unix_micros() + ahead]);
+            sample.is_some_and(|sample| self.readings.add(sample))
+        })
     }
 
     /// A timestamp of the oracle, once it may be answered.
@@ -191,4 +197,27 @@ fn the_next_run_begins_above_every_promise() {
         }
         assert!(Oracle::open(scene.store, scene.clock).take(1).unwrap() > until);
     }
+}
+
+#[test]
+fn synchronized_clocks_narrow_the_bounds_of_a_distant_node() {
+    for (ahead, there) in [(0, 40), (1_999, 5), (-1_999, 5), (1_999, 75), (-1_999, 75)] {
+        let wait = |max_offset_ms: u32| {
+            let mut scene = Scene { offsets: (max_offset_ms, ahead), ..Scene::new(1.0) };
+            for _ in 0..50 {
+                scene.pass(50 * MILLISECOND);
+                assert!(scene.read(there * MILLISECOND, (80 - there) * MILLISECOND));
+            }
+            let bounds = scene.readings.bounds(scene.now).unwrap();
+            let above = bounds.above(scene.now);
+            assert!(scene.take(1) < above);
+            let wait = bounds.passes(above) - scene.now;
+            scene.pass(wait);
+            assert!(scene.take(1) > above);
+            wait
+        };
+        assert!(wait(0) > 80 * MILLISECOND && wait(2) < 5 * MILLISECOND, "{ahead}, {there}");
+    }
+    let mut scene = Scene { offsets: (2, 45_000), ..Scene::new(1.0) };
+    assert!(!scene.read(40 * MILLISECOND, 40 * MILLISECOND));
 }

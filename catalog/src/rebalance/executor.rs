@@ -157,7 +157,7 @@ impl Executor {
                 self.change(id, |_| Some(failure(id, why)))
             }
             Next::Done | Next::Gone(_) => self.change(id, |_| Some(PlanChange::Skip(id))),
-            Next::Create(group) => Ok(self.service.create_group(group)?),
+            Next::Create(group, placement) => Ok(self.service.create_group(group, placement)?),
             Next::Unready(group) => Err(Report::new(
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                 format!("the new group {group} does not get its copies"),

@@ -14,8 +14,12 @@ use rpc::handover_api::FIRST_PROTOCOL;
 
 use super::division::{self, Holding};
 use super::survey::{self, Activity, Family, Sizes};
-use crate::objects::rebalancing::{Action, Plan, PlanId, PlanKind, PlanState, Step, Steps};
-use crate::objects::{Group, PartitionMap, PartitionPolicy, WorkerState};
+use crate::objects::layouts::Forecast;
+use crate::objects::placements::Placement;
+use crate::objects::rebalancing::{
+    Action, Plan, PlanId, PlanKind, PlanState, Position, Step, Steps,
+};
+use crate::objects::{Group, Partition, PartitionMap, PartitionPolicy, WorkerState};
 use crate::state::CatalogState;
 use crate::state::changes::Change;
 use crate::state::rebalancing::PlanChange;
@@ -33,11 +37,17 @@ pub struct Draft {
     pub(super) reason: String,
     pub(super) steps: Vec<Step>,
     pub(super) imbalance: Option<(f64, f64)>,
+    pub(super) forecast: Option<Forecast>,
 }
 
 impl Draft {
     pub(super) fn new(kind: PlanKind, reason: String, steps: Vec<Step>) -> Self {
-        Self { kind, reason, steps, imbalance: None }
+        Self { kind, reason, steps, imbalance: None, forecast: None }
+    }
+
+    /// One that gives tables other layouts.
+    pub fn of_layout(reason: String, steps: Vec<Step>, forecast: Option<Forecast>) -> Self {
+        Self { forecast, ..Self::new(PlanKind::Layout, reason, steps) }
     }
 
     /// The change that stores it as the next plan of a state, proposed or running, and its number.
@@ -48,10 +58,12 @@ impl Draft {
             state: if self.steps.is_empty() { PlanState::Done } else { as_state },
             kind: self.kind,
             reason: self.reason.clone(),
-            workers: state.homes().into_iter().map(|(worker, _)| worker).collect(),
+            workers: state.open_homes().into_iter().map(|(worker, _)| worker).collect(),
             imbalance: self.imbalance,
             steps_done: 0,
             error: None,
+            forecast: self.forecast,
+            done_in: None,
         };
         (plan.id, PlanChange::Submit(plan, Steps(self.steps.clone())).into())
     }
@@ -86,10 +98,11 @@ pub(super) fn require_spare_nodes(state: &CatalogState, id: WorkerId) -> Result<
     {
         let others = state
             .hosts()
-            .filter(|other| {
-                other.id != id && other.may_hold(group.id) && !state.is_draining(other.id)
-            })
+            .filter(|other| other.id != id && group.admits(other) && !state.is_draining(other.id))
             .count();
+        if let Some(why) = group.placement.as_ref().and_then(|it| state.obstacle_to(it, Some(id))) {
+            return refused(format!("without it, {why}"));
+        }
         if others < group.wanted.len() {
             return refused(format!(
                 "too few nodes would be left for the {} copies of {}",
@@ -110,7 +123,7 @@ fn find(state: &CatalogState, number: PartitionId) -> Result<(&Arc<PartitionMap>
     })
 }
 
-fn name(state: &CatalogState, relation: RelationId) -> &str {
+pub(super) fn name(state: &CatalogState, relation: RelationId) -> &str {
     state.partitioned(relation).map_or("", |(name, _)| name)
 }
 
@@ -146,6 +159,25 @@ pub async fn move_partition(
     worker: WorkerId,
 ) -> Result<Draft, Report> {
     let (map, position) = find(state, number)?;
+    let own = &map.partitions[position];
+    let to = require_leader(state, worker, own.placement.as_deref())?;
+    if state.home_of(own.group) == Some(worker) {
+        return move_to_group(state, number, own.group, 0);
+    }
+    let bytes = bytes_at(state, directory, map, position).await?;
+    let mut draft = move_to_group(state, number, to, bytes)?;
+    if own.placement.is_some() {
+        draft.steps[0].action = placing(state, map, position, |own| Position { worker, ..own });
+    }
+    Ok(draft)
+}
+
+/// Refuses a worker that cannot lead a partition with that placement. Returns its ordinary group.
+pub(super) fn require_leader(
+    state: &CatalogState,
+    worker: WorkerId,
+    placement: Option<&Placement>,
+) -> Result<GroupId, Report> {
     require_worker(state, worker)?;
     let unfit = |why: &str| {
         Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("worker {worker} {why}"))
@@ -157,11 +189,32 @@ pub async fn move_partition(
     if !state.is_live(to) {
         return Err(unfit("is down"));
     }
-    let from = map.partitions[position].group;
-    if state.home_of(from) == Some(worker) {
-        return move_to_group(state, number, from, 0);
+    match placement.filter(|home| state.worker(worker).is_some_and(|it| it.region != home.region)) {
+        Some(home) => Err(unfit(&format!("is outside of the rows' region \"{}\"", home.region))),
+        None => Ok(to),
     }
-    move_to_group(state, number, to, bytes_at(state, directory, map, position).await?)
+}
+
+/// Takes the partition at a position of a map to what `to` makes of its present position.
+pub(super) fn placing(
+    state: &CatalogState,
+    map: &PartitionMap,
+    position: usize,
+    to: impl FnOnce(Position) -> Position,
+) -> Action {
+    let own = &map.partitions[position];
+    let from = Position {
+        worker: state.home_of(own.group).unwrap_or_default(),
+        placement: own.placement.clone(),
+        is_isolated: own.is_isolated,
+    };
+    Action::Place {
+        relation: map.relation,
+        lower: own.lower.clone(),
+        upper: map.partitions.get(position + 1).map(|next| next.lower.clone()),
+        to: to(from.clone()),
+        from,
+    }
 }
 
 /// Moves a partition of so many bytes to a group, which may be one that is yet to be created.
@@ -223,6 +276,7 @@ pub async fn merge_partitions(
         );
     }
     let right = position.max(other_position);
+    require_mergeable(map, right)?;
     let action = Action::Merge { relation: map.relation, at: map.partitions[right].lower.clone() };
     let step = Step { action, bytes: bytes_at(state, directory, map, right).await? };
     Ok(Draft::new(
@@ -230,6 +284,17 @@ pub async fn merge_partitions(
         format!("merge partitions {one} and {other} of {}", name(state, map.relation)),
         vec![step],
     ))
+}
+
+/// Refuses to merge the partition at a position into the one before it, if either is pinned there.
+pub fn require_mergeable(map: &PartitionMap, position: usize) -> Result<(), Report> {
+    let pair = position.checked_sub(1).and_then(|left| map.partitions.get(left..=position));
+    if pair.is_none_or(|pair| pair[0].may_merge_with(&pair[1])) {
+        return Ok(());
+    }
+    let message = "an isolated tenant, or rows with another placement, cannot be merged";
+    Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_hint("Call partita.release_key first."))
 }
 
 /// Makes these keys bounds of a relation.
@@ -254,7 +319,9 @@ pub fn merge_at(state: &CatalogState, relation: RelationId, keys: Vec<Bytes>) ->
 struct Spread {
     homes: Vec<(WorkerId, GroupId)>,
     families: Vec<Family>,
+    /// For each family, the partitions that are not pinned, and their positions in its maps.
     units: Vec<Vec<Unit>>,
+    positions: Vec<Vec<usize>>,
 }
 
 impl Spread {
@@ -275,19 +342,33 @@ impl Spread {
         };
         let owners: HashMap<GroupId, usize> =
             state.groups().filter_map(|group| Some((group.id, owner(group.id)?))).collect();
-        let units = |family: &Family| {
-            let positions = || family.lead().partitions.iter().enumerate();
-            let is_busy =
-                positions().map(|(position, _)| activity.load(family, position)).sum::<u64>()
-                    >= LOAD_MIN;
-            let units = positions().map(|(position, partition)| Unit {
-                owner: owners.get(&partition.group).copied().unwrap_or(usize::MAX),
-                bytes: sizes.at(family, position),
-                load: if is_busy { activity.load(family, position) } else { 0 },
+        let free = |family: &Family| {
+            let all = family.lead().partitions.iter().enumerate();
+            // A reserved worker has got its other partitions on request.
+            let stays = |own: &Partition| {
+                let home = state.home_of(own.group).and_then(|home| state.worker(home));
+                own.is_pinned() || home.is_some_and(|home| home.is_reserved)
+            };
+            all.filter(|(_, own)| !stays(own)).map(|(at, _)| at).collect()
+        };
+        let positions: Vec<Vec<usize>> = families.iter().map(free).collect();
+        let units = |(family, positions): (&Family, &Vec<usize>)| {
+            let load = |position: &usize| activity.load(family, *position);
+            let is_busy = positions.iter().map(load).sum::<u64>() >= LOAD_MIN;
+            let group = |position: &usize| family.lead().partitions[*position].group;
+            let units = positions.iter().map(|position| Unit {
+                owner: owners.get(&group(position)).copied().unwrap_or(usize::MAX),
+                bytes: sizes.at(family, *position),
+                load: if is_busy { load(position) } else { 0 },
             });
             units.collect()
         };
-        Ok(Self { units: families.iter().map(units).collect(), homes, families })
+        let units = families.iter().zip(&positions).map(units).collect();
+        Ok(Self { units, positions, homes, families })
+    }
+
+    fn partition(&self, table: usize, unit: usize) -> &Partition {
+        &self.families[table].lead().partitions[self.positions[table][unit]]
     }
 
     /// Whether a family belongs in the home group: nobody has asked for its partitions, and neither
@@ -301,24 +382,22 @@ impl Spread {
                 if only.bytes < AT_HOME_BYTES_MAX && only.load == 0)
     }
 
-    fn step(&self, table: usize, position: usize, to: GroupId) -> Step {
-        let map = self.families[table].lead();
-        let (relation, own) = (map.relation, &map.partitions[position]);
+    fn step(&self, table: usize, unit: usize, to: GroupId) -> Step {
+        let (relation, own) = (self.families[table].lead().relation, self.partition(table, unit));
         let action = Action::Move { relation, partition: own.number(), from: own.group, to };
-        Step { action, bytes: self.units[table][position].bytes }
+        Step { action, bytes: self.units[table][unit].bytes }
     }
 
-    /// What each open group holds. The units are families and positions.
+    /// What each ordinary group holds, by families and their units.
     fn holdings(&self, state: &CatalogState) -> BTreeMap<GroupId, Holding<(usize, usize)>> {
-        let open = state.groups().filter(|group| !group.is_closed);
+        let open = state.groups().filter(|group| !group.is_closed && group.placement.is_none());
         let mut holdings: BTreeMap<_, _> = open.map(|it| (it.id, Holding::new(it.id))).collect();
-        for (table, family) in self.families.iter().enumerate() {
+        for (table, units) in self.units.iter().enumerate() {
             let stays = self.stays_at_home(state, table);
-            for (position, partition) in family.lead().partitions.iter().enumerate() {
-                let bytes = self.units[table][position].bytes;
-                match holdings.get_mut(&partition.group) {
+            for (unit, Unit { bytes, .. }) in units.iter().copied().enumerate() {
+                match holdings.get_mut(&self.partition(table, unit).group) {
                     Some(holding) if stays => holding.fixed += bytes,
-                    Some(holding) => holding.units.push(((table, position), bytes)),
+                    Some(holding) => holding.units.push(((table, unit), bytes)),
                     None => {}
                 }
             }
@@ -330,10 +409,8 @@ impl Spread {
         let step = |step: &Move| self.step(step.table, step.partition, self.homes[step.to].1);
         let imbalance = |moves| balance::imbalance(&self.units, self.homes.len(), moves);
         Draft {
-            kind,
-            reason,
-            steps: moves.iter().map(step).collect(),
             imbalance: Some((imbalance(&[]), imbalance(moves))),
+            ..Draft::new(kind, reason, moves.iter().map(step).collect())
         }
     }
 }
@@ -357,7 +434,7 @@ pub(super) async fn divide_groups(
     state: &CatalogState,
     directory: &dyn WorkerDirectory,
 ) -> Result<Option<Draft>, Report> {
-    let (homes, settings) = (state.homes(), state.cluster_settings());
+    let (homes, settings) = (state.open_homes(), state.cluster_settings());
     let gains = |group: &Arc<Group>| (2..homes.len()).contains(&group.wanted.len());
     if settings.group_size_kb == 0
         || !state.all_speak(Group::CREATION_PROTOCOL)
@@ -384,7 +461,7 @@ pub(super) async fn even_out(
     state: &CatalogState,
     directory: &dyn WorkerDirectory,
 ) -> Result<Draft, Report> {
-    let homes = state.homes();
+    let homes = state.open_homes();
     if let Some((down, _)) = homes
         .iter()
         .find(|(id, _)| state.worker(*id).is_some_and(|worker| worker.state != WorkerState::Up))
@@ -412,7 +489,7 @@ pub(super) async fn even_out(
     Ok(spread.draft(PlanKind::Balance, format!("even out {} workers", spread.homes.len()), &moves))
 }
 
-/// Empties a worker, and removes it.
+/// Empties a worker, and removes it. The last step finds places for the pinned partitions.
 pub async fn drain(
     state: &CatalogState,
     directory: &dyn WorkerDirectory,
@@ -420,13 +497,11 @@ pub async fn drain(
 ) -> Result<Draft, Report> {
     require_worker(state, id)?;
     require_spare_nodes(state, id)?;
-    let mut homes = state.homes();
+    let mut homes = state.open_homes();
     homes.retain(|(worker, group)| *worker != id && state.is_live(*group));
     let spread = Spread::survey(state, directory, homes, all_families(state)).await?;
     let mut moves = balance::evacuate(&spread.units, spread.homes.len());
-    let home_of = |step: &Move| {
-        state.group(spread.families[step.table].lead().partitions[step.partition].group)?.home()
-    };
+    let home_of = |step: &Move| state.home_of(spread.partition(step.table, step.partition).group);
     moves.retain(|step| home_of(step) == Some(id));
     let home = (0..spread.homes.len()).min_by_key(|at| spread.homes[*at].1).unwrap_or_default();
     moves
@@ -440,11 +515,17 @@ pub async fn drain(
 
 /// Why a proposed plan does not fit the cluster any more.
 pub fn outgrown(state: &CatalogState, plan: &Plan) -> Option<String> {
-    if !state.homes().iter().map(|(worker, _)| worker).eq(&plan.workers) {
+    if !state.open_homes().iter().map(|(worker, _)| worker).eq(&plan.workers) {
         return Some("a worker has joined or left".to_owned());
     }
     let mut groups: HashMap<RelationId, HashMap<PartitionId, GroupId>> = HashMap::new();
     state.steps(plan.id).iter().find_map(|step| {
+        if let Action::Rearrange(change) = &step.action {
+            let table = state.table(change.table).filter(|it| it.storage == change.relation);
+            let is_free = state.partition_map(change.relation).is_some_and(|it| !it.is_pinned());
+            let has_changed = !is_free || table.is_none();
+            return has_changed.then(|| "a table was dropped, rewritten or placed".to_owned());
+        }
         let Action::Move { relation, partition, from, .. } = step.action else { return None };
         let map = state.partition_map(relation);
         let known = groups.entry(relation).or_insert_with(|| {

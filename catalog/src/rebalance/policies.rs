@@ -12,6 +12,7 @@ use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId, WorkerId};
 use rpc::directory::WorkerDirectory;
 use tokio::time::Instant;
 
+use super::pinning;
 use super::planning::{self, Draft};
 use super::resolve;
 use super::spreading::{Loads, Spreading};
@@ -132,7 +133,15 @@ impl Watcher<'_> {
     async fn look(&mut self) -> Result<(), Report> {
         let activity = Activity::ask(&self.service.state(), self.directory).await;
         self.spreading.note(&self.service.state(), &activity);
-        self.follow_policies(&activity).await.and(self.balance(&activity).await)
+        let pinned = self.keep_pins();
+        pinned.and(self.follow_policies(&activity).await).and(self.balance(&activity).await)
+    }
+
+    /// Notes which workers are reserved, and brings misplaced partitions home.
+    fn keep_pins(&self) -> Result<(), Report> {
+        self.service.change(|state| Ok(pinning::reservations(state)))?;
+        let repair = pinning::repair(&self.service.state());
+        repair.map_or(Ok(()), |draft| self.submit(&draft, PlanState::Running))
     }
 
     async fn follow_policies(&mut self, activity: &Activity) -> Result<(), Report> {
@@ -260,6 +269,7 @@ impl Watcher<'_> {
                 let pair = [position, position + 1];
                 let [left, right] = pair.map(|position| map.partitions[position].group);
                 (left == right || !stays_spread)
+                    && map.partitions[position].may_merge_with(&map.partitions[position + 1])
                     && pair.into_iter().all(is_settled)
                     && pair.iter().map(|position| sizes.at(family, *position)).sum::<u64>()
                         < limit / MERGE_PART
@@ -301,8 +311,8 @@ impl Watcher<'_> {
         sizes: &Sizes,
         each: usize,
     ) -> Result<Vec<Step>, Report> {
-        let (homes, partitions) = (state.homes(), &family.lead().partitions);
-        if !is_steady(state) {
+        let (homes, partitions) = (state.open_homes(), &family.lead().partitions);
+        if !is_steady(state) || family.lead().is_pinned() {
             return Ok(Vec::new());
         }
         let (wanted, mut steps) = ((each * homes.len()).max(1), Vec::new());
@@ -349,14 +359,13 @@ impl Watcher<'_> {
         })?;
         let state = self.service.state();
         let ClusterSettings { rebalance: mode, group_size_kb, .. } = state.cluster_settings();
-        let now = || BalanceInputs(state.homes(), state.last_switch().0, mode, group_size_kb);
+        let now = || BalanceInputs(state.open_homes(), state.last_switch().0, mode, group_size_kb);
         // Nodes often join one soon after the other.
         let is_settled = self.seen.replace(now()) == Some(now());
-        let is_in_the_way = |plan: &PlanState| {
-            *plan == PlanState::Running
-                || (*plan == PlanState::Proposed && mode == RebalanceMode::Approve)
-        };
-        let is_busy = state.plans().any(|plan| is_in_the_way(&plan.state));
+        let is_busy = state.plans().any(|plan| {
+            let waits = plan.state == PlanState::Proposed && plan.kind != PlanKind::Layout;
+            plan.state == PlanState::Running || (waits && mode == RebalanceMode::Approve)
+        });
         if mode == RebalanceMode::Manual || !is_settled || is_busy || !is_steady(&state) {
             return Ok(());
         }
@@ -369,7 +378,8 @@ impl Watcher<'_> {
             self.spreading.count_plan();
             return self.submit(&draft, as_state);
         }
-        let counts = || state.homes().into_iter().map(|(worker, _)| state.partitions_at(worker));
+        let counts =
+            || state.open_homes().into_iter().map(|(worker, _)| state.partitions_at(worker));
         let looks_uneven = counts().max() > counts().min().map(|least| least + least / 4 + 1);
         let has_changed = self.balanced.0.as_ref().map_or(looks_uneven, |then| *then != now());
         if counts().count() > 1 && (has_changed || self.balanced.1.elapsed() >= BALANCE_PAUSE) {

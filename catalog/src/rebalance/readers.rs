@@ -40,6 +40,10 @@ pub fn change(
         {
             return Ok(None);
         }
+        (true, _) if let Some(wish) = group.placement.as_ref().filter(|it| !it.admits(host)) => {
+            let message = format!("worker {worker} may not hold rows that are placed in {wish}");
+            return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
         (true, _)
             if host.may_hold(group.id)
                 && group.wanted.iter().all(|voter| has_address(voter.worker)) =>

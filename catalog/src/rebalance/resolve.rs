@@ -1,11 +1,16 @@
 //! From a step of a plan to its next handover. Pure.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use common::ids::{
     CatalogVersion, GroupId, Oid, PartitionId, RelationId, ShardId, Timestamp, WorkerId,
 };
+use partition::bounds::Bounds;
+use partition::range::KeyRange;
 
-use crate::objects::rebalancing::{Action, Handover, Part, Placed, Plan, PlanKind};
+use crate::objects::placements::Placement;
+use crate::objects::rebalancing::{Action, Handover, Part, Placed, Plan, PlanKind, Position};
 use crate::objects::{Group, IndexState, Partition, PartitionMap};
 use crate::state::CatalogState;
 
@@ -19,7 +24,7 @@ pub(super) enum Next {
     /// Its targets have no ids yet.
     Handover(Handover),
     /// Its destination does not exist yet.
-    Create(GroupId),
+    Create(GroupId, Option<Arc<Placement>>),
     /// Its destination is new, and lacks copies.
     Unready(GroupId),
     /// A coordinator carries it out.
@@ -31,6 +36,8 @@ pub(super) enum Next {
 /// How the partitions at a position in each map of a family change.
 enum Shape {
     Move(GroupId, ShardId),
+    /// A move, perhaps to the same shard, after which they have that placement and isolation.
+    Place(GroupId, ShardId, Position),
     Split(Bytes),
     /// With the one before it.
     Merge,
@@ -40,71 +47,153 @@ pub(super) fn next(state: &CatalogState, plan: &Plan, action: &Action) -> Next {
     let relation = match action {
         Action::Move { relation, .. }
         | Action::Split { relation, .. }
-        | Action::Merge { relation, .. } => *relation,
-        Action::Hash { relation, .. } if state.partition_map(*relation).is_some() => {
-            return Next::Delegated;
+        | Action::Merge { relation, .. }
+        | Action::Place { relation, .. } => *relation,
+        Action::Hash { relation, .. } if state.partition_map(*relation).is_none() => {
+            return Next::Done;
         }
-        Action::Hash { .. } => return Next::Done,
+        Action::Hash { .. } | Action::Rearrange(_) => return Next::Delegated,
         Action::Retire(worker) => return retire(state, plan, *worker),
+        Action::Provide(worker, placement) => {
+            return group_for(state, *worker, Some(placement)).err().unwrap_or(Next::Done);
+        }
     };
-    let Some((map, bounds)) = state.partition_map(relation).zip(state.bounds(relation)) else {
+    let Some((map, bounds)) = state.routes(relation) else {
         return Next::Gone("its table was dropped, truncated or rewritten".to_owned());
     };
-    let (position, shape, ends_step) = match action {
+    match change(state, plan, action, (map, bounds)) {
+        Ok((position, shape, ends_step)) => {
+            Next::Handover(handover(state, plan, map, position, &shape, ends_step))
+        }
+        Err(next) => next,
+    }
+}
+
+/// The position and the shape of a step's next handover, and whether that ends the step.
+fn change(
+    state: &CatalogState,
+    plan: &Plan,
+    action: &Action,
+    (map, bounds): (&PartitionMap, &Bounds),
+) -> Result<(usize, Shape, bool), Next> {
+    let moved = |position: usize, to: GroupId| {
+        let own = &map.partitions[position];
+        if own.is_isolated && plan.kind != PlanKind::Manual {
+            return Err(Next::Done);
+        }
+        if state.group(to).and_then(|group| group.placement.as_ref()) != own.placement.as_ref() {
+            return Err(Next::Gone(format!("group {to} has another placement")));
+        }
+        Ok((position, Shape::Move(to, shard_in(state, to)?), true))
+    };
+    match action {
         Action::Move { partition, from, to, .. } => {
-            let Some(position) = map.position(*partition) else {
-                return Next::Gone(format!("partition {partition} was merged away"));
-            };
+            let gone = || Next::Gone(format!("partition {partition} was merged away"));
+            let position = map.position(*partition).ok_or_else(gone)?;
             let group = map.partitions[position].group;
             if group == *to || (group != *from && plan.kind != PlanKind::Manual) {
-                return Next::Done;
+                return Err(Next::Done);
             }
-            let Some(shape) = move_to(state, *to) else { return obstacle(state, *to) };
-            (position, shape, true)
+            moved(position, *to)
         }
         Action::Split { at, moves, .. } if map.partitions[bounds.route(at)].lower != at => {
-            (bounds.route(at), Shape::Split(at.clone()), moves.is_none())
+            Ok((bounds.route(at), Shape::Split(at.clone()), moves.is_none()))
         }
         Action::Split { at, moves: Some((from, to)), .. }
             if map.partitions[bounds.route(at)].group == *from =>
         {
-            let Some(shape) = move_to(state, *to) else { return obstacle(state, *to) };
-            (bounds.route(at), shape, true)
+            moved(bounds.route(at), *to)
         }
         Action::Merge { at, .. }
             if !at.is_empty() && map.partitions[bounds.route(at)].lower == at =>
         {
             let position = bounds.route(at);
-            match &map.partitions[position - 1] {
-                left if left.group == map.partitions[position].group => {
-                    (position, Shape::Merge, true)
-                }
-                left => (position, Shape::Move(left.group, left.shard), false),
+            let (left, right) = (&map.partitions[position - 1], &map.partitions[position]);
+            match left.group == right.group {
+                _ if !left.may_merge_with(right) => Err(Next::Done),
+                true => Ok((position, Shape::Merge, true)),
+                false => Ok((position, Shape::Move(left.group, left.shard), false)),
             }
         }
-        Action::Split { .. } | Action::Merge { .. } | Action::Hash { .. } | Action::Retire(_) => {
-            return Next::Done;
+        Action::Place { lower, upper, from, to, .. } => {
+            let keys = KeyRange { lo: lower.clone(), hi: upper.clone() };
+            place(state, (map, bounds), &keys, (from, to)).map(|(at, shape)| (at, shape, false))
         }
+        _ => Err(Next::Done),
+    }
+}
+
+/// The first partition with such keys that is not at its position yet.
+fn place(
+    state: &CatalogState,
+    (map, bounds): (&PartitionMap, &Bounds),
+    keys: &KeyRange,
+    (from, to): (&Position, &Position),
+) -> Result<(usize, Shape), Next> {
+    let is_there = |own: &Partition| {
+        state
+            .group(own.group)
+            .is_some_and(|group| group.home() == Some(to.worker) && group.placement == to.placement)
     };
-    Next::Handover(handover(state, plan, &map, position, &shape, ends_step))
+    let is_due = |position: &usize| {
+        let own = &map.partitions[*position];
+        (!own.is_isolated || from.is_isolated || to.is_isolated)
+            && !(is_there(own)
+                && own.placement == to.placement
+                && own.is_isolated == to.is_isolated)
+    };
+    let within = bounds.route(&keys.lo)..map.partitions.len();
+    let mut within = within.take_while(|at| !bounds.range(*at).intersect(keys).is_empty());
+    let position = within.find(is_due).ok_or(Next::Done)?;
+    let (own, range) = (&map.partitions[position], bounds.range(position));
+    if to.is_isolated && range.intersect(keys) != range {
+        return Err(Next::Gone("the tenant's partition was merged with another".to_owned()));
+    }
+    let (group, shard) = match is_there(own) {
+        true => (own.group, own.shard),
+        false => group_for(state, to.worker, to.placement.as_ref())?,
+    };
+    Ok((position, Shape::Place(group, shard, to.clone())))
 }
 
-/// `None` unless the group can take a partition now. A new one gets its copies before any rows.
-fn move_to(state: &CatalogState, to: GroupId) -> Option<Shape> {
-    let (group, held) = (state.group(to).filter(|it| !it.is_closed)?, state.partitions_on(to));
-    let nodes = state.hosts().filter(|host| host.may_hold(to)).count();
-    let copies = partition::replicas::copies(state.cluster_settings().replicas as usize, nodes);
-    let has_copies = group.members.version > (0, 0) && group.members.voters.len() >= copies;
+/// Where a partition with a placement goes at a worker.
+fn group_for(
+    state: &CatalogState,
+    worker: WorkerId,
+    placement: Option<&Arc<Placement>>,
+) -> Result<(GroupId, ShardId), Next> {
+    if let Some(why) = placement.and_then(|placement| state.obstacle_to(placement, None)) {
+        return Err(Next::Gone(why));
+    }
+    if let Some(group) = state.group_at(worker, placement.map(AsRef::as_ref)) {
+        return Ok((group, shard_in(state, group)?));
+    }
+    let founder =
+        state.worker(worker).filter(|it| placement.is_some_and(|p| p.region == it.region));
+    let new = founder.and_then(|founder| founder.future_groups().next());
+    Err(match new.filter(|new| state.founder_of_future(*new).is_some()) {
+        Some(new) => Next::Create(new, placement.cloned()),
+        None => Next::Gone(format!("worker {worker} cannot lead these rows")),
+    })
+}
+
+/// The shard for a group's next partition, or why it cannot take one now. A new group gets its
+/// copies before any rows.
+fn shard_in(state: &CatalogState, to: GroupId) -> Result<ShardId, Next> {
+    let group = match state.group(to) {
+        None if state.founder_of_future(to).is_some() => return Err(Next::Create(to, None)),
+        Some(group) if !group.is_closed => group,
+        _ => return Err(Next::Gone(format!("group {to} does not exist any more"))),
+    };
+    let (held, members) = (state.partitions_on(to), &group.members);
+    let has_copies = members.version > (0, 0)
+        && members.voters.len() >= state.copies_allowed(group)
+        && state.shortfall_of(group).is_none();
     let shard = ShardId(u32::try_from(held).unwrap_or(0) % group.shards.max(1));
-    (held > 0 || has_copies || !Group::is_created(to)).then_some(Shape::Move(to, shard))
-}
-
-/// Why it cannot.
-fn obstacle(state: &CatalogState, to: GroupId) -> Next {
-    match state.group(to) {
-        None if state.founder_of_future(to).is_some() => Next::Create(to),
-        Some(group) if !group.is_closed => Next::Unready(to),
-        _ => Next::Gone(format!("group {to} does not exist any more")),
+    if held > 0 || has_copies || !Group::is_created(to) {
+        Ok(shard)
+    } else {
+        Err(Next::Unready(to))
     }
 }
 
@@ -119,13 +208,19 @@ fn retire(state: &CatalogState, plan: &Plan, worker: WorkerId) -> Next {
     else {
         return Next::Remove(worker);
     };
-    let homes = state.homes().into_iter();
-    match homes
-        .min_by_key(|(worker, group)| (!state.is_live(*group), state.partitions_at(*worker)))
-        .and_then(|(_, to)| move_to(state, to))
-    {
-        Some(shape) => Next::Handover(handover(state, plan, map, position, &shape, false)),
-        None => Next::Gone("no other worker can take its partitions".to_owned()),
+    let placement = map.partitions[position].placement.as_ref();
+    let is_down = |id: WorkerId| {
+        state.group_at(id, placement.map(AsRef::as_ref)).is_some_and(|it| !state.is_live(it))
+    };
+    let others = state.leaders_for(placement.map(AsRef::as_ref)).into_iter();
+    let Some(heir) = others.min_by_key(|id| (is_down(*id), state.partitions_at(*id))) else {
+        return Next::Gone("no other worker can take its partitions".to_owned());
+    };
+    match group_for(state, heir, placement) {
+        Ok((group, shard)) => {
+            Next::Handover(handover(state, plan, map, position, &Shape::Move(group, shard), false))
+        }
+        Err(next) => next,
     }
 }
 
@@ -146,6 +241,16 @@ fn handover(
         let (sources, targets) = match shape {
             Shape::Move(group, shard) => {
                 let partition = Partition { group: *group, shard: *shard, ..own.partition.clone() };
+                (vec![own.clone()], vec![Placed { partition, ..own }])
+            }
+            Shape::Place(group, shard, to) => {
+                let partition = Partition {
+                    group: *group,
+                    shard: *shard,
+                    placement: to.placement.clone(),
+                    is_isolated: to.is_isolated,
+                    ..own.partition.clone()
+                };
                 (vec![own.clone()], vec![Placed { partition, ..own }])
             }
             Shape::Split(at) => {
@@ -181,7 +286,7 @@ fn handover(
         .map(|map| part(&map))
         .collect();
     let from = map.partitions[position].group;
-    let to = if let Shape::Move(to, _) = shape { *to } else { from };
+    let to = if let Shape::Move(to, _) | Shape::Place(to, ..) = shape { *to } else { from };
     Handover {
         plan: plan.id,
         id: CatalogVersion(0),

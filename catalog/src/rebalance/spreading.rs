@@ -137,7 +137,7 @@ struct Candidate<'a> {
 impl<'a> Loads<'a> {
     /// `None` unless the worker with most load is busy, and each has a process of its own.
     pub(super) fn of_busy_cluster(state: &'a CatalogState, activity: &'a Activity) -> Option<Self> {
-        let homes = state.homes();
+        let homes = state.open_homes();
         let addresses = homes.iter().filter_map(|(id, _)| Some(&state.worker(*id)?.address));
         if homes.len() < 2 || addresses.collect::<BTreeSet<_>>().len() < homes.len() {
             return None;
@@ -245,7 +245,8 @@ impl<'a> Loads<'a> {
         });
         let even = self.totals.iter().sum::<f64>() / self.totals.len() as f64;
         let is_hot = (TAIL_SHARE * even..=TAIL_REQUEST_COST_MAX * requests as f64).contains(&cost);
-        let is_free = table.storage == map.relation && table.partitioning.is_unasked();
+        let is_free =
+            table.storage == map.relation && table.partitioning.is_unasked() && !map.is_pinned();
         if !is_hot || !is_free || !self.state.all_speak(Action::HASH_PROTOCOL) {
             return None;
         }
@@ -279,7 +280,8 @@ impl<'a> Loads<'a> {
         position: usize,
     ) -> Option<(Candidate<'f>, Loaded)> {
         let map = family.lead();
-        let owner = self.owner(map.partitions[position].group)?;
+        let own = Some(&map.partitions[position]).filter(|own| !own.is_pinned())?;
+        let owner = self.owner(own.group)?;
         let busiest = self.pressures(family, position).max_by(|a, b| a.cost.total_cmp(&b.cost))?;
         let is_dynamic = policy(self.state, map.relation) == PartitionPolicy::Dynamic;
         let is_appended =

@@ -1,4 +1,4 @@
-//! The life of the groups that the catalog creates for [divisions](crate::rebalance).
+//! The life of the groups that the catalog creates for [divisions and placements](crate::rebalance).
 //!
 //! 1. **Create.** A worker makes an empty replica, and the group grows to its copies as any other.
 //! 2. **Close.** A group that has been empty for longer than any snapshot is old takes no
@@ -9,11 +9,13 @@
 //! What is noted here is not stored. A new leader of the catalog waits again.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use common::ids::{GroupId, Timestamp};
 
 use super::CatalogService;
 use crate::error::CatalogError;
+use crate::objects::placements::Placement;
 use crate::objects::{Group, Worker};
 use crate::state::CatalogState;
 use crate::state::changes::Change;
@@ -29,12 +31,20 @@ pub(super) struct Reports {
 
 impl CatalogService {
     /// Creates a group that a plan names, unless it was created before.
-    pub(crate) fn create_group(&self, id: GroupId) -> Result<(), CatalogError> {
+    pub(crate) fn create_group(
+        &self,
+        id: GroupId,
+        placement: Option<Arc<Placement>>,
+    ) -> Result<(), CatalogError> {
         self.change(|state| {
             let Some((worker, number)) = state.founder_of_future(id) else { return Ok(Vec::new()) };
             Ok(vec![
                 Change::PutWorker(Worker { groups_created: number, ..Worker::clone(worker) }),
-                Change::PutGroup(Group { is_replicated: true, ..Group::founded(id, worker.id, 1) }),
+                Change::PutGroup(Group {
+                    is_replicated: true,
+                    placement,
+                    ..Group::founded(id, worker.id, 1)
+                }),
             ])
         })?;
         self.place_replicas().map(drop)
@@ -102,9 +112,16 @@ impl Reports {
 /// The groups that have former partitions or a part of the stream, or may be about to get new ones.
 fn named_groups(state: &CatalogState) -> BTreeSet<GroupId> {
     let open = state.plans().filter(|plan| plan.state.is_open());
-    let planned =
-        open.flat_map(|plan| state.steps(plan.id)).filter_map(|step| step.action.target());
+    let actions: Vec<_> = open.flat_map(|plan| state.steps(plan.id)).map(|it| &it.action).collect();
+    let of_databases = state.databases().filter_map(|database| database.placement.as_ref());
+    let placements: BTreeSet<_> =
+        actions.iter().filter_map(|action| action.placement()).chain(of_databases).collect();
+    let placed = state
+        .groups()
+        .filter(|group| group.placement.as_ref().is_some_and(|own| placements.contains(own)));
+    let planned = actions.iter().filter_map(|action| action.target());
     planned
+        .chain(placed.map(|group| group.id))
         .chain(state.handovers().map(|handover| handover.to))
         .chain(state.retired_partitions().map(|retired| retired.placed.partition.group))
         .chain(state.stream_members())

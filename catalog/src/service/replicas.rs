@@ -81,11 +81,12 @@ impl CatalogService {
 
 /// Whether each group that has a copy on the worker can have as many without it.
 fn can_be_replaced(state: &CatalogState, id: WorkerId) -> bool {
-    let setting = state.cluster_settings().replicas as usize;
     state.all_groups().filter(|group| group.replica_on(id).is_some()).all(|group| {
-        let others =
-            state.hosts().filter(|worker| worker.id != id && worker.may_hold(group.id)).count();
-        group.is_replicated && others > 0 && copies(setting, others) >= group.wanted.len()
+        let others = state.hosts().filter(|worker| worker.id != id && group.admits(worker)).count();
+        group.is_replicated
+            && others > 0
+            && copies(state.copies_asked(group), others) >= group.wanted.len()
+            && group.placement.as_ref().is_none_or(|it| state.obstacle_to(it, Some(id)).is_none())
     })
 }
 
@@ -110,7 +111,7 @@ pub(super) fn removal(
             .filter(|voter| voter.worker != id && !is_gone(state, voter.worker))
             .count();
         let has_successor = is_running
-            && state.hosts().any(|other| other.id != id && other.may_hold(group.id))
+            && state.hosts().any(|other| other.id != id && group.admits(other))
             && !worker.address.is_empty();
         if !(has_successor
             || 2 * staying > voters.len()
@@ -134,7 +135,6 @@ fn is_empty(state: &CatalogState, group: GroupId) -> bool {
 /// The changes that give each group the replicas that it should have, and drop the empty groups
 /// that have lost their majority for good.
 fn placement(state: &CatalogState) -> Vec<Change> {
-    let setting = state.cluster_settings().replicas as usize;
     let mut loads: HashMap<WorkerId, usize> = HashMap::new();
     state
         .all_groups()
@@ -156,7 +156,7 @@ fn placement(state: &CatalogState) -> Vec<Change> {
         }
         let nodes = holders(state, group, &loads);
         let current: Vec<WorkerId> = group.wanted.iter().map(|replica| replica.worker).collect();
-        let next = place(&current, &nodes, setting);
+        let next = voters_for(state, group, &current, &nodes);
         let readers = group.readers.iter().map(|reader| reader.worker);
         let readers: Vec<WorkerId> =
             readers.filter(|id| nodes.iter().any(|node| node.id == *id)).collect();
@@ -173,16 +173,37 @@ fn placement(state: &CatalogState) -> Vec<Change> {
     changes
 }
 
+/// The nodes that should hold a group, the preferred leader first.
+fn voters_for(
+    state: &CatalogState,
+    group: &Group,
+    current: &[WorkerId],
+    nodes: &[Node<'_>],
+) -> Vec<WorkerId> {
+    let mut next = place(current, nodes, state.copies_asked(group));
+    let Some(placement) = &group.placement else { return next };
+    let stays = |id: &WorkerId| state.worker(*id).is_some_and(|worker| !worker.is_removed);
+    // A node that has restarted under another region is no reason to give up copies.
+    if next.len() < current.len() && current.iter().all(stays) && nodes.len() < current.len() {
+        return current.to_vec();
+    }
+    next.sort_by_key(|id| state.worker(*id).is_none_or(|it| it.region != placement.region));
+    next
+}
+
 /// The nodes that may hold a copy of a group.
 fn holders<'a>(
     state: &'a CatalogState,
     group: &Group,
     loads: &HashMap<WorkerId, usize>,
 ) -> Vec<Node<'a>> {
-    let able = state.hosts().filter(|worker| worker.may_hold(group.id));
+    let (home, minority) = (group.placement.as_ref(), state.copies_asked(group) / 2);
+    let able = state.hosts().filter(|worker| group.admits(worker));
     able.map(|worker| Node {
         id: worker.id,
+        region: &worker.region,
         zone: &worker.zone,
+        home_copies: home.filter(|home| home.region == worker.region).map_or(0, |_| minority),
         is_up: worker.state == WorkerState::Up,
         load: loads.get(&worker.id).copied().unwrap_or(0),
     })

@@ -145,6 +145,8 @@ fn registration(
     }
     let worker = Worker {
         zone: request.zone,
+        region: request.region,
+        is_reserved: known.is_some_and(|known| known.is_reserved),
         sql_address: request.sql_address,
         runs_catalog: request.catalog_role != CatalogRole::None,
         is_removed: known.is_some_and(|known| known.is_removed),
@@ -294,7 +296,7 @@ mod tests {
     fn new_worker(number: u32) -> RegisterRequest {
         let (node, address, log_end) =
             (NodeId(number.into()), format!("127.0.0.1:{number}"), LogPosition(10));
-        let (id, cluster, seen, sql_address, zone, catalog_role, lost, adopted) =
+        let (id, cluster, seen, sql_address, zone, region, catalog_role, lost, adopted) =
             Default::default();
         RegisterRequest {
             id,
@@ -305,6 +307,7 @@ mod tests {
             address,
             sql_address,
             zone,
+            region,
             shards: 1,
             catalog_role,
             lost,

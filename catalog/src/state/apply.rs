@@ -100,11 +100,12 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         Change::OfPlans(change) => rebalancing::apply(next, change)?,
         Change::PutDatabase(database) => databases::put(next, database)?,
         Change::DropDatabase(oid) => databases::drop(next, *oid)?,
-        Change::PutCoordinator(it) => drop(next.coordinators.insert(it.name.clone(), it.clone())),
-        Change::DropCoordinator(name) => {
-            next.coordinators.remove(name);
-            pending::forget_node(next, name);
+        Change::PlaceDatabase(oid, to) => next.databases.edit(oid, |it| it.placement = to.clone()),
+        Change::FollowClients(id, to) => {
+            next.groups.edit(id, |it| it.clients_in = to.clone().into())
         }
+        Change::PutCoordinator(it) => drop(next.coordinators.insert(it.name.clone(), it.clone())),
+        Change::DropCoordinator(name) => drop_coordinator(next, name),
         Change::PutHold(hold) => backups::put_hold(next, hold),
         Change::DropHold(name) => drop(next.holds.remove(name)),
         Change::BeginRestore(entries) => super::delta::apply_entries(next, entries)?,
@@ -130,6 +131,11 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         }
     }
     Ok(())
+}
+
+fn drop_coordinator(next: &mut Contents, name: &String) {
+    next.coordinators.remove(name);
+    pending::forget_node(next, name);
 }
 
 fn put_partition_map(next: &mut Contents, map: &PartitionMap) -> Result<(), CatalogError> {

@@ -1,5 +1,7 @@
 //! What a proposal consists of. A list of changes takes effect as a whole, as one new version.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use common::collations::CollationDefinition;
 use common::ids::{GroupId, Oid, RelationId, TransactionId, WorkerId};
@@ -12,6 +14,7 @@ use crate::error::CatalogError;
 use crate::objects::backups::{Hold, Restore};
 use crate::objects::databases::Database;
 use crate::objects::operators::{Cast, Operator};
+use crate::objects::placements::Placement;
 use crate::objects::policies::Policy;
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
@@ -138,6 +141,10 @@ pub enum Change {
     /// No table names it any more.
     DropPublication(Oid),
     OfStream(StreamChange),
+    /// The placement of a database's new tables.
+    PlaceDatabase(Oid, Option<Arc<Placement>>),
+    /// The region that a group's clients are in.
+    FollowClients(GroupId, String),
 }
 
 impl Change {
@@ -154,6 +161,7 @@ impl Change {
             Self::PutWorker(_)
                 | Self::PutGroup(_)
                 | Self::SetReaders { .. }
+                | Self::FollowClients(..)
                 | Self::PutClusterSettings(_)
                 | Self::PutCoordinator(_)
                 | Self::PutHold(_)

@@ -119,9 +119,10 @@ impl CatalogState {
         self.spares_oracle(NODES_FOR_COMMIT_CALLS)
     }
 
-    /// The same for snapshots.
+    /// The same for snapshots, or whether a node may have bounds that are narrower than a call.
     pub fn snapshots_spare_oracle(&self) -> bool {
         self.spares_oracle(NODES_FOR_SNAPSHOT_CALLS)
+            || self.cluster_settings().max_clock_offset_ms > 0
     }
 
     fn spares_oracle(&self, nodes: usize) -> bool {

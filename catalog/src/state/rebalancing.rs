@@ -38,6 +38,8 @@ pub enum PlanChange {
     },
     /// The plan's step needs no handover.
     Skip(PlanId),
+    /// A coordinator has carried out the step at that position. It may say so twice.
+    EndStep(PlanId, usize),
     /// Its id and attempt are filled in.
     Begin(Handover),
     /// Ends the attempt, and begins the next.
@@ -177,14 +179,18 @@ impl CatalogState {
     pub fn homes(&self) -> Vec<(WorkerId, GroupId)> {
         let staying =
             self.workers().filter(|worker| !worker.is_removed && !self.is_draining(worker.id));
-        let home = |worker: WorkerId| {
-            let own =
-                self.groups().filter(|group| group.home() == Some(worker) && !group.is_closed);
-            own.map(|group| group.id)
-                .min_by_key(|group| *group != GroupId::founded_by(worker))
-                .map(|group| (worker, group))
-        };
-        staying.filter_map(|worker| home(worker.id)).collect()
+        staying.filter_map(|worker| Some((worker.id, self.group_at(worker.id, None)?))).collect()
+    }
+
+    /// Those of [`Self::homes`] that get partitions without a request: all but the reserved ones,
+    /// if that leaves any.
+    pub fn open_homes(&self) -> Vec<(WorkerId, GroupId)> {
+        let mut homes = self.homes();
+        let is_open = |id: WorkerId| self.worker(id).is_some_and(|worker| !worker.is_reserved);
+        if homes.iter().any(|(worker, _)| is_open(*worker)) {
+            homes.retain(|(worker, _)| is_open(*worker));
+        }
+        homes
     }
 
     /// The name and the partitioning of the table or global index that has a key space.
@@ -281,6 +287,12 @@ pub(crate) fn apply(next: &mut Contents, change: &PlanChange) -> Result<(), Cata
             abort(next, *plan);
         }
         PlanChange::Skip(plan) => end_step(next, *plan),
+        PlanChange::EndStep(id, step) => {
+            let plan = next.plans.get(id).filter(|plan| plan.state == PlanState::Running);
+            if plan.is_some_and(|plan| plan.steps_done == *step) {
+                end_step(next, *id);
+            }
+        }
         PlanChange::Begin(handover) => {
             next.handovers.insert(
                 handover.plan,
@@ -307,9 +319,12 @@ fn submit(next: &mut Contents, plan: &Plan, steps: &Steps) -> Result<(), Catalog
     if open.len() >= OPEN_PLANS_MAX {
         return Err(CatalogError::TooManyPlans(OPEN_PLANS_MAX));
     }
-    // Those that nobody has asked for go first, but not the latest.
+    // Those that nobody has asked for go first, and those that can undo a layout last. The latest
+    // stay.
     let old = ended.len().saturating_sub(ENDED_PLANS_KEPT / 2);
-    ended[..old].sort_by_key(|plan| plan.kind != PlanKind::Policy);
+    ended[..old].sort_by_key(|plan| {
+        (plan.kind != PlanKind::Policy, plan.kind == PlanKind::Layout && plan.steps_done > 0)
+    });
     for forgotten in &ended[..ended.len().saturating_sub(ENDED_PLANS_KEPT)] {
         next.plans.remove(&forgotten.id);
         next.steps.remove(&forgotten.id);
@@ -320,11 +335,11 @@ fn submit(next: &mut Contents, plan: &Plan, steps: &Steps) -> Result<(), Catalog
 }
 
 fn end_step(next: &mut Contents, id: PlanId) {
-    let count = next.steps.get(&id).map_or(0, |steps| steps.0.len());
+    let (count, version) = (next.steps.get(&id).map_or(0, |steps| steps.0.len()), next.version);
     next.plans.edit(&id, |plan| {
         plan.steps_done = count.min(plan.steps_done + 1);
         if plan.steps_done == count {
-            plan.state = PlanState::Done;
+            (plan.state, plan.done_in) = (PlanState::Done, Some(version));
         }
     });
 }

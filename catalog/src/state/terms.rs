@@ -66,6 +66,8 @@ impl Term {
     pub(crate) const EXPIRING: Self = Self::new(Kind::Flag, 5);
     /// A materialized view that is maintained.
     pub(crate) const INCREMENTAL: Self = Self::new(Kind::Flag, 6);
+    /// A map with a placement or an isolated tenant.
+    pub(crate) const PINNED: Self = Self::new(Kind::Flag, 7);
 
     const fn new(kind: Kind, value: u64) -> Self {
         Self((kind as u64) << 56 | value & (u64::MAX >> 8))
@@ -323,6 +325,12 @@ impl Indexed for RetiredPartition {
     }
 }
 
+impl Indexed for PartitionMap {
+    fn terms(&self) -> Vec<Term> {
+        Vec::from_iter(self.is_pinned().then_some(Term::PINNED))
+    }
+}
+
 impl Indexed for Subscription {}
 impl Indexed for StreamMember {}
 
@@ -343,7 +351,6 @@ impl Indexed for Steps {}
 impl Indexed for Hold {}
 impl Indexed for Restore {}
 impl Indexed for Handover {}
-impl Indexed for PartitionMap {}
 impl Indexed for Worker {}
 impl Indexed for Group {}
 impl Indexed for ClusterSettings {}

@@ -1,6 +1,6 @@
 //! ALTER SYSTEM, for the settings of the whole cluster.
 
-use catalog::objects::Group;
+use catalog::objects::{Group, placements};
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::CatalogVersion;
@@ -38,6 +38,9 @@ pub(crate) async fn alter(session: &SessionState, change: &Statement) -> Result<
             != (before.group_size_kb, before.timestamps)
         {
             state.require_protocol(Group::CREATION_PROTOCOL, &name)?;
+        }
+        if settings.max_clock_offset_ms != before.max_clock_offset_ms {
+            state.require_protocol(placements::FIRST_PROTOCOL, &name)?;
         }
         // It depends on no schema, so no version is too old for it.
         match coordinator

@@ -32,6 +32,7 @@ use crate::session::SessionState;
 use crate::session::definer::prepare_again;
 use crate::stale_map::{self, Routed};
 use crate::triggers::Written;
+use crate::usage::sampling::SampledCall;
 use crate::write::{insert, instead_of, modifying_ctes, update_delete};
 use crate::{cursors, explain, transaction_control, triggers};
 
@@ -56,8 +57,12 @@ pub async fn execute(
     }
     require_own_writes(session, prepared, origin)?;
     let call = crate::usage::ShapeCall::begin(session, prepared);
+    let sampled = session.is_sampled.then(SampledCall::begin);
     let mut statement = Running::new(session, Arc::clone(prepared), parameters, origin);
     let mut result = stale_map::retrying(session, &mut statement).await;
+    if let Some(sampled) = sampled {
+        sampled.end(&statement.prepared, &statement.parameters);
+    }
     if let Some(block) = &statement.block {
         if result.is_err() {
             session.statement.row_events.clear();

@@ -76,6 +76,8 @@ pub struct SessionState {
     /// Who runs the statement wants its rows as batches: a client that takes them in parts may go
     /// on to take them by FETCH.
     pub wants_batches: bool,
+    /// Whether the transaction has a [sample](telemetry::sample).
+    pub(crate) is_sampled: bool,
     /// Where a statement that is being analyzed leaves the plan that it ran.
     pub observed_plan: Option<ObservedPlan>,
     pub plan_notices: crate::usage::auto_explain::PlanNotices,
@@ -128,6 +130,7 @@ impl SessionState {
             asked_micros: None,
             notices: Vec::new(),
             wants_batches: false,
+            is_sampled: false,
             observed_plan: None,
             plan_notices: Arc::default(),
             sequences: Arc::default(),

@@ -69,7 +69,7 @@ impl Event {
     }
 
     fn fires(self, trigger: &Trigger, session: &SessionState) -> bool {
-        self.concerns(trigger) && trigger.is_active(session.settings.is_replica())
+        self.concerns(trigger) && session.settings.activates(trigger)
     }
 }
 
@@ -435,7 +435,7 @@ async fn after_rows(session: &mut SessionState, events: Vec<RowEvent>) -> Result
             target.table.triggers.iter().filter(|trigger| trigger.is_row && trigger.is_after())
         {
             // Whether a deferred trigger fires is decided now.
-            if !trigger.is_active(session.settings.is_replica()) {
+            if !session.settings.activates(trigger) {
                 continue;
             }
             if trigger

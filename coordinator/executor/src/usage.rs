@@ -1,8 +1,10 @@
 //! Counts the calls of a bound statement: by its shape for `partita.advice`, and by its text for
-//! `pg_stat_statements`.
+//! `pg_stat_statements`. In a sampled transaction, [`sampling`] notes what it looks up.
 
 pub mod auto_explain;
+mod lookups;
 mod row_counts;
+pub mod sampling;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -34,6 +36,7 @@ pub(crate) struct Usage {
     /// `None` for a statement that gives no occasion for advice.
     by_shape: OnceLock<Option<Calls>>,
     by_text: OnceLock<Identity>,
+    lookups: OnceLock<Vec<lookups::Lookup>>,
 }
 
 struct Identity {

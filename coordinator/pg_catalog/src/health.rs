@@ -1,9 +1,10 @@
 //! What is wrong with the cluster, judged from a [`Survey`]: the rows of `partita.health`, and what
 //! `partita.wait_healthy` waits for.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use catalog::objects::rebalancing::PlanState;
+use catalog::objects::rebalancing::{PlanKind, PlanState};
 use catalog::objects::{Damage, Group, Worker, WorkerState};
 use catalog::state::CatalogState;
 use changes::slots::lag_of_slots;
@@ -53,6 +54,7 @@ pub(crate) enum Kind {
     LaggingSlot,
     LostSlot,
     FailingView,
+    UnmetPlacement,
 }
 
 impl Kind {
@@ -63,6 +65,10 @@ impl Kind {
             Self::LaggingSlot => ("lagging_slot", "Start its consumer, or drop the slot."),
             Self::LostSlot => ("lost_slot", "Drop the slot. Its consumer must copy again."),
             Self::FailingView => ("failing_view", "See partita.incremental_views."),
+            Self::UnmetPlacement => (
+                "unmet_placement",
+                "Start or add nodes in the region and its zones, or choose another placement.",
+            ),
             Self::WorkerDown => (
                 "worker_down",
                 "Start it or repair the network. If it is gone for good, call \
@@ -219,13 +225,41 @@ pub(crate) fn problems(survey: &Survey) -> Vec<Problem> {
         survey.state.all_groups().flat_map(|group| of_group(survey, group)).filter(is_news),
     );
     problems.extend(of_nodes(&survey.state));
-    problems.extend(survey.state.plans().filter(|plan| plan.state == PlanState::Proposed).map(
-        |plan| {
-            let text = format!("the cluster is uneven: plan {} waits for approval", plan.id);
-            Problem { kind: Kind::Uneven, group: None, worker: None, text }
-        },
-    ));
+    problems.extend(of_placements(survey));
+    let proposed = survey.state.plans().filter(|plan| plan.state == PlanState::Proposed);
+    problems.extend(proposed.filter(|plan| plan.kind != PlanKind::Layout).map(|plan| {
+        let text = format!("the cluster is uneven: plan {} waits for approval", plan.id);
+        Problem { kind: Kind::Uneven, group: None, worker: None, text }
+    }));
     problems
+}
+
+/// Groups whose copies or leader are not where their rows ask, and rows in other groups.
+fn of_placements(survey: &Survey) -> Vec<Problem> {
+    let (state, mut found) = (&survey.state, Vec::new());
+    for group in state.groups().filter(|group| state.partitions_on(group.id) > 0) {
+        let Some(home) = &group.placement else { continue };
+        let leader = survey.worker_of(group.id).and_then(|leader| state.worker(leader));
+        let abroad = leader.filter(|leader| leader.region != home.region);
+        let abroad = abroad.map(|leader| format!("worker {} leads it from outside", leader.id));
+        let why = state.shortfall_of(group).or(abroad);
+        found
+            .extend(why.map(|why| (Some(group.id), home, format!("by group {}: {why}", group.id))));
+    }
+    let all = state.pinned_maps().flat_map(|map| &map.partitions);
+    let misplaced = all.filter(|it| state.is_misplaced(it)).filter_map(|it| it.placement.as_ref());
+    for home in misplaced.collect::<BTreeSet<_>>() {
+        let why =
+            state.obstacle_to(home, None).unwrap_or_else(|| "they wait for a move".to_owned());
+        found.push((None, home, format!("for some rows: {why}")));
+    }
+    let problem = |(group, home, why)| Problem {
+        kind: Kind::UnmetPlacement,
+        group,
+        worker: None,
+        text: format!("the placement in {home}, is not met {why}"),
+    };
+    found.into_iter().map(problem).collect()
 }
 
 /// The rows of `partita.health`, judged now.
@@ -420,11 +454,7 @@ fn of_replica(survey: &Survey, group: &Group, replica: Replica) -> Option<Proble
 }
 
 fn allowed_copies(state: &CatalogState, group: &Group) -> usize {
-    if lacks_address(state, group) {
-        1
-    } else {
-        copies(state.cluster_settings().replicas as usize, nodes_for(state, group.id))
-    }
+    if lacks_address(state, group) { 1 } else { state.copies_allowed(group) }
 }
 
 fn nodes_for(state: &CatalogState, group: GroupId) -> usize {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use catalog::objects::privileges::Members;
 use catalog::objects::{IndexScope, PartitionMap, Partitioning, Table};
-use catalog::state::CatalogState;
+use catalog::partition_value;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{Oid, PartitionId, WorkerId};
@@ -15,14 +15,12 @@ use executor::hosts::SaltChange;
 use partition::bounds::Bounds;
 use partition::hash::HASH_PREFIX_LEN;
 use partition::routing_map::RoutingMap;
-use schema::built_in::objects;
-use schema::partition_value;
 use schema::privileges::{may_see_bounds, may_see_keys};
 use txn::coordinator::Coordinator;
 use txn::maintenance::index_check::Pace;
 
 use crate::context::SystemContext;
-use crate::rebalancing::number;
+use crate::rebalancing::{number, stored_table, tenant_prefix, wrong_kind};
 
 /// Calls one of them by its name without the schema; `None` for another name.
 pub(crate) async fn call(
@@ -56,28 +54,6 @@ pub(crate) fn without_values(partitioning: &Partitioning, bound: &Bytes) -> Byte
     bound.slice(..hash.min(bound.len()))
 }
 
-fn wrong_kind(state: &CatalogState, oid: Oid, kind: &str) -> Report {
-    match objects::by_oid(state, oid) {
-        Some((name, _)) => {
-            Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not {kind}"))
-        }
-        None => Report::new(
-            SqlState::UNDEFINED_TABLE,
-            format!("relation with OID {oid} does not exist"),
-        ),
-    }
-}
-
-fn stored_table(state: &CatalogState, oid: Oid) -> Result<(Arc<Table>, Arc<PartitionMap>), Report> {
-    let table = state.table(oid).ok_or_else(|| wrong_kind(state, oid, "a table"))?;
-    let map = state.partition_map(table.storage).filter(|_| !table.is_declaratively_partitioned());
-    let no_map = || {
-        wrong_kind(state, oid, "a table with rows of its own")
-            .with_hint("Name one of its partitions.")
-    };
-    Ok((table, map.ok_or_else(no_map)?))
-}
-
 fn must_own(system: &SystemContext, table: &Table) -> Result<(), Report> {
     if system.catalog.has_privileges_of(system.settings.role, system.catalog.owner(table.oid)) {
         return Ok(());
@@ -105,13 +81,7 @@ async fn salt(
         return Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
     }
     let partitioning = &table.partitioning;
-    let encoded = partition_value::parse(partitioning, key, &system.settings.format)?;
-    if partitioning.key.decode(&encoded).0.len() > partitioning.columns.len() {
-        return Err(Report::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            "a salted key has a value for each partition column, and no more",
-        ));
-    }
+    let encoded = tenant_prefix(system, &table, key, "salted")?;
     let value = Bytes::from(encoded)
         .slice(if partitioning.key.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 }..);
     let (session, runner) = system

@@ -12,7 +12,7 @@
 //!   objects as SQL text.
 //! - `context`: `SystemContext`, one statement's view of its session. `roles`: role names and
 //!   access lists. `sizes`: sizes from the workers. `matched_tids`: rows found by `ctid`.
-//! - `health`: what is wrong with the cluster. `rebalancing`: the functions that move partitions.
+//! - `health`: what is wrong with the cluster. `rebalancing`: the functions that make plans.
 //!   `operations`: those for backups and statistics.
 //!
 //! Invariants:

@@ -16,7 +16,6 @@
 //! - Objects: [`built_in`] (PostgreSQL's types, functions and system relations),
 //!   [`operator_classes`], [`routine_signatures`] and [`names`].
 //! - [`storage_parameters`]: partitioning as `pg_class.reloptions`, so that pg_dump preserves it.
-//!   [`partition_value`]: a partition key as text.
 //!
 //! Invariants:
 //!
@@ -40,7 +39,6 @@ pub mod names;
 pub mod notes;
 pub mod operator_classes;
 pub mod partition_routing;
-pub mod partition_value;
 pub mod passwords;
 pub mod privileges;
 pub mod rerouting;

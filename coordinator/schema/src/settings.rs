@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use catalog::objects::ClusterSettings;
 use catalog::objects::roles::FIRST_USER_OID;
+use catalog::objects::triggers::Trigger;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -67,6 +68,8 @@ pub struct Settings {
     null_equals: bool,
     search: SearchSettings,
     is_replica: bool,
+    replaces_rows: bool,
+    is_sampled: bool,
     restricts_views: bool,
     exits_on_error: bool,
     client_encoding: Charset,
@@ -161,6 +164,8 @@ impl Settings {
             null_equals: false,
             search: SearchSettings::default(),
             is_replica: false,
+            replaces_rows: false,
+            is_sampled: true,
             restricts_views: false,
             exits_on_error: false,
             client_encoding: Charset::UTF8,
@@ -306,6 +311,21 @@ impl Settings {
     /// Whether `session_replication_role` is `replica`.
     pub fn is_replica(&self) -> bool {
         self.is_replica
+    }
+
+    /// `partita.replace_rows`.
+    pub fn replaces_rows(&self) -> bool {
+        self.replaces_rows
+    }
+
+    /// Whether a trigger fires in this session.
+    pub fn activates(&self, trigger: &Trigger) -> bool {
+        trigger.is_active(self.is_replica) && (!self.replaces_rows || trigger.is_of_key())
+    }
+
+    /// `partita.sample_transactions`.
+    pub fn is_sampled(&self) -> bool {
+        self.is_sampled
     }
 
     /// 55000 for a statement that uses a user-defined view although

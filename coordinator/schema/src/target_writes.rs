@@ -2,13 +2,20 @@
 //! entries, mirror copies, row events and its note for the change stream.
 
 use bytes::Bytes;
+use catalog::objects::Column;
 use common::datum::Datum;
 use common::error::Report;
+use partition::key::KeyColumn;
 use rpc::worker_api::Precondition;
+use telemetry::sample::{self, Access, Kind, Known, Origin, Sample};
 use telemetry::tally::{self, Use};
 
 use crate::target_table::TargetTable;
 use crate::write_set::{RowEvent, WriteSet};
+
+/// A sample has the hashes of so many columns of a row, and of no longer text.
+const SAMPLED_COLUMNS: usize = 32;
+const SAMPLED_BYTES: usize = 128;
 
 impl TargetTable {
     /// Leaves an event with a write, if a foreign key or a trigger is concerned.
@@ -72,7 +79,30 @@ impl TargetTable {
         self.publish(writes, &key, None, Some(stored))?;
         self.note(writes, &key, None, Some(stored), false);
         tally::count(self.table.oid.0, Use::Insert, 0, 1);
+        sample::with(|sample| self.note_insert(sample, stored));
         self.put(writes, key, stored)
+    }
+
+    fn note_insert(&self, sample: &mut Sample, stored: &[Datum]) {
+        if !sample.wants_insert() {
+            return;
+        }
+        let is_short =
+            |value: &Datum| !matches!(value, Datum::Text(it) if it.len() > SAMPLED_BYTES);
+        let known = |(column, value): (&Column, &Datum)| {
+            let may = column.may_identify() && !value.is_null() && is_short(value);
+            let hash = may.then(|| KeyColumn::ascending(column.ty).short_hash(value))??;
+            Some(Known(column.attnum, Origin::Value, hash))
+        };
+        let values = self.table.columns.iter().zip(stored).filter_map(known);
+        sample.add(Access {
+            table: self.table.oid.0,
+            kind: Kind::Insert,
+            statement: sample.statements,
+            rows: 1,
+            values: values.take(SAMPLED_COLUMNS).collect(),
+            assigned: Vec::new(),
+        });
     }
 
     fn put(&self, writes: &mut WriteSet, key: Bytes, stored: &[Datum]) -> Result<(), Report> {

@@ -315,6 +315,7 @@ impl Client {
             self.session.coordinator.clock.unix_micros(),
         );
         if status == TransactionStatus::Idle {
+            executor::usage::sampling::next_transaction(&mut self.session);
             self.put_notifications();
         }
         self.connection.put_raw(b'Z', |out| out.push(status as u8));

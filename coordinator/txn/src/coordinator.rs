@@ -35,6 +35,7 @@ use crate::ids::Ids;
 use crate::keep_alive::LiveTransactions;
 use crate::maintenance::counters::Counters;
 use crate::maintenance::frequent::FrequentStatements;
+use crate::maintenance::samples::Samples;
 use crate::notifications::Notifications;
 use crate::pending_notifications::Listening;
 use crate::row_cache::RowCache;
@@ -171,6 +172,7 @@ pub struct Coordinator {
     pub row_cache: RowCache,
     pub frequent: FrequentStatements,
     pub counters: Counters,
+    pub samples: Samples,
     /// The cluster's `log_min_duration_statement` in milliseconds, as of that state. Every
     /// statement asks.
     log_min_duration: AtomicU64,
@@ -236,6 +238,7 @@ impl Coordinator {
             row_cache: RowCache::default(),
             frequent: FrequentStatements::default(),
             counters: Counters::default(),
+            samples: Samples::default(),
             log_min_duration: AtomicU64::new(log_min_duration(&public)),
             schema_leases: Mutex::default(),
             ids: Ids::default(),
@@ -303,6 +306,7 @@ impl Coordinator {
 
     /// A group's leader.
     pub fn leader(&self, id: GroupId) -> Result<Arc<dyn WorkerApi>, Report> {
+        telemetry::sample::reach([id.0]);
         self.directory.leader(id)
     }
 

@@ -7,14 +7,17 @@
 //!   cluster. [`timeline`]: throughput and load over the last minutes.
 //! - `backup`: reads and writes for `partita backup` and `partita restore`.
 //! - `plans`: rebalancing plans.
+//! - [`samples`]: sampled transactions. [`following`]: leaders go where their clients are.
 //! - [`transient`]: schemas that last as long as a task.
 
 mod backup;
 pub mod counters;
+pub mod following;
 pub mod frequent;
 pub mod index_check;
 pub mod load;
 mod plans;
+pub mod samples;
 mod statistics;
 pub mod timeline;
 pub mod transient;

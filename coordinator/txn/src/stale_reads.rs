@@ -17,6 +17,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use rpc::host_api::Closed;
+use rpc::route::Locality;
 
 use crate::coordinator::Coordinator;
 use crate::snapshots::Snapshot;
@@ -41,13 +42,6 @@ struct Ranges {
     /// By the monotonic clock.
     answered: Duration,
     closed: Vec<Closed>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Distance {
-    ThisProcess,
-    ThisZone,
-    Elsewhere,
 }
 
 impl StaleReads {
@@ -85,7 +79,7 @@ impl Coordinator {
         let groups: Vec<GroupId> =
             state.groups().filter(|group| group.is_replicated).map(|group| group.id).collect();
         let mut found = HashMap::new();
-        for distance in [Distance::ThisProcess, Distance::ThisZone, Distance::Elsewhere] {
+        for distance in std::iter::once(None).chain((0..=Locality::FARTHEST).map(Some)) {
             let hosts = state.workers().filter(|worker| self.distance(worker) == distance);
             let mut answers: FuturesUnordered<_> =
                 hosts.map(|worker| self.replicas_of(&state, worker, ANSWER_WAIT)).collect();
@@ -104,14 +98,10 @@ impl Coordinator {
         found.into_values().collect()
     }
 
-    fn distance(&self, worker: &Worker) -> Distance {
-        if worker.address == self.options.address {
-            Distance::ThisProcess
-        } else if worker.zone == self.directory.zone() {
-            Distance::ThisZone
-        } else {
-            Distance::Elsewhere
-        }
+    /// `None` for this process.
+    fn distance(&self, worker: &Worker) -> Option<u8> {
+        (worker.address != self.options.address)
+            .then(|| self.directory.locality().distance(&worker.locality()))
     }
 }
 

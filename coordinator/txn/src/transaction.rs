@@ -209,6 +209,7 @@ impl Transaction {
         let (coordinator, id) = (&self.coordinator, self.id);
         let participant = self.participants.entry(group).or_insert_with(|| {
             coordinator.transactions.touch(id, group);
+            telemetry::sample::reach([group.0]);
             Participant::default()
         });
         participant.stage = self.stage;

@@ -94,6 +94,14 @@ const FUNCTIONS: &[(&str, &[Parameter])] = &[
         ],
     ),
     ("parse_ident", &[("str", None), ("strict", Some("true"))]),
+    ("partita.isolate_key", &[("relation", None), ("key", None), ("worker", OMITTED)]),
+    ("partita.place_database", &[("region", None), ("survive", OMITTED)]),
+    (
+        "partita.place_key",
+        &[("relation", None), ("key", None), ("region", None), ("survive", OMITTED)],
+    ),
+    ("partita.place_table", &[("relation", None), ("region", None), ("survive", OMITTED)]),
+    ("partita.release_key", &[("relation", None), ("key", None)]),
     ("pg_terminate_backend", &[("pid", None), ("timeout", Some("0"))]),
 ];
 

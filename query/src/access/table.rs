@@ -244,6 +244,7 @@ fn count_scan(statement: &StatementContext, table: &Table, access: &Access) {
     let kind = if pieces().all(is_whole) { Use::Scan } else { Use::Key };
     tally::count(table.oid.0, kind, 1, 0);
     tally::touch(pieces().map(|piece| piece.partition.id.0));
+    telemetry::sample::reach(access.groups.iter().map(|group| group.group.0));
 }
 
 /// A scan whose streams are in the order of these columns.

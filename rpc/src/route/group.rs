@@ -12,6 +12,7 @@ use futures::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
 use super::attempts::{Effect, Failure};
+use super::leaders::Locality;
 use super::leaders::{Leaders, Member, Target};
 use crate::calls::{Caller, Fragments, WorkerCall, WorkerReply};
 use crate::error::{NOT_LEADER, RpcError, is_lost_answer};
@@ -29,17 +30,21 @@ const CLOSE_PAUSES_MS: [u64; 11] = [1, 1, 1, 2, 4, 8, 16, 32, 64, 64, 128];
 #[derive(Debug)]
 pub struct GroupRoute {
     leaders: Arc<Leaders>,
-    /// This node's zone.
-    zone: String,
+    /// This node's.
+    locality: Locality,
     /// Counts the reads that any replica may answer, so that those which are equally near take
     /// turns.
     turn: AtomicUsize,
 }
 
 impl GroupRoute {
-    /// A route without members, from a node in that zone.
-    pub fn new(group: GroupId, transport: Arc<dyn Transport>, zone: String) -> Self {
-        Self { leaders: Arc::new(Leaders::new(group, transport)), zone, turn: AtomicUsize::new(0) }
+    /// A route without members, from a node that is there.
+    pub fn new(group: GroupId, transport: Arc<dyn Transport>, locality: Locality) -> Self {
+        Self {
+            leaders: Arc::new(Leaders::new(group, transport)),
+            locality,
+            turn: AtomicUsize::new(0),
+        }
     }
 
     /// These are the replicas now.
@@ -52,7 +57,7 @@ impl GroupRoute {
         self.leaders.leader().is_some_and(|leader| leader.is_local)
     }
 
-    /// The first answer of a replica: this process is asked first, then this zone, then the rest.
+    /// The first answer of a replica: this process is asked first, then the others by distance.
     async fn nearest<T, F: Future<Output = Answer<T>>>(
         &self,
         attempt: impl Fn(Arc<Target>) -> F,
@@ -80,7 +85,9 @@ impl GroupRoute {
         let first =
             self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(targets.len()).unwrap_or(0);
         targets.rotate_left(first);
-        targets.sort_by_key(|target| (!target.is_local, target.member.zone != self.zone));
+        targets.sort_by_key(|target| {
+            (!target.is_local, self.locality.distance(&target.member.locality))
+        });
         targets
     }
 

@@ -32,7 +32,25 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(25);
 pub struct Member {
     pub worker: WorkerId,
     pub address: String,
+    pub locality: Locality,
+}
+
+/// Where a node is. Each part may be empty.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Locality {
+    pub region: String,
+    /// Its failure domain within the region.
     pub zone: String,
+}
+
+impl Locality {
+    /// The distance to another region.
+    pub const FARTHEST: u8 = 2;
+
+    /// 0 within a zone, and 1 within a region.
+    pub fn distance(&self, other: &Self) -> u8 {
+        if self.region == other.region { u8::from(self.zone != other.zone) } else { Self::FARTHEST }
+    }
 }
 
 /// A member, and its host.
@@ -320,6 +338,6 @@ impl Leaders {
 impl Member {
     /// One of which only the address is known.
     pub fn at(address: String) -> Self {
-        Self { worker: WorkerId::default(), address, zone: String::new() }
+        Self { worker: WorkerId::default(), address, locality: Locality::default() }
     }
 }

@@ -39,7 +39,7 @@ pub(crate) async fn run(
     let joining = View::join(
         Arc::new(NetworkTransport::new(credentials.clone())),
         network.join,
-        network.zone,
+        network.locality,
         beside,
     );
     let Some(view) = stop.run_until_cancelled(joining).await else { return Ok(()) };

@@ -175,7 +175,7 @@ fn options(
         },
         address,
         sql_address: sql_address.unwrap_or_default(),
-        zone: network.zone.clone(),
+        locality: network.locality.clone(),
         runs_catalog: settings.kind != Kind::Worker,
         is_complete: data.is_complete(),
         replicas: settings.replicas,

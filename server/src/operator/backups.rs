@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use backup::location::Location;
 use backup::pace::Pace;
+use backup::tenant::{self, Wanted};
 use tokio::time::Instant;
 
 use super::session::{bar, connector, show};
@@ -58,11 +59,24 @@ pub(super) async fn backup(arguments: BackupArguments) -> Result<(), ServerError
 }
 
 pub(super) async fn restore(arguments: RestoreArguments) -> Result<(), ServerError> {
-    let (connector, location) =
-        (connector(&arguments.connection)?, Location::open(&arguments.from, false)?);
+    let (location, until) = (&Location::open(&arguments.from, false)?, arguments.until);
     let pace = pace(arguments.jobs, arguments.rate_mb.unwrap_or(0));
-    with_progress(&pace, backup::restore::run(connector, &location, arguments.until, &pace, &say))
-        .await
+    let Some((table, key)) = &arguments.key else {
+        let connector = connector(&arguments.connection)?;
+        return with_progress(&pace, backup::restore::run(connector, location, until, &pace, &say))
+            .await;
+    };
+    let wanted = Wanted { location, table, key, until };
+    match &arguments.to_file {
+        Some(file) => {
+            let database = arguments.database.as_deref();
+            with_progress(&pace, tenant::export(&wanted, database, file, &pace, &say)).await
+        }
+        None => {
+            let connector = connector(&arguments.connection)?;
+            with_progress(&pace, tenant::rewind(connector, &wanted, &pace, &say)).await
+        }
+    }
 }
 
 /// The work goes on if nobody listens.

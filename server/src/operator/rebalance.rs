@@ -1,10 +1,10 @@
-//! `partita rebalance` and `partita drain`: clients of a running cluster that show a plan, ask, and
-//! follow it to its end.
+//! `partita rebalance`, `partita drain` and `partita layout`: clients of a running cluster that
+//! show a plan, ask, and follow it to its end.
 
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use super::session::{Session, bar, show};
+use super::session::{Session, bar, printable, show};
 use crate::arguments::OperatorArguments;
 use crate::error::ServerError;
 
@@ -30,6 +30,48 @@ pub(crate) async fn run(
         Some(plan) => planning.follow(&plan).await,
         None => Ok(()),
     }
+}
+
+/// Gives a database the layout that the cluster proposes, if any.
+pub(crate) async fn lay_out(operator: &OperatorArguments) -> Result<(), ServerError> {
+    let session = Session::connect(&operator.connection).await?;
+    let Some(plan) = propose_layout(&session).await? else { return Ok(()) };
+    let planning = PlanSession { session, is_agreed: operator.yes };
+    if !planning.decide(&plan).await? {
+        return Ok(());
+    }
+    planning.follow(&plan).await?;
+    show(&format!(
+        "partita.layout_plans will show what is measured. SELECT partita.undo_plan({plan}) undoes it.\n"
+    ))
+}
+
+/// Shows a new proposal, and returns its number if it has any steps.
+pub(crate) async fn propose_layout(session: &Session) -> Result<Option<String>, ServerError> {
+    let plan = session.value("SELECT partita.plan_layout()").await?;
+    let sql = format!(
+        "SELECT what, reason FROM partita.rebalance_steps WHERE plan = {plan} ORDER BY step"
+    );
+    let steps = session.rows(&sql).await?;
+    if steps.is_empty() {
+        let sql = format!("SELECT reason FROM partita.rebalance_plans WHERE plan = {plan}");
+        return show(&format!("There is {}.\n", printable(&session.value(&sql).await?)))
+            .map(|()| None);
+    }
+    show(&format!("Plan {plan}:\n"))?;
+    for step in &steps {
+        show(&format!("  {}\n      {}\n", printable(&step[0]), printable(&step[1])))?;
+    }
+    let figures = format!(
+        "SELECT format(E'Cost: %s to copy, about %s s, while clients go on.\\nGain: about %s times \
+         the throughput, by %s sampled transactions.\\n      %s %% of them will touch one group (now \
+         %s %%), and %s %% the busiest worker (now %s %%).\\n', pg_size_pretty(bytes), \
+         ceil(estimated_seconds), round(expected_gain::numeric, 1), transactions, round(100 * \
+         single_group_predicted), round(100 * single_group_before), round(100 * \
+         busiest_worker_predicted), round(100 * busiest_worker_before)) FROM \
+         partita.rebalance_plans JOIN partita.layout_plans USING (plan) WHERE plan = {plan}"
+    );
+    show(&session.value(&figures).await?).map(|()| Some(plan))
 }
 
 struct PlanSession {
@@ -93,6 +135,11 @@ impl PlanSession {
         if !self.describe(&plan).await? {
             return show("No move would make the cluster more even.\n").map(|()| None);
         }
+        Ok(self.decide(&plan).await?.then_some(plan))
+    }
+
+    /// Approves or cancels a proposed plan, and returns whether it runs.
+    async fn decide(&self, plan: &str) -> Result<bool, ServerError> {
         let is_approved = self.agrees().await?;
         self.session
             .lines(&format!(
@@ -100,7 +147,7 @@ impl PlanSession {
                 if is_approved { "approve_plan" } else { "cancel_plan" }
             ))
             .await?;
-        Ok(is_approved.then_some(plan))
+        Ok(is_approved)
     }
 
     async fn drain(&self, worker: u32) -> Result<Option<String>, ServerError> {

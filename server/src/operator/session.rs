@@ -62,6 +62,13 @@ pub(crate) fn show(text: &str) -> Result<(), ServerError> {
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(ServerError::Output)
 }
 
+/// Escapes control characters: a name that a user has chosen must not drive the terminal.
+pub(crate) fn printable(text: &str) -> String {
+    let escaped =
+        |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
+    text.chars().map(escaped).collect()
+}
+
 /// A progress bar.
 pub(crate) fn bar(percent: u64) -> String {
     format!(

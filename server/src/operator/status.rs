@@ -1,5 +1,6 @@
 //! `partita status`: the nodes, what is wrong, and the plans that are open.
 
+use super::session::printable;
 use super::session::{Session, show};
 use crate::arguments::ConnectionArguments;
 use crate::error::ServerError;
@@ -50,7 +51,8 @@ async fn nodes(session: &Session) -> Result<Vec<Vec<String>>, ServerError> {
         "total_"
     };
     let sql = format!(
-        "SELECT w.worker, w.health, w.address, w.sql_address, w.zone, coalesce(r.leads, 0), \
+        "SELECT w.worker, w.health, w.address, w.sql_address, concat_ws('/', nullif(to_jsonb(w) ->> 'region', ''), nullif(w.zone, '')), \
+         coalesce(r.leads, 0), \
          coalesce(r.copies, 0), w.{prefix}partitions, pg_size_pretty(w.{prefix}bytes), \
          w.requests_per_s FROM partita.workers w LEFT JOIN (SELECT worker, count(*) FILTER (WHERE \
          role = 'leader') AS leads, count(*) AS copies FROM partita.replicas GROUP BY 1) r ON \
@@ -59,19 +61,13 @@ async fn nodes(session: &Session) -> Result<Vec<Vec<String>>, ServerError> {
     session.rows(&sql).await
 }
 
-/// Control characters are escaped: a name that a user has chosen must not drive the terminal.
 fn table(titles: &[&str], rows: &[Vec<String>], none: &str) -> String {
     if rows.is_empty() {
         return format!("{none}\n");
     }
-    let safe = |cell: &str| {
-        cell.chars()
-            .map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() })
-            .collect::<String>()
-    };
-    let head = titles.iter().map(|title| safe(title)).collect();
+    let head = titles.iter().map(|title| printable(title)).collect();
     let lines: Vec<Vec<String>> = std::iter::once(head)
-        .chain(rows.iter().map(|row| row.iter().map(|cell| safe(cell)).collect()))
+        .chain(rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()))
         .collect();
     let widths: Vec<usize> = (0..titles.len())
         .map(|at| lines.iter().map(|line| line[at].chars().count()).max().unwrap_or(0))

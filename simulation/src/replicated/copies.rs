@@ -41,7 +41,8 @@ pub(super) fn are_placed(cluster: &Cluster) -> Result<(), String> {
     let copies = (addresses.len().min(state.cluster_settings().replicas as usize) - 1) | 1;
     let is_well = |group: &Group| {
         is_settled(group)
-            && group.wanted.len() == copies
+            && group.wanted.len()
+                == if group.placement.is_some() { state.copies_allowed(group) } else { copies }
             && !nodes::lease_holders(cluster, group.id).is_empty()
     };
     let unwell = state.all_groups().find(|group| !is_well(group));

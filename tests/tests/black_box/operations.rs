@@ -1,5 +1,5 @@
-//! Operator tasks: backups, restores and dumps, metrics and statistics, the console, and the
-//! demo.
+//! Operator tasks: backups, restores and dumps, tenants, metrics and statistics, the console, and
+//! the demo.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod backups;
@@ -9,6 +9,7 @@ mod dump;
 pub(crate) mod monitoring;
 mod object_store;
 mod streams;
+mod tenants;
 
 use std::process::Command;
 
@@ -16,14 +17,14 @@ use tests::client::Address;
 use tests::partita::command;
 
 /// A command of the program as a client of that server.
-fn operator(address: &Address, arguments: &[&str]) -> Command {
+pub(crate) fn operator(address: &Address, arguments: &[&str]) -> Command {
     let mut command = command(arguments);
     command.env("PARTITA_URL", format!("port={}", address.port));
     command
 }
 
 /// What a command has printed; `Err` has its error too.
-fn outcome(command: &mut Command) -> Result<String, String> {
+pub(crate) fn outcome(command: &mut Command) -> Result<String, String> {
     let output = command.output().unwrap();
     let [printed, error] =
         [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());

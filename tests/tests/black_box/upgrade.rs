@@ -11,7 +11,7 @@ use tests::process::{Process, Signal};
 
 use crate::replication::{await_rows, run};
 
-pub(crate) const FORMATS: [&str; 10] = [
+pub(crate) const FORMATS: [&str; 11] = [
     "format-1",
     "format-2",
     "format-3",
@@ -22,6 +22,7 @@ pub(crate) const FORMATS: [&str; 10] = [
     "format-8",
     "format-9",
     "format-10",
+    "format-11",
 ];
 
 fn fixtures() -> PathBuf {

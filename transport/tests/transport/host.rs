@@ -28,7 +28,7 @@ pub(crate) fn worker_client(
     let route = GroupRoute::new(
         GroupId::founded_by(worker),
         Arc::new(NetworkTransport::new(credentials.clone())),
-        String::new(),
+        Default::default(),
     );
     route.set_members(vec![Member { worker, ..Member::at(address.to_owned()) }], false);
     Arc::new(ByValue(route))

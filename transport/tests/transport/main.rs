@@ -155,6 +155,7 @@ async fn the_catalog_answers_over_the_network() {
         address: "there:1".to_owned(),
         sql_address: String::new(),
         zone: "a".to_owned(),
+        region: "eu".to_owned(),
         shards: 2,
         catalog_role: CatalogRole::Candidate,
         lost: Vec::new(),
@@ -407,7 +408,7 @@ async fn the_directory_follows_the_catalog() {
     let local: Arc<dyn HostApi> =
         Arc::new(FakeHost { id: WorkerId(1), worker: Some(Arc::default()), catalog: None });
     transport.set_local("here".to_owned(), Arc::downgrade(&local));
-    let directory = ClusterDirectory::new(transport, String::new());
+    let directory = ClusterDirectory::new(transport, Default::default());
     let update = |groups: &[(u32, &str)]| {
         directory.update(groups.iter().map(|&(id, address)| Placement {
             group: GroupId(id),

@@ -17,6 +17,7 @@ use rpc::host_api::{
     Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus,
     Rumour, Transport,
 };
+use rpc::route::Locality;
 use rpc::route::{CatalogRoute, GroupRoute, Member};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
 
@@ -72,8 +73,9 @@ impl Script {
 
     /// The route from zone `b` to a group with those replicas, each in the zone of its name.
     pub(crate) fn group(&self, replicas: &str) -> ByValue<GroupRoute> {
-        let route = GroupRoute::new(GroupId(1), Arc::new(self.clone()), "b".to_owned());
-        let member = |name: char| Member { zone: name.to_string(), ..Member::at(name.to_string()) };
+        let zone = |name: char| Locality { zone: name.to_string(), ..Locality::default() };
+        let route = GroupRoute::new(GroupId(1), Arc::new(self.clone()), zone('b'));
+        let member = |name: char| Member { locality: zone(name), ..Member::at(name.to_string()) };
         route.set_members(replicas.chars().map(member).collect(), replicas.len() > 1);
         ByValue(route)
     }

@@ -261,7 +261,7 @@ impl Cluster {
             })
             .collect();
         let first_id = self.service.allocate_ids(partitions as u32).await.unwrap();
-        let map = placement::place(&self.state(), storage, &lowers, first_id).unwrap();
+        let map = placement::place(&self.state(), None, storage, &lowers, first_id).unwrap();
         let column = |attnum: i16, name: &str, ty: Scalar| Column {
             attnum,
             name: name.to_owned(),
@@ -362,7 +362,7 @@ impl Cluster {
             let lowers = [Bytes::new(), key.key(&[Datum::Int4(500)]).unwrap().into()];
             let first_id = self.service.allocate_ids(2).await.unwrap();
             list.push(Change::PutPartitionMap(
-                placement::place(&self.state(), storage, &lowers, first_id).unwrap(),
+                placement::place(&self.state(), None, storage, &lowers, first_id).unwrap(),
             ));
         }
         self.change(&list).await;

@@ -60,7 +60,8 @@ impl TableBuilder<'_> {
             } else {
                 placement::place
             };
-            let map = position(self.state, storage, &lowers, self.ids.run(lowers.len())?)?;
+            let home = self.state.placement_of(table);
+            let map = position(self.state, home, storage, &lowers, self.ids.run(lowers.len())?)?;
             (IndexScope::Global { partitioning, maintenance: draft.maintenance }, Some(map))
         };
         let index = Index {

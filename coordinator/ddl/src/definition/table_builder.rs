@@ -174,10 +174,15 @@ impl<'a> TableBuilder<'a> {
                 let map = self.colocated_map(other, partitioning, lowers)?;
                 placement::colocate(&map, storage, self.ids.run(map.partitions.len())?)
             }
-            None if partitioning.is_unasked() => {
-                placement::place_at_home(self.state, storage, lowers, self.ids.run(lowers.len())?)?
+            None => {
+                let position = if partitioning.is_unasked() {
+                    placement::place_at_home
+                } else {
+                    placement::place
+                };
+                let home = self.state.default_placement();
+                position(self.state, home, storage, lowers, self.ids.run(lowers.len())?)?
             }
-            None => placement::place(self.state, storage, lowers, self.ids.run(lowers.len())?)?,
         };
         Ok(map)
     }

@@ -320,6 +320,7 @@ pub(super) async fn rebuild(
         };
         changes.push(Change::PutPartitionMap(position(
             &state,
+            state.placement_of(table),
             storage,
             &lowers,
             ids.run(lowers.len())?,

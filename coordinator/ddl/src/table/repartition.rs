@@ -5,6 +5,8 @@
 //! others go on, or inside a transaction block by a [rewrite](super::rewrite), for which writers
 //! wait. Unique keys that the new partitions cannot check by themselves get global indexes.
 
+pub(crate) mod rearrange;
+
 use std::sync::Arc;
 
 use catalog::objects::{
@@ -243,15 +245,7 @@ pub(super) async fn carry_out(
         template.partitions.len(),
     )
     .await?;
-    let dropped = Vec::from_iter(spare_index(&mut table));
-    let rewrite = Rewrite {
-        table,
-        values: Vec::new(),
-        fresh: Vec::new(),
-        dropped,
-        more: Vec::new(),
-        source: None,
-    };
+    let rewrite = rewrite_to(table);
     if session.schema_changes.is_none() {
         return Box::pin(mirror::repartition(session, &changes, rewrite, template, caller)).await;
     }
@@ -262,6 +256,13 @@ pub(super) async fn carry_out(
         Ok(Rewrite { table: Table { indexes: now.indexes.clone(), ..rewrite.table }, ..rewrite })
     };
     rewrite_into(session, old.oid, Some(template), plan).await.map(drop)
+}
+
+/// The same rows under a definition with another key.
+fn rewrite_to(mut table: Table) -> Rewrite {
+    let dropped = Vec::from_iter(spare_index(&mut table));
+    let (values, fresh, more) = Default::default();
+    Rewrite { table, values, fresh, dropped, more, source: None }
 }
 
 /// Lets the table's own key enforce a constraint again that an earlier change has given an index;
@@ -283,21 +284,6 @@ async fn layout(
     (clause, wish): (Option<&PartitionClause>, &PartitionOptions<'_>),
 ) -> Result<(Partitioning, PartitionMap), Report> {
     let theirs = wish.colocate_with.as_ref().map(|partner| &partner.partitioning);
-    let by_key = old
-        .uniques
-        .iter()
-        .find(|unique| unique.enforced_by == Enforcement::TableKey)
-        .or(old.primary_key());
-    let row_id = old
-        .partitioning
-        .key_columns
-        .iter()
-        .filter(|attnum| old.column(**attnum).is_some_and(|column| column.hidden));
-    // The columns that identify a row.
-    let identity: Vec<i16> = row_id.copied().next().map_or_else(
-        || by_key.map_or(&old.partitioning.key_columns, |key| &key.columns).clone(),
-        |id| vec![id],
-    );
     let columns = match (clause, theirs) {
         (Some(clause), _) => partition_columns(&old.columns, &clause.columns)?,
         (None, Some(theirs)) => {
@@ -306,11 +292,7 @@ async fn layout(
         (None, None) => old.partitioning.columns.clone(),
     };
     refuse_repeated_column(old, &columns)?;
-    let key_columns: Vec<i16> = columns
-        .iter()
-        .chain(identity.iter().filter(|attnum| !columns.contains(attnum)))
-        .copied()
-        .collect();
+    let key_columns = key_columns(old, &columns);
     let is_range = clause
         .map_or(theirs.is_some_and(|theirs| theirs.method == PartitionMethod::Range), |clause| {
             clause.method == Method::Range
@@ -345,7 +327,22 @@ async fn layout(
         hash_lowers(count)
     };
     let first = Ids::take(session, lowers.len()).await?.run(lowers.len())?;
-    Ok((partitioning, placement::place(&context.state, old.storage, &lowers, first)?))
+    let home = context.state.placement_of(old);
+    Ok((partitioning, placement::place(&context.state, home, old.storage, &lowers, first)?))
+}
+
+/// Partition columns, followed by the others that identify a row of the table.
+fn key_columns(table: &Table, columns: &[i16]) -> Vec<i16> {
+    let own = &table.partitioning.key_columns;
+    let by_key = table
+        .uniques
+        .iter()
+        .find(|unique| unique.enforced_by == Enforcement::TableKey)
+        .or(table.primary_key());
+    let row_id = own.iter().find(|attnum| table.column(**attnum).is_some_and(|it| it.hidden));
+    let identity = row_id
+        .map_or_else(|| by_key.map_or(own, |key| &key.columns).as_slice(), std::slice::from_ref);
+    columns.iter().chain(identity.iter().filter(|it| !columns.contains(it))).copied().collect()
 }
 
 fn refuse_repeated_column(old: &Table, columns: &[i16]) -> Result<(), Report> {

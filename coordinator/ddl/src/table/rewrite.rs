@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::{
-    Enforcement, Index, IndexScope, IndexState, Partition, PartitionMap, Table,
+    Enforcement, Index, IndexScope, IndexState, Partition, PartitionMap, Partitioning, Table,
 };
 use catalog::placement;
 use catalog::state::CatalogState;
@@ -101,10 +101,11 @@ pub(super) async fn hidden(
     layout: Option<&PartitionMap>,
 ) -> Result<Hidden, Report> {
     let no_map = || Report::internal("a table has no partition map");
-    let map = state.partition_map(old.storage).ok_or_else(no_map)?;
+    let before = state.partition_map(old.storage).ok_or_else(no_map)?;
     let map = layout
         .cloned()
-        .unwrap_or_else(|| recut(&map, &old.partitioning.key, &rewrite.table.partitioning.key));
+        .unwrap_or_else(|| recut(&before, &old.partitioning.key, &rewrite.table.partitioning.key));
+    require_pins((old, &before), (&rewrite.table, &map))?;
     let kept: Vec<Arc<Index>> =
         state.indexes_of(old).filter(|i| !rewrite.dropped.contains(&i.oid)).cloned().collect();
     let parts: usize = kept
@@ -158,6 +159,40 @@ pub(super) async fn hidden(
         indexes.push((index, new));
     }
     Ok(Hidden { table, indexes, maps })
+}
+
+/// Refuses a key or partitions under which rows would leave their region or their isolation.
+fn require_pins(old: (&Table, &PartitionMap), new: (&Table, &PartitionMap)) -> Result<(), Report> {
+    let tenants = |(table, map): (&Table, &PartitionMap)| {
+        let Partitioning { columns, key, .. } = &table.partitioning;
+        let types: Vec<_> =
+            key.columns.iter().take(columns.len()).map(|it| it.ty.arrow()).collect();
+        let isolated = map.partitions.iter().filter(|partition| partition.is_isolated);
+        let tenant = |own: &Partition| {
+            let (keys, is_salted) = (own.lower.clone(), key.salt_of(&own.lower).is_some());
+            (
+                columns.clone(),
+                types.clone(),
+                key.hash_buckets,
+                keys,
+                is_salted,
+                own.placement.clone(),
+            )
+        };
+        isolated.map(tenant).collect::<Vec<_>>()
+    };
+    let refused = |what: &str, hint: &str| {
+        let message = format!("this change of \"{}\" would move {what}", old.0.name);
+        Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint))
+    };
+    let kept = tenants(new);
+    if !tenants(old).iter().all(|tenant| kept.contains(tenant)) {
+        return refused("an isolated or placed tenant", "Call partita.release_key first.");
+    }
+    if old.1.placement().is_some_and(|home| new.1.placement() != Some(home)) {
+        return refused("its rows out of their region", "Give both tables one placement first.");
+    }
+    Ok(())
 }
 
 /// A map for keys of other types. A bound keeps its values where the new types have them, and goes

@@ -62,6 +62,9 @@ pub(crate) async fn execute(
             format!("\"{name}\" is not split at ({})", values.join(", ")),
         ));
     }
+    for key in keys.iter().filter(|_| !splits) {
+        planning::require_mergeable(&map, map.partitions.partition_point(|it| it.lower < key))?;
+    }
     let draft = if splits {
         planning::split_at(&state, relation, keys)
     } else {

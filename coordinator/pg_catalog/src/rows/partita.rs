@@ -1,5 +1,5 @@
 //! The views of the schema `partita`: nodes, replicas, health, partitions, hot keys, advice, plans,
-//! index lag, open schema changes, lock waits, throughput, load and backups.
+//! index lag, open schema changes, lock waits, throughput, load, backups, tenants and placements.
 
 mod advice;
 mod cluster;
@@ -8,6 +8,7 @@ mod incremental;
 mod lock_waits;
 mod plans;
 mod replicas;
+mod tenants;
 mod timeline;
 
 use common::datum::Datum;
@@ -28,6 +29,9 @@ pub(crate) fn source(name: &str) -> RowSource {
         "health" => RowSource::Asked(replicas::problems),
         "rebalance_plans" => RowSource::Computed(plans::plans),
         "rebalance_steps" => RowSource::Computed(plans::steps),
+        "layout_plans" => RowSource::Asked(plans::layouts),
+        "tenants" => RowSource::Asked(tenants::tenants),
+        "placements" => RowSource::Computed(tenants::placements),
         "index_lag" => RowSource::Asked(cluster::index_lag),
         "coordinators" => RowSource::Computed(cluster::coordinators),
         "open_schema_changes" => RowSource::Computed(cluster::open_schema_changes),

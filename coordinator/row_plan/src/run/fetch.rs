@@ -285,6 +285,7 @@ impl Run<'_> {
         lookups: Vec<Lookup>,
     ) -> Result<Vec<Found>, Stop> {
         tally::touch(lookups.iter().flatten().map(|(_, span)| span.partition.id.0));
+        telemetry::sample::reach(lookups.iter().flatten().map(|(group, _)| group.0));
         let noted = self.execution.reader.reads.map(|_| lookups.clone());
         self.shared.rounds += usize::from(lookups.iter().any(|lookup| !lookup.is_empty()));
         let mut found = match self.shared.prefetch.take() {

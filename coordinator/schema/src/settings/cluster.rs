@@ -18,6 +18,7 @@ const REBALANCE_RATE: &str = "partita.rebalance_rate";
 const GROUP_SIZE: &str = "partita.group_size";
 const STREAM_SIZE: &str = "partita.stream_size";
 const EXPIRY_RATE: &str = "partita.expiry_rate";
+const MAX_CLOCK_OFFSET: &str = "partita.max_clock_offset";
 const TIMESTAMPS: &str = "partita.timestamps";
 const VERIFY_INTERVAL: &str = "partita.verify_interval";
 /// A session may override this one.
@@ -54,6 +55,7 @@ pub(super) fn has(name: &str) -> bool {
             | GROUP_SIZE
             | STREAM_SIZE
             | EXPIRY_RATE
+            | MAX_CLOCK_OFFSET
             | TIMESTAMPS
             | VERIFY_INTERVAL
     )
@@ -69,6 +71,7 @@ pub(super) fn shown(cluster: &ClusterSettings, name: &str) -> Option<String> {
         }
         REBALANCE => word_for(&MODES, &cluster.rebalance),
         TIMESTAMPS => word_for(&SOURCES, &cluster.timestamps),
+        MAX_CLOCK_OFFSET => Some(print_integer(cluster.max_clock_offset_ms.into(), "ms")),
         EXPIRY_RATE => Some(cluster.expiry_rate.to_string()),
         STREAM_SIZE => {
             Some(print_integer(i64::try_from(cluster.stream_size_kb).unwrap_or(i64::MAX), "kB"))
@@ -105,6 +108,10 @@ pub fn changed(
         }
         REBALANCE => cluster.rebalance = choice(&MODES, name, &value)?,
         TIMESTAMPS => cluster.timestamps = choice(&SOURCES, name, &value)?,
+        MAX_CLOCK_OFFSET => {
+            let millis = parse_duration(&value).and_then(|millis| u32::try_from(millis).ok());
+            cluster.max_clock_offset_ms = millis.ok_or_else(|| invalid(name, &value))?
+        }
         EXPIRY_RATE => cluster.expiry_rate = value.parse().map_err(|_| invalid(name, &value))?,
         STREAM_SIZE => {
             cluster.stream_size_kb = parse_size(&value).ok_or_else(|| invalid(name, &value))? >> 10
@@ -147,6 +154,7 @@ mod tests {
             group_size_kb: 0,
             stream_size_kb: 1,
             expiry_rate: 1,
+            max_clock_offset_ms: 1,
             timestamps: TimestampSource::Oracle,
             verify_interval_ms: 1,
             log_min_duration_ms: Some(1),
@@ -162,6 +170,7 @@ mod tests {
                 GROUP_SIZE,
                 STREAM_SIZE,
                 EXPIRY_RATE,
+                MAX_CLOCK_OFFSET,
                 TIMESTAMPS,
                 VERIFY_INTERVAL,
                 LOG_MIN_DURATION

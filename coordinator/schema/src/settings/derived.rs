@@ -57,6 +57,8 @@ impl Settings {
                 self.search.thresholds[at] = value.parse().unwrap_or(0.0)
             }
             "session_replication_role" => self.is_replica = value == "replica",
+            "partita.replace_rows" => self.replaces_rows = value == "on",
+            "partita.sample_transactions" => self.is_sampled = value == "on",
             "restrict_nonsystem_relation_kind" => self.restricts_views = restricts_views(value)?,
             "exit_on_error" => self.exits_on_error = value == "on",
             "client_encoding" => {

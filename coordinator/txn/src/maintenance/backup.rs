@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use catalog::backup::tenancy::Tenancy;
 use catalog::backup::{self, Call, Reply, Request};
 use catalog::objects::PartitionMap;
 use common::error::Report;
@@ -33,6 +34,7 @@ impl Coordinator {
                 Request::Catalog(call) => self.change_for_backup(call).await,
                 Request::Read(wanted) => self.read_versions(wanted).await,
                 Request::Write { relation, rows } => self.write_restored(*relation, rows).await,
+                Request::Tenancy(table) => Tenancy::of(&self.state(), *table).map(Reply::Tenancy),
             };
             match done {
                 Err(error) if is_transient(&error) && Instant::now() < deadline => {

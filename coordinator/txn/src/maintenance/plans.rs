@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use catalog::objects::rebalancing::{Plan, PlanId, PlanState};
 use catalog::rebalance::planning::{self, Draft};
+use catalog::rebalance::undoing;
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use catalog::state::rebalancing::PlanChange;
@@ -26,16 +27,17 @@ impl Coordinator {
     }
 
     /// Proposes what `work_out` finds for the newest state, if anything.
-    async fn change_plans<T>(
+    async fn change_plans<T, C: IntoIterator<Item = Change>>(
         &self,
-        work_out: impl Fn(&CatalogState) -> Result<(T, Option<Change>), Report>,
+        work_out: impl Fn(&CatalogState) -> Result<(T, C), Report>,
     ) -> Result<T, Report> {
         let mut attempts = 1..ATTEMPTS_MAX;
         loop {
             self.catch_up().await?;
-            let (result, change) = work_out(&self.cache.current())?;
+            let (result, changes) =
+                work_out(&self.cache.current()).map(|(it, all)| (it, Vec::from_iter(all)))?;
             // It depends on no schema, so no version is too old for it.
-            match self.propose(CatalogVersion(u64::MAX), change.as_slice()).await {
+            match self.propose(CatalogVersion(u64::MAX), &changes).await {
                 Err(error)
                     if error.sqlstate == SqlState::SERIALIZATION_FAILURE
                         && attempts.next().is_some() => {}
@@ -60,11 +62,35 @@ impl Coordinator {
 
     /// Stores a plan, as proposed or as running.
     pub async fn submit_plan(&self, draft: &Draft, as_state: PlanState) -> Result<PlanId, Report> {
+        self.submit_plan_with(draft, as_state, |_| Ok(Vec::new())).await
+    }
+
+    /// The same together with further changes.
+    pub async fn submit_plan_with(
+        &self,
+        draft: &Draft,
+        as_state: PlanState,
+        more: impl Fn(&CatalogState) -> Result<Vec<Change>, Report>,
+    ) -> Result<PlanId, Report> {
         self.change_plans(|state| {
             let (id, change) = draft.submission(state, as_state);
-            Ok((id, Some(change)))
+            Ok((id, more(state)?.into_iter().chain([change])))
         })
         .await
+    }
+
+    /// Notes that the step at a position of a plan is done.
+    pub async fn end_step(&self, id: PlanId, step: usize) -> Result<(), Report> {
+        self.change_plans(|_| Ok(((), [PlanChange::EndStep(id, step).into()]))).await
+    }
+
+    /// The plan that undoes another, which is cancelled if it still runs.
+    pub async fn inverse_of(&self, id: PlanId) -> Result<Draft, Report> {
+        let state = self.state_for_plans().await?;
+        undoing::inverse(&state, find(&state, id)?)?;
+        self.cancel_plan(id).await?;
+        let state = self.cache.current();
+        undoing::inverse(&state, find(&state, id)?)
     }
 
     /// Lets a proposed plan run, unless the cluster has outgrown it.
@@ -155,7 +181,8 @@ fn not_done(plan: &Plan) -> Report {
         format!("plan {} {what}{why}", plan.id),
     );
     if plan.state == PlanState::Outdated {
-        report.with_hint("Make a new one with partita.plan_rebalance().")
+        let maker = if plan.forecast.is_some() { "plan_layout" } else { "plan_rebalance" };
+        report.with_hint(format!("Make a new one with partita.{maker}()."))
     } else {
         report
     }

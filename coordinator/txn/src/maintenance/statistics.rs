@@ -8,9 +8,10 @@ use catalog::state::CatalogState;
 use common::ids::Oid;
 use futures::future::join_all;
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
-use rpc::statistics::{StatementKey, StatementTotals, Statistics, StatisticsCall};
+use rpc::statistics::{Demand, StatementKey, StatementTotals, Statistics, StatisticsCall};
 use telemetry::tally::{Count, Use};
 
+use super::following::LOOK;
 use crate::coordinator::Coordinator;
 
 /// A group that takes longer to hand over its counts is left out.
@@ -54,6 +55,17 @@ impl Coordinator {
                 all.throughput.extend(self.counters.throughput.lock().iter().cloned())
             }
             StatisticsCall::Load => all.load.extend(self.counters.load.lock().iter().cloned()),
+            StatisticsCall::Samples { database, after, accesses_max } => {
+                all.samples = self.samples.of(database, after, accesses_max)
+            }
+            StatisticsCall::Demand => {
+                let uses = self.samples.uses(self.clock.monotonic().saturating_sub(LOOK));
+                all.demand.extend(uses.into_iter().map(|(group, count)| Demand {
+                    group,
+                    region: self.directory.locality().region,
+                    transactions_per_s: count / LOOK.as_secs_f64(),
+                }));
+            }
             StatisticsCall::ResetStatements(StatementKey { role, database, id }) => {
                 let is_meant = |key: &StatementKey| {
                     [Oid(0), key.role].contains(&role)
@@ -99,6 +111,8 @@ impl Coordinator {
             all.throughput.extend(part.throughput);
             all.load.extend(part.load);
             all.analyses.extend(part.analyses);
+            all.samples.extend(part.samples);
+            all.demand.extend(part.demand);
         }
         Statistics {
             statements: statements.into_iter().collect(),

@@ -48,6 +48,17 @@ pub(crate) fn definitions() -> Vec<Definition> {
         "merge_partitions(int8,int8)",
         "drain_worker(int8)",
         "plan_rebalance()",
+        "plan_layout()",
+        "undo_plan(int8)",
+        "isolate_key(regclass,text)",
+        "isolate_key(regclass,text,int8)",
+        "release_key(regclass,text)",
+        "place_key(regclass,text,text)",
+        "place_key(regclass,text,text,text)",
+        "place_table(regclass,text)",
+        "place_table(regclass,text,text)",
+        "place_database(text)",
+        "place_database(text,text)",
     ] {
         out.push(ask(&format!("partita.{planning} int8")));
     }

@@ -21,8 +21,9 @@ const SECRET: &str = "classified";
 const ROLES: [&str; 5] = ["stranger", "restricted", "reader", "keeper", "chief"];
 /// For the load to be sampled.
 const LIMIT: Duration = Duration::from_secs(120);
-/// Answers to a caller with the privilege, but with a number or a request that names nothing.
-const BAD_ARGUMENT: [&str; 2] = ["42704", "22023"];
+/// Answers to a caller with the privilege, but with a number, a request or a region that names
+/// nothing.
+const BAD_ARGUMENT: [&str; 3] = ["42704", "22023", "55000"];
 
 /// The UPDATE loses an index entry, by a fail point, for `partita.verify_index` to show.
 const SETUP: &str = "
@@ -34,6 +35,7 @@ const SETUP: &str = "
     INSERT INTO ranged VALUES ('classified', 'a'); UPDATE ranged SET v = 'b';
     CREATE TABLE hashed (k text, n int, PRIMARY KEY (k, n)) PARTITION BY HASH (k)
         WITH (partitions = 2);
+    INSERT INTO hashed VALUES ('classified too', 1);
     SELECT partita.salt_key('hashed', 'classified', 2); CREATE TABLE words (word text);
     CREATE MATERIALIZED VIEW numbers WITH (maintenance = async) AS SELECT word::int FROM words;
     INSERT INTO words VALUES ('classified');

@@ -125,11 +125,16 @@ pub(super) fn defined_functions() -> Names {
             signatures.extend(items.iter().map(|item| text.replace(&placeholder, item)));
         } else if text.contains('(') {
             signatures.insert(text.to_owned());
-        } else {
+        } else if !names_arguments(&after[found[0].len()..]) {
             signatures.insert(record_signature(text, after));
         }
     }
     signatures
+}
+
+/// Whether what follows a function's name is the list of its named arguments.
+fn names_arguments(source: &str) -> bool {
+    source.trim_start_matches([',', ' ', '\n']).starts_with("&[(")
 }
 
 /// The signature of a function that returns rows, whose definition `source` begins with.

@@ -55,19 +55,19 @@ impl Server {
         run(&mut self.client(), sql)
     }
 
-    fn client(&self) -> Client {
+    pub(super) fn client(&self) -> Client {
         Client::connect(self.partita.address()).unwrap()
     }
 
-    fn now(&self) -> String {
+    pub(super) fn now(&self) -> String {
         self.run("SELECT clock_timestamp()")
     }
 
-    fn location(&self) -> PathBuf {
+    pub(super) fn location(&self) -> PathBuf {
         self.directory.path().join("backups")
     }
 
-    fn back_up(&self, more: &[&str]) -> String {
+    pub(super) fn back_up(&self, more: &[&str]) -> String {
         back_up(self.partita.address(), &self.location(), more).unwrap()
     }
 
@@ -79,11 +79,11 @@ impl Server {
     }
 }
 
-fn back_up(address: &Address, location: &Path, more: &[&str]) -> Result<String, String> {
+pub(super) fn back_up(address: &Address, location: &Path, more: &[&str]) -> Result<String, String> {
     outcome(operator(address, &["backup", "--to"]).arg(location).args(more))
 }
 
-fn restore(address: &Address, location: &Path, more: &[&str]) -> Result<String, String> {
+pub(super) fn restore(address: &Address, location: &Path, more: &[&str]) -> Result<String, String> {
     outcome(operator(address, &["restore", "--from"]).arg(location).args(more))
 }
 

@@ -213,10 +213,12 @@ fn the_demo_adds_stops_and_drains_nodes_and_leaves_nothing() {
             .unwrap_or_else(|| panic!("the demo has not printed {text}"))
     };
     let first = line_with("Node 1: psql");
+    line_with("hash purchases by store_id, co-located with stores");
     line_with("Commands:");
-    let script = "add\nstop 2\nstop 7\nstart 2\ndrain 3\nstatus\n";
+    let script = "layout\nadd\nstop 2\nstop 7\nstart 2\ndrain 3\nstatus\n";
     input.write_all(script.as_bytes()).unwrap();
     let lines = [
+        "partita.undo_plan(",
         "Node 4: psql",
         "Node 2 is stopped",
         "There is no node 7",

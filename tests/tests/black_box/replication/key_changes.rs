@@ -13,7 +13,7 @@ use super::{await_rows, directory, refusal, run};
 
 /// Asserts that each index equals its table.
 #[track_caller]
-fn check_indexes(client: &mut Client) {
+pub(crate) fn check_indexes(client: &mut Client) {
     for index in
         run(client, "SELECT indexname FROM pg_indexes WHERE schemaname = 'public'").split(' ')
     {

@@ -58,7 +58,10 @@ pub(crate) fn finish_statement<'a>(
 
 /// Keeps the tasks that wait for the end of the transaction; gives the others.
 fn defer(session: &mut SessionState, tasks: Vec<Task>, keys: &Keys) -> Result<Vec<Task>, Report> {
-    let waits = |task: &Task| session.transaction.defers(&keys[&task.constraint], task);
+    let waits = |task: &Task| {
+        session.settings.replaces_rows()
+            || session.transaction.defers(&keys[&task.constraint], task)
+    };
     if !tasks.iter().any(waits) {
         return Ok(tasks);
     }
@@ -167,7 +170,7 @@ fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>,
             tasks.push(Task { constraint: key.definition.oid, child: key.child, number, what });
         };
         for key in of_table.referenced_by.iter().filter(|key| !key.definition.is_action_disabled) {
-            add_gone(key, &event, &mut add);
+            add_gone(key, &event, !session.settings.replaces_rows(), &mut add);
         }
         for key in of_table.references.iter().filter(|key| !key.definition.is_check_disabled) {
             let Some(new) = &event.new else { continue };
@@ -194,6 +197,7 @@ fn moves(target: &TargetTable, event: &RowEvent) -> Result<bool, Report> {
 fn add_gone(
     key: &Arc<CompiledKey>,
     event: &RowEvent,
+    has_actions: bool,
     add: &mut impl FnMut(&Arc<CompiledKey>, What),
 ) {
     let Some(old) = &event.old else { return };
@@ -204,7 +208,11 @@ fn add_gone(
     if new.as_ref() == Some(&old) || old.iter().any(Datum::is_null) {
         return;
     }
-    let action = if new.is_some() { key.definition.on_update } else { key.definition.on_delete };
+    let action = match new {
+        _ if !has_actions => ReferentialAction::NoAction,
+        Some(_) => key.definition.on_update,
+        None => key.definition.on_delete,
+    };
     add(key, What::Gone { action, old, new });
 }
 

@@ -183,6 +183,7 @@ pub(crate) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
                 load,
                 total_count,
                 total_bytes,
+                text(&worker.region),
             ]
         };
         reading.catalog.workers().map(|worker| row(worker)).collect()

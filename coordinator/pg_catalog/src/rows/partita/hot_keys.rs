@@ -2,11 +2,11 @@
 //! read.
 
 use catalog::objects::{Index, IndexScope, PartitionMap, PartitionMethod, Partitioning, Table};
+use catalog::partition_value;
 use common::datum::Datum;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use partition::hot_keys::{HotKey, Kind};
-use schema::partition_value;
 use schema::privileges::may_see_keys;
 use types::text::quoting::{quote_ident, quote_literal};
 

@@ -1,12 +1,12 @@
 //! `partita.throughput` and `partita.load_history`: the last minutes.
 
 use catalog::objects::IndexScope;
+use catalog::partition_value;
 use common::datum::Datum;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use partition::hash::HASH_PREFIX_LEN;
 use rpc::statistics::{LoadCell, StatisticsCall, Throughput};
-use schema::partition_value;
 use schema::privileges::may_see_keys;
 
 use crate::rows::{NULL, Reading, Row, big, oid, text};

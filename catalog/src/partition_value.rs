@@ -1,13 +1,14 @@
 //! A value of a relation's partition columns as users write it: the text of one column, or a row
 //! such as `(7,"a b")` of several.
 
-use catalog::objects::Partitioning;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use partition::key::KeySchema;
 use types::format_settings::FormatSettings;
 use types::value::{record_text, text_input, text_output, typmod};
+
+use crate::objects::Partitioning;
 
 /// The beginning of the keys with that value, hash prefix included. A row may go on with further
 /// columns of the key.
