@@ -30,7 +30,9 @@ def lay_out(cluster: Partita, mix: Load) -> tuple[list[str], list[float]]:
     mix.run(cluster, SAMPLED_SECONDS)
     plan = int(cluster.sql("SELECT partita.plan_layout()"))
     if not (steps := cluster.sql(STEPS, plan=plan).splitlines()):
-        raise Failure(cluster.sql(f"SELECT reason FROM partita.rebalance_plans WHERE plan = {plan}"))
+        raise Failure(
+            cluster.sql(f"SELECT reason FROM partita.rebalance_plans WHERE plan = {plan}")
+        )
     took = cluster.timed(f"SELECT partita.approve_plan({plan}), partita.wait_plan({plan})").seconds
     mix.run(cluster, SAMPLED_SECONDS)
     return steps, [*map(float, cluster.sql(FORECAST, plan=plan).split("|")), took]

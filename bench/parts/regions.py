@@ -40,7 +40,11 @@ STATEMENTS = {
 }
 LOSS = "loss of a region"
 # The region that leads the catalog, and partita.max_clock_offset.
-SETUPS = {"catalog at home": ("eu", 0), "abroad": ("us", 0), "abroad, clocks within 2 ms": ("us", 2)}
+SETUPS = {
+    "catalog at home": ("eu", 0),
+    "abroad": ("us", 0),
+    "abroad, clocks within 2 ms": ("us", 2),
+}
 CATALOG_REGION = """SELECT region FROM partita.workers JOIN partita.replicas USING (worker)
     WHERE group_id = 0 AND role = 'leader'"""
 CATALOG_ZONE = """SELECT zone FROM partita.workers JOIN partita.replicas USING (worker)

@@ -214,12 +214,11 @@ impl Spool {
     /// Says what it has, and which tables may have further rows of the tenant.
     pub(super) fn report(&self, tenancy: &Tenancy, say: &dyn Fn(String)) {
         for Part { name, rows, .. } in &self.parts {
-            say(format!("{}: {rows} row(s)", name.escape_debug()));
+            say(format!("{name}: {rows} row(s)"));
         }
         if !tenancy.referencing.is_empty() {
             let names: Vec<_> = tenancy.referencing.iter().map(String::as_str).collect();
-            let names = names.join(", ");
-            say(format!("Not co-located, and so left out: {}.", names.escape_debug()));
+            say(format!("Not co-located, and so left out: {}.", names.join(", ")));
         }
     }
 }

@@ -39,6 +39,11 @@ fn reversed(state: &CatalogState, plan: &Plan, action: &Action) -> Result<Option
                 let message = format!("table \"{name}\" has got another key since plan {id}");
                 return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
             }
+            if state.partition_map(table.storage).is_some_and(|map| map.is_pinned()) {
+                let message = format!("table \"{}\" has isolated or placed rows", table.name);
+                return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_hint("Release them first: see partita.tenants and partita.placements."));
+            }
             Action::Rearrange(Box::new(Rearrangement {
                 table: change.table,
                 relation: table.storage,

@@ -12,6 +12,7 @@ use functions::evaluation::barrier::Barrier;
 use rpc::coordinator_api::Shape;
 
 use crate::access::table::PartitaTable;
+use crate::access::table_tree::TableTree;
 
 /// A scan by its position in [`Conditions::scans`], and a column's attnum.
 pub type ScanColumn = (usize, i16);
@@ -32,6 +33,8 @@ pub enum Compared {
 pub struct Conditions {
     /// The table of each scan.
     pub scans: Vec<Oid>,
+    /// The scans that include the tables which inherit from theirs.
+    pub trees: Vec<usize>,
     /// The addresses of their nodes, which are only compared.
     nodes: Vec<usize>,
     pub equal: Vec<(ScanColumn, Compared)>,
@@ -41,7 +44,11 @@ pub struct Conditions {
 
 /// The shape of a plan and its subqueries.
 pub fn of(plan: &LogicalPlan) -> Shape {
-    let Conditions { scans, equal, bounded, joins, .. } = Conditions::of(plan);
+    let Conditions { scans, trees, mut equal, mut bounded, mut joins, .. } = Conditions::of(plan);
+    let is_plain = |(scan, _): &ScanColumn| !trees.contains(scan);
+    equal.retain(|(column, _)| is_plain(column));
+    bounded.retain(is_plain);
+    joins.retain(|join| join.iter().all(is_plain));
     let named = |(scan, attnum): ScanColumn| (scans[scan], attnum);
     let given = equal.into_iter().filter(|(_, other)| !matches!(other, Compared::Rows));
     let joins = joins.into_iter().map(|join| join.map(named));
@@ -178,10 +185,15 @@ impl Conditions {
     /// A column of a table's scan, which is noted if it is new.
     fn column(&mut self, scan: &TableScan, at: usize) -> Option<ScanColumn> {
         let provider = source_as_provider(&scan.source).ok()?;
-        let (table, attnum) = provider.downcast_ref::<PartitaTable>()?.column(at)?;
+        let tree = provider.downcast_ref::<TableTree>();
+        let (table, attnum) = match tree {
+            Some(tree) => tree.column(at)?,
+            None => provider.downcast_ref::<PartitaTable>()?.column(at)?,
+        };
         let address = std::ptr::from_ref(scan).addr();
         let position = self.nodes.iter().position(|known| *known == address).unwrap_or_else(|| {
             self.nodes.push(address);
+            self.trees.extend(tree.map(|_| self.scans.len()));
             self.scans.push(table);
             self.scans.len() - 1
         });

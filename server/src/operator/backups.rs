@@ -9,7 +9,7 @@ use backup::pace::Pace;
 use backup::tenant::{self, Wanted};
 use tokio::time::Instant;
 
-use super::session::{bar, connector, show};
+use super::session::{bar, connector, printable, show};
 use crate::arguments::{BackupArguments, BackupCommand, RestoreArguments};
 use crate::error::ServerError;
 
@@ -82,7 +82,7 @@ pub(super) async fn restore(arguments: RestoreArguments) -> Result<(), ServerErr
 /// The work goes on if nobody listens.
 fn say(line: String) {
     let erase = if std::io::stdout().is_terminal() { "\x1b[K" } else { "" };
-    _ = show(&format!("{erase}{line}\n"));
+    _ = show(&format!("{erase}{}\n", printable(&line)));
 }
 
 async fn with_progress(

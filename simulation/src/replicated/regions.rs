@@ -69,7 +69,12 @@ pub(super) async fn survive_a_loss(cluster: &Arc<Cluster>) -> Result<(), String>
     let connection = Connection::open(cluster, *random.pick(&others), &[]);
     let probe = Probe(connection.map_err(|error| error.to_string())?);
     let write = format!("update lists set v = v || '' where id = {}", random.pick(&KEYS));
-    probe.run(&write).await.map_err(|error| format!("after the loss of a region: {error}"))?;
+    // In a server, the wire protocol's layer repeats the statement.
+    while let Err(error) = probe.run(&write).await {
+        if began.elapsed() > RESUMED {
+            return Err(format!("after the loss of a region: {error}"));
+        }
+    }
     let took = began.elapsed();
     cluster.network.trace.note("resumed", [0; 3], || format!("{took:?}"));
     if took > RESUMED {

@@ -46,6 +46,8 @@ pub(super) struct Lookup {
     pub(super) kind: Kind,
     pub(super) columns: Vec<(i16, SqlType, Source)>,
     pub(super) assigned: Vec<i16>,
+    /// It is one of a parent's tables, so an execution may leave it out.
+    pub(super) is_prunable: bool,
 }
 
 struct Finder<'a> {
@@ -98,7 +100,13 @@ impl Finder<'_> {
             (column.attnum, column.ty, Source::Given(vec![self.operand(value, column.ty)]))
         });
         let (table, columns) = (insert.target, columns.collect());
-        Some(Lookup { table, kind: Kind::Update, columns, assigned: Vec::new() })
+        Some(Lookup {
+            table,
+            kind: Kind::Update,
+            columns,
+            assigned: Vec::new(),
+            is_prunable: false,
+        })
     }
 
     /// `assigned` are positions among the visible columns of the target.
@@ -109,7 +117,9 @@ impl Finder<'_> {
         assigned: &[usize],
     ) {
         let conditions = Conditions::of(plan);
-        if conditions.scans.len() + self.found.len() > SCANS_MAX {
+        if conditions.scans.len() + self.found.iter().filter(|it| !it.is_prunable).count()
+            > SCANS_MAX
+        {
             return;
         }
         // The numbers of the joined columns differ between the plans of a statement.
@@ -136,7 +146,13 @@ impl Finder<'_> {
                 true => (kind, attnums(table, assigned)),
                 false => (Kind::Read, Vec::new()),
             };
-            self.found.push(Lookup { table: table.oid, kind, columns, assigned });
+            let is_prunable = conditions.trees.contains(&scan);
+            let lookup = Lookup { table: table.oid, kind, columns, assigned, is_prunable };
+            if is_prunable {
+                let youngest = self.state.descendants(table.oid).into_iter().rev().take(SCANS_MAX);
+                self.found.extend(youngest.map(|child| inherited(&lookup, table, &child)));
+            }
+            self.found.push(lookup);
         }
     }
 
@@ -175,6 +191,20 @@ impl Finder<'_> {
             _ => None,
         };
         plain.unwrap_or_else(|| Operand::Computed(xxh3_64(expr.to_string().as_bytes())))
+    }
+}
+
+/// A lookup in a parent, as one in a table that inherits from it.
+fn inherited(lookup: &Lookup, parent: &Table, child: &Table) -> Lookup {
+    let own = |attnum: &i16| Some(child.column_named(&parent.column(*attnum)?.name)?.attnum);
+    let columns = lookup.columns.iter();
+    Lookup {
+        table: child.oid,
+        columns: columns
+            .filter_map(|(it, ty, source)| Some((own(it)?, *ty, source.clone())))
+            .collect(),
+        assigned: lookup.assigned.iter().filter_map(own).collect(),
+        ..*lookup
     }
 }
 

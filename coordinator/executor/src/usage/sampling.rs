@@ -47,7 +47,11 @@ impl SampledCall {
     pub(crate) fn end(&self, prepared: &Prepared, parameters: &[Datum]) {
         let known = &prepared.usage.lookups;
         for lookup in known.get_or_init(|| lookups::of(&prepared.bound, prepared.view.state())) {
-            let (joined, rows) = self.extent(lookup);
+            let (times, rows) = self.extent(lookup);
+            if times == 0 && lookup.is_prunable {
+                continue;
+            }
+            let joined = times.clamp(1, PROBES_MAX);
             let hashes = |(attnum, ty, source): &(i16, SqlType, Source)| {
                 let hashes = self.hashes(source, *ty, parameters, joined).into_iter();
                 hashes.map(|(origin, hash)| Known(*attnum, origin, hash)).collect()
@@ -86,7 +90,7 @@ impl SampledCall {
         let (now, before) =
             (tally::with(|it| read(&it.uses)).unwrap_or_default(), read(&self.before));
         let times = usize::try_from(now.times.saturating_sub(before.times)).unwrap_or(PROBES_MAX);
-        (times.clamp(1, PROBES_MAX), now.rows.saturating_sub(before.rows))
+        (times, now.rows.saturating_sub(before.rows))
     }
 
     fn hashes(

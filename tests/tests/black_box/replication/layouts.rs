@@ -90,7 +90,11 @@ fn a_layout_is_proposed_applied_and_undone_while_clients_go_on() {
         let again = propose(&mut client);
         assert_has(&run(&mut client, &of_plan("reason", &again)), &["there is no gain"]);
         load.await_progress();
-        run(&mut client, &format!("SELECT partita.wait_plan(partita.undo_plan({plan}))"));
+        let undo = format!("SELECT partita.wait_plan(partita.undo_plan({plan}))");
+        run(&mut client, "SELECT partita.isolate_key('accounts', '7')");
+        assert_has(&refusal(&mut client, &undo).message, &["has isolated or placed rows"]);
+        run(&mut client, "SELECT partita.release_key('accounts', '7')");
+        run(&mut client, &undo);
     });
     assert!(tallies.iter().all(|tally| tally.error.is_none()), "{tallies:?}");
     assert_eq!([DEFINITIONS, LAYOUT].map(|sql| run(&mut client, sql)), [definitions, layout]);
@@ -214,4 +218,21 @@ fn keys_follow_the_statements_and_not_the_names() {
     let route = run(&mut client, "EXPLAIN SELECT v FROM a WHERE site = 1 AND k = 'k7'");
     assert_has(&route, &["Route: point (1 of "]);
     assert_eq!(run(&mut client, "SELECT sum(v) FROM a JOIN b ON owner = k"), "150");
+}
+
+#[test]
+fn reads_through_a_parent_count_for_the_partitions_that_they_reach() {
+    let directory = directory();
+    let (_server, mut client) = server_with(
+        &directory,
+        "CREATE TABLE log (year int, device int, v int) PARTITION BY LIST (year);
+         CREATE TABLE log_1 PARTITION OF log FOR VALUES IN (1);
+         CREATE TABLE log_2 (v int, device int, year int);
+         ALTER TABLE log ATTACH PARTITION log_2 FOR VALUES IN (2)",
+    );
+    for n in 0..100 {
+        run(&mut client, &format!("SELECT v FROM log WHERE year = 2 AND device = {n}"));
+    }
+    let plan = propose(&mut client);
+    assert_has(&steps(&mut client, &plan), &["hash log_2 by device"]);
 }
