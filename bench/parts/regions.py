@@ -14,6 +14,7 @@ from harness.processes import wait_until
 from harness.relay import Relay
 from harness.servers import HOST, sql
 from harness.summary import Spread
+
 from parts.replication import seconds_to_commit
 
 ROUND_TRIP_SECONDS = 0.08

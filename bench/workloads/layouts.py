@@ -1,9 +1,10 @@
-"""Three applications without a partition clause, each with the layout that an expert would choose."""
+"""Three applications without a partition clause, each with an expert's layout."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from harness.installation import WORKLOADS
+
 from workloads import tpcc
 
 
