@@ -58,6 +58,8 @@ pub struct Sample {
     pub weight: u32,
     /// Makes its made-up hashes differ from those of other transactions.
     pub seed: u32,
+    /// How long ago it ended, when it was handed out.
+    pub age_ms: u64,
     pub statements: u16,
     pub accesses: Vec<Access>,
     /// The groups at which it has read, locked or written.

@@ -70,12 +70,10 @@ pub(crate) struct Subject {
     pub(crate) is_free: bool,
     pub(crate) rows: Spread,
     pub(crate) orders: Vec<Order>,
-    /// Those that use it.
+    /// Those that use it, the oldest first.
     pub(crate) transactions: Vec<usize>,
-    /// The weight of all its accesses, of those that write, and of those in transactions that use
-    /// other tables too.
+    /// The weight of all its accesses, and of those in transactions that use other tables too.
     pub(crate) uses: f64,
-    pub(crate) writes: f64,
     pub(crate) shared_uses: f64,
 }
 
@@ -125,7 +123,7 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    pub(crate) fn new(state: &CatalogState, evidence: Evidence) -> Self {
+    pub(crate) fn new(state: &CatalogState, mut evidence: Evidence) -> Self {
         let (workers, homes): (Vec<_>, Vec<_>) = state.open_homes().into_iter().unzip();
         let mut model = Self {
             homes: homes.len(),
@@ -141,8 +139,20 @@ impl Model {
                 model.subjects.push(subject);
             }
         }
+        evidence.samples.sort_by_key(|sample| std::cmp::Reverse(sample.age_ms));
         evidence.samples.into_iter().for_each(|sample| model.add_transaction(state, sample));
         model
+    }
+
+    /// The share of a table's transactions that write it. The older half may have loaded it, and
+    /// does not count.
+    pub(crate) fn write_share(&self, table: usize) -> f64 {
+        let own = &self.subjects[table].transactions;
+        let later = || own[own.len() / 2..].iter().map(|at| &self.transactions[*at]);
+        let writes =
+            |it: &&Transaction| it.accesses.iter().any(|it| it.table == table && it.writes());
+        later().filter(writes).map(|it| it.weight).sum::<f64>()
+            / later().map(|it| it.weight).sum::<f64>()
     }
 
     fn group(&mut self, state: &CatalogState, id: GroupId) -> usize {
@@ -199,7 +209,6 @@ impl Model {
             orders: own_key.chain(indexes).take(INDEXES_MAX).collect(),
             transactions: Vec::new(),
             uses: 0.0,
-            writes: 0.0,
             shared_uses: 0.0,
         })
     }
@@ -238,7 +247,6 @@ impl Model {
         for access in &accesses {
             let subject = &mut self.subjects[access.table];
             subject.uses += weight;
-            subject.writes += if access.writes() { weight } else { 0.0 };
             subject.shared_uses += if is_shared { weight } else { 0.0 };
             if subject.transactions.last() != Some(&number) {
                 subject.transactions.push(number);

@@ -19,7 +19,7 @@ const KEYS_MAX: usize = 6;
 const CHANGE_SHARE: f64 = 1e-4;
 /// Of two keys that cost the same today, the one with more values still does on a larger cluster.
 const SKEW_WEIGHT: f64 = 0.1;
-/// A reference table has at most so many bytes, and this share of writes among its accesses.
+/// A reference table has at most so many bytes, and this share of writers among its users.
 const REFERENCE_BYTES_MAX: u64 = 32 << 20;
 const REFERENCE_WRITES_MAX: f64 = 0.01;
 /// It, or a table that joins its tenants, may add this share to the cost; all together, the second.
@@ -213,7 +213,7 @@ impl<'a> Search<'a> {
             let (subject, class) = (&self.model.subjects[table], self.class_of(table));
             let mut others = (0..self.choices.len()).filter(|other| *other != table);
             let suits = subject.bytes <= REFERENCE_BYTES_MAX
-                && subject.writes <= REFERENCE_WRITES_MAX * subject.uses
+                && self.model.write_share(table) <= REFERENCE_WRITES_MAX
                 && 2.0 * subject.shared_uses >= subject.uses
                 && subject.table.partitioning.is_unasked()
                 && subject.table.colocated_with.is_none()

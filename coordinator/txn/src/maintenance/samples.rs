@@ -81,7 +81,13 @@ impl Samples {
     }
 
     /// See [`rpc::statistics::StatisticsCall::Samples`].
-    pub(super) fn of(&self, database: Oid, after: CatalogVersion, limit: usize) -> Vec<Sample> {
+    pub(super) fn of(
+        &self,
+        database: Oid,
+        after: CatalogVersion,
+        limit: usize,
+        now: Duration,
+    ) -> Vec<Sample> {
         let recent = self.recent.lock();
         let own =
             recent.kept.iter().rev().filter(|it| it.database == database && it.version > after);
@@ -98,7 +104,8 @@ impl Samples {
             left = left.and_then(|left| left.checked_sub(it.sample.accesses.len()));
             left.is_some()
         });
-        fitting.map(|it| it.sample.clone()).collect()
+        let age_ms = |it: &Kept| now.saturating_sub(it.at).as_millis() as u64;
+        fitting.map(|it| Sample { age_ms: age_ms(it), ..it.sample.clone() }).collect()
     }
 
     /// How many transactions have used each group since a time. All count for the catalog.
@@ -141,9 +148,10 @@ mod tests {
         assert!((8_000..14_000).contains(&taken), "{taken}");
         let counted = samples.uses(Duration::from_secs(44))[&GroupId::CATALOG];
         assert!((360_000.0..440_000.0).contains(&counted), "{counted}");
-        assert!(samples.of(Oid(5), CatalogVersion(0), 0).len() <= KEPT_WORK / OWN_WORK);
-        assert_eq!(samples.of(Oid(5), CatalogVersion(0), 7).len(), 7);
-        assert!(samples.of(Oid(6), CatalogVersion(0), 7).is_empty());
+        let count =
+            |oid, limit| samples.of(Oid(oid), CatalogVersion(0), limit, Duration::ZERO).len();
+        assert!(count(5, 0) <= KEPT_WORK / OWN_WORK);
+        assert_eq!((count(5, 7), count(6, 7)), (7, 0));
         offer(&samples, 50, 64..120);
         assert_eq!(offer(&samples, 50, 120..124), 200);
     }

@@ -56,7 +56,7 @@ impl Coordinator {
             }
             StatisticsCall::Load => all.load.extend(self.counters.load.lock().iter().cloned()),
             StatisticsCall::Samples { database, after, accesses_max } => {
-                all.samples = self.samples.of(database, after, accesses_max)
+                all.samples = self.samples.of(database, after, accesses_max, self.clock.monotonic())
             }
             StatisticsCall::Demand => {
                 let uses = self.samples.uses(self.clock.monotonic().saturating_sub(LOOK));

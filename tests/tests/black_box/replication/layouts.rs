@@ -58,6 +58,8 @@ fn a_layout_is_proposed_applied_and_undone_while_clients_go_on() {
     let (directory, billing) = (directory(), Billing::default());
     let (server, mut client) = server_with(&directory, SCHEMA);
     let [definitions, layout] = [DEFINITIONS, LAYOUT].map(|sql| run(&mut client, sql));
+    // Rows that were loaded before the application ran do not count as its writes.
+    (21..40).for_each(|id| drop(run(&mut client, &format!("INSERT INTO prices VALUES ({id}, 1)"))));
     bill_all(&billing, &mut client);
     let (idle, outdated) = (digest(&mut client, "id > 30"), propose(&mut client));
     let plan = propose(&mut client);
