@@ -7,13 +7,11 @@ from parts import (
     hot_spots,
     interrupt,
     large_transaction,
-    layout,
     loads,
     monitoring,
     plans,
     rebalancing,
     rebuild,
-    regions,
     replication,
     restart,
     scaling,
@@ -26,6 +24,7 @@ from parts import (
     tpch,
     transactions,
 )
+from parts.placement import layout, regions
 
 PARTS = [
     transactions.CORE,

@@ -68,17 +68,22 @@ fn choose_plan(random: &RandomSource, fault_profile: FaultProfile) -> Plan {
     }
 }
 
-async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<SeedSummary, String> {
-    let (network, random) = (&cluster.network, &cluster.network.random);
-    let plan = choose_plan(random, fault_profile);
-    let mut fault_rates = random.choose_fault_rates(fault_profile);
+/// The faults that are drawn for each step, for a cluster that takes many more steps.
+fn rarer(mut rates: FaultRates) -> FaultRates {
     for often in [
-        &mut fault_rates.crash_per_million,
-        &mut fault_rates.disk_death_per_million,
-        &mut fault_rates.sync_error_per_million,
+        &mut rates.crash_per_million,
+        &mut rates.disk_death_per_million,
+        &mut rates.sync_error_per_million,
     ] {
         *often /= STEPS_FACTOR;
     }
+    rates
+}
+
+async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<SeedSummary, String> {
+    let (network, random) = (&cluster.network, &cluster.network.random);
+    let plan = choose_plan(random, fault_profile);
+    let fault_rates = rarer(random.choose_fault_rates(fault_profile));
     network.trace.note("plan", [0; 3], || format!("{plan:?} {fault_rates:?} {:?}", network.bug()));
     let latency = Duration::from_millis(2 * fault_rates.distance_ms + fault_rates.sync_ms);
     if !latency.is_zero() {

@@ -1,4 +1,4 @@
-//! The life of the groups that the catalog creates for [divisions and placements](crate::rebalance).
+//! The life of the groups that are created for [divisions and placements](crate::rebalance).
 //!
 //! 1. **Create.** A worker makes an empty replica, and the group grows to its copies as any other.
 //! 2. **Close.** A group that has been empty for longer than any snapshot is old takes no

@@ -65,10 +65,7 @@ impl Kind {
             Self::LaggingSlot => ("lagging_slot", "Start its consumer, or drop the slot."),
             Self::LostSlot => ("lost_slot", "Drop the slot. Its consumer must copy again."),
             Self::FailingView => ("failing_view", "See partita.incremental_views."),
-            Self::UnmetPlacement => (
-                "unmet_placement",
-                "Start or add nodes in the region and its zones, or choose another placement.",
-            ),
+            Self::UnmetPlacement => ("unmet_placement", "Start or add nodes in its region."),
             Self::WorkerDown => (
                 "worker_down",
                 "Start it or repair the network. If it is gone for good, call \

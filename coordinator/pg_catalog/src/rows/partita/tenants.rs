@@ -23,7 +23,7 @@ use super::worker_number;
 use crate::rows::{NULL, Reading, Row, big, oid, text};
 use crate::sizes::Sizes;
 
-/// Besides the isolated ones, so many tenants of a family are listed: the busiest, then the largest.
+/// Besides isolated ones, so many tenants of a family are listed: the busiest, then the largest.
 const LISTED_MAX: usize = 1_000;
 /// How long a statement waits for tables to be sampled; after that it shows what is known.
 const SAMPLE_WAIT: Duration = Duration::from_secs(5);

@@ -1,0 +1,1 @@
+"""Parts on where rows are put: layouts, and regions."""
