@@ -96,6 +96,13 @@ with sync_playwright() as playwright:
     page.get_by_role("button", name="Approve").click()
     expect(page.locator(f"#plan-{plan}")).to_have_text("done")
     check("rebalanced")
+    page.get_by_role("button", name="Propose a layout").click()
+    expect(page.get_by_role("cell", name=re.compile("no layout for|lay out"))).to_be_visible()
+    check("layout")
+
+    page.get_by_role("link", name="Tenants").click()
+    expect(page.get_by_role("row", name="<b>42")).to_contain_text(MARKUP)
+    check("tenants")
 
     page.get_by_role("button", name="Log out").click()
     expect(page.get_by_label("Role")).to_be_visible()
