@@ -91,11 +91,13 @@ const pages = {
     const describe = async (plan) => {
       const [effect, steps] = await Promise.all(['effect', 'steps'].map((name) => query(name, plan.plan)));
       const imbalance = plan.imbalance_before == null ? '' : `, imbalance from ${number(plan.imbalance_before)} to ${number(plan.imbalance_after)}`;
+      // Its steps change keys, and name no worker.
+      const isLayout = steps.some((step) => step.reason);
       const what = (step) => [step.what, step.reason && h('div', { class: 'faint' }, step.reason)];
       const columns = [['Step', what], numeric('From', 'from_worker'), numeric('To', 'to_worker'), numeric('Size', 'bytes', bytes), plain('State', 'state')];
       return [
         card('half', `Plan ${plan.plan} is ${plan.state}`, 'partita.rebalance_plans, partita.workers',
-          h('p', {}, `${plan.reason}: ${bytes(plan.bytes)}, about ${Math.ceil(plan.estimated_seconds)} s${imbalance}`), effectChart(effect),
+          h('p', {}, `${plan.reason}: ${bytes(plan.bytes)}, about ${Math.ceil(plan.estimated_seconds)} s${imbalance}`), isLayout ? '' : effectChart(effect),
           h('div', { class: 'row' }, plan.state === 'proposed' ? action('Approve', 'approve', plan.plan, 'primary') : h('progress', { value: plan.progress }), action('Cancel', 'cancel', plan.plan))),
         card('half', 'Its next steps', 'partita.rebalance_steps', h('div', { class: 'list' }, table(steps, columns, 'It has none.'))),
       ];
