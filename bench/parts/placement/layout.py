@@ -3,7 +3,7 @@
 import statistics
 from functools import partial
 
-from harness import partita, report
+from harness import machine, partita, report
 from harness.measure import Measure
 from harness.part import Bench, Kind, Part
 from harness.partita import THREE_NODES, Partita
@@ -20,22 +20,32 @@ SAMPLED_SECONDS = 8
 UNHURRIED = """ALTER SYSTEM SET partita.rebalance = 'manual';
     ALTER SYSTEM SET partita.rebalance_rate = 0"""
 STEPS = "SELECT what FROM partita.rebalance_steps WHERE plan = :plan ORDER BY step"
-FORECAST = """SELECT 100 * single_group_predicted, 100 * single_group_measured, bytes / 1e6,
+FORECAST = """SELECT 100 * single_group_predicted, 100 * single_group_measured, expected_gain,
     estimated_seconds FROM partita.layout_plans JOIN partita.rebalance_plans USING (plan)
     WHERE plan = :plan"""
 
 
+def speeds(cluster: Partita, mix: Load) -> tuple[float, float]:
+    """Transactions for a CPU second of the busiest node, and for a second."""
+    before = {pid: machine.tree_cpu_seconds(pid) for pid in cluster.pids()}
+    work = mix.run(cluster, SAMPLED_SECONDS)
+    used = max(machine.tree_cpu_seconds(pid) - then for pid, then in before.items())
+    return work.count / used, work.rate
+
+
 def lay_out(cluster: Partita, mix: Load) -> tuple[list[str], list[float]]:
     """Applies the proposal. Returns its steps, and the figures of the second table."""
-    mix.run(cluster, SAMPLED_SECONDS)
+    before = speeds(cluster, mix)
     plan = int(cluster.sql("SELECT partita.plan_layout()"))
     if not (steps := cluster.sql(STEPS, plan=plan).splitlines()):
         raise Failure(
             cluster.sql(f"SELECT reason FROM partita.rebalance_plans WHERE plan = {plan}")
         )
     took = cluster.timed(f"SELECT partita.approve_plan({plan}), partita.wait_plan({plan})").seconds
-    mix.run(cluster, SAMPLED_SECONDS)
-    return steps, [*map(float, cluster.sql(FORECAST, plan=plan).split("|")), took]
+    load([cluster], lambda server: server.sql("ANALYZE"))
+    gains = [now / then for now, then in zip(speeds(cluster, mix), before, strict=True)]
+    *forecast, estimated = map(float, cluster.sql(FORECAST, plan=plan).split("|"))
+    return steps, [*forecast, *gains, estimated, took]
 
 
 def check(application: Application, server: Server) -> None:
@@ -56,14 +66,15 @@ def compare_one(bench: Bench, application: Application, forecasts: Table) -> Non
         steps, figures = lay_out(proposed, mix)
         report.note("\n  ".join([f"the layout of {application.name}:", *steps]))
         forecasts.add(application.name, *figures)
-        load(servers, lambda server: server.sql("ANALYZE"))
+        load([expert], lambda server: server.sql("ANALYZE"))
         measure = Measure(application.name, mix.run, check=partial(check, application))
         bench.compare(f"Three nodes, {CLIENTS} clients.", servers, measure)
 
 
 def compare(bench: Bench) -> None:
-    header = ["schema", "predicted (%)", "measured (%)", "MB", "estimated (s)", "took (s)"]
-    with bench.table("Transactions that touch one group, and the plan's cost.", *header) as table:
+    header = ["schema", "in one group, predicted (%)", "measured (%)", "expected gain"]
+    header += ["gain in capacity", "gain on shared cores", "estimated (s)", "took (s)"]
+    with bench.table("What the plan has predicted, and what was measured.", *header) as table:
         for application in APPLICATIONS:
             if bench.wants(application.name):
                 with bench.attempt(table, application.name):

@@ -18,6 +18,9 @@ const LOOKUP: f64 = 1.0;
 const FURTHER_ROW: f64 = 0.1;
 /// A row or an index entry that is written.
 const WRITE: f64 = 3.0;
+/// A row that is locked or changed without its partition key: it is searched, locked and written
+/// in separate rounds.
+const DETOUR: f64 = 10.0;
 /// The commit of a transaction in one group, and its two phases in each of several.
 const COMMIT: f64 = 8.0;
 const PREPARED_COMMIT: f64 = 12.0;
@@ -101,13 +104,18 @@ impl Replay<'_> {
             shape.rows.groups.len() == 1 || access.kind == Kind::Insert || is_given(&shape.rows);
         let of_row = if access.writes() { WRITE } else { FURTHER_ROW };
         let places = if is_routed { 1 } else { rows.min(PLACES_MAX) };
-        let work = LOOKUP + of_row * f64::from(rows) / f64::from(places);
+        let detour = if takes_part && !is_routed { DETOUR } else { 0.0 };
+        let work = LOOKUP + (detour + of_row * f64::from(rows)) / f64::from(places);
         match shape.entries.iter().flatten().find(|entries| is_given(entries)) {
             _ if is_routed => {}
             Some(entries) => self.visit(self.place(entries, None, access), access, LOOKUP, false),
             None => shape.rows.groups.iter().for_each(|it| self.visit(*it, access, LOOKUP, false)),
         }
-        self.visit(self.place(&shape.rows, shape.class, access), access, work, takes_part);
+        // No sample shows where a row was that is found by other columns. In some applications it
+        // belongs to the transaction's tenant, and in others it does not.
+        let is_of_tenant = is_routed || self.made_up(access.table as u64).is_multiple_of(2);
+        let class = shape.class.filter(|_| is_of_tenant);
+        self.visit(self.place(&shape.rows, class, access), access, work, takes_part);
         let moves = shape.rows.columns.iter().any(|column| access.assigned.contains(column));
         for further in 1..places + u32::from(moves) {
             let hash = self.made_up(u64::from(access.statement) << 40 | u64::from(further) << 32);

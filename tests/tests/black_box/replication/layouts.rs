@@ -238,3 +238,26 @@ fn reads_through_a_parent_count_for_the_partitions_that_they_reach() {
     let plan = propose(&mut client);
     assert_has(&steps(&mut client, &plan), &["hash log_2 by device"]);
 }
+
+#[test]
+fn a_foreign_key_that_no_statement_gives_is_no_partition_key() {
+    let directory = directory();
+    let (_server, mut client) = server_with(
+        &directory,
+        "CREATE TABLE branches (id int PRIMARY KEY, total int);
+         CREATE TABLE clients (id int PRIMARY KEY, branch int REFERENCES branches, total int);
+         CREATE TABLE history (branch int REFERENCES branches, client int REFERENCES clients);
+         INSERT INTO branches SELECT g, 0 FROM generate_series(0, 29) g;
+         INSERT INTO clients SELECT g, g / 10, 0 FROM generate_series(0, 299) g",
+    );
+    for (id, branch) in (0..200).map(|n| (n, n * 7 % 30)) {
+        let sql = format!(
+            "UPDATE clients SET total = total + 1 WHERE id = {id}; UPDATE branches SET total = \
+             total + 1 WHERE id = {branch}; INSERT INTO history VALUES ({branch}, {id})"
+        );
+        run(&mut client, &sql);
+        run(&mut client, &format!("SELECT total FROM clients WHERE id = {id}"));
+    }
+    let plan = propose(&mut client);
+    assert_has(&steps(&mut client, &plan), &["hash clients by id"]);
+}

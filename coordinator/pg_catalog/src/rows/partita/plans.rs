@@ -19,8 +19,8 @@ use crate::rows::{NULL, Reading, Row, big, text};
 const UNLIMITED_BYTES_A_SECOND: f64 = 50e6;
 const STEP_SECONDS: f64 = 0.05;
 /// The same for the change of a key, which writes each row and its index entries.
-const REKEYED_BYTES_A_SECOND: f64 = 5e6;
-const REKEY_SECONDS: f64 = 0.3;
+const REKEYED_BYTES_A_SECOND: f64 = 8e6;
+const REKEY_SECONDS: f64 = 1.0;
 
 /// Plans belong to the whole cluster, and to no transaction.
 fn newest(reading: &Reading<'_>) -> Option<Arc<CatalogState>> {
