@@ -63,13 +63,14 @@ pub(crate) async fn propose_layout(session: &Session) -> Result<Option<String>, 
         show(&format!("  {}\n      {}\n", printable(&step[0]), printable(&step[1])))?;
     }
     let figures = format!(
-        "SELECT format(E'Cost: %s to copy, about %s s, while clients go on.\\nGain: about %s times \
-         the throughput, by %s sampled transactions.\\n      %s %% of them will touch one group (now \
-         %s %%), and %s %% the busiest worker (now %s %%).\\n', pg_size_pretty(bytes), \
-         ceil(estimated_seconds), round(expected_gain::numeric, 1), transactions, round(100 * \
-         single_group_predicted), round(100 * single_group_before), round(100 * \
-         busiest_worker_predicted), round(100 * busiest_worker_before)) FROM \
-         partita.rebalance_plans JOIN partita.layout_plans USING (plan) WHERE plan = {plan}"
+        "SELECT format(E'Cost: %s to copy, about %s s, while clients go on.\\nGain: up to %s times \
+         the throughput, if the busiest worker limits it. Otherwise it may fall.\\n      Of %s \
+         sampled transactions, %s %% will touch one group (now %s %%), and %s %% the busiest worker \
+         (now %s %%).\\n', pg_size_pretty(bytes), ceil(estimated_seconds), \
+         round(expected_gain::numeric, 1), transactions, round(100 * single_group_predicted), \
+         round(100 * single_group_before), round(100 * busiest_worker_predicted), round(100 * \
+         busiest_worker_before)) FROM partita.rebalance_plans JOIN partita.layout_plans USING \
+         (plan) WHERE plan = {plan}"
     );
     show(&session.value(&figures).await?).map(|()| Some(plan))
 }
