@@ -1,4 +1,4 @@
-"""Three applications without a partition clause, each with an expert's layout."""
+"""Three applications without a partition clause, each with an explicit layout."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -15,7 +15,7 @@ class Application:
     # The variable of the schema and of the scripts that sets their size, and its value.
     size: tuple[str, int]
     mix: Sequence[tuple[str, int]]
-    expert: str
+    explicit: str
     # Prints nothing but zeros for a consistent database.
     checks: str
 

@@ -1,4 +1,4 @@
-"""The layout that the cluster proposes: against an expert's, how long it takes, and its samples."""
+"""Proposed layouts: against explicit ones, the time to find them, and the cost of samples."""
 
 import statistics
 from functools import partial
@@ -58,15 +58,15 @@ def compare_one(bench: Bench, application: Application, forecasts: Table) -> Non
     mix = Load(application.mix, CLIENTS, variables=size, options=[simple.RETRY])
     with (
         partita.start(bench.binary, THREE_NODES, name="proposed") as proposed,
-        partita.start(bench.binary, THREE_NODES, name="expert") as expert,
+        partita.start(bench.binary, THREE_NODES, name="explicit") as explicit,
     ):
-        servers = [proposed, expert]
+        servers = [proposed, explicit]
         load(servers, lambda server: server.sql(f"{UNHURRIED};\n{application.schema}", **size))
-        expert.sql(application.expert, **size)
+        explicit.sql(application.explicit, **size)
         steps, figures = lay_out(proposed, mix)
         report.note("\n  ".join([f"the layout of {application.name}:", *steps]))
         forecasts.add(application.name, *figures)
-        load([expert], lambda server: server.sql("ANALYZE"))
+        load([explicit], lambda server: server.sql("ANALYZE"))
         measure = Measure(application.name, mix.run, check=partial(check, application))
         bench.compare(f"Three nodes, {CLIENTS} clients.", servers, measure)
 
@@ -139,7 +139,7 @@ def compare_sampling(bench: Bench) -> None:
 
 LAYOUT = Part(
     "layout",
-    "the proposed layout against an expert's, on three nodes",
+    "the proposed layout against an explicit one, on three nodes",
     Kind.VARIANTS,
     [application.name for application in APPLICATIONS],
     compare,

@@ -24,7 +24,7 @@ pub(crate) const SCHEMA: &str = "
     INSERT INTO accounts SELECT g, 'account ' || g, 55 FROM generate_series(1, 40) g;
     INSERT INTO invoices (account_id, amount) SELECT id, g FROM accounts, generate_series(1, 10) g;
     INSERT INTO audit SELECT account_id, 'billed' FROM invoices";
-/// What an expert would do with it.
+/// Co-locates them by tenant.
 pub(crate) const BY_TENANT: [&str; 3] = [
     "ALTER TABLE accounts PARTITION BY HASH (id) WITH (partitions = 4)",
     "ALTER TABLE invoices PARTITION BY HASH (account_id) WITH (colocate_with = 'accounts')",
@@ -35,7 +35,7 @@ const IS_RIGHT: &str = "balance = (SELECT sum(amount) FROM invoices WHERE accoun
                         (SELECT count(*) FROM invoices WHERE account_id = a.id) = (SELECT \
                         count(*) FROM audit WHERE account_id = a.id)";
 
-/// Creates the tables with the expert's layout.
+/// Creates the tables co-located by tenant.
 pub(crate) fn create_by_tenant(client: &mut Client) {
     for statements in [SCHEMA].into_iter().chain(BY_TENANT) {
         run(client, statements);
