@@ -507,7 +507,7 @@ mod tests {
     #[test]
     fn the_example_has_every_key_and_says_the_defaults() {
         let untouched = File::parse(EXAMPLE).unwrap();
-        assert!(format!("{untouched:?}").matches("None").count() == 23, "{untouched:?}");
+        assert!(format!("{untouched:?}").matches("None").count() == 24, "{untouched:?}");
         let is_key = |line: &str| {
             line.strip_prefix("# ")
                 .is_some_and(|l| l.split_once(" = ").is_some_and(|(k, _)| !k.contains(' ')))

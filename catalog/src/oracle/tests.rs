@@ -219,5 +219,6 @@ fn synchronized_clocks_narrow_the_bounds_of_a_distant_node() {
         assert!(wait(0) > 80 * MILLISECOND && wait(2) < 5 * MILLISECOND, "{ahead}, {there}");
     }
     let mut scene = Scene { offsets: (2, 45_000), ..Scene::new(1.0) };
+    scene.pass(500 * MILLISECOND);
     assert!(!scene.read(40 * MILLISECOND, 40 * MILLISECOND));
 }

@@ -470,7 +470,7 @@ fn what_cannot_work_is_refused_or_explained() {
             .contains("a location is a folder")
     );
     assert!(
-        restore(address, &location, &["--until", "2031-05-04 17:30:00"])
+        restore(address, &location, &["--until", "2031-05-04"])
             .unwrap_err()
             .contains("with its offset")
     );
