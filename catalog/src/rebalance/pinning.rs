@@ -115,7 +115,7 @@ fn families_of(state: &CatalogState, tables: impl Iterator<Item = RelationId>) -
     Family::all_of(state, all.filter(|relation| state.partition_map(*relation).is_some()))
 }
 
-/// Deals the partitions of families out to the workers that may lead them. Tenants with a region of
+/// Assigns the partitions of families to the workers that may lead them. Tenants with a region of
 /// their own stay, and so do isolated ones that need not move.
 async fn deal(
     state: &CatalogState,

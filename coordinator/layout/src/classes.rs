@@ -256,7 +256,7 @@ fn present(
     Some((state.layout_of(&subject.table)?.rows, subject.rows.clone(), keyed.collect()))
 }
 
-/// Hash partitions for values with these loads, dealt out to the workers.
+/// Hash partitions for values with these loads, assigned to the workers.
 fn partitions(model: &Model, loads: &BTreeMap<u32, f64>) -> (KeyLayout, Spread) {
     let tried = PER_WORKER.map(|each| deal(model.homes, each, loads));
     let least = tried.iter().map(|(highest, _)| *highest).fold(f64::INFINITY, f64::min);
