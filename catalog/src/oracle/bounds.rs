@@ -57,7 +57,7 @@ impl Sample {
         let at = physical_micros(self.reading.at);
         let time = |micros: i64| Duration::from_micros(u64::try_from(micros).unwrap_or(0));
         let sent = self.sent + time(at - offset - at_sent);
-        let received = self.received.saturating_sub(time(at_received - at - offset));
+        let received = self.received.checked_sub(time(at_received - at - offset))?;
         (sent <= received).then_some(Self { sent, received, ..self })
     }
 }

@@ -218,7 +218,9 @@ fn synchronized_clocks_narrow_the_bounds_of_a_distant_node() {
         };
         assert!(wait(0) > 80 * MILLISECOND && wait(2) < 5 * MILLISECOND, "{ahead}, {there}");
     }
-    let mut scene = Scene { offsets: (2, 45_000), ..Scene::new(1.0) };
-    scene.pass(500 * MILLISECOND);
-    assert!(!scene.read(40 * MILLISECOND, 40 * MILLISECOND));
+    for since_start in [0, 500] {
+        let mut scene = Scene { offsets: (2, 45_000), ..Scene::new(1.0) };
+        scene.pass(since_start * MILLISECOND);
+        assert!(!scene.read(40 * MILLISECOND, 40 * MILLISECOND), "{since_start}");
+    }
 }
