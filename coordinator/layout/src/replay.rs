@@ -21,9 +21,10 @@ const WRITE: f64 = 3.0;
 /// A row that is locked or changed without its partition key: it is searched, locked and written
 /// in separate rounds.
 const DETOUR: f64 = 10.0;
-/// The commit of a transaction in one group, and its two phases in each of several.
+/// The commit of a transaction in one group, and its two phases in each of several. On three
+/// nodes, the second was measured at three times the first or more.
 const COMMIT: f64 = 8.0;
-const PREPARED_COMMIT: f64 = 12.0;
+const PREPARED_COMMIT: f64 = 24.0;
 /// A statement counts with so many rows at most, and finds them in so many places.
 const ROWS_MAX: u32 = 100;
 const PLACES_MAX: u32 = 4;

@@ -6,6 +6,7 @@
 
 use catalog::objects::layouts::Reach;
 
+use crate::GAIN_MIN;
 use crate::classes::Classes;
 use crate::model::Model;
 use crate::replay::{self, Visit, replay};
@@ -72,8 +73,13 @@ impl<'a> Search<'a> {
         busiest + self.loads.iter().sum::<f64>() / self.model.homes as f64
     }
 
+    /// What the search lowers: the cost, with little weight on a small imbalance. That comes from
+    /// the sample as much as from the keys, since clients near today's data run faster, and moves
+    /// can correct it. Work that a key adds stays.
     fn score(&self) -> f64 {
-        self.cost() + self.penalty
+        let mean = self.loads.iter().sum::<f64>() / self.model.homes as f64;
+        let excess = (self.cost() - 2.0 * mean).max(0.0);
+        2.0 * mean + excess * excess / (excess + mean).max(1.0) + self.penalty
     }
 
     pub(crate) fn reach(&mut self) -> Reach {
@@ -248,14 +254,15 @@ impl<'a> Search<'a> {
     }
 }
 
-/// The best layout that is found.
+/// The best layout that is found, among those with enough gain if there are any.
 pub(crate) fn best<'a>(present: &Search<'a>) -> Search<'a> {
+    let rank = |it: &Search<'_>| (present.cost() < GAIN_MIN * it.cost(), it.score());
     let mut best = present.clone();
     best.improve();
     for first in 0..present.classes.all.len().min(STARTS_MAX) {
         let mut search = present.start(first);
         search.improve();
-        if search.score() < best.score() {
+        if rank(&search) < rank(&best) {
             best = search;
         }
     }

@@ -222,6 +222,44 @@ fn keys_follow_the_statements_and_not_the_names() {
     assert_eq!(run(&mut client, "SELECT sum(v) FROM a JOIN b ON owner = k"), "150");
 }
 
+/// Clients that are near today's data run faster than the others, so samples are rarely even.
+#[test]
+fn an_uneven_sample_does_not_tear_a_tenant_apart() {
+    for orders in [[1, 1, 1, 1, 1, 1], [4, 1, 1, 4, 1, 1], [1, 1, 6, 1, 1, 1], [1, 3, 1, 1, 2, 4]] {
+        let directory = directory();
+        let (_server, mut client) = server_with(
+            &directory,
+            "CREATE TABLE stock (shop int, item int, n int, PRIMARY KEY (shop, item));
+             CREATE TABLE tills (shop int, till int, n int, PRIMARY KEY (shop, till));
+             CREATE TABLE lines (shop int, till int, n int, PRIMARY KEY (shop, till, n),
+                 FOREIGN KEY (shop, till) REFERENCES tills);
+             INSERT INTO stock SELECT g / 50, g % 50, 0 FROM generate_series(0, 299) g;
+             INSERT INTO tills SELECT g / 10, g % 10, 0 FROM generate_series(0, 59) g",
+        );
+        let shops = (0..6).flat_map(|shop| std::iter::repeat_n(shop, orders[shop]));
+        for (n, shop) in shops.cycle().take(90).enumerate() {
+            let till = n * 7 / 3 % 10;
+            let line = |at: usize| {
+                let (own, item) = (format!("shop = {shop}"), (n * 11 + at * 7) % 50);
+                format!(
+                    "UPDATE stock SET n = n + 1 WHERE {own} AND item = {item};
+                     INSERT INTO lines VALUES ({shop}, {till}, {n} * 10 + {at});"
+                )
+            };
+            let lines: String = (0..8).map(line).collect();
+            run(
+                &mut client,
+                &format!(
+                    "{lines} UPDATE tills SET n = n + 1 WHERE shop = {shop} AND till = {till}"
+                ),
+            );
+        }
+        let plan = propose(&mut client);
+        let expected = ["hash stock by shop", "hash tills by shop", "hash lines by shop"];
+        assert_has(&steps(&mut client, &plan), &expected);
+    }
+}
+
 #[test]
 fn reads_through_a_parent_count_for_the_partitions_that_they_reach() {
     let directory = directory();
