@@ -1,5 +1,6 @@
 //! The clock that a node of a replicated cluster reads: its rate is off by up to a tenth, and
-//! wanders a little; its time of day is wrong, and can be set.
+//! wanders a little; its time of day is wrong, and can be set. A synchronized one keeps the
+//! promise of [`OFFSET_MS_MAX`].
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -13,27 +14,35 @@ const RATES: [f64; 5] = [0.9, 0.999, 1.0, 1.001, 1.1];
 const WANDER: f64 = 0.000_2;
 /// How far the time of day is ahead, at most.
 const SKEW_MICROS_MAX: u64 = 2_000_000;
+/// The same of a synchronized clock. With the swings, two differ by up to the offset.
+const SYNCHRONIZED_MICROS_MAX: u64 = 1_200;
+pub(crate) const OFFSET_MS_MAX: u32 = 2;
 
 /// Of one life.
 #[derive(Debug)]
 pub(crate) struct FaultyClock {
     truth: SystemClock,
     rate: f64,
+    skew_micros_max: u64,
     /// The time of day at monotonic time 0.
     origin_micros: AtomicI64,
 }
 
 impl FaultyClock {
-    pub(crate) fn new(random: &RandomSource) -> Self {
+    pub(crate) fn new(random: &RandomSource, is_synchronized: bool) -> Self {
+        let (rate, skew_micros_max) = match is_synchronized {
+            true => (1.0, SYNCHRONIZED_MICROS_MAX),
+            false => (*random.pick(&RATES), SKEW_MICROS_MAX),
+        };
         let clock =
-            Self { truth: SystemClock::new(), rate: *random.pick(&RATES), origin_micros: 0.into() };
+            Self { truth: SystemClock::new(), rate, skew_micros_max, origin_micros: 0.into() };
         clock.set(random);
         clock
     }
 
     /// Makes the time of day jump, forward or back.
     pub(crate) fn set(&self, random: &RandomSource) {
-        let wanted = self.truth.unix_micros() + random.below(SKEW_MICROS_MAX).cast_signed();
+        let wanted = self.truth.unix_micros() + random.below(self.skew_micros_max).cast_signed();
         self.origin_micros.fetch_add(wanted - self.unix_micros(), Ordering::Relaxed);
     }
 }

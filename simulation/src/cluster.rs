@@ -63,6 +63,8 @@ pub(crate) enum Topology {
 /// The cluster.
 pub(crate) struct Cluster {
     pub(crate) topology: Topology,
+    /// Whether the nodes' clocks are, and the cluster relies on that.
+    pub(crate) is_synchronized: bool,
     pub(crate) nodes: Nodes,
     pub(crate) network: Arc<Network>,
     pub(crate) registry: Arc<Registry>,
@@ -112,6 +114,7 @@ impl Cluster {
     ) -> Result<Arc<Self>, Report> {
         let cluster = Arc::new(Self {
             topology,
+            is_synchronized: topology == Topology::Regions && network.random.permille(500),
             nodes: Nodes::default(),
             network,
             registry: Arc::default(),

@@ -231,7 +231,7 @@ pub(crate) async fn begin(
         cluster: Arc::clone(cluster) as _,
         from: Link { from: address, caller: node, to: address },
     });
-    let clock = Arc::new(FaultyClock::new(&cluster.network.random));
+    let clock = Arc::new(FaultyClock::new(&cluster.network.random, cluster.is_synchronized));
     let opened = Box::pin(Host::open(
         options,
         transport,

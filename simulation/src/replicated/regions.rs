@@ -10,6 +10,7 @@ use catalog::objects::rebalancing::PlanState;
 use tokio::time::Instant;
 
 use super::{copies, eventually, grow};
+use crate::clocks::OFFSET_MS_MAX;
 use crate::cluster::Cluster;
 use crate::network::Address;
 use crate::nodes;
@@ -33,6 +34,9 @@ const HOMES: [&str; 3] = ["'eu', 'zone'", "'eu', 'region'", "'us', 'region'"];
 pub(crate) async fn prepare(cluster: &Arc<Cluster>) -> Result<(), String> {
     grow(cluster).await?;
     let probe = Probe::new(cluster)?;
+    if cluster.is_synchronized {
+        probe.run(&format!("alter system set partita.max_clock_offset = {OFFSET_MS_MAX}")).await?;
+    }
     probe.run("select partita.place_table('lists', 'us', 'region')").await?;
     probe.run("select partita.place_table('owners', 'eu')").await?;
     eventually(async || copies::are_placed(cluster).and_then(|()| are_met(cluster))).await
