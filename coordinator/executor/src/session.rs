@@ -48,6 +48,9 @@ use crate::triggers::firing::TransitionTables;
 /// Receives the plan that ran, for a caller that reports it.
 pub type ObservedPlan = Arc<Mutex<Option<Vec<String>>>>;
 
+/// Notices of code that has no access to its session: system functions, and results that end later.
+pub type SharedNotices = Arc<Mutex<Vec<Report>>>;
+
 /// A client's session.
 pub struct SessionState {
     pub coordinator: Arc<Coordinator>,
@@ -80,7 +83,7 @@ pub struct SessionState {
     pub(crate) is_sampled: bool,
     /// Where a statement that is being analyzed leaves the plan that it ran.
     pub observed_plan: Option<ObservedPlan>,
-    pub plan_notices: crate::usage::auto_explain::PlanNotices,
+    pub shared_notices: SharedNotices,
     /// What it has seen of sequences.
     pub sequences: Arc<SequenceMemory>,
     /// The transactions that had numbers.
@@ -132,7 +135,7 @@ impl SessionState {
             wants_batches: false,
             is_sampled: false,
             observed_plan: None,
-            plan_notices: Arc::default(),
+            shared_notices: Arc::default(),
             sequences: Arc::default(),
             numbers: Arc::default(),
             schema_changes: None,

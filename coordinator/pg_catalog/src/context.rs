@@ -14,8 +14,8 @@ use common::user_types::UserType;
 use common::user_types::extensions::Extension;
 use executor::cursors::Cursors;
 use executor::hosts::StatementRunner;
-use executor::session::SessionState;
 use executor::session::prepared_statements::PreparedStatements;
+use executor::session::{SessionState, SharedNotices};
 use functions::context::SessionSettings;
 use query::context::StatementContext;
 use query::system::SystemRows;
@@ -73,6 +73,7 @@ pub(crate) struct SystemContext {
     pub(super) computed: parking_lot::Mutex<Vec<(Oid, Arc<SystemRows>)>>,
     /// What the session notifies.
     pub(super) notifications: Arc<Pending>,
+    pub(super) notices: SharedNotices,
     /// The session's advisory locks, and how it waits for more of them.
     pub(super) locks: Option<Arc<SessionLocks>>,
     pub(super) wait: LockWait,
@@ -111,6 +112,7 @@ impl SystemContext {
             matched_tids: MatchedTids::default(),
             computed: parking_lot::Mutex::default(),
             notifications: Arc::clone(&session.notifications),
+            notices: Arc::clone(&session.shared_notices),
             locks: Some(Arc::clone(&session.locks)),
             wait: session.lock_wait(),
             after_calls: parking_lot::Mutex::default(),
@@ -150,6 +152,7 @@ impl SystemContext {
             matched_tids: MatchedTids::default(),
             computed: parking_lot::Mutex::default(),
             notifications: Arc::default(),
+            notices: Arc::default(),
             locks: None,
             wait: LockWait::FOREVER,
             after_calls: parking_lot::Mutex::default(),

@@ -80,6 +80,7 @@ pub(crate) async fn call(
         _ => Ok(Vec::from_iter(more.clone())),
     };
     let id = coordinator.submit_plan_with(&draft, as_state, more).await?;
+    system.notices.lock().extend(pins::clock_notice(&state, name, args));
     // A transaction that holds something may be the one that the plan waits for.
     if is_awaited && !system.has_locked {
         coordinator.wait_plan(id).await?;

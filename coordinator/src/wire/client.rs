@@ -348,7 +348,7 @@ impl Client {
     pub(super) fn put_notices(&mut self) {
         let session = &mut *self.session;
         session.notices.append(&mut session.locks.take_warnings());
-        session.notices.append(&mut session.plan_notices.lock());
+        session.notices.append(&mut session.shared_notices.lock());
         if self.session.notices.is_empty() {
             return;
         }

@@ -7,7 +7,6 @@ use binder::bound::{BoundStatement, ExplainFormat};
 use common::datum::Datum;
 use common::error::{Report, Severity};
 use common::sqlstate::SqlState;
-use parking_lot::Mutex;
 use schema::settings::auto_explain::AutoExplain;
 use syntax::constants::may_have_secret;
 use telemetry::tally;
@@ -18,16 +17,12 @@ use crate::execute::{self, Origin};
 use crate::explain::{formats, point_lines};
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
-use crate::session::{ObservedPlan, SessionState};
+use crate::session::{ObservedPlan, SessionState, SharedNotices};
 
 /// Bytes of a statement's text, and of each line of its plan, that are logged.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 /// Plans that wait to be sent to the client; further ones are only logged.
 const UNSENT_MAX: usize = 1_000;
-
-/// The plans for the client. They are apart from the session's other notices because a result may
-/// end while nobody has the session.
-pub type PlanNotices = Arc<Mutex<Vec<Report>>>;
 
 /// Runs a statement of a session that has set `auto_explain.log_min_duration`.
 pub async fn execute(
@@ -68,7 +63,7 @@ pub async fn execute(
         offered: offered.flatten(),
         observed,
         connected: Arc::clone(&session.connected),
-        notices: Arc::clone(&session.plan_notices),
+        notices: Arc::clone(&session.shared_notices),
     };
     Ok(counts.on_end(result?, move |counts| {
         let took = clock.monotonic().saturating_sub(began);
@@ -99,7 +94,7 @@ struct Entry {
     offered: Option<Vec<String>>,
     observed: Option<ObservedPlan>,
     connected: Arc<ConnectedSession>,
-    notices: PlanNotices,
+    notices: SharedNotices,
 }
 
 impl Entry {

@@ -54,6 +54,21 @@ pub(super) async fn plan(
     Ok((draft, None))
 }
 
+/// Why commits at a new home may still take a round trip to another region.
+pub(super) fn clock_notice(state: &CatalogState, name: &str, args: &[Datum]) -> Option<Report> {
+    let at = ["place_database", "place_table", "place_key"].iter().position(|it| *it == name)?;
+    let home = placement(args.get(at..)?).ok()??;
+    let is_alone = state.workers().all(|worker| worker.region == home.region);
+    (!is_alone && state.cluster_settings().max_clock_offset_ms == 0).then(|| {
+        let message = format!(
+            "commits in region \"{}\" wait for a round trip while the catalog is led from another",
+            home.region
+        );
+        Report::new(SqlState::SUCCESSFUL_COMPLETION, message)
+            .with_hint("Synchronize the nodes' clocks, and set partita.max_clock_offset.")
+    })
+}
+
 fn invalid(message: &str) -> Report {
     Report::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }

@@ -50,6 +50,24 @@ fn a_placement_that_cannot_be_met_is_refused_with_the_reason() {
 }
 
 #[test]
+fn a_placement_names_the_setting_that_keeps_commits_at_home() {
+    let directory = directory();
+    let nodes = cluster_in(&directory, &["eu", "us", "asia"]);
+    let mut client = nodes.client(0);
+    create_by_tenant(&mut client);
+    let mut is_named = |sql: &str| {
+        client.take_notices();
+        run(&mut client, sql);
+        format!("{:?}", client.take_notices()).contains("partita.max_clock_offset")
+    };
+    assert!(is_named("SELECT partita.place_key('accounts', '7', 'us', 'region')"));
+    assert!(is_named("SELECT partita.place_table('prices', 'us', 'region')"));
+    assert!(!is_named("SELECT partita.place_table('prices', '')"));
+    assert!(!is_named("ALTER SYSTEM SET partita.max_clock_offset = '2ms'"));
+    assert!(!is_named("SELECT partita.place_table('prices', 'us', 'region')"));
+}
+
+#[test]
 fn placed_rows_stay_at_home_and_survive_what_they_should() {
     let (directory, billing) = (directory(), Billing::default());
     let mut nodes = cluster_in(&directory, &["eu", "eu", "eu", "us", "asia"]);
