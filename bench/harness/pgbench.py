@@ -71,7 +71,8 @@ class Load:
     ) -> Iterator[Background]:
         scripts = [(self.script, 1)] if isinstance(self.script, str) else self.script
         words = f"-n -p{port} -M{self.protocol} -c{clients} -j{threads}".split()
-        words += [f"-T{math.ceil(seconds)}", *self.options, *options]
+        # The default seed is the time, which two that start together can share.
+        words += ["--random-seed=rand", f"-T{math.ceil(seconds)}", *self.options, *options]
         words += [f"-D{name}={value}" for name, value in self.variables.items()]
         with temporary_folder() as folder:
             for number, (script, weight) in enumerate(scripts):
