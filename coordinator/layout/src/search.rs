@@ -25,7 +25,7 @@ const REFERENCE_BYTES_MAX: u64 = 32 << 20;
 const REFERENCE_WRITES_MAX: f64 = 0.01;
 /// It, or a table that joins its tenants, may add this share to the cost; all together, the second.
 const CONCESSION: f64 = 0.25;
-const JOINING_CONCESSION: f64 = 0.02;
+const JOINING_CONCESSION: f64 = 0.05;
 
 /// A choice for each table, with its cost.
 #[derive(Clone)]
@@ -232,21 +232,23 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// A table that gives no reason of its own follows the heaviest chosen key that it has, so that
-    /// a tenant has all its rows in one group.
+    /// A table without a key, or with one that no other shares, follows the heaviest chosen key that
+    /// it has if that costs little, so that a tenant has all its rows in one group.
     fn complete_tenants(&mut self) {
-        let mut chosen: Vec<usize> =
-            (0..self.choices.len()).filter_map(|it| self.class_of(it)).collect();
-        chosen.sort_unstable();
+        let mut members = vec![0_usize; self.classes.all.len()];
+        (0..self.choices.len()).filter_map(|it| self.class_of(it)).for_each(|it| members[it] += 1);
         let limit = self.cost() * JOINING_CONCESSION + self.score();
         let of_change = std::mem::take(&mut self.of_change);
         for (table, subject) in self.model.subjects.iter().enumerate() {
+            let own = self.class_of(table);
             let is_open =
-                self.choices[table].key.is_none() && subject.table.partitioning.is_unasked();
-            let key = self.keys[table].iter().find(|(_, it)| chosen.binary_search(it).is_ok());
+                subject.table.partitioning.is_unasked() && own.is_none_or(|it| members[it] == 1);
+            let key = self.keys[table].iter().find(|(_, it)| members[*it] > 0 && own != Some(*it));
             if let Some(key) = key.copied().filter(|_| is_open)
                 && self.change(vec![(table, self.keyed(table, key))], limit)
             {
+                own.into_iter().for_each(|class| members[class] -= 1);
+                members[key.1] += 1;
                 self.references.retain(|other| *other != table);
             }
         }

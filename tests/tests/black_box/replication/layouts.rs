@@ -260,6 +260,35 @@ fn an_uneven_sample_does_not_tear_a_tenant_apart() {
     }
 }
 
+/// Its own key would spare it a global index, and cost its readers about as much.
+#[test]
+fn a_table_follows_its_tenant_where_its_own_key_is_no_better() {
+    let directory = directory();
+    let (_server, mut client) = server_with(
+        &directory,
+        "CREATE TABLE teams (id int PRIMARY KEY, n int);
+         CREATE TABLE notes (team int REFERENCES teams, n int, PRIMARY KEY (team, n));
+         CREATE TABLE events (id int PRIMARY KEY, team int REFERENCES teams);
+         CREATE INDEX ON events (team);
+         INSERT INTO teams SELECT g, 0 FROM generate_series(0, 149) g",
+    );
+    for n in 0..150 {
+        let (id, reads) = (1_000 + n, format!("SELECT n FROM notes WHERE team = {n};").repeat(20));
+        run(
+            &mut client,
+            &format!(
+                "UPDATE teams SET n = n + 1 WHERE id = {n}; INSERT INTO notes VALUES ({n}, 1);
+                 {reads} INSERT INTO events VALUES ({id}, {n})"
+            ),
+        );
+        if n % 10 == 0 {
+            run(&mut client, &format!("SELECT id FROM events WHERE team = {n}"));
+        }
+    }
+    let plan = propose(&mut client);
+    assert_has(&steps(&mut client, &plan), &["hash events by team, co-located with teams"]);
+}
+
 #[test]
 fn reads_through_a_parent_count_for_the_partitions_that_they_reach() {
     let directory = directory();
@@ -279,9 +308,12 @@ fn reads_through_a_parent_count_for_the_partitions_that_they_reach() {
 
 #[test]
 fn a_foreign_key_that_no_statement_gives_is_no_partition_key() {
+    // On three workers, two-phase commits would take the whole gain.
     let directory = directory();
-    let (_server, mut client) = server_with(
-        &directory,
+    let server = Partita::start(directory.path(), 8).unwrap();
+    let mut client = Client::connect(server.address()).unwrap();
+    run(
+        &mut client,
         "CREATE TABLE branches (id int PRIMARY KEY, total int);
          CREATE TABLE clients (id int PRIMARY KEY, branch int REFERENCES branches, total int);
          CREATE TABLE history (branch int REFERENCES branches, client int REFERENCES clients);
