@@ -232,8 +232,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// A table without a key, or with one that no other shares, follows the heaviest chosen key that
-    /// it has if that costs little, so that a tenant has all its rows in one group.
+    /// A table without a key, or with one that no other shares, follows the heaviest chosen key
+    /// that it has if that costs little, so that a tenant has all its rows in one group.
     fn complete_tenants(&mut self) {
         let mut members = vec![0_usize; self.classes.all.len()];
         (0..self.choices.len()).filter_map(|it| self.class_of(it)).for_each(|it| members[it] += 1);
