@@ -4,6 +4,8 @@
 //! processor, it does the work no sooner, and the wake-up and the cold caches cost a sixth of a
 //! short transaction. So threads that the process's CPU time does not need then *rest*: each runs a
 //! task that sleeps, since the runtime has no way to change their number.
+//!
+//! A CPU quota that runs out is a different shortage, which `common::tasks::pacing` handles.
 
 use std::cell::Cell;
 use std::sync::Arc;

@@ -56,6 +56,7 @@ pub(super) async fn plan(
 
 /// Why commits at a new home may still take a round trip to another region.
 pub(super) fn clock_notice(state: &CatalogState, name: &str, args: &[Datum]) -> Option<Report> {
+    // In the order of the number of arguments that come before the region.
     let at = ["place_database", "place_table", "place_key"].iter().position(|it| *it == name)?;
     let home = placement(args.get(at..)?).ok()??;
     let is_alone = state.workers().all(|worker| worker.region == home.region);
