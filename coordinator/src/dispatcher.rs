@@ -29,7 +29,7 @@ use pg_catalog::host::PgCatalog;
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
 use syntax::parse::ParsedStatement;
-use syntax::statement::routine::RoutineStatement;
+use syntax::statement::Statement;
 use txn::coordinator::{Coordinator, CoordinatorOptions};
 use views::programs::Programs;
 
@@ -92,32 +92,11 @@ impl StatementRunner for Dispatcher {
         parameters: &'a [Datum],
     ) -> Running<'a, StatementResult> {
         match statement {
-            BoundStatement::Maintenance(_) => {
-                Box::pin(ddl::execute_maintenance(session, &prepared.statement))
-            }
-            BoundStatement::Object(object) => {
-                Box::pin(ddl::execute_object(session, &prepared.statement, object))
-            }
-            BoundStatement::Database(database) => {
-                Box::pin(ddl::execute_database(session, database))
-            }
-            BoundStatement::Routine(routine) => match &**routine {
-                RoutineStatement::Do { language, body } => {
-                    Box::pin(routines::inline::execute(session, prepared, language, body))
-                }
-                RoutineStatement::Call(_) => Box::pin(ready(Err(Report::internal(
-                    "CALL is bound as a statement of its own",
-                )))),
-                definition => Box::pin(ddl::execute_routine(session, prepared, definition)),
-            },
             BoundStatement::Call(call) => {
                 let host = Arc::clone(&session.hosts.routines);
                 Box::pin(
                     async move { host.call_procedure(session, prepared, call, parameters).await },
                 )
-            }
-            BoundStatement::TwoPhase(two_phase) => {
-                Box::pin(transaction_control::execute_two_phase(session, two_phase))
             }
             BoundStatement::Utility(tree) => {
                 Box::pin(utility::execute(session, prepared, tree, parameters))
@@ -215,10 +194,13 @@ fn needs_schema_lease(
     kind: transaction_control::StatementKind,
 ) -> bool {
     let is_control = !kind.queries()
-        && matches!(
-            prepared.bound.statement,
-            BoundStatement::Empty | BoundStatement::Utility(_) | BoundStatement::Cursor(_)
-        );
+        && match &prepared.bound.statement {
+            BoundStatement::Utility(tree) => !matches!(
+                **tree,
+                Statement::Database(_) | Statement::Maintenance(_) | Statement::Routine(_)
+            ),
+            other => matches!(other, BoundStatement::Empty | BoundStatement::Cursor(_)),
+        };
     let is_of_system = prepared.footprint() == Footprint::NoRows
         && prepared.bound.accesses.relations.iter().all(|used| used.relation < FIRST_USER_OID);
     let version = prepared.view.state().version();

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use syntax::parse::{ParsedStatement, parse_expression};
 
 use catalog::objects::Table;
 use common::datum::Datum;
@@ -20,11 +21,13 @@ use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use executor::transaction_control::end_implicit;
 use futures::FutureExt;
-use sqlparser::ast::{BinaryOperator, Expr};
+use syntax::ast::{
+    Expr, Kind, LockClause, LockPolicy, ObjectName, Query, RelationName, RowLockStrength, Select,
+    Source, TypeName,
+};
 use syntax::variables::OfDefinition;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use types::text::quoting::quote_ident;
 use views::programs::database_of;
 
 use crate::dispatcher::Dispatcher;
@@ -146,32 +149,29 @@ async fn expire(
 
 /// For `column + interval`: a condition on the column alone that all expired rows meet, so that an
 /// index finds them. Months differ in their lengths.
-fn bound_on_column(expiry: &str) -> Option<String> {
-    let mut expr = syntax::parse::parse_expression(expiry).ok()?;
-    while let Expr::Nested(inner) = expr {
-        expr = *inner;
-    }
-    let Expr::BinaryOp { left, op: BinaryOperator::Plus, right } = expr else { return None };
-    let (Expr::Identifier(column), span) = (*left, format!("({right})::interval")) else {
-        return None;
+fn bound_on_column(expiry: &Expr) -> Option<Expr> {
+    let Kind::Binary(column, operator, right) = &expiry.kind else { return None };
+    column.as_name().filter(|_| operator.is("+"))?;
+    let interval = |value: Expr| value.cast(TypeName::built_in("interval"));
+    let span = interval(Expr::clone(right));
+    let has = |field| {
+        Expr::call("extract", [Expr::string(field), span.clone()]).binary("<>", Expr::number(0))
     };
-    let months = format!("extract(year FROM {span}) <> 0 OR extract(month FROM {span}) <> 0");
-    Some(format!(
-        "{column} <= now() - {span} + CASE WHEN {months} THEN 4 ELSE 0 END * interval '1 day'"
-    ))
+    let days =
+        Expr::when(Expr::any(["year", "month"].map(has)), Expr::number(4), Some(Expr::number(0)));
+    let margin = days.binary("*", interval(Expr::string("1 day")));
+    Some(column.clone().binary("<=", Expr::call("now", []).binary("-", span).binary("+", margin)))
 }
 
-fn bind(session: &SessionState, text: &str, types: &[SqlType]) -> Result<Arc<Prepared>, Report> {
-    let statement = syntax::parse::parse_generated(text)?.pop();
-    let statement = statement.ok_or_else(|| Report::internal("no statement"))?;
-    let statement = statement.own().with_names(Arc::new(OfDefinition::default()));
+fn bind(session: &SessionState, query: Query, types: &[SqlType]) -> Result<Arc<Prepared>, Report> {
+    let statement = ParsedStatement::built(query).with_names(Arc::new(OfDefinition::default()));
     session.prepare(&statement, types.iter().copied().map(Some).collect())
 }
 
 impl Pass {
     fn new(session: &SessionState, table: &Table) -> Result<Self, Report> {
-        let only = if table.is_declaratively_partitioned() { "" } else { "ONLY " };
-        let name = format!("{only}{}", quote_ident(&table.oid.reference()));
+        let is_only = !table.is_declaratively_partitioned();
+        let name = RelationName { name: ObjectName::of_oid(table.oid), is_only };
         let key = table
             .primary_key()
             .into_iter()
@@ -180,29 +180,35 @@ impl Pass {
         let key: Vec<_> = key.collect();
         let has_key =
             !key.is_empty() && key.iter().all(|column| !column.ty.is_array && !column.hidden);
-        let key = if has_key {
-            key.iter().map(|it| quote_ident(&it.name)).collect()
-        } else {
-            vec!["ctid".to_owned()]
+        let key = if has_key { key.iter().map(|it| &*it.name).collect() } else { vec!["ctid"] };
+        let key: Vec<Expr> = key.into_iter().map(|name| Expr::column([name])).collect();
+        let expiry = parse_expression(table.expiry().unwrap_or("NULL"))?;
+        let expired = expiry.clone().binary("<=", Expr::call("now", []));
+        let keys = |condition: Expr| {
+            let source = Source::from(name.clone());
+            Query::from(Select::of(key.clone()).reading(source).filtered(condition))
         };
-        let (columns, expiry) = (key.join(", "), table.expiry().unwrap_or("NULL"));
-        let expired = format!("({expiry}) <= now()");
-        let find = |more: &str| {
-            format!("SELECT {columns} FROM {name} WHERE {more}{expired} LIMIT {PASS_ROWS}")
+        let find = |condition| bind(session, keys(condition).limited(PASS_ROWS), &[]);
+        let by_index =
+            bound_on_column(&expiry).and_then(|it| find(Expr::all([it, expired.clone()])).ok());
+        let find = by_index.map_or_else(|| find(expired.clone()), Ok)?;
+        let found =
+            key.iter().zip(1..).map(|(column, at)| column.clone().is_among(Expr::parameter(at)));
+        let found = Expr::all(found.chain([expired]));
+        let lock = LockClause {
+            strength: RowLockStrength::Update,
+            tables: Vec::new(),
+            policy: LockPolicy::SkipLocked,
         };
-        let by_index = bound_on_column(expiry)
-            .and_then(|it| bind(session, &find(&format!("{it} AND ")), &[]).ok());
-        let find = by_index.map_or_else(|| bind(session, &find(""), &[]), Ok)?;
-        let found = key.iter().zip(1..).map(|(column, at)| format!("{column} = ANY(${at})"));
-        let found = found.collect::<Vec<_>>().join(" AND ");
-        let delete = format!(
-            "DELETE FROM {name} WHERE {found} AND {expired} AND ({columns}) IN \
-             (SELECT {columns} FROM {name} WHERE {found} AND {expired} FOR UPDATE SKIP LOCKED)"
-        );
+        let query = Box::new(Query { locks: vec![lock], ..keys(found.clone()) });
+        let value =
+            Box::new(if let [only] = &key[..] { only.clone() } else { Expr::row(key.clone()) });
+        let is_locked = Kind::InQuery { value, query, negated: false }.into();
+        let delete = Query::delete(name.clone(), Some(Expr::all([found, is_locked])));
         let types: Vec<_> =
             find.columns().iter().map(|column| SqlType::array_of(column.ty)).collect();
         let batch_rows = if has_key { BATCH_ROWS } else { SCANNED_BATCH_ROWS };
-        Ok(Self { find, delete: bind(session, &delete, &types)?, batch_rows })
+        Ok(Self { find, delete: bind(session, delete, &types)?, batch_rows })
     }
 
     async fn find(&self, session: &mut SessionState) -> Result<Vec<Vec<Datum>>, Report> {

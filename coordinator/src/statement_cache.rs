@@ -26,9 +26,8 @@ use executor::session::SessionState;
 use parking_lot::Mutex;
 use schema::schema_view::SchemaView;
 use schema::target_table::check_parameters;
-use sqlparser::ast::Statement;
 use syntax::literals::{self, Literal, Parameterised, Which};
-use syntax::parse::{ParsedStatement, Syntax, parse_statements};
+use syntax::parse::{ParsedStatement, parse_statements};
 use types::value::text_input;
 
 /// Statements that are kept of each kind.
@@ -183,8 +182,11 @@ impl StatementCache {
         declared: Vec<Option<SqlType>>,
     ) -> Result<Arc<Prepared>, Report> {
         let text = statement.text();
-        // What a program's variables are is not in the key.
-        if text.len() > TEXT_BYTES_MAX || statement.names.is_some() || is_definition(statement) {
+        // The key is the text, without what a program's variables are.
+        if !(1..=TEXT_BYTES_MAX).contains(&text.len())
+            || statement.names.is_some()
+            || is_definition(statement)
+        {
             return Ok(Arc::new(Prepared::bind(session, statement, declared)?));
         }
         let view = session.view();
@@ -305,20 +307,30 @@ fn bind_parameterised(
 /// Whether it is DDL, which is seldom sent twice and has large syntax trees: it would only push
 /// other statements out.
 fn is_definition(statement: &ParsedStatement) -> bool {
-    match &statement.syntax {
-        Syntax::Statement(tree) => matches!(
-            **tree,
-            Statement::CreateTable(_)
-                | Statement::CreateIndex(_)
-                | Statement::CreateView(_)
-                | Statement::CreateSchema { .. }
-                | Statement::CreateType { .. }
-                | Statement::AlterType(_)
-                | Statement::Comment { .. }
-                | Statement::Drop { .. }
-        ),
-        other => matches!(other, Syntax::Object(_) | Syntax::Database(_) | Syntax::Routine(_)),
-    }
+    use syntax::statement::Statement as S;
+    matches!(
+        *statement.tree,
+        S::CreateTable(_)
+            | S::CreateIndex(_)
+            | S::CreateView(_)
+            | S::CreateSchema(_)
+            | S::CreateSequence { .. }
+            | S::AlterSequence { .. }
+            | S::AlterTable(_)
+            | S::RenameSchema { .. }
+            | S::Refresh { .. }
+            | S::Drop(_)
+            | S::Comment { .. }
+            | S::Type(_)
+            | S::Trigger(_)
+            | S::Role(_)
+            | S::Statistics(_)
+            | S::Extension(_)
+            | S::Publication(_)
+            | S::Subscription(_)
+            | S::Database(_)
+            | S::Routine(_)
+    )
 }
 
 /// Whether a text may hold a constant such as `'now'`, which is another one each time that the

@@ -30,8 +30,10 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use futures::FutureExt;
 use publisher::{Lsn, Publisher};
+use syntax::statement::Statement;
+use syntax::statement::extension::NamedOption;
+use syntax::statement::subscription::{Action, SubscriptionStatement};
 use tokio_util::sync::{CancellationToken, DropGuard};
-use types::text::quoting::quote_ident;
 
 use self::local::Local;
 use crate::dispatcher::Dispatcher;
@@ -128,7 +130,7 @@ impl Job {
         if !is_passing || has_recurred {
             local.store_error(Some(described(&error))).await?;
             if self.subscription.disables_on_error && !is_passing && !is_of_connection(&error) {
-                local.command(&self.alter("DISABLE")).await?;
+                local.command(self.alter(Action::SetEnabled(false), Vec::new())).await?;
             }
         }
         Err(error)
@@ -150,8 +152,14 @@ impl Job {
         follow::follow(self, &publisher, local, copied, one_by_one_until).await
     }
 
-    fn alter(&self, change: &str) -> String {
-        format!("ALTER SUBSCRIPTION {} {change}", quote_ident(&self.subscription.name))
+    fn alter(&self, action: Action, options: Vec<NamedOption>) -> Statement {
+        let name = self.subscription.name.clone();
+        Statement::Subscription(Box::new(SubscriptionStatement { name, action, options }))
+    }
+
+    /// `ALTER SUBSCRIPTION … SKIP (lsn = NONE)`.
+    fn end_skip(&self) -> Statement {
+        self.alter(Action::Skip, vec![("lsn".to_owned(), vec!["none".to_owned()])])
     }
 }
 

@@ -1,12 +1,13 @@
 //! Utility statements: SET, SHOW, PREPARE, DISCARD, LISTEN and NOTIFY are run here; transaction
 //! control, DDL, COPY and LOCK are passed on.
 
+use executor::constraints::set_constraints::set_constraints;
 use std::sync::Arc;
 
 use binder::bound::{BoundStatement, OutputColumn};
 use binder::expr::type_name::sql_type;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use executor::copy::{copy_in, copy_out};
@@ -16,18 +17,15 @@ use executor::prepared::Prepared;
 use executor::result::{Rows, RowsTag, StatementResult};
 use executor::session::SessionState;
 use executor::session::prepared_statements::{
-    PREPARED_MAX, PreparedStatement, prepared_name, prepared_with_values,
+    PREPARED_MAX, PreparedStatement, prepared_with_values,
 };
-use executor::session::set_statement::{assigned_text, setting_name, shown_name, value_text};
 use executor::transaction_control;
-use schema::names::folded;
-use sqlparser::ast::{
-    ContextModifier, DiscardObject, Ident, Reset, Set, SetSessionAuthorizationParamKind, Statement,
-};
+use syntax::ast::{Query, TypeName};
+use syntax::statement::Statement;
+use syntax::statement::routine::RoutineStatement;
+use syntax::statement::session::Discard;
+use syntax::statement::setting::SettingChange;
 use txn::pending_notifications::Listening;
-
-/// What is kept of a longer identifier.
-const IDENTIFIER_BYTES_MAX: usize = 63;
 
 /// The columns of a statement that returns the rows of another: EXECUTE and FETCH.
 pub(crate) fn delegated_columns(
@@ -35,8 +33,8 @@ pub(crate) fn delegated_columns(
     prepared: &Prepared,
 ) -> Option<Arc<[OutputColumn]>> {
     if let BoundStatement::Utility(tree) = &prepared.bound.statement
-        && let Statement::Execute { name: Some(name), .. } = tree.as_ref()
-        && let Some(executed) = session.prepared.get(&prepared_name(name))
+        && let Statement::Execute(named) = tree.as_ref()
+        && let Some(executed) = session.prepared.get(&named.name)
     {
         return Some(Arc::clone(executed.columns()));
     }
@@ -50,75 +48,68 @@ pub(crate) async fn execute(
     tree: &Statement,
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
-    if let Some(result) = Box::pin(ddl::execute(session, prepared, tree, parameters)).await? {
-        return Ok(result);
-    }
-    let done = |tag: &str| Ok(StatementResult::Command(tag.to_owned()));
     let lasts = match tree {
         Statement::Prepare { .. } => Some("PREPARE"),
-        Statement::Deallocate { .. } => Some("DEALLOCATE"),
-        Statement::Discard { .. } => Some("DISCARD"),
-        Statement::LISTEN { .. } => Some("LISTEN"),
-        Statement::UNLISTEN { .. } => Some("UNLISTEN"),
+        Statement::Deallocate(_) => Some("DEALLOCATE"),
+        Statement::Discard(_) => Some("DISCARD"),
+        Statement::Listen(_) => Some("LISTEN"),
+        Statement::Unlisten(_) => Some("UNLISTEN"),
         _ => None,
     };
     if let Some(command) = lasts {
         session.settings.roles().refuse_restricted(&format!("execute {command}"))?;
     }
     match tree {
-        Statement::Set(set) => apply_set(session, prepared, set),
-        Statement::Reset(reset) => {
-            match &reset.reset {
-                Reset::ALL => session.change_settings(false, |settings| {
-                    settings.reset_all();
-                    Ok(())
-                })?,
-                Reset::SessionAuthorization => session.set_session_authorization(false, None)?,
-                Reset::ConfigurationParameter(name) => {
-                    let name = setting_name(name);
-                    match session.set_roles_by_name(false, &name, None) {
-                        Some(done) => done?,
-                        None => session.change_settings(false, |settings| settings.reset(&name))?,
-                    }
-                }
-            }
-            done("RESET")
+        Statement::Set { is_local, change } => set(session, *is_local, change),
+        Statement::Show(name) => show(session, prepared, name),
+        Statement::SetConstraints { names, deferred } => {
+            set_constraints(session, names, *deferred).await
         }
-        Statement::ShowVariable { variable } => show(session, prepared, variable),
-        Statement::Discard { object_type } => discard(session, *object_type).await,
-        Statement::Prepare { name, data_types, statement } => {
-            prepare(session, prepared, name, data_types, statement)
-        }
-        Statement::Execute { name: Some(name), parameters, .. } => {
-            let (prepared, values) = prepared_with_values(session, name, parameters)?;
+        Statement::Transaction(statement) => transaction_control::execute(session, statement).await,
+        Statement::Discard(what) => discard(session, *what).await,
+        Statement::Prepare { name, types, query } => prepare(session, prepared, name, types, query),
+        Statement::Execute(named) => {
+            let (prepared, values) = prepared_with_values(session, named)?;
             Arc::clone(&session.hosts.statements).execute(session, &prepared, values).await
         }
-        Statement::Deallocate { name, .. } => deallocate(session, name),
-        Statement::Copy { to: false, .. } => {
-            Ok(StatementResult::CopyIn(Box::new(copy_in::begin(session, prepared, tree)?)))
+        Statement::Deallocate(name) => deallocate(session, name.as_deref()),
+        Statement::Copy(copy) if copy.is_from => {
+            Ok(StatementResult::CopyIn(Box::new(copy_in::begin(session, copy)?)))
         }
-        Statement::Copy { to: true, .. } => {
-            let copy = copy_out::begin(session, prepared, tree).await?;
-            Ok(StatementResult::CopyOut(Box::new(copy)))
+        Statement::Copy(copy) => {
+            Ok(StatementResult::CopyOut(Box::new(copy_out::begin(session, prepared, copy).await?)))
         }
         Statement::Lock(lock) => lock_table::execute(session, prepared, lock).await,
-        Statement::LISTEN { .. } | Statement::UNLISTEN { .. } | Statement::NOTIFY { .. } => {
-            notify(session, tree).await
+        Statement::Listen(channel) => {
+            session.coordinator.become_known().await?;
+            session.notifications.listen(Listening::To(channel.clone()));
+            end_notification(session, "LISTEN").await
         }
-        other => Err(Report::unsupported(kind(other))),
+        Statement::Unlisten(channel) => {
+            session
+                .notifications
+                .listen(channel.clone().map_or(Listening::ToNothing, Listening::NoMore));
+            end_notification(session, "UNLISTEN").await
+        }
+        Statement::Notify { channel, payload } => {
+            session.notifications.notify(channel, payload)?;
+            end_notification(session, "NOTIFY").await
+        }
+        Statement::Routine(RoutineStatement::Do { language, body }) => {
+            Box::pin(routines::inline::execute(session, prepared, language, body)).await
+        }
+        Statement::Unsupported(words) => Err(Report::unsupported(words)),
+        _ => Box::pin(ddl::execute(session, prepared, tree, parameters)).await,
     }
 }
 
 /// DISCARD.
-async fn discard(
-    session: &mut SessionState,
-    what: DiscardObject,
-) -> Result<StatementResult, Report> {
+async fn discard(session: &mut SessionState, what: Discard) -> Result<StatementResult, Report> {
     match what {
-        DiscardObject::TEMP => ddl::discard_temporary(session).await?,
-        DiscardObject::PLANS => {}
-        DiscardObject::SEQUENCES => session.sequences.discard(),
-        DiscardObject::ALL => {
+        Discard::Temporary => ddl::discard_temporary(session).await?,
+        Discard::Plans => {}
+        Discard::Sequences => session.sequences.discard(),
+        Discard::All => {
             if session.transaction.is_begun() {
                 let message = "DISCARD ALL cannot run inside a transaction block";
                 return Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
@@ -134,109 +125,38 @@ async fn discard(
             session.set_session_authorization(false, None)?;
         }
     }
-    Ok(StatementResult::Command(format!("DISCARD {what}")))
+    Ok(StatementResult::Command(what.tag().to_owned()))
 }
 
-/// LISTEN, UNLISTEN and NOTIFY.
-async fn notify(session: &mut SessionState, tree: &Statement) -> Result<StatementResult, Report> {
-    let tag = match tree {
-        Statement::LISTEN { channel } => {
-            session.coordinator.become_known().await?;
-            session.notifications.listen(Listening::To(channel_name(channel)));
-            "LISTEN"
-        }
-        Statement::UNLISTEN { channel } => {
-            let is_all = channel.quote_style.is_none() && channel.value == "*";
-            session.notifications.listen(if is_all {
-                Listening::ToNothing
-            } else {
-                Listening::NoMore(channel_name(channel))
-            });
-            "UNLISTEN"
-        }
-        Statement::NOTIFY { channel, payload } => {
-            session
-                .notifications
-                .notify(&channel_name(channel), payload.as_deref().unwrap_or_default())?;
-            "NOTIFY"
-        }
-        other => return Err(Report::unsupported(kind(other))),
-    };
+/// Ends LISTEN, UNLISTEN or NOTIFY.
+async fn end_notification(
+    session: &mut SessionState,
+    tag: &str,
+) -> Result<StatementResult, Report> {
     session.end_notifications_alone().await?;
     Ok(StatementResult::Command(tag.to_owned()))
 }
 
-/// The first words of a statement, for messages.
-fn kind(tree: &Statement) -> String {
-    let text = tree.to_string();
-    let words: Vec<&str> = text.split_whitespace().take(2).collect();
-    format!("the statement {}", words.join(" "))
-}
-
-fn apply_set(
+/// SET and RESET.
+fn set(
     session: &mut SessionState,
-    prepared: &Prepared,
-    set: &Set,
+    is_local: bool,
+    change: &SettingChange,
 ) -> Result<StatementResult, Report> {
-    match set {
-        Set::SingleAssignment { scope, variable, values, .. } => {
-            let local = matches!(scope, Some(ContextModifier::Local));
-            if !warned_of_local(session, local) {
-                let name = setting_name(variable);
-                assign(session, local, &name, assigned_text(&name, values).as_deref())?;
-            }
+    match (change, change.assigned()) {
+        _ if warned_of_local(session, is_local) => {}
+        (_, Some((name, text))) => assign(session, is_local, name, text.as_deref())?,
+        (SettingChange::FromCurrent(name), _) => {
+            let text = session.show(name)?;
+            assign(session, is_local, name, Some(&text))?;
         }
-        Set::SetTimeZone { local, value } => {
-            if warned_of_local(session, *local) {
-                return Ok(StatementResult::Command("SET".into()));
-            }
-            let text = value_text(value);
-            if text.eq_ignore_ascii_case("local") || text.eq_ignore_ascii_case("default") {
-                session.change_settings(*local, |settings| settings.reset("timezone"))?;
-            } else {
-                session.change_settings(*local, |settings| settings.set("timezone", &text))?;
-            }
-        }
-        Set::SetNames { charset_name, .. } => {
-            session.change_settings(false, |settings| {
-                settings.set("client_encoding", &charset_name.value)
-            })?;
-        }
-        Set::SetNamesDefault {} => {
-            session.change_settings(false, |settings| settings.reset("client_encoding"))?
-        }
-        Set::SetTransaction { modes, session: for_session, .. } => {
-            transaction_control::set_modes(
-                session,
-                modes,
-                prepared.statement.deferrable,
-                *for_session,
-            )?;
-        }
-        Set::SetRole { context_modifier, role_name } => {
-            let local = matches!(context_modifier, Some(ContextModifier::Local));
-            if !warned_of_local(session, local) {
-                session.set_role(
-                    local,
-                    role_name.as_ref().map(syntax::ident::ident_name).as_deref(),
-                )?;
-            }
-        }
-        Set::SetSessionAuthorization(authorization) => {
-            let local = matches!(authorization.scope, ContextModifier::Local);
-            if !warned_of_local(session, local) {
-                let name = match &authorization.kind {
-                    SetSessionAuthorizationParamKind::Default => None,
-                    SetSessionAuthorizationParamKind::User(name) => {
-                        Some(syntax::ident::ident_name(name))
-                    }
-                };
-                session.set_session_authorization(local, name.as_deref())?;
-            }
-        }
-        other => return Err(Report::unsupported(format!("{other}"))),
+        _ => session.change_settings(false, |settings| {
+            settings.reset_all();
+            Ok(())
+        })?,
     }
-    Ok(StatementResult::Command("SET".into()))
+    let resets = matches!(change, SettingChange::Reset(_) | SettingChange::ResetAll);
+    Ok(StatementResult::Command(if resets { "RESET" } else { "SET" }.into()))
 }
 
 /// Gives a setting a value; `None` is its default.
@@ -273,9 +193,9 @@ fn warned_of_local(session: &mut SessionState, local: bool) -> bool {
 fn show(
     session: &SessionState,
     prepared: &Arc<Prepared>,
-    variable: &[Ident],
+    name: &str,
 ) -> Result<StatementResult, Report> {
-    let rows = match shown_name(variable).as_str() {
+    let rows = match name {
         "all" => {
             let row = |(name, value, description): (&str, String, &str)| {
                 vec![
@@ -295,39 +215,14 @@ fn show(
     })
 }
 
-/// A channel's name is truncated like any identifier.
-fn channel_name(ident: &Ident) -> String {
-    let mut name = folded(ident);
-    name.truncate(name.floor_char_boundary(IDENTIFIER_BYTES_MAX));
-    name
-}
-
 fn prepare(
     session: &mut SessionState,
     outer: &Prepared,
-    name: &Ident,
-    types: &[sqlparser::ast::DataType],
-    statement: &Statement,
+    name: &str,
+    types: &[TypeName],
+    query: &Query,
 ) -> Result<StatementResult, Report> {
-    if !matches!(
-        statement,
-        Statement::Query(_)
-            | Statement::Insert(_)
-            | Statement::Update(_)
-            | Statement::Delete(_)
-            | Statement::Merge(_)
-            | Statement::CreateTable(_)
-    ) || matches!(statement, Statement::CreateTable(create) if create.query.is_none())
-    {
-        let text = statement.to_string();
-        let first = text.split(' ').next().unwrap_or_default();
-        return Err(Report::new(
-            SqlState::SYNTAX_ERROR,
-            format!("syntax error at or near \"{first}\""),
-        ));
-    }
-    let name = folded(name);
-    if session.prepared.contains(&name) {
+    if session.prepared.contains(name) {
         return Err(Report::new(
             SqlState::DUPLICATE_PREPARED_STATEMENT,
             format!("prepared statement \"{name}\" already exists"),
@@ -339,24 +234,26 @@ fn prepare(
     let settings = session.expression_settings();
     // A modifier counts for nothing, but for that of a domain.
     let bare = |ty: SqlType| Some(if ty.alias.is_some() { ty } else { ty.without_typmod() });
-    let declared: Result<Vec<_>, Report> =
-        types.iter().map(|t| sql_type(t, &settings).map(bare).map_err(|e| e.report())).collect();
-    let parsed = outer.statement.with_statement(statement.clone());
+    let declared: Result<Vec<_>, Report> = types
+        .iter()
+        .map(|t| sql_type(t, &settings).map(bare).map_err(|e| t.span.locate(e)))
+        .collect();
+    let parsed = outer.statement.with_statement(Statement::Query(Box::new(query.clone())));
     let bound = session.prepare(&parsed, declared?)?;
     let created_micros = settings.statement_micros;
-    session
-        .prepared
-        .insert(name, PreparedStatement { prepared: bound, created_micros, from_sql: true });
+    session.prepared.insert(
+        name.to_owned(),
+        PreparedStatement { prepared: bound, created_micros, from_sql: true },
+    );
     Ok(StatementResult::Command("PREPARE".into()))
 }
 
-fn deallocate(session: &mut SessionState, name: &Ident) -> Result<StatementResult, Report> {
-    if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("all") {
+fn deallocate(session: &mut SessionState, name: Option<&str>) -> Result<StatementResult, Report> {
+    let Some(name) = name else {
         session.prepared.clear();
         return Ok(StatementResult::Command("DEALLOCATE ALL".into()));
-    }
-    let name = folded(name);
-    match session.prepared.remove(&name) {
+    };
+    match session.prepared.remove(name) {
         true => Ok(StatementResult::Command("DEALLOCATE".into())),
         false => Err(Report::new(
             SqlState::INVALID_SQL_STATEMENT_NAME,

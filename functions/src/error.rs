@@ -161,17 +161,13 @@ impl SqlError for FunctionError {
             Self::UndefinedFunction(signature) => {
                 ErrorKind::UndefinedFunction { name: signature.split('(').next()?.to_owned() }
             }
-            Self::UndefinedOperator(signature) | Self::UndefinedPrefixOperator(signature) => {
-                let is_symbol = |word: &&str| !word.contains(char::is_alphanumeric);
-                let symbol = signature.split(' ').find(is_symbol)?.to_owned();
-                ErrorKind::UndefinedOperator { symbol }
-            }
+
             Self::Unassignable { from, .. } => ErrorKind::Unassignable { found: from.plain_name() },
             Self::NotBoolean { clause, found } => ErrorKind::InClause {
                 clause: clause.clone(),
                 problem: ClauseProblem::NotBoolean(found.clone()),
             },
-            Self::NotCollatable(_) => ErrorKind::NotCollatable,
+
             Self::InvalidLiteral { text, .. } => ErrorKind::InvalidLiteral { text: text.clone() },
             _ => return None,
         })

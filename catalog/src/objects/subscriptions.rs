@@ -14,8 +14,8 @@ pub const PROGRESS: &str = "progress";
 /// the first start), the applying session, when the last applied transaction committed at the
 /// publisher, when the row was stored, and the last error. The row of a
 /// [`SubscribedTable::entry`] has the position as of which that table was copied.
-pub const PROGRESS_COLUMNS: &str = "entry int8 PRIMARY KEY, lsn int8 NOT NULL, pid int4, committed \
-                                    timestamptz, stored timestamptz, error text";
+pub const PROGRESS_COLUMNS: &str = "(entry int8 PRIMARY KEY, lsn int8 NOT NULL, pid int4, \
+                                    committed timestamptz, stored timestamptz, error text)";
 
 /// A subscription. Positions are those of the publisher's log.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

@@ -21,54 +21,13 @@ pub enum ErrorKind {
     InvalidLiteral {
         text: String,
     },
-    UndefinedRelation {
-        name: String,
-    },
-    UndefinedColumn {
-        name: String,
-    },
-    /// A key or an exclusion constraint names a column that the table does not have.
-    UndefinedKeyColumn {
-        name: String,
-    },
-    UndefinedType {
-        name: String,
-    },
-    UndefinedCollation,
+    UndefinedType,
     UndefinedFunction {
         name: String,
     },
-    UndefinedOperator {
-        symbol: String,
-    },
-    /// The modifier of the type of this name is out of range.
-    InvalidTypeModifier {
-        type_name: String,
-    },
-    /// COLLATE is applied to a type that has no collation.
-    NotCollatable,
     /// A definition lists a column twice.
     DuplicateColumn,
-    SecondPrimaryKey,
-    /// A column is declared both NULL and NOT NULL.
-    ConflictingNullability {
-        column: String,
-    },
-    /// A column has two of: a default, an identity, a generation expression.
-    ConflictingValueSources {
-        column: String,
-        are_defaults: bool,
-    },
-    /// A default uses a column or a subquery.
-    InvalidDefault,
     UndefinedCast,
-    /// A column cannot be used here because it is generated.
-    GeneratedColumnUsed {
-        name: String,
-    },
-    /// A partition's bound is not of its table's strategy.
-    WrongBoundStrategy,
-    EmptyRangeBound,
     /// The role lacks a privilege on a schema.
     SchemaDenied,
     /// A PL/pgSQL record is not assigned, or lacks a field.

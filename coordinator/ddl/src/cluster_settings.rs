@@ -6,9 +6,8 @@ use common::error::Report;
 use common::ids::CatalogVersion;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use executor::session::set_statement::{assigned_text, setting_name};
 use schema::settings::cluster;
-use sqlparser::ast::{Reset, Set, Statement};
+use syntax::statement::setting::SettingChange;
 
 use crate::change::transaction::refuse_in_block;
 
@@ -16,7 +15,7 @@ use crate::change::transaction::refuse_in_block;
 const ATTEMPTS_MAX: u32 = 10;
 
 /// Runs ALTER SYSTEM with this SET or RESET. The new value holds at once.
-pub(crate) async fn alter(session: &SessionState, change: &Statement) -> Result<(), Report> {
+pub(crate) async fn alter(session: &SessionState, change: &SettingChange) -> Result<(), Report> {
     let (name, value) = assignment(change)?;
     refuse_in_block(session, "ALTER SYSTEM")?;
     if !session.is_superuser() {
@@ -56,22 +55,14 @@ pub(crate) async fn alter(session: &SessionState, change: &Statement) -> Result<
 }
 
 /// The setting and its value; `None` for the default.
-fn assignment(change: &Statement) -> Result<(String, Option<String>), Report> {
-    match change {
-        Statement::Set(Set::SingleAssignment { variable, values, .. }) => {
-            let name = setting_name(variable);
-            if values.len() > 1 {
-                return Err(Report::new(
-                    SqlState::INVALID_PARAMETER_VALUE,
-                    format!("SET {name} takes only one argument"),
-                ));
-            }
-            let value = assigned_text(&name, values);
-            Ok((name, value))
-        }
-        Statement::Reset(reset) if let Reset::ConfigurationParameter(name) = &reset.reset => {
-            Ok((setting_name(name), None))
-        }
-        other => Err(Report::unsupported(format!("ALTER SYSTEM {other}"))),
+fn assignment(change: &SettingChange) -> Result<(String, Option<String>), Report> {
+    if let SettingChange::Set { name, values } = change
+        && values.len() > 1
+    {
+        let message = format!("SET {name} takes only one argument");
+        return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
+    let (name, value) =
+        change.assigned().ok_or_else(|| Report::unsupported("ALTER SYSTEM RESET ALL"))?;
+    Ok((name.to_owned(), value))
 }

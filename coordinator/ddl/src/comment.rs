@@ -12,9 +12,10 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::built_in::lookup;
 use schema::built_in::objects;
-use schema::names::{folded, split_name};
-use sqlparser::ast::{CommentObject, ObjectName, Statement};
-use syntax::statement::object::ObjectStatement;
+use schema::names::split_name;
+use syntax::ast::ObjectName;
+use syntax::clause::object_kind::ObjectKind;
+use syntax::statement::object::{Commented, ObjectType};
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::lookup::built_in_objects;
@@ -24,19 +25,31 @@ use crate::lookup::relations::{key_constraint, missing_relation};
 
 pub(crate) async fn execute(
     session: &mut SessionState,
-    tree: &Statement,
+    object: &Commented,
+    text: Option<&str>,
 ) -> Result<StatementResult, Report> {
-    let Statement::Comment { object_type, object_name, comment, .. } = tree else {
-        return Err(Report::internal("COMMENT without its statement"));
-    };
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
-        let Some((object, attnum)) = target(&context, *object_type, object_name)? else {
+        let found = match object {
+            Commented::Named(kind, name) => target(&context, *kind, name)?,
+            Commented::Trigger { name, table } => Some((trigger_named(&context, name, table)?, 0)),
+            Commented::Policy { name, table } => Some((policy_named(&context, name, table)?, 0)),
+            Commented::Constraint { name, of_domain, owner } => {
+                let oid = if *of_domain {
+                    of_domain_named(&context, owner, name)?
+                } else {
+                    of_table(&context, owner, name)?
+                };
+                Some((
+                    oid,
+                    objects::by_oid(&context.state, oid).map_or(0, |_| objects::KEY_CONSTRAINT),
+                ))
+            }
+        };
+        let Some((oid, column)) = found else {
             return Ok(StatementResult::Command("COMMENT".into()));
         };
-        if propose(session, context.state.version(), &[change(object, attnum, comment.as_deref())])
-            .await?
-            .is_some()
+        if propose(session, context.state.version(), &[change(oid, column, text)]).await?.is_some()
         {
             return Ok(StatementResult::Command("COMMENT".into()));
         }
@@ -51,112 +64,28 @@ pub(crate) fn change(object: Oid, attnum: i16, text: Option<&str>) -> Change {
     }
 }
 
-/// COMMENT ON what belongs to a table.
-pub(crate) async fn on_part(
-    session: &mut SessionState,
-    statement: &ObjectStatement,
-) -> Result<StatementResult, Report> {
-    match statement {
-        ObjectStatement::CommentOnTrigger { trigger, table, text } => {
-            on_trigger(session, &folded(trigger), table, text.as_deref()).await
-        }
-        ObjectStatement::CommentOnPolicy { policy, table, text } => {
-            on_policy(session, &folded(policy), table, text.as_deref()).await
-        }
-        ObjectStatement::CommentOnConstraint { constraint, of_domain, name, text } => {
-            on_constraint(session, &folded(constraint), *of_domain, name, text.as_deref()).await
-        }
-        _ => Err(Report::internal("COMMENT without its statement")),
-    }
+/// The trigger of a name on a table or a view.
+fn trigger_named(context: &DdlContext, trigger: &str, name: &ObjectName) -> Result<Oid, Report> {
+    let (table, view) = (context.table(name)?, context.view(name)?);
+    let triggers = match (&table, &view) {
+        (Some(table), _) => &table.triggers,
+        (None, Some(view)) => &view.triggers,
+        (None, None) => return Err(missing_relation(name)),
+    };
+    triggers.iter().find(|known| known.name == trigger).map(|it| it.oid).ok_or_else(|| {
+        let message = format!("trigger \"{trigger}\" for table \"{}\" does not exist", name.last());
+        Report::new(SqlState::UNDEFINED_OBJECT, message)
+    })
 }
 
-/// COMMENT ON CONSTRAINT.
-async fn on_constraint(
-    session: &mut SessionState,
-    constraint: &str,
-    of_domain: bool,
-    name: &ObjectName,
-    text: Option<&str>,
-) -> Result<StatementResult, Report> {
-    for _ in 0..ATTEMPTS_MAX {
-        let context = DdlContext::of(session);
-        let object = if of_domain {
-            of_domain_named(&context, name, constraint)?
-        } else {
-            of_table(&context, name, constraint)?
-        };
-        let column = if objects::by_oid(&context.state, object).is_some() {
-            objects::KEY_CONSTRAINT
-        } else {
-            0
-        };
-        if propose(session, context.state.version(), &[change(object, column, text)])
-            .await?
-            .is_some()
-        {
-            return Ok(StatementResult::Command("COMMENT".into()));
-        }
-    }
-    Err(too_many_attempts())
-}
-
-/// COMMENT ON TRIGGER.
-async fn on_trigger(
-    session: &mut SessionState,
-    trigger: &str,
-    name: &ObjectName,
-    text: Option<&str>,
-) -> Result<StatementResult, Report> {
-    for _ in 0..ATTEMPTS_MAX {
-        let context = DdlContext::of(session);
-        let (table, view) = (context.table(name)?, context.view(name)?);
-        let triggers = match (&table, &view) {
-            (Some(table), _) => &table.triggers,
-            (None, Some(view)) => &view.triggers,
-            (None, None) => return Err(missing_relation(name)),
-        };
-        let missing = || {
-            let message = format!(
-                "trigger \"{trigger}\" for table \"{}\" does not exist",
-                split_name(name).map(|name| name.1).unwrap_or_default()
-            );
-            Report::new(SqlState::UNDEFINED_OBJECT, message)
-        };
-        let object = triggers.iter().find(|known| known.name == trigger).ok_or_else(missing)?.oid;
-        if propose(session, context.state.version(), &[change(object, 0, text)]).await?.is_some() {
-            return Ok(StatementResult::Command("COMMENT".into()));
-        }
-    }
-    Err(too_many_attempts())
-}
-
-/// COMMENT ON POLICY.
-async fn on_policy(
-    session: &mut SessionState,
-    policy: &str,
-    name: &ObjectName,
-    text: Option<&str>,
-) -> Result<StatementResult, Report> {
-    for _ in 0..ATTEMPTS_MAX {
-        let context = DdlContext::of(session);
-        let table = context.table(name)?.ok_or_else(|| missing_relation(name))?;
-        let missing = || {
-            let message =
-                format!("policy \"{policy}\" for table \"{}\" does not exist", table.name);
-            Report::new(SqlState::UNDEFINED_OBJECT, message)
-        };
-        let object = context
-            .state
-            .policies_of(table.oid)
-            .into_iter()
-            .find(|known| known.name == policy)
-            .ok_or_else(missing)?
-            .oid;
-        if propose(session, context.state.version(), &[change(object, 0, text)]).await?.is_some() {
-            return Ok(StatementResult::Command("COMMENT".into()));
-        }
-    }
-    Err(too_many_attempts())
+/// The policy of a name on a table.
+fn policy_named(context: &DdlContext, policy: &str, name: &ObjectName) -> Result<Oid, Report> {
+    let table = context.table(name)?.ok_or_else(|| missing_relation(name))?;
+    let mut policies = context.state.policies_of(table.oid).into_iter();
+    policies.find(|known| known.name == policy).map(|it| it.oid).ok_or_else(|| {
+        let message = format!("policy \"{policy}\" for table \"{}\" does not exist", table.name);
+        Report::new(SqlState::UNDEFINED_OBJECT, message)
+    })
 }
 
 fn of_table(context: &DdlContext, name: &ObjectName, constraint: &str) -> Result<Oid, Report> {
@@ -186,7 +115,7 @@ fn of_domain_named(
 /// What is commented on; `None` where a comment is accepted and not kept.
 fn target(
     context: &DdlContext,
-    kind: CommentObject,
+    kind: ObjectType,
     name: &ObjectName,
 ) -> Result<Option<(Oid, i16)>, Report> {
     let whole = |oid: Oid| Ok(Some((oid, 0)));
@@ -195,7 +124,7 @@ fn target(
         Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" is not {what}"))
     };
     match kind {
-        CommentObject::Schema => {
+        ObjectType::Schema => {
             let name = split_name(name)?.1;
             let missing = || {
                 Report::new(
@@ -205,12 +134,8 @@ fn target(
             };
             whole(lookup::schema_named(&context.state, &name).ok_or_else(missing)?)
         }
-        CommentObject::Column => column(context, name).map(Some),
-        CommentObject::Table
-        | CommentObject::View
-        | CommentObject::MaterializedView
-        | CommentObject::Sequence
-        | CommentObject::Index => {
+        ObjectType::Column => column(context, name).map(Some),
+        ObjectType::Relation(kind) => {
             let Some(oid) = found(context, name)? else {
                 return built_in_objects::relation(name)
                     .map(|oid| Some((oid, 0)))
@@ -221,17 +146,17 @@ fn target(
                 |what: &str, there: bool| if there { whole(oid) } else { Err(wrong(what)) },
             );
             match kind {
-                CommentObject::Table => is(
+                ObjectKind::Table => is(
                     "a table",
                     state.table(oid).is_some_and(|table| table.materialized.is_none()),
                 ),
-                CommentObject::MaterializedView => is(
+                ObjectKind::MaterializedView => is(
                     "a materialized view",
                     state.table(oid).is_some_and(|table| table.materialized.is_some()),
                 ),
-                CommentObject::View => is("a view", state.view(oid).is_some()),
-                CommentObject::Sequence => is("a sequence", state.sequence(oid).is_some()),
-                _ => is(
+                ObjectKind::View => is("a view", state.view(oid).is_some()),
+                ObjectKind::Sequence => is("a sequence", state.sequence(oid).is_some()),
+                ObjectKind::Index => is(
                     "an index",
                     state.table(oid).is_none()
                         && state.view(oid).is_none()
@@ -239,12 +164,12 @@ fn target(
                 ),
             }
         }
-        CommentObject::Type | CommentObject::Domain => match built_in_objects::own_type(name) {
+        ObjectType::Type | ObjectType::Domain => match built_in_objects::own_type(name) {
             Some(own) if context.user_type(name)?.is_none() => whole(own),
             _ => whole(context.existing_type(name)?.oid),
         },
-        CommentObject::Database | CommentObject::Role | CommentObject::User => Ok(None),
-        other => Err(Report::unsupported(format!("COMMENT ON {other}"))),
+        ObjectType::Role => Ok(None),
+        ObjectType::Collation => Err(Report::unsupported("COMMENT ON COLLATION")),
     }
 }
 

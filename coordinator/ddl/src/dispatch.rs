@@ -1,178 +1,141 @@
-//! The entry points: they open a transaction if there is none, check permissions, and call the
+//! The entry point: it opens a transaction if there is none, checks permissions, and calls the
 //! module for the object.
 //!
 //! The statements that apply to many kinds of object are here too: `drop`, `drop_owned`,
-//! `alter_relation` and `rename`. `error_positions` adds the position in the statement to an error.
+//! `alter_relation` and `rename`.
 
+use crate::database::databases;
+use crate::maintenance;
+use crate::routine::routines;
+use common::error::ErrorKind;
 use std::sync::Arc;
+use syntax::statement::Statement;
+use syntax::statement::role::RoleStatement;
+use syntax::table::action::TableAction;
 
 use common::datum::Datum;
 use common::error::Report;
-use executor::constraints::set_constraints;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use schema::names::folded;
-use sqlparser::ast::Statement;
-use syntax::parse::ParsedStatement;
-use syntax::rewrite::domain::domain_name;
-use syntax::statement::alter_table::TableAction;
-use syntax::statement::object::ObjectStatement;
-use syntax::statement::role::RoleStatement;
 
 use crate::change::transaction::{end_alone, refuse_in_block};
 use crate::database::extension;
-use crate::database::schemas::{create_schema_with, rename_schema};
+use crate::database::schemas::{create_schema, rename_schema};
 use crate::dispatch::drop_owned::drop_objects;
 use crate::index::create_index;
 use crate::permissions::statement_checks;
 use crate::role::roles;
 use crate::statistics;
 use crate::table::{create_table, split_merge, truncate};
-use crate::user_type::{collations, composites, domains, type_statements};
+use crate::user_type::type_statements;
 use crate::view::{materialized, views};
 use crate::{comment, publication, sequence, subscription, trigger};
 
 mod alter_relation;
 mod drop;
 mod drop_owned;
-mod error_positions;
+
 mod rename;
 
-/// Runs a schema change; `None` when the statement is something else.
+/// Runs a statement that changes the catalog, or a maintenance command.
 pub async fn execute(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     tree: &Statement,
     parameters: &[Datum],
-) -> Result<Option<StatementResult>, Report> {
-    let is_ddl = matches!(
-        tree,
-        Statement::CreateTable(_)
-            | Statement::CreateIndex(_)
-            | Statement::CreateView(_)
-            | Statement::Comment { .. }
-            | Statement::CreateSchema { .. }
-            | Statement::Drop { .. }
-            | Statement::Truncate(_)
-            | Statement::CreateType { .. }
-            | Statement::AlterType(_)
-            | Statement::DropDomain(_)
-            | Statement::CreateCollation(_)
-    );
-    if !is_ddl {
-        return Ok(None);
+) -> Result<StatementResult, Report> {
+    // The first ones manage their own transactions.
+    match tree {
+        Statement::Database(statement) => Box::pin(databases::execute(session, statement)).await,
+        Statement::Maintenance(statement) => {
+            Box::pin(maintenance::execute(session, statement)).await
+        }
+        Statement::Routine(statement) => {
+            Box::pin(routines::execute(session, prepared, statement)).await
+        }
+        Statement::Subscription(statement) => {
+            let is_alone = stands_alone(session);
+            Box::pin(subscription::execute(session, statement, is_alone)).await
+        }
+        Statement::Truncate(truncate) => {
+            statement_checks::of_statement(session, tree)?;
+            let is_alone = session.open_block(true);
+            let done = truncate::truncate(session, truncate, is_alone).await;
+            end_alone(session, is_alone, done).await
+        }
+        Statement::AlterTable(alter)
+            if let [action @ TableAction::SplitOrMerge { splits, bounds }] =
+                alter.actions.as_slice() =>
+        {
+            let tag = format!("ALTER {}", alter.kind.keyword());
+            if !stands_alone(session) {
+                refuse_in_block(session, &format!("{tag} ... {}", action.words()))?;
+            }
+            statement_checks::of_statement(session, tree)?;
+            split_merge::execute(session, alter, *splits, bounds).await?;
+            Ok(StatementResult::Command(tag))
+        }
+        _ => Box::pin(execute_in_transaction(session, prepared, tree, parameters)).await,
     }
-    if let Statement::Truncate(truncate) = tree {
-        statement_checks::of_statement(session, prepared, tree)?;
-        let is_alone = session.open_block(true);
-        let done = truncate::truncate(session, truncate, is_alone).await;
-        return end_alone(session, is_alone, done).await.map(Some);
-    }
-    let is_online = matches!(tree, Statement::CreateIndex(_));
-    let is_alone = !is_online && session.open_block(true);
-    let begun = session.begin_schema_changes().await;
-    // It concerns all rows that there are now, whatever the transaction sees.
-    let snapshot = if is_online { session.transaction.exchange_snapshot(None) } else { None };
-    let done = match begun {
-        Ok(()) => execute_open(session, prepared, tree, parameters).await,
-        Err(error) => Err(error),
-    };
-    let has_query = matches!(tree, Statement::CreateView(_))
-        || matches!(tree, Statement::CreateTable(create) if create.query.is_some());
-    let done = done.map_err(|error| {
-        if has_query { error } else { error_positions::located(error, &prepared.statement) }
-    });
-    if is_online {
-        session.transaction.exchange_snapshot(snapshot);
-    }
-    let done = end_alone(session, is_alone, done).await?;
-    if let (Statement::CreateView(create), true) = (tree, is_alone) {
-        materialized::await_maintenance(session, &create.name).await?;
-    }
-    Ok(Some(done))
 }
 
-async fn execute_open(
+async fn execute_in_transaction(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     tree: &Statement,
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
-    statement_checks::of_statement(session, prepared, tree)?;
-    let clause = prepared.statement.partitioning.clone();
-    Ok(match tree {
-        Statement::CreateTable(create)
-            if let (Some(name), [column]) =
-                (domain_name(&create.name), create.columns.as_slice()) =>
-        {
-            domains::create(session, &name, column).await?
+    // Such a one changes the catalog step by step, and has a transaction for its lock alone.
+    let is_online = matches!(tree, Statement::AlterTable(alter) if stands_alone(session) && alter_relation::is_online(session, alter));
+    let is_alone = !matches!(tree, Statement::CreateIndex(_)) && session.open_block(true);
+    let work = async {
+        if !is_online {
+            session.begin_schema_changes().await?;
         }
-        Statement::CreateType { .. } | Statement::AlterType(_) => {
-            type_statements::execute(session, tree).await?
+        statement_checks::of_statement(session, tree)?;
+        if !matches!(tree, Statement::CreateIndex(_) | Statement::AlterTable(_)) {
+            return execute_open(session, prepared, tree, parameters).await;
         }
-        Statement::CreateCollation(create) => collations::create(session, create).await?,
-        Statement::CreateTable(create) => {
-            Box::pin(create_table::execute(
-                session,
-                prepared,
-                create,
-                clause.as_deref(),
-                parameters,
-            ))
-            .await?
-        }
-        Statement::CreateIndex(create) => {
-            Box::pin(create_index::execute(session, create, clause.as_deref())).await?
-        }
-        Statement::Comment { .. } => comment::execute(session, tree).await?,
-        Statement::CreateView(create) if create.materialized => {
-            materialized::create(session, prepared, create).await?
-        }
-        Statement::CreateView(create) => views::create(session, prepared, create).await?,
-        other => drop::execute(session, other).await?,
-    })
-}
-
-/// Runs a statement about an object that the parser does not know.
-pub async fn execute_object(
-    session: &mut SessionState,
-    parsed: &ParsedStatement,
-    statement: &ObjectStatement,
-) -> Result<StatementResult, Report> {
-    if let ObjectStatement::SetConstraints { names, deferred } = statement {
-        return set_constraints::set_constraints(session, names, *deferred).await;
-    }
-    if let ObjectStatement::Subscription(statement) = statement {
-        let is_alone = stands_alone(session);
-        return Box::pin(subscription::execute(session, statement, is_alone)).await;
-    }
-    if let ObjectStatement::AlterTable(alter) = statement
-        && let [action @ TableAction::SplitOrMerge { splits, bounds }] = alter.actions.as_slice()
-    {
-        let tag = format!("ALTER {}", alter.kind.keyword());
-        if !stands_alone(session) {
-            refuse_in_block(session, &format!("{tag} ... {}", action.words()))?;
-        }
-        statement_checks::of_object(session, statement)?;
-        return split_merge::execute(session, alter, *splits, bounds)
-            .await
-            .map(|()| StatementResult::Command(tag));
-    }
-    let is_online = matches!(
-        statement,
-        ObjectStatement::AlterTable(alter)
-            if stands_alone(session) && alter_relation::is_online(session, alter)
-    );
-    let is_alone = session.open_block(true);
-    let done = execute_object_open(session, statement, is_online)
-        .await
-        .map_err(|error| error_positions::located(error, parsed));
+        // These concern all rows that there are now, whatever the transaction sees.
+        let snapshot = session.transaction.exchange_snapshot(None);
+        let done = execute_open(session, prepared, tree, parameters).await;
+        session.transaction.exchange_snapshot(snapshot);
+        done
+    };
+    let done = work.await.map_err(|error| match has_position(tree, &error) {
+        true => error,
+        false => error.with(|error| error.position = None),
+    });
     let done = end_alone(session, is_alone, done).await?;
-    if let (ObjectStatement::Refresh { name, .. }, true) = (statement, is_alone) {
-        materialized::await_maintenance(session, name).await?;
+    match tree {
+        Statement::CreateView(create) if is_alone => {
+            materialized::await_maintenance(session, &create.name).await?
+        }
+        Statement::Refresh { name, .. } if is_alone => {
+            materialized::await_maintenance(session, name).await?
+        }
+        _ => {}
     }
     Ok(done)
+}
+
+/// Whether PostgreSQL says where an error is. It does not for the errors that it finds after it has
+/// parted with the statement's text.
+fn has_position(tree: &Statement, error: &Report) -> bool {
+    let keeps_text = |action: &TableAction| match action {
+        TableAction::SetType { using, .. } => using.is_some(),
+        other => {
+            matches!(other, TableAction::AttachPartition { .. } | TableAction::PartitionBy { .. })
+        }
+    };
+    match tree {
+        Statement::AlterTable(alter) => {
+            alter.actions.iter().any(keeps_text)
+                || matches!(error.kind.as_deref(), Some(ErrorKind::UndefinedType))
+        }
+        other => !matches!(other, Statement::Type(_) | Statement::Role(_)),
+    }
 }
 
 /// Whether the session has nothing but this statement. A block that was opened for it alone holds
@@ -184,60 +147,48 @@ fn stands_alone(session: &SessionState) -> bool {
         || session.schema_changes.is_some())
 }
 
-/// One that `is_online` changes the catalog step by step, and has a transaction for its lock alone.
-async fn execute_object_open(
+async fn execute_open(
     session: &mut SessionState,
-    statement: &ObjectStatement,
-    is_online: bool,
+    prepared: &Arc<Prepared>,
+    tree: &Statement,
+    parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
-    if !is_online {
-        session.begin_schema_changes().await?;
-    }
-    statement_checks::of_object(session, statement)?;
-    match statement {
-        ObjectStatement::CreateSequence { temporary, if_not_exists, name, options } => {
+    match tree {
+        Statement::CreateTable(create) => {
+            Box::pin(create_table::execute(session, prepared, create, parameters)).await
+        }
+        Statement::CreateIndex(create) => Box::pin(create_index::execute(session, create)).await,
+        Statement::AlterTable(alter) => Box::pin(alter_relation::execute(session, alter)).await,
+        Statement::CreateView(create) if create.is_materialized => {
+            materialized::create(session, prepared, create).await
+        }
+        Statement::CreateView(create) => views::create(session, prepared, create).await,
+        Statement::Refresh { name, with_data } => {
+            materialized::refresh(session, name, *with_data).await
+        }
+        Statement::CreateSequence { temporary, if_not_exists, name, options } => {
             sequence::create(session, *temporary, *if_not_exists, name, options).await
         }
-        ObjectStatement::AlterSequence { if_exists, name, options } => {
+        Statement::AlterSequence { if_exists, name, options } => {
             sequence::alter(session, *if_exists, name, options).await
         }
-        ObjectStatement::AlterTable(alter) => {
-            // It concerns all rows that there are now, whatever the transaction sees.
-            let snapshot = session.transaction.exchange_snapshot(None);
-            let done = Box::pin(alter_relation::execute(session, alter)).await;
-            session.transaction.exchange_snapshot(snapshot);
-            done
+        Statement::CreateSchema(create) => create_schema(session, prepared, create).await,
+        Statement::RenameSchema { name, to } => rename_schema(session, &name.name, &to.name).await,
+        Statement::Drop(statement) => drop::execute(session, statement).await,
+        Statement::Comment { object, text } => {
+            comment::execute(session, object, text.as_deref()).await
         }
-        ObjectStatement::RenameSchema { name, to } => {
-            rename_schema(session, &folded(name), &folded(to)).await
-        }
-        ObjectStatement::SchemaWithElements { schema, elements } => {
-            create_schema_with(session, schema, elements).await
-        }
-        ObjectStatement::SetConstraints { .. } | ObjectStatement::Subscription(_) => {
-            Err(Report::internal("the statement manages its own transaction"))
-        }
-        ObjectStatement::AlterAttributes { name, changes } => {
-            composites::alter(session, name, changes).await
-        }
-        ObjectStatement::SetTypeSchema { name, schema } => {
-            type_statements::set_schema(session, name, &folded(schema)).await
-        }
-        ObjectStatement::Role(statement) => {
+        Statement::Type(statement) => type_statements::execute(session, statement).await,
+        Statement::Role(statement) => {
             if let RoleStatement::DropOwned { roles, cascade } = statement.as_ref() {
-                drop_objects(session, roles, *cascade).await?;
+                drop_objects(session, prepared, roles, *cascade).await?;
             }
             roles::execute(session, statement).await
         }
-        ObjectStatement::Publication(statement) => publication::execute(session, statement).await,
-        ObjectStatement::Statistics(statement) => statistics::execute(session, statement).await,
-        ObjectStatement::Extension(statement) => extension::execute(session, statement).await,
-        ObjectStatement::Trigger(statement) => trigger::execute(session, statement).await,
-        ObjectStatement::Refresh { name, with_data } => {
-            materialized::refresh(session, name, *with_data).await
-        }
-        ObjectStatement::CommentOnTrigger { .. }
-        | ObjectStatement::CommentOnPolicy { .. }
-        | ObjectStatement::CommentOnConstraint { .. } => comment::on_part(session, statement).await,
+        Statement::Publication(statement) => publication::execute(session, statement).await,
+        Statement::Statistics(statement) => statistics::execute(session, statement).await,
+        Statement::Extension(statement) => extension::execute(session, statement).await,
+        Statement::Trigger(statement) => trigger::execute(session, statement).await,
+        _ => Err(Report::internal("the statement does not change the schema")),
     }
 }

@@ -64,11 +64,9 @@ mod trigger;
 mod user_type;
 mod view;
 
-pub use database::databases::execute as execute_database;
-pub use dispatch::{execute, execute_object};
+pub use dispatch::execute;
 pub use index::reindex::{fill_index, unfilled_indexes};
-pub use maintenance::execute as execute_maintenance;
-pub use routine::routines::execute as execute_routine;
+
 pub use table::repartition::hash_table;
 pub use table::repartition::rearrange::rearrange;
 pub use table::salting::change_salt;

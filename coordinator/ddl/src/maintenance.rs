@@ -16,10 +16,9 @@ use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use query::statistics::Urgency;
-use schema::names::{folded, split_name};
+use schema::names::split_name;
 use schema::settings::auto_explain::is_built_in_library;
-use sqlparser::ast::{Ident, ObjectName};
-use syntax::parse::ParsedStatement;
+use syntax::ast::{Ident, ObjectName};
 use syntax::statement::maintenance::{MaintenanceStatement, TableColumns};
 
 use crate::change::transaction::refuse_in_block;
@@ -32,14 +31,10 @@ use crate::lookup::relations::{Relation, find_relation, no_table};
 use crate::permissions::privileges::must_own;
 
 /// Runs a maintenance command.
-pub async fn execute(
+pub(crate) async fn execute(
     session: &mut SessionState,
-    parsed: &ParsedStatement,
+    statement: &MaintenanceStatement,
 ) -> Result<StatementResult, Report> {
-    let statement = parsed
-        .maintenance
-        .as_deref()
-        .ok_or_else(|| Report::internal("a maintenance command without its tree"))?;
     match statement {
         MaintenanceStatement::Vacuum { is_full, analyzes, tables } => {
             refuse_in_block(session, "VACUUM")?;
@@ -141,7 +136,7 @@ fn check_tables(
 
 fn check_columns(table: &Table, columns: &[Ident]) -> Result<(), Report> {
     let mut seen = Vec::with_capacity(columns.len());
-    for name in columns.iter().map(folded) {
+    for name in columns.iter().map(|it| it.name.clone()) {
         let at = column_index(table, &name)?;
         if seen.contains(&at) {
             let message =

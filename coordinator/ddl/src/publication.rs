@@ -13,9 +13,9 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use rpc::stream_api::FIRST_PROTOCOL;
 use schema::settings::parse_bool;
+use syntax::clause::role_name::RoleName;
 use syntax::statement::extension::NamedOption;
 use syntax::statement::publication::{Action, Object, PublicationStatement};
-use syntax::statement::role::RoleName;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::propose_now;

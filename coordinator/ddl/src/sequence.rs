@@ -12,8 +12,8 @@ use common::types::{Scalar, SqlType};
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::split_name;
-use sqlparser::ast::ObjectName;
-use syntax::sequence_options::SequenceOptions;
+use syntax::ast::ObjectName;
+use syntax::clause::sequence::SequenceOptions;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};

@@ -9,8 +9,8 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use schema::names::{folded, split_name};
-use sqlparser::ast::{Expr, Ident, ObjectName};
+use schema::names::split_name;
+use syntax::ast::{Expr, Ident, ObjectName};
 use syntax::statement::statistics::StatisticsStatement;
 
 use crate::change::ids::Ids;
@@ -89,10 +89,10 @@ async fn changes(
             drop_changes(session, context, names, *if_exists)
         }
         StatisticsStatement::Rename { name, to } => {
-            altered(name, &|statistics| statistics.name = folded(to))
+            altered(name, &|statistics| statistics.name = to.name.clone())
         }
         StatisticsStatement::SetSchema { name, schema } => {
-            let schema = folded(schema);
+            let schema = schema.name.clone();
             let missing = || {
                 Report::new(
                     SqlState::INVALID_SCHEMA_NAME,
@@ -160,7 +160,7 @@ fn existing<'a>(context: &'a DdlContext, name: &ObjectName) -> Result<&'a Arc<St
 /// The kinds as the catalog has them.
 fn letters(kinds: &[Ident]) -> Result<String, Report> {
     const KINDS: [(&str, char); 3] = [("ndistinct", 'd'), ("dependencies", 'f'), ("mcv", 'm')];
-    let kinds: Vec<String> = kinds.iter().map(folded).collect();
+    let kinds: Vec<String> = kinds.iter().map(|it| it.name.clone()).collect();
     if let Some(unknown) = kinds.iter().find(|kind| !KINDS.iter().any(|(known, _)| known == kind)) {
         return Err(Report::new(
             SqlState::SYNTAX_ERROR,
@@ -177,10 +177,10 @@ fn letters(kinds: &[Ident]) -> Result<String, Report> {
 fn numbers(table: &Table, columns: &[Expr]) -> Result<Vec<i16>, Report> {
     let mut found = Vec::with_capacity(columns.len());
     for column in columns {
-        let Expr::Identifier(name) = column else {
+        let Some(name) = column.as_name() else {
             return Err(Report::unsupported("CREATE STATISTICS on expressions"));
         };
-        let name = folded(name);
+        let name = name.name.clone();
         let missing =
             || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
         found.push(table.column_named(&name).ok_or_else(missing)?.attnum);

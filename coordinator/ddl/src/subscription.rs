@@ -12,10 +12,12 @@ use catalog::objects::subscriptions::{FIRST_PROTOCOL, PROGRESS, PROGRESS_COLUMNS
 use catalog::state::changes::{Change, RoleChange};
 use common::error::Report;
 use common::sqlstate::SqlState;
-use executor::inner_queries::run_sql;
+use executor::inner_queries::{drop_table, run};
 use executor::result::StatementResult;
 use executor::session::{SessionState, definer};
 use publisher::Publisher;
+use syntax::ast::{Expr, ObjectName, Query};
+use syntax::parse::parse_table;
 use syntax::statement::subscription::{Action, SubscriptionStatement};
 
 use self::options::{KEPT, Options};
@@ -160,7 +162,7 @@ impl Run<'_> {
     /// With its table of progress, which belongs to no role that could be dropped.
     async fn store_new(&mut self, subscription: &Subscription) -> Result<(), Report> {
         let (oid, name) = (Ids::take(self.session, 1).await?.oid()?, subscription.schema());
-        let table = format!("{name}.{PROGRESS}");
+        let table = ObjectName::new([&name, PROGRESS]);
         let changes = [
             Change::CreateSchema(Schema {
                 oid,
@@ -173,9 +175,12 @@ impl Run<'_> {
         ];
         propose_now(self.session, &changes).await?;
         let _acting = definer::act_as_owner(self.session, oid)?;
-        let create =
-            format!("CREATE TABLE {table} ({PROGRESS_COLUMNS}); INSERT INTO {table} VALUES (0, 0)");
-        let done = run_sql(self.session, &create).await;
+        let done = async {
+            run(self.session, parse_table(table.clone(), PROGRESS_COLUMNS)?).await?;
+            let first = Query::values([0, 0].map(Expr::number));
+            run(self.session, first.inserted(table, Vec::new(), None).into()).await
+        }
+        .await;
         definer::leave(self.session);
         done
     }
@@ -279,8 +284,7 @@ impl Run<'_> {
     async fn drop(&mut self, subscription: &Subscription) -> Result<(), Report> {
         let mut changes = vec![Change::DropSubscription(subscription.oid)];
         if let Some(schema) = self.session.state().schema_named(&subscription.schema()) {
-            run_sql(self.session, &format!("DROP TABLE IF EXISTS {}.{PROGRESS}", schema.name))
-                .await?;
+            drop_table(self.session, ObjectName::new([&schema.name, PROGRESS])).await?;
             changes.push(Change::DropSchema(schema.oid));
         }
         propose_now(self.session, &changes).await

@@ -4,7 +4,10 @@
 use crate::definition::partition_triggers;
 use catalog::objects::triggers::SEARCH_TRIGGERS;
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
+use syntax::ast::{Expr, Kind, ObjectName, visit};
+use syntax::statement::routine::{RoutineName, RoutineWord};
+use syntax::statement::trigger::{CreateTrigger, TriggerEvent, TriggerStatement, TriggerTiming};
+use syntax::table::action::{TriggerChoice, TriggerState};
 
 use binder::pinning::pinned_text;
 use catalog::objects::routines::RoutineType;
@@ -18,11 +21,6 @@ use common::types::SqlType;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use functions::context::SessionSettings;
-use schema::names::folded;
-use sqlparser::ast::{Expr, ObjectName, visit_expressions};
-use syntax::statement::alter_table::{TriggerChoice, TriggerState};
-use syntax::statement::routine::{RoutineName, RoutineWord};
-use syntax::statement::trigger::{CreateTrigger, TriggerEvent, TriggerStatement, TriggerTiming};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{
@@ -121,7 +119,7 @@ pub(crate) async fn switch(
     }
     redefine(session, oid, |table, _| {
         let named = if let TriggerChoice::Named(name) = which {
-            Some(position_of(&table.name, &table.triggers, &folded(name))?)
+            Some(position_of(&table.name, &table.triggers, &name.name)?)
         } else {
             None
         };
@@ -222,17 +220,16 @@ impl Owner {
     ) -> Result<String, Report> {
         let columns: Vec<_> =
             self.columns.iter().map(|(name, _, ty)| (name.clone(), *ty, None)).collect();
-        if let Err(error) =
-            binder::bind_trigger_condition(&condition.to_string(), &columns, settings)
-                .map_err(|error| error.report())
+        if let Err(error) = binder::bind_trigger_condition(condition, &columns, settings)
+            .map_err(|error| error.report())
             && error.sqlstate == SqlState::UNDEFINED_COLUMN
         {
             return Err(error);
         }
-        let meaning = |text: &str, settings: &SessionSettings| {
-            binder::bind_trigger_condition(text, &columns, settings).ok().map(|b| b.expr)
+        let meaning = |tree: &Expr, settings: &SessionSettings| {
+            binder::bind_trigger_condition(tree, &columns, settings).ok().map(|b| b.expr)
         };
-        pinned_text(&condition.to_string(), settings, meaning)
+        pinned_text(condition, settings, meaning)
     }
 }
 
@@ -247,7 +244,7 @@ async fn change(
     match statement {
         TriggerStatement::Create(create) => add(session, context, owner, triggers, create).await?,
         TriggerStatement::Drop { if_exists, name, .. } => {
-            match position_of(&owner.name, triggers, &folded(name)) {
+            match position_of(&owner.name, triggers, &name.name) {
                 Ok(at) if triggers[at].parent.is_some() => {
                     let message = format!(
                         "cannot drop trigger {name} on table {} because a trigger of its \
@@ -260,7 +257,7 @@ async fn change(
                 Err(_) if *if_exists => {
                     let message = format!(
                         "trigger \"{}\" for relation \"{}\" does not exist, skipping",
-                        folded(name),
+                        name.name.clone(),
                         owner.name
                     );
                     session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
@@ -270,9 +267,9 @@ async fn change(
             }
         }
         TriggerStatement::Rename { name, to, .. } => {
-            let at = position_of(&owner.name, triggers, &folded(name))?;
-            refuse_taken(owner, triggers, &folded(to))?;
-            triggers[at].name = folded(to);
+            let at = position_of(&owner.name, triggers, &name.name)?;
+            refuse_taken(owner, triggers, &to.name)?;
+            triggers[at].name = to.name.clone();
         }
     }
     // They fire in the order of their names.
@@ -335,7 +332,7 @@ async fn add(
     let columns = update_columns(owner, create)?;
     refuse_condition(create, events)?;
     let function = function_of(context, &create.function)?;
-    let name = folded(&create.name);
+    let name = create.name.name.clone();
     let oid = match position_of(&owner.name, triggers, &name) {
         Ok(at) if create.or_replace => triggers.remove(at).oid,
         _ => {
@@ -379,7 +376,7 @@ fn update_columns(owner: &Owner, create: &CreateTrigger) -> Result<Vec<i16>, Rep
         .iter()
         .flat_map(|event| if let TriggerEvent::Update(of) = event { of.as_slice() } else { &[] })
     {
-        let column = folded(column);
+        let column = column.name.clone();
         let message =
             || format!("column \"{column}\" of relation \"{}\" does not exist", owner.name);
         let (_, attnum, _) = owner
@@ -477,7 +474,7 @@ fn transition_names(
         if !fits {
             return wrong(&format!("{word} TABLE can only be specified for {events} trigger"));
         }
-        if slot.replace(folded(&transition.name)).is_some() {
+        if slot.replace(transition.name.name.clone()).is_some() {
             return wrong(&format!("{word} TABLE cannot be specified multiple times"));
         }
     }
@@ -508,20 +505,10 @@ fn refuse_condition(create: &CreateTrigger, events: TriggerEvents) -> Result<(),
 
 /// Whether a condition looks at `old` or `new`, or a column of it.
 fn names_row(condition: &Expr, row: &str) -> bool {
-    let found = visit_expressions(condition, |part| {
-        let first = match part {
-            Expr::Identifier(ident) => Some(ident),
-            Expr::CompoundIdentifier(parts) => parts.first(),
-            Expr::QualifiedWildcard(name, _) => name.0.first().and_then(|part| part.as_ident()),
-            _ => None,
-        };
-        if first.is_some_and(|ident| folded(ident) == row) {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
-    });
-    found.is_break()
+    visit::any(
+        condition,
+        |part| matches!(&part.kind, Kind::Column(name) | Kind::Star(name) if name.0.first().is_some_and(|first| first.name == row)),
+    )
 }
 
 fn function_of(context: &DdlContext, name: &ObjectName) -> Result<Oid, Report> {

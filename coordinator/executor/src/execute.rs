@@ -17,6 +17,7 @@ use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
 use futures::StreamExt;
 use futures::future::BoxFuture;
+use syntax::statement::Statement;
 use txn::deferred::DeferredMark;
 use txn::transaction::Mark;
 
@@ -306,9 +307,9 @@ pub(crate) async fn execute_bound(
         return select::execute(session, prepared, query, parameters, Wanted::Rows).await;
     }
     if let BoundStatement::Utility(tree) = &prepared.bound.statement
-        && let Some(result) = transaction_control::execute(session, prepared, tree).await?
+        && let Statement::Transaction(statement) = tree.as_ref()
     {
-        return Ok(result);
+        return transaction_control::execute(session, statement).await;
     }
     Box::pin(execute_by_plan(session, prepared, &prepared.bound.statement, parameters)).await
 }
@@ -373,13 +374,7 @@ pub(crate) async fn execute_by_plan(
         BoundStatement::Cursor(bound) => {
             Box::pin(cursors::statements::execute(session, prepared, bound, parameters)).await
         }
-        BoundStatement::Maintenance(_)
-        | BoundStatement::Object(_)
-        | BoundStatement::Routine(_)
-        | BoundStatement::Call(_)
-        | BoundStatement::Database(_)
-        | BoundStatement::TwoPhase(_)
-        | BoundStatement::Utility(_) => {
+        BoundStatement::Call(_) | BoundStatement::Utility(_) => {
             Arc::clone(&session.hosts.statements)
                 .execute_utility(session, prepared, statement, parameters)
                 .await

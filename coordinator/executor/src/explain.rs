@@ -11,8 +11,7 @@ use datafusion::logical_expr::LogicalPlan;
 use futures::TryStreamExt;
 use query::access::paths::{Route, RouteKind};
 use query::describe::route_text;
-
-use sqlparser::ast::Statement;
+use syntax::statement::Statement;
 
 use crate::execute;
 use crate::point::PointPlan;
@@ -48,9 +47,9 @@ pub(crate) async fn execute(
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
     if let BoundStatement::Utility(tree) = statement
-        && let Statement::Execute { name: Some(name), parameters, .. } = tree.as_ref()
+        && let Statement::Execute(named) = tree.as_ref()
     {
-        let (executed, values) = prepared_with_values(session, name, parameters)?;
+        let (executed, values) = prepared_with_values(session, named)?;
         return Box::pin(execute(
             session,
             &executed,

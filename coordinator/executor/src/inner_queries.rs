@@ -1,26 +1,39 @@
 //! Internal queries, which the server runs while it executes a statement.
 
+use catalog::objects::{IndexColumn, Table};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
+use schema::names::index_expression_text;
 use std::sync::Arc;
+use syntax::ast::{Expr, ObjectName, Query, Select, Source};
+use syntax::clause::object_kind::ObjectKind;
+use syntax::parse::{ParsedStatement, parse_expression};
+use syntax::statement::Statement;
+use syntax::statement::object::{DropObjects, ObjectType};
+use types::format_settings::FormatSettings;
 
 use crate::execute;
 use crate::result::stream::collect_rows;
 use crate::result::{Rows, StatementResult};
 use crate::session::{SessionState, definer};
 
-/// Whether a query has a row.
-pub async fn has_row(session: &mut SessionState, text: &str) -> Result<bool, Report> {
-    Ok(!rows_of(session, text, &[Scalar::Int4.into()]).await?.is_empty())
+/// Whether a condition holds for any row of a source.
+pub async fn has_row(
+    session: &mut SessionState,
+    source: Source,
+    condition: Expr,
+) -> Result<bool, Report> {
+    let query = Query::from(Select::of([Expr::number(1)]).reading(source).filtered(condition));
+    Ok(!rows_of(session, query.limited(1), &[Scalar::Int4.into()]).await?.is_empty())
 }
 
 /// The text in a query's first row.
 pub(crate) async fn first_text(
     session: &mut SessionState,
-    text: &str,
+    query: Query,
 ) -> Result<Option<String>, Report> {
-    let row = rows_of(session, text, &[Scalar::Text.into()]).await?.into_iter().next();
+    let row = rows_of(session, query, &[Scalar::Text.into()]).await?.into_iter().next();
     Ok(row
         .and_then(|row| row.into_iter().next())
         .and_then(|value| if let Datum::Text(text) = value { Some(text) } else { None }))
@@ -29,28 +42,22 @@ pub(crate) async fn first_text(
 /// All rows of a query, as values of these types.
 pub async fn rows_of(
     session: &mut SessionState,
-    text: &str,
+    query: Query,
     types: &[SqlType],
 ) -> Result<Vec<Vec<Datum>>, Report> {
-    rows_with(session, text, Vec::new(), types).await
+    rows_with(session, query, Vec::new(), types).await
 }
 
 /// The same for a query with parameters.
 pub(crate) async fn rows_with(
     session: &mut SessionState,
-    text: &str,
+    query: Query,
     parameters: Vec<(SqlType, Datum)>,
     types: &[SqlType],
 ) -> Result<Vec<Vec<Datum>>, Report> {
-    // A text with parameters recurs. The cache refuses one with markers, as it would a client's.
-    let statements = match (!parameters.is_empty()).then(|| session.hosts.statements.parse(text)) {
-        Some(Ok(cached)) => cached,
-        _ => syntax::parse::parse_generated(text)?.into(),
-    };
-    let parsed = statements.first().ok_or_else(|| Report::internal("no statement"))?;
     let (declared, values) = parameters.into_iter().map(|(ty, value)| (Some(ty), value)).unzip();
     // What is looked up here is not shown to anybody.
-    let prepared = definer::prepare_as_server(session, parsed, declared)?;
+    let prepared = definer::prepare_as_server(session, &ParsedStatement::built(query), declared)?;
     let before = std::mem::replace(&mut session.wants_batches, true);
     let result = execute::execute_inside_with(session, &prepared, values).await;
     session.wants_batches = before;
@@ -63,12 +70,33 @@ pub(crate) async fn rows_with(
     }
 }
 
-/// Runs statements of any kind, and drops their results.
-pub async fn run_sql(session: &mut SessionState, sql: &str) -> Result<(), Report> {
-    let runner = Arc::clone(&session.hosts.statements);
-    for statement in runner.parse(sql)?.iter() {
-        let prepared = session.prepare(statement, Vec::new())?;
-        runner.execute(session, &prepared, Vec::new()).await?;
+/// A value as a constant that is read as the type of what it is compared with.
+pub fn literal(value: &Datum, ty: SqlType) -> Expr {
+    Expr::string(types::value::text_output::to_text(value, ty, &FormatSettings::default()))
+}
+
+/// A column of an index: how errors show it, and its value.
+pub(crate) fn index_part(table: &Table, column: &IndexColumn) -> Result<(String, Expr), Report> {
+    if let Some(expression) = &column.expression {
+        return Ok((index_expression_text(&expression.text), parse_expression(&expression.text)?));
     }
-    Ok(())
+    let gone = || Report::internal("a column of an index has gone");
+    let name = &table.column(column.attnum).ok_or_else(gone)?.name;
+    Ok((name.clone(), Expr::column([name])))
+}
+
+/// Runs a statement of any kind, and drops its result.
+pub async fn run(session: &mut SessionState, statement: Statement) -> Result<(), Report> {
+    let prepared = session.prepare(&ParsedStatement::built(statement), Vec::new())?;
+    Arc::clone(&session.hosts.statements).execute(session, &prepared, Vec::new()).await.map(drop)
+}
+
+/// DROP TABLE IF EXISTS.
+pub async fn drop_table(session: &mut SessionState, name: ObjectName) -> Result<(), Report> {
+    let kind = ObjectType::Relation(ObjectKind::Table);
+    run(
+        session,
+        Statement::Drop(DropObjects { kind, if_exists: true, names: vec![name], cascade: false }),
+    )
+    .await
 }

@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use schema::privileges;
 use schema::schema_view::{LoggedView, SchemaView};
 use schema::settings::Settings;
-use sqlparser::ast::Statement;
 use syntax::parse::ParsedStatement;
+use syntax::statement::Statement;
 use syntax::variables::Names;
 
 use crate::constraints::foreign_keys;
@@ -31,7 +31,6 @@ use crate::point::{Equalities, PointPlan};
 use crate::read::by_rows::{ByRows, RowPlanCache, Wanted};
 use crate::routine_calls::expression::CompiledExpressions;
 use crate::session::SessionState;
-use crate::session::set_statement::shown_name;
 use crate::usage::Usage;
 use crate::{explain, triggers};
 
@@ -371,7 +370,7 @@ fn utility_columns(statement: &BoundStatement) -> Vec<OutputColumn> {
     match statement {
         BoundStatement::Explain { format, .. } => explain::columns(*format),
         BoundStatement::Utility(tree) => match tree.as_ref() {
-            Statement::ShowVariable { variable } => match shown_name(variable).as_str() {
+            Statement::Show(name) => match name.as_str() {
                 "all" => vec![text("name"), text("setting"), text("description")],
                 name => vec![text(Settings::reported_name(name).unwrap_or(name))],
             },

@@ -3,10 +3,8 @@
 use binder::bound::{Bound, BoundStatement};
 use common::error::Report;
 use common::sqlstate::SqlState;
-use sqlparser::ast::{ObjectType, Statement};
-use syntax::rewrite::row_lock::RowLockStrength;
+use syntax::statement::Statement;
 use syntax::statement::database::DatabaseStatement;
-use syntax::statement::object::ObjectStatement;
 use syntax::statement::role::RoleStatement;
 use syntax::statement::statistics::StatisticsStatement;
 use syntax::statement::trigger::TriggerStatement;
@@ -51,9 +49,7 @@ fn writing_command(statement: &BoundStatement) -> Option<String> {
             .find_map(|part| writing_command(&part.statement))
             .or_else(|| writing_command(&bound.main)),
         BoundStatement::Explain { analyze: true, statement, .. } => writing_command(statement),
-        BoundStatement::Utility(tree) => utility_command(tree).map(str::to_owned),
-        BoundStatement::Object(object) => object_command(object),
-        BoundStatement::Database(database) => Some(database_command(database).to_owned()),
+        BoundStatement::Utility(tree) => utility_command(tree),
         _ => None,
     }
 }
@@ -64,13 +60,7 @@ fn locking_command(bound: &Bound) -> Option<String> {
     if matches!(bound.statement, BoundStatement::Explain { analyze: false, .. }) {
         return None;
     }
-    let strength = match lock.strength {
-        RowLockStrength::KeyShare => "KEY SHARE",
-        RowLockStrength::Share => "SHARE",
-        RowLockStrength::NoKeyUpdate => "NO KEY UPDATE",
-        RowLockStrength::Update => "UPDATE",
-    };
-    Some(format!("SELECT FOR {strength}"))
+    Some(format!("SELECT FOR {}", lock.strength.clause()))
 }
 
 fn database_command(statement: &DatabaseStatement) -> &'static str {
@@ -82,35 +72,41 @@ fn database_command(statement: &DatabaseStatement) -> &'static str {
     }
 }
 
-fn object_command(statement: &ObjectStatement) -> Option<String> {
-    Some(match statement {
-        ObjectStatement::CreateSequence { .. } => "CREATE SEQUENCE".into(),
-        ObjectStatement::AlterSequence { .. } => "ALTER SEQUENCE".into(),
-        ObjectStatement::SchemaWithElements { .. } => "CREATE SCHEMA".into(),
-        ObjectStatement::AlterTable(alter) => format!("ALTER {}", alter.kind.keyword()),
-        ObjectStatement::RenameSchema { .. } => "ALTER SCHEMA".into(),
-        ObjectStatement::AlterAttributes { .. } | ObjectStatement::SetTypeSchema { .. } => {
-            "ALTER TYPE".into()
-        }
-        ObjectStatement::Trigger(TriggerStatement::Create(_)) => "CREATE TRIGGER".into(),
-        ObjectStatement::Trigger(TriggerStatement::Drop { .. }) => "DROP TRIGGER".into(),
-        ObjectStatement::Trigger(TriggerStatement::Rename { .. }) => "ALTER TRIGGER".into(),
-        ObjectStatement::Refresh { .. } => "REFRESH MATERIALIZED VIEW".into(),
-        ObjectStatement::CommentOnConstraint { .. }
-        | ObjectStatement::CommentOnTrigger { .. }
-        | ObjectStatement::CommentOnPolicy { .. } => "COMMENT".into(),
-        ObjectStatement::Statistics(statement) => match statement.as_ref() {
-            StatisticsStatement::Create { .. } => "CREATE STATISTICS".into(),
-            StatisticsStatement::Drop { .. } => "DROP STATISTICS".into(),
-            StatisticsStatement::Comment { .. } => "COMMENT".into(),
-            _ => "ALTER STATISTICS".into(),
+fn utility_command(statement: &Statement) -> Option<String> {
+    let fixed = match statement {
+        Statement::AlterTable(alter) => return Some(format!("ALTER {}", alter.kind.keyword())),
+        Statement::Drop(drop) => return Some(format!("DROP {}", drop.kind.keyword())),
+        Statement::Extension(statement) => return Some(statement.tag()),
+        Statement::Copy(copy) if copy.is_from => "COPY FROM",
+        Statement::CreateTable(create) if create.contents.is_some() => "CREATE TABLE AS",
+        Statement::CreateTable(_) => "CREATE TABLE",
+        Statement::CreateIndex(_) => "CREATE INDEX",
+        Statement::CreateSchema(_) => "CREATE SCHEMA",
+        Statement::CreateView(create) if create.is_materialized => "CREATE MATERIALIZED VIEW",
+        Statement::CreateView(_) => "CREATE VIEW",
+        Statement::CreateSequence { .. } => "CREATE SEQUENCE",
+        Statement::AlterSequence { .. } => "ALTER SEQUENCE",
+        Statement::RenameSchema { .. } => "ALTER SCHEMA",
+        Statement::Truncate(_) => "TRUNCATE TABLE",
+        Statement::Comment { .. } => "COMMENT",
+        Statement::Refresh { .. } => "REFRESH MATERIALIZED VIEW",
+        Statement::Type(statement) => statement.tag(),
+        Statement::Trigger(TriggerStatement::Create(_)) => "CREATE TRIGGER",
+        Statement::Trigger(TriggerStatement::Drop { .. }) => "DROP TRIGGER",
+        Statement::Trigger(TriggerStatement::Rename { .. }) => "ALTER TRIGGER",
+        Statement::Statistics(statement) => match statement.as_ref() {
+            StatisticsStatement::Create { .. } => "CREATE STATISTICS",
+            StatisticsStatement::Drop { .. } => "DROP STATISTICS",
+            StatisticsStatement::Comment { .. } => "COMMENT",
+            _ => "ALTER STATISTICS",
         },
-        ObjectStatement::Extension(statement) => statement.tag(),
-        ObjectStatement::Publication(statement) => statement.tag().into(),
-        ObjectStatement::Subscription(statement) => statement.tag().into(),
-        ObjectStatement::Role(statement) => role_command(statement).into(),
-        ObjectStatement::SetConstraints { .. } => return None,
-    })
+        Statement::Publication(statement) => statement.tag(),
+        Statement::Subscription(statement) => statement.tag(),
+        Statement::Role(statement) => role_command(statement),
+        Statement::Database(statement) => database_command(statement),
+        _ => return None,
+    };
+    Some(fixed.to_owned())
 }
 
 fn role_command(statement: &RoleStatement) -> &'static str {
@@ -141,33 +137,4 @@ fn role_command(statement: &RoleStatement) -> &'static str {
         | RoleStatement::Rename { .. }
         | RoleStatement::AlterSettings { .. } => "ALTER ROLE",
     }
-}
-
-fn utility_command(tree: &Statement) -> Option<&'static str> {
-    Some(match tree {
-        Statement::Copy { to: false, .. } => "COPY FROM",
-        Statement::CreateTable(create) if create.query.is_some() => "CREATE TABLE AS",
-        Statement::CreateTable(_) => "CREATE TABLE",
-        Statement::CreateIndex(_) => "CREATE INDEX",
-        Statement::CreateSchema { .. } => "CREATE SCHEMA",
-        Statement::CreateView { .. } => "CREATE VIEW",
-        Statement::CreateSequence { .. } => "CREATE SEQUENCE",
-        Statement::CreateRole { .. } => "CREATE ROLE",
-        Statement::Drop { object_type, .. } => match object_type {
-            ObjectType::Table => "DROP TABLE",
-            ObjectType::View => "DROP VIEW",
-            ObjectType::MaterializedView => "DROP MATERIALIZED VIEW",
-            ObjectType::Index => "DROP INDEX",
-            ObjectType::Schema => "DROP SCHEMA",
-            ObjectType::Sequence => "DROP SEQUENCE",
-            ObjectType::Type => "DROP TYPE",
-            ObjectType::Role => "DROP ROLE",
-            _ => "DROP",
-        },
-        Statement::Truncate(_) => "TRUNCATE TABLE",
-        Statement::Comment { .. } => "COMMENT",
-        Statement::Grant(_) => "GRANT",
-        Statement::Revoke(_) => "REVOKE",
-        _ => return None,
-    })
 }

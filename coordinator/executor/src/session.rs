@@ -7,7 +7,6 @@ pub mod call_stack;
 pub mod definer;
 pub mod prepared_statements;
 mod roles;
-pub mod set_statement;
 mod settings;
 pub mod statement_state;
 pub mod temporary_tables;

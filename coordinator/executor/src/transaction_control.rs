@@ -6,14 +6,10 @@ use binder::bound::{BoundCursor, BoundStatement};
 use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::isolation::{Isolation, Modes, NewModes};
-use schema::names::folded;
-use sqlparser::ast::{
-    Set, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode,
-};
-use syntax::parse::{ParsedStatement, Syntax};
-use syntax::statement::transaction::TwoPhase;
+use syntax::parse::ParsedStatement;
+use syntax::statement::Statement;
+use syntax::statement::transaction::{self as tree, IsolationLevel, TransactionStatement};
 
-use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::SessionState;
 
@@ -32,12 +28,7 @@ impl StatementKind {
         let BoundStatement::Utility(tree) = statement else {
             return match statement {
                 // The statements inside of it count.
-                BoundStatement::Empty
-                | BoundStatement::Database(_)
-                | BoundStatement::Maintenance(_)
-                | BoundStatement::TwoPhase(_)
-                | BoundStatement::Routine(_)
-                | BoundStatement::Call(_) => Self::Control,
+                BoundStatement::Empty | BoundStatement::Call(_) => Self::Control,
                 BoundStatement::Cursor(cursor)
                     if !matches!(cursor.as_ref(), BoundCursor::Declare(_)) =>
                 {
@@ -47,24 +38,22 @@ impl StatementKind {
             };
         };
         match tree.as_ref() {
-            Statement::StartTransaction { .. }
-            | Statement::Commit { .. }
-            | Statement::Rollback { .. }
-            | Statement::Savepoint { .. }
-            | Statement::ReleaseSavepoint { .. }
-            | Statement::Set(_)
-            | Statement::Reset(_)
-            | Statement::ShowVariable { .. }
-            | Statement::Discard { .. }
-            | Statement::Prepare { .. }
-            | Statement::Deallocate { .. }
-            // A snapshot that is taken after it sees what it has waited for.
-            | Statement::Lock(_)
-            | Statement::LISTEN { .. }
-            | Statement::UNLISTEN { .. }
-            | Statement::NOTIFY { .. }
-            // What it executes counts.
-            | Statement::Execute { .. } => Self::Control,
+            Statement::Transaction(_)
+| Statement::Set { .. }
+| Statement::Show(_)
+| Statement::Discard(_)
+| Statement::Prepare { .. }
+| Statement::Deallocate(_)
+// A snapshot that is taken after it sees what it has waited for.
+| Statement::Lock(_)
+| Statement::Listen(_)
+| Statement::Unlisten(_)
+| Statement::Notify { .. }
+// What these execute counts.
+| Statement::Database(_)
+| Statement::Maintenance(_)
+| Statement::Routine(_)
+| Statement::Execute(_) => Self::Control,
             _ => Self::Query,
         }
     }
@@ -78,64 +67,77 @@ impl StatementKind {
 /// Whether a failed block takes a statement: what ends the block or goes back to a savepoint, and
 /// nothing at all.
 pub(crate) fn ends_block(statement: &ParsedStatement) -> bool {
-    match &statement.syntax {
-        Syntax::Statement(tree) => {
-            matches!(tree.as_ref(), Statement::Commit { .. } | Statement::Rollback { .. })
-        }
-        Syntax::Empty | Syntax::TwoPhase(TwoPhase::Prepare) => true,
-        Syntax::Maintenance(_)
-        | Syntax::Object(_)
-        | Syntax::Cursor(_)
-        | Syntax::Routine(_)
-        | Syntax::Database(_)
-        | Syntax::TwoPhase(_) => false,
-    }
+    use TransactionStatement::{End, Prepare, RollbackTo};
+    use syntax::statement::Statement;
+    matches!(
+        *statement.tree,
+        Statement::Empty | Statement::Transaction(End { .. } | RollbackTo(_) | Prepare(_))
+    )
 }
 
-/// Runs one of these; `None` when the statement is something else.
+/// Runs a statement of transaction control.
 pub async fn execute(
     session: &mut SessionState,
-    prepared: &Prepared,
-    tree: &Statement,
-) -> Result<Option<StatementResult>, Report> {
-    let deferrable = prepared.statement.deferrable;
-    match tree {
-        Statement::StartTransaction { modes, begin: is_begin, .. } => {
-            begin(session, new_modes(modes, deferrable)?, *is_begin).map(Some)
+    statement: &TransactionStatement,
+) -> Result<StatementResult, Report> {
+    let tag = match statement {
+        TransactionStatement::Begin { is_start, modes } => {
+            return begin(session, new_modes(modes), !is_start);
         }
-        Statement::Commit { chain, .. } => end(session, true, *chain).await.map(Some),
-        Statement::Rollback { chain, savepoint: None } => {
-            end(session, false, *chain).await.map(Some)
+        TransactionStatement::End { commits, chain } => {
+            return end(session, *commits, *chain).await;
         }
-        Statement::Rollback { savepoint: Some(name), .. } => {
+        TransactionStatement::RollbackTo(name) => {
             require_block(session, "ROLLBACK TO SAVEPOINT")?;
-            let position = session.transaction.savepoint(&folded(name))?;
+            let position = session.transaction.savepoint(name)?;
             session.roll_back_to_savepoint(position).await?;
-            command("ROLLBACK")
+            "ROLLBACK"
         }
-        Statement::Set(Set::SetTransaction { snapshot: Some(identifier), .. }) => {
-            let identifier =
-                identifier.clone().into_string().unwrap_or_else(|| identifier.to_string());
-            Box::pin(import_snapshot::import(session, &identifier)).await?;
-            command("SET")
+        TransactionStatement::SetSnapshot(identifier) => {
+            Box::pin(import_snapshot::import(session, identifier)).await?;
+            "SET"
         }
-        Statement::Savepoint { name } => {
+        TransactionStatement::SetModes { modes, for_session } => {
+            set_modes(session, new_modes(modes), *for_session)?;
+            "SET"
+        }
+        TransactionStatement::Savepoint(name) => {
             require_block(session, "SAVEPOINT")?;
-            session.set_savepoint(folded(name));
-            command("SAVEPOINT")
+            session.set_savepoint(name.clone());
+            "SAVEPOINT"
         }
-        Statement::ReleaseSavepoint { name } => {
+        TransactionStatement::Release(name) => {
             require_block(session, "RELEASE SAVEPOINT")?;
-            let position = session.transaction.savepoint(&folded(name))?;
+            let position = session.transaction.savepoint(name)?;
             session.release_savepoint(position);
-            command("RELEASE")
+            "RELEASE"
         }
-        _ => Ok(None),
-    }
+        TransactionStatement::Prepare(_) => return Box::pin(prepare_transaction(session)).await,
+        TransactionStatement::EndPrepared { commits, .. } if session.transaction.is_begun() => {
+            let verb = if *commits { "COMMIT" } else { "ROLLBACK" };
+            let message = format!("{verb} PREPARED cannot run inside a transaction block");
+            return Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        }
+        TransactionStatement::EndPrepared { name, .. } => {
+            let message = format!("prepared transaction with identifier \"{name}\" does not exist");
+            return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
+        }
+    };
+    Ok(StatementResult::Command(tag.to_owned()))
 }
 
-fn command(tag: &str) -> Result<Option<StatementResult>, Report> {
-    Ok(Some(StatementResult::Command(tag.to_owned())))
+/// PREPARE TRANSACTION, as in a PostgreSQL where `max_prepared_transactions` is 0.
+async fn prepare_transaction(session: &mut SessionState) -> Result<StatementResult, Report> {
+    let had_work = session.transaction.is_explicit() && !session.transaction.is_failed();
+    let done = end(session, false, false).await?;
+    if had_work {
+        let report = Report::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "prepared transactions are disabled",
+        );
+        return Err(report.with_hint("Set max_prepared_transactions to a nonzero value."));
+    }
+    Ok(done)
 }
 
 fn require_block(session: &SessionState, what: &str) -> Result<(), Report> {
@@ -149,27 +151,14 @@ fn require_block(session: &SessionState, what: &str) -> Result<(), Report> {
 }
 
 /// The modes that a list names; of several of a kind, the last one.
-fn new_modes(modes: &[TransactionMode], deferrable: Option<bool>) -> Result<NewModes, Report> {
-    let mut new = NewModes { deferrable, ..NewModes::default() };
-    for mode in modes {
-        match mode {
-            TransactionMode::AccessMode(access) => {
-                new.read_only = Some(*access == TransactionAccessMode::ReadOnly)
-            }
-            TransactionMode::IsolationLevel(level) => {
-                new.isolation = Some(match level {
-                    TransactionIsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
-                    TransactionIsolationLevel::ReadCommitted => Isolation::ReadCommitted,
-                    TransactionIsolationLevel::RepeatableRead => Isolation::RepeatableRead,
-                    TransactionIsolationLevel::Serializable => Isolation::Serializable,
-                    TransactionIsolationLevel::Snapshot => {
-                        return Err(Report::unsupported("isolation level SNAPSHOT"));
-                    }
-                });
-            }
-        }
-    }
-    Ok(new)
+fn new_modes(modes: &tree::Modes) -> NewModes {
+    let isolation = modes.isolation.map(|level| match level {
+        IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
+        IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
+        IsolationLevel::RepeatableRead => Isolation::RepeatableRead,
+        IsolationLevel::Serializable => Isolation::Serializable,
+    });
+    NewModes { isolation, read_only: modes.read_only, deferrable: modes.deferrable }
 }
 
 fn begin(
@@ -190,13 +179,7 @@ fn begin(
 }
 
 /// SET TRANSACTION, and SET SESSION CHARACTERISTICS AS TRANSACTION.
-pub fn set_modes(
-    session: &mut SessionState,
-    modes: &[TransactionMode],
-    deferrable: Option<bool>,
-    for_session: bool,
-) -> Result<(), Report> {
-    let new = new_modes(modes, deferrable)?;
+fn set_modes(session: &mut SessionState, new: NewModes, for_session: bool) -> Result<(), Report> {
     if !for_session {
         if !session.transaction.is_begun() {
             session.notices.push(Report::new(
@@ -273,39 +256,6 @@ async fn end(
         chain_block(session, modes)?;
     }
     Ok(StatementResult::Command(if committed { "COMMIT" } else { "ROLLBACK" }.into()))
-}
-
-/// Two-phase commit by the client, as PostgreSQL answers it with `max_prepared_transactions = 0`,
-/// its default: no transaction outlives its session.
-pub async fn execute_two_phase(
-    session: &mut SessionState,
-    statement: &TwoPhase,
-) -> Result<StatementResult, Report> {
-    match statement {
-        TwoPhase::Prepare => {
-            let had_work = session.transaction.is_explicit() && !session.transaction.is_failed();
-            end(session, false, false).await?;
-            if had_work {
-                return Err(Report::new(
-                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                    "prepared transactions are disabled",
-                )
-                .with_hint("Set max_prepared_transactions to a nonzero value."));
-            }
-            Ok(StatementResult::Command("ROLLBACK".to_owned()))
-        }
-        TwoPhase::End { commits, .. } if session.transaction.is_begun() => {
-            let verb = if *commits { "COMMIT" } else { "ROLLBACK" };
-            Err(Report::new(
-                SqlState::ACTIVE_SQL_TRANSACTION,
-                format!("{verb} PREPARED cannot run inside a transaction block"),
-            ))
-        }
-        TwoPhase::End { name, .. } => Err(Report::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!("prepared transaction with identifier \"{name}\" does not exist"),
-        )),
-    }
 }
 
 /// The next block of AND CHAIN, with the modes of the last.

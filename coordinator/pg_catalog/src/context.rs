@@ -243,8 +243,7 @@ impl SystemContext {
                 format!("invalid type name \"{text}\""),
             ));
         }
-        let written = syntax::parse::parse_type(text)
-            .map_err(|error| error.with(|error| error.position = None))?;
+        let written = syntax::parse::parse_type(text)?;
         match binder::expr::type_name::sql_type(&written, &self.settings)
             .map_err(|error| error.report())
         {

@@ -14,8 +14,7 @@ use schema::names::qualified;
 use schema::operator_classes;
 use schema::privileges::visible_parameters;
 use schema::storage_parameters::{OF_INDEXES, PARTITIONS};
-use syntax::ident::ONLY;
-use syntax::rewrite::domain::VALUE;
+use syntax::statement::user_type::VALUE;
 use types::system::object_names::ObjectNames;
 use types::text::quoting::quote_ident;
 
@@ -225,9 +224,10 @@ pub(super) fn with_names(system: &SystemContext, text: &str) -> String {
             [b'"', ..] => Some((system.relation_name(oid)?, &rest[1..])),
             _ => None,
         });
-        match named.or_else(|| {
-            Some(("ONLY ".to_owned(), part.strip_prefix(&ONLY[1..])?.strip_prefix("\".")?))
-        }) {
+        // Releases up to format 11 have stored ONLY as a schema.
+        match named
+            .or_else(|| Some(("ONLY ".to_owned(), part.strip_prefix("only")?.strip_prefix("\".")?)))
+        {
             Some((name, rest)) => {
                 // The opening quote.
                 out.pop();

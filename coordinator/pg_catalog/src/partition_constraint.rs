@@ -13,6 +13,7 @@ use catalog::objects::Table;
 use catalog::objects::declarative_partitions::{PartitionBound, PartitionStrategy, RangeEnd};
 use common::datum::Datum;
 use common::types::Scalar;
+use syntax::ast::Expr;
 use types::format_settings::FormatSettings;
 use types::text::quoting::quote_literal;
 
@@ -159,7 +160,8 @@ fn literal(value: &Datum, column: &KeyPart<'_>) -> String {
             text
         }
         Datum::Bool(value) => value.to_string(),
-        _ => format!("CAST({} AS {})", quote_literal(&text), type_name(column.ty)),
+        _ => type_name(column.ty)
+            .map_or_else(|_| quote_literal(&text), |ty| Expr::string(&text).cast(ty).to_string()),
     }
 }
 

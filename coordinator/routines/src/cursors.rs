@@ -10,8 +10,7 @@ use common::type_aliases::REFCURSOR;
 use common::types::Scalar;
 use executor::cursors::{missing, statements};
 use plpgsql::tree::{CursorQuery, Fragment, IntoClause, Movement, Query, Target, VariableId};
-use sqlparser::ast::{SetExpr, Statement};
-use syntax::parse::Syntax;
+use syntax::statement::Statement;
 use types::text::quoting::quote_ident;
 
 use crate::interpreter::Interpreter;
@@ -58,18 +57,12 @@ impl Interpreter<'_> {
     fn is_for_declare(&self, text: &str) -> bool {
         let Ok(parsed) = self.session.hosts.statements.parse(text) else { return true };
         let [only] = &parsed[..] else { return true };
-        let Syntax::Statement(tree) = &only.syntax else { return true };
-        match tree.as_ref() {
+        match &*only.tree {
             Statement::Query(query) => {
-                !matches!(*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_))
-                    && !query.with.iter().flat_map(|with| &with.cte_tables).any(binder::is_change)
+                !query.is_dml()
+                    && !query.with.iter().flat_map(|with| &with.queries).any(|it| it.query.is_dml())
             }
-            Statement::Insert(_)
-            | Statement::Update(_)
-            | Statement::Delete(_)
-            | Statement::Execute { .. }
-            | Statement::Explain { .. }
-            | Statement::ShowVariable { .. } => false,
+            Statement::Execute(_) | Statement::Explain { .. } | Statement::Show(_) => false,
             _ => true,
         }
     }

@@ -12,11 +12,11 @@ use executor::prepared::Prepared;
 use executor::result::{RowReader, RowsTag, StatementResult};
 use executor::routine_calls::expression::only_row;
 use plpgsql::tree::{Fragment, Part, Query, Target};
-use sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, LimitClause, SetExpr, Statement, Value,
-};
-use syntax::parse::{ParsedStatement, Syntax, parse_statements};
+use syntax::ast::Kind;
+use syntax::parse::{ParsedStatement, parse_query, parse_statements};
+use syntax::statement::Statement;
 use syntax::statement::routine::RoutineStatement;
+use syntax::statement::transaction::TransactionStatement;
 
 use crate::instance::Bound;
 use crate::interpreter::Interpreter;
@@ -45,7 +45,7 @@ impl Interpreter<'_> {
     /// Binds a text that sees the names of a fragment.
     pub(super) fn bind(&self, text: &str, fragment: &Fragment) -> Result<Bound, Report> {
         let parsed = if self.instance.is_generated {
-            syntax::parse::parse_generated(text)
+            parse_query(text).map(|query| vec![ParsedStatement::built(query)])
         } else {
             parse_statements(text)
         }?;
@@ -159,28 +159,20 @@ impl Interpreter<'_> {
         call: &BoundCall,
         fragment: &Fragment,
     ) -> Result<Vec<Target>, Report> {
-        let Syntax::Routine(statement) = &prepared.statement.syntax else {
-            return Err(Report::internal("CALL of something else"));
-        };
-        let RoutineStatement::Call(function) = statement.as_ref() else {
+        let Statement::Routine(RoutineStatement::Call(function)) = &*prepared.statement.tree else {
             return Err(Report::internal("CALL of something else"));
         };
         let called = functions::routines::as_call(&call.call)
             .and_then(|called| prepared.view.state().routine(called.invocation.oid).cloned());
         let called = called.ok_or_else(|| Report::internal("a procedure has gone"))?;
-        let FunctionArguments::List(list) = &function.args else { return Ok(Vec::new()) };
+
         let mut targets = Vec::new();
-        for (parameter, argument) in called.arguments.iter().zip(&list.args) {
+        for (parameter, argument) in called.arguments.iter().zip(&function.arguments) {
             if !matches!(parameter.mode, ArgumentMode::Out | ArgumentMode::InOut) {
                 continue;
             }
-            let names: Vec<String> = match argument {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(ident))) => {
-                    vec![syntax::ident::ident_name(ident)]
-                }
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::CompoundIdentifier(parts))) => {
-                    parts.iter().map(syntax::ident::ident_name).collect()
-                }
+            let names = match (&argument.name, &argument.value.kind) {
+                (None, Kind::Column(name)) => name.parts(),
                 _ => Vec::new(),
             };
             let refused = || {
@@ -270,32 +262,22 @@ impl Interpreter<'_> {
 
 /// The query with a LIMIT; `None` if it may have one already.
 fn with_limit(statement: &ParsedStatement, rows: u8) -> Option<ParsedStatement> {
-    let Syntax::Statement(tree) = &statement.syntax else { return None };
-    let Statement::Query(mut query) = Statement::clone(tree) else { return None };
-    if query.fetch.is_some() || matches!(*query.body, SetExpr::Query(_)) {
+    let Statement::Query(query) = &*statement.tree else { return None };
+    if query.limit.is_some() {
         return None;
     }
-    let offset = match query.limit_clause.take() {
-        None => None,
-        Some(LimitClause::LimitOffset { limit: None, offset, .. }) => offset,
-        Some(_) => return None,
-    };
-    let limit = Some(Expr::Value(Value::Number(rows.to_string(), false).with_empty_span()));
-    query.limit_clause = Some(LimitClause::LimitOffset { limit, offset, limit_by: Vec::new() });
     let mut limited = statement.clone();
-    limited.syntax = Syntax::Statement(Arc::new(Statement::Query(query)));
+    limited.tree = Arc::new(Statement::Query(Box::new(query.clone().limited(rows.into()))));
     Some(limited)
 }
 
 /// The block belongs to who has called the program.
 fn refuse_transaction_commands(statement: &ParsedStatement) -> Result<(), Report> {
-    let Syntax::Statement(tree) = &statement.syntax else { return Ok(()) };
-    match tree.as_ref() {
-        Statement::StartTransaction { .. }
-        | Statement::Commit { .. }
-        | Statement::Rollback { .. }
-        | Statement::Savepoint { .. }
-        | Statement::ReleaseSavepoint { .. } => Err(Report::new(
+    use TransactionStatement::{Begin, End, Release, RollbackTo, Savepoint};
+    match *statement.tree {
+        Statement::Transaction(
+            Begin { .. } | End { .. } | Savepoint(_) | Release(_) | RollbackTo(_),
+        ) => Err(Report::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "unsupported transaction command in PL/pgSQL",
         )),

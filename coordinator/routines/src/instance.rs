@@ -16,7 +16,7 @@ use functions::domains::Guard;
 use parking_lot::Mutex;
 use plpgsql::tree::{DeclaredType, Program, Variable};
 use schema::target_table::{check_domain, guard};
-use sqlparser::ast::{Ident, ObjectName};
+use syntax::ast::ObjectName;
 
 use crate::in_place::Appended;
 use crate::names::Use;
@@ -97,7 +97,7 @@ impl Instance {
         }
         let fragments = program.fragments;
         let named = |parts: &Vec<String>| {
-            binder::expr::collation::named_collation(&object_name(parts), &settings)
+            binder::expr::collation::named_collation(&ObjectName::new(parts), &settings)
                 .map_err(|error| error.report())
         };
         let collations = program
@@ -217,16 +217,12 @@ fn missing_column(column: &str, relation: &str) -> Report {
     )
 }
 
-fn object_name(parts: &[String]) -> ObjectName {
-    ObjectName::from(parts.iter().map(|part| Ident::with_quote('"', part)).collect::<Vec<_>>())
-}
-
 fn relation(
     session: &SessionState,
     parts: &[String],
     settings: &SessionSettings,
 ) -> Result<Arc<binder::schema::RelationInfo>, Report> {
-    binder::find_relation(&object_name(parts), session.view().as_ref(), settings)
+    binder::find_relation(&ObjectName::new(parts), session.view().as_ref(), settings)
         .map_err(|error| error.report())
 }
 

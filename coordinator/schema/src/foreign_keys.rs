@@ -18,6 +18,7 @@ use functions::context::SessionSettings;
 use functions::resolve::casts_implicitly;
 use partition::key::{KeyColumn, KeySchema};
 use query::row_expression::RowExpression;
+use syntax::ast::Expr;
 use types::format_settings::FormatSettings;
 
 use crate::target_table::position;
@@ -86,8 +87,13 @@ impl CompiledKey {
         let (parent_columns, parent_types) =
             columns_of(&parent, &definition.referenced_columns).ok_or_else(gone)?;
         let cast = |from: SqlType, to: SqlType| -> Result<RowExpression, Report> {
-            let bound = binder::bind_expression("c", &[("c".to_owned(), from, None)], to, settings)
-                .map_err(|e| e.report())?;
+            let bound = binder::bind_expression(
+                &Expr::column(["c"]),
+                &[("c".to_owned(), from, None)],
+                to,
+                settings,
+            )
+            .map_err(|e| e.report())?;
             RowExpression::compile(&bound.expr, &[("t", &[from])], &[], to, settings)
         };
         let (mut conversions, mut assigned) = (Vec::new(), Vec::new());

@@ -1,33 +1,23 @@
-//! Names of objects as SQL text (folding, quoting and splitting), and two adjustments of SQL text
+//! Names of objects as SQL text (quoting and splitting), and two adjustments of SQL text
 //! and positions for error messages.
 
 use catalog::state::CatalogState;
 use common::collations::Collation;
 use common::error::Report;
 use common::sqlstate::SqlState;
-use sqlparser::ast::{Expr, Ident, ObjectName};
+use syntax::ast::{Kind, ObjectName, Special};
 use types::text::quoting::quote_ident;
 
-/// The schema, if given, and the name, both folded. A leading database name is dropped.
+/// The schema, if given, and the name. A leading database name is dropped.
 pub fn split_name(name: &ObjectName) -> Result<(Option<String>, String), Report> {
-    let mut parts = Vec::with_capacity(name.0.len());
-    for part in &name.0 {
-        let ident =
-            part.as_ident().ok_or_else(|| Report::unsupported(format!("the name {name}")))?;
-        parts.push(folded(ident));
-    }
+    let mut parts = name.parts();
     match (parts.pop(), parts.pop()) {
         (Some(last), schema) if parts.len() <= 1 => Ok((schema, last)),
         _ => Err(Report::new(
             SqlState::SYNTAX_ERROR,
-            format!("improper qualified name (too many dotted names): {name}"),
+            format!("improper qualified name (too many dotted names): {}", name.dotted()),
         )),
     }
-}
-
-/// An identifier as PostgreSQL folds it.
-pub fn folded(ident: &Ident) -> String {
-    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
 }
 
 /// `schema.name`, each quoted as it must be.
@@ -78,8 +68,8 @@ pub fn index_expression_text(text: &str) -> String {
     let plain: String = std::iter::once(start)
         .chain(parts.map(|part| part.split_once("\".").map_or(part, |(_, name)| name)))
         .collect();
-    match syntax::parse::parse_expression(text) {
-        Ok(Expr::Identifier(_) | Expr::Function(_) | Expr::Extract { .. }) => plain,
+    match syntax::parse::parse_expression(text).map(|tree| tree.kind) {
+        Ok(Kind::Column(_) | Kind::Call(_) | Kind::Special(Special::Extract, _)) => plain,
         _ => format!("({plain})"),
     }
 }
@@ -93,13 +83,11 @@ pub fn in_statement(mut error: Report, body: &str, source: &str) -> Report {
     error
 }
 
-/// A COLLATE clause that every session reads alike, after a space; nothing for no collation.
-pub fn collate_clause(state: &CatalogState, collation: Option<Collation>) -> String {
-    let Some(collation) = collation.map(Collation::definition) else { return String::new() };
-    let schema = state
-        .schema(collation.schema)
-        .map_or_else(|| "pg_catalog".to_owned(), |schema| schema.name.clone());
-    format!(" COLLATE {}", qualified(&schema, &collation.name))
+/// The name of a collation that every session reads alike.
+pub fn collation_name(state: &CatalogState, collation: Collation) -> ObjectName {
+    let collation = collation.definition();
+    let schema = state.schema(collation.schema).map_or("pg_catalog", |schema| &schema.name);
+    ObjectName::new([schema, &collation.name])
 }
 
 #[cfg(test)]

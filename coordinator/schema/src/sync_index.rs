@@ -179,7 +179,7 @@ pub fn bind_computation(
     settings: &SessionSettings,
 ) -> Result<TypedExpr, Report> {
     let (columns, reader) = (stored_columns(&table.columns), settings.for_definition());
-    binder::bind_expression(&computation.text, &columns, computation.ty, &reader)
+    binder::bind_stored(&computation.text, &columns, computation.ty, &reader)
         .map_err(|e| e.report())
 }
 

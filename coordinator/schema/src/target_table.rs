@@ -139,8 +139,7 @@ impl TargetTable {
         let reader = LazyCell::new(|| settings.for_definition());
         let mut calls_routines = false;
         let mut compile = |text: &str, ty: SqlType| {
-            let bound =
-                binder::bind_expression(text, &names, ty, &reader).map_err(|e| e.report())?;
+            let bound = binder::bind_stored(text, &names, ty, &reader).map_err(|e| e.report())?;
             calls_routines |= has_call(&bound.expr);
             RowExpression::compile(&bound.expr, &[("t", &types)], &[], ty, settings)
                 .map(|compiled| (compiled, bound.expr))

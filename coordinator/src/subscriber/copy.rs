@@ -12,9 +12,9 @@ use futures::future::try_join_all;
 use futures::{FutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use publisher::{Lsn, PublishedTable, Publisher, failed, published_tables};
+use syntax::ast::Query;
 use tokio_postgres::Client;
 use tokio_util::sync::CancellationToken;
-use types::text::quoting::quote_ident;
 
 use super::local::Local;
 use super::{Job, WORKING_TIME};
@@ -120,7 +120,7 @@ async fn copy_in_turn(
             let rows = copy_table(&mut local, &source, at, &due).await.map_err(context)?;
             tracing::info!(
                 subscription = job.subscription.name,
-                table = name,
+                table = %name,
                 rows,
                 "copied a table"
             );
@@ -135,18 +135,18 @@ async fn copy_in_turn(
 async fn copy_table(local: &mut Local, source: &Client, at: Lsn, due: &Due) -> Result<u64, Report> {
     local.begin_entry(due.entry, at).await?;
     let name = local.name_of(&due.local);
-    let columns: Vec<String> = due.published.columns.iter().map(|name| quote_ident(name)).collect();
+    let columns = &due.published.columns;
     let rows = source.copy_out(&due.published.copy_statement()).await.map_err(failed)?;
     let (mut rows, mut chunk, mut count) = (std::pin::pin!(rows), Vec::new(), 0);
     // COPY has no empty list of columns.
     if columns.is_empty() {
         while rows.try_next().await.map_err(failed)?.is_some() {
-            local.command(&format!("INSERT INTO {name} DEFAULT VALUES")).await?;
+            local.command(Query::insert(name.clone(), Vec::new(), None, None)).await?;
             count += 1;
         }
         return local.commit().await.map(|()| count);
     }
-    let mut copy = local.begin_copy(&name, &columns).await?;
+    let mut copy = local.begin_copy(&name, columns).await?;
     while let Some(row) = rows.try_next().await.map_err(failed)? {
         chunk.extend_from_slice(&row);
         if chunk.len() >= CHUNK_BYTES {

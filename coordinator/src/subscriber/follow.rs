@@ -5,6 +5,9 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
+use syntax::statement::Statement;
+use syntax::table::Truncate;
+use types::text::quoting::quote_ident;
 
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
@@ -126,13 +129,16 @@ async fn start(
         let message = format!(
             "replication slot \"{slot}\" no longer has the changes from {stored} to {confirmed}"
         );
-        let skip = job.alter(&format!("SKIP (lsn = '{confirmed}')"));
+        let skip = format!(
+            "ALTER SUBSCRIPTION {} SKIP (lsn = '{confirmed}')",
+            quote_ident(&job.subscription.name)
+        );
         return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
             .with_hint(format!("Copy the tables again, or do without those changes: {skip}")));
     }
     local.begin_at(stored).await?;
     if is_accepted {
-        local.command(&job.alter("SKIP (lsn = NONE)")).await?;
+        local.command(job.end_skip()).await?;
     }
     local.commit_at(confirmed, None).await?;
     if is_accepted {
@@ -204,7 +210,7 @@ impl Follower<'_> {
         (self.stored, self.has_stored_error) = (self.reached, false);
         (self.is_open, self.since) = (false, Instant::now());
         if self.job.subscription.skip.is_some_and(|skip| skip < self.stored.0) {
-            self.local.command(&self.job.alter("SKIP (lsn = NONE)")).await?;
+            self.local.command(self.job.end_skip()).await?;
         }
         Ok(())
     }
@@ -327,8 +333,8 @@ impl Follower<'_> {
             return Ok(());
         }
         self.write_pending().await?;
-        let identity = if restarts_identity { "RESTART" } else { "CONTINUE" };
-        self.local.command(&format!("TRUNCATE {} {identity} IDENTITY", names.join(", "))).await?;
+        let truncate = Truncate { tables: names, restarts_identity, cascade: false };
+        self.local.command(Statement::Truncate(truncate)).await?;
         self.mappings.clear();
         Ok(())
     }

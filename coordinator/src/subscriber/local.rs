@@ -17,8 +17,15 @@ use executor::result::{RowReader, StatementResult};
 use futures::FutureExt;
 use publisher::Lsn;
 use publisher::pgoutput::Value;
+use syntax::ast::{
+    Body, Expr, Ident, Literal, ObjectName, OnConflict, Query, Select, Source, Test,
+};
+use syntax::parse::ParsedStatement;
+use syntax::position::Span;
+use syntax::statement::Statement;
+use syntax::statement::copy::{Copy, CopyFile, CopyRows};
+use syntax::statement::transaction::{Modes, TransactionStatement};
 use types::system::object_names;
-use types::text::quoting::quote_ident;
 use types::value::text_input;
 
 use crate::session::Session;
@@ -26,35 +33,33 @@ use crate::session::Session;
 /// Ordinary triggers and foreign keys do not act in it.
 pub(super) struct Local {
     session: Session,
-    progress: String,
+    progress: ObjectName,
 }
 
 impl Local {
     pub(super) fn new(mut session: Session, subscription: &Subscription) -> Result<Self, Report> {
         session.settings.set("session_replication_role", "replica")?;
         session.settings.set("search_path", "pg_catalog")?;
-        Ok(Self { session, progress: format!("{}.{PROGRESS}", subscription.schema()) })
+        Ok(Self { session, progress: ObjectName::new([&subscription.schema(), PROGRESS]) })
     }
 
     pub(super) fn state(&self) -> Arc<CatalogState> {
         self.session.state()
     }
 
-    /// A table's name in SQL.
-    pub(super) fn name_of(&self, table: &Table) -> String {
-        let schema = self.state().schema(table.schema).map(|it| quote_ident(&it.name));
-        format!("{}.{}", schema.unwrap_or_default(), quote_ident(&table.name))
+    /// A table's name, with its schema.
+    pub(super) fn name_of(&self, table: &Table) -> ObjectName {
+        ObjectName::new(
+            self.state().schema(table.schema).iter().map(|it| &it.name).chain([&table.name]),
+        )
     }
 
     pub(super) fn prepare(
         &self,
-        sql: &str,
+        statement: impl Into<Statement>,
         declared: Vec<Option<SqlType>>,
     ) -> Result<Arc<Prepared>, Report> {
-        match &self.session.hosts.statements.parse(sql)?[..] {
-            [statement] => self.session.prepare(statement, declared),
-            _ => Err(Report::internal("a subscription runs one statement at a time")),
-        }
+        self.session.prepare(&ParsedStatement::built(statement), declared)
     }
 
     pub(super) fn datum(&self, value: &Value, ty: SqlType) -> Result<Datum, Report> {
@@ -95,12 +100,12 @@ impl Local {
         }
     }
 
-    pub(super) async fn command(&mut self, sql: &str) -> Result<(), Report> {
-        self.execute(&self.prepare(sql, Vec::new())?, Vec::new()).await.map(drop)
+    pub(super) async fn command(&mut self, statement: impl Into<Statement>) -> Result<(), Report> {
+        self.execute(&self.prepare(statement, Vec::new())?, Vec::new()).await.map(drop)
     }
 
     pub(super) async fn commit(&mut self) -> Result<(), Report> {
-        self.command("COMMIT").await?;
+        self.command(end(true)).await?;
         self.session.end_transaction_locks().await;
         self.session.end_notifications(true).await
     }
@@ -108,19 +113,29 @@ impl Local {
     /// Also after a statement that was dropped.
     pub(super) async fn roll_back(&mut self) {
         self.session.statement_failed();
-        if let Err(error) = self.command("ROLLBACK").await {
+        if let Err(error) = self.command(end(false)).await {
             tracing::debug!(%error, "a subscription's transaction ends with its session");
         }
     }
 
-    /// Begins a COPY in text format. The names are quoted.
+    /// Begins a COPY in text format.
     pub(super) async fn begin_copy(
         &mut self,
-        table: &str,
+        table: &ObjectName,
         columns: &[String],
     ) -> Result<Box<CopyIn>, Report> {
-        let columns = columns.join(", ");
-        let prepared = self.prepare(&format!("COPY {table} ({columns}) FROM STDIN"), Vec::new())?;
+        let rows = CopyRows::Table {
+            name: table.clone(),
+            columns: columns.iter().map(Ident::new).collect(),
+        };
+        let copy = Copy {
+            rows,
+            is_from: true,
+            file: CopyFile::Client,
+            options: Vec::new(),
+            condition: None,
+        };
+        let prepared = self.prepare(Statement::Copy(Box::new(copy)), Vec::new())?;
         match self.session.execute(&prepared, Vec::new()).boxed().await? {
             StatementResult::CopyIn(copy) => Ok(copy),
             _ => Err(Report::internal("COPY takes no rows")),
@@ -137,8 +152,11 @@ impl Local {
 
     /// The stored position of each entry, and whether an error is stored.
     pub(super) async fn positions(&mut self) -> Result<(BTreeMap<u64, Lsn>, bool), Report> {
-        let sql = format!("SELECT entry, lsn, error IS NOT NULL FROM {}", self.progress);
-        let prepared = self.prepare(&sql, Vec::new())?;
+        let outputs = [column("entry"), column("lsn"), column("error").is_not(Test::Null)];
+        let prepared = self.prepare(
+            Select::of(outputs).reading(Source::table(self.progress.clone())),
+            Vec::new(),
+        )?;
         let StatementResult::Rows { columns, rows, .. } =
             self.session.execute(&prepared, Vec::new()).boxed().await?
         else {
@@ -157,17 +175,33 @@ impl Local {
 
     /// Begins the transaction that copies a table. A second one for the entry waits, and fails.
     pub(super) async fn begin_entry(&mut self, entry: u64, at: Lsn) -> Result<(), Report> {
-        self.command("BEGIN").await?;
-        let sql = format!("INSERT INTO {} VALUES ($1, $2) ON CONFLICT DO NOTHING", self.progress);
-        self.change_progress(&sql, vec![Datum::Int8(entry.cast_signed()), position(at)]).await
+        self.command(begin()).await?;
+        let mut insert = Query::values([1, 2].map(Expr::parameter)).inserted(
+            self.progress.clone(),
+            Vec::new(),
+            None,
+        );
+        if let Body::Insert(insert) = &mut insert.body {
+            insert.on_conflict = Some(OnConflict {
+                arbiter: None,
+                assignments: Vec::new(),
+                filter: None,
+                span: Span::NONE,
+            });
+        }
+        self.change_progress(insert, vec![Datum::Int8(entry.cast_signed()), position(at)]).await
     }
 
     /// Begins a transaction that applies the changes after the stored position.
     pub(super) async fn begin_at(&mut self, stored: Lsn) -> Result<(), Report> {
-        self.command("BEGIN").await?;
-        let sql = format!("UPDATE {} SET pid = $1 WHERE entry = 0 AND lsn = $2", self.progress);
-        self.change_progress(&sql, vec![Datum::Int4(self.session.connected.pid), position(stored)])
-            .await
+        self.command(begin()).await?;
+        let is_at = column("lsn").binary("=", Expr::parameter(2));
+        let update = self.update([("pid", Expr::parameter(1))], Some(is_at));
+        self.change_progress(
+            update,
+            vec![Datum::Int4(self.session.connected.pid), position(stored)],
+        )
+        .await
     }
 
     /// Commits it. `committed` is the time of its last transaction at the publisher.
@@ -176,20 +210,38 @@ impl Local {
         reached: Lsn,
         committed: Option<i64>,
     ) -> Result<(), Report> {
-        let set = "lsn = $1, committed = coalesce($2, committed), stored = now(), error = NULL";
-        let sql = format!("UPDATE {} SET {set} WHERE entry = 0", self.progress);
+        let values = [
+            ("lsn", Expr::parameter(1)),
+            ("committed", Expr::coalesce(Expr::parameter(2), column("committed"))),
+            ("stored", Expr::call("now", [])),
+            ("error", Literal::Null.into()),
+        ];
         let committed = committed.map_or(Datum::Null, Datum::Timestamp);
-        self.change_progress(&sql, vec![position(reached), committed]).await?;
+        self.change_progress(self.update(values, None), vec![position(reached), committed]).await?;
         self.commit().await
     }
 
     pub(super) async fn store_error(&mut self, error: Option<String>) -> Result<(), Report> {
-        let sql = format!("UPDATE {} SET error = $1 WHERE entry = 0", self.progress);
-        self.change_progress(&sql, vec![error.map_or(Datum::Null, Datum::Text)]).await
+        let update = self.update([("error", Expr::parameter(1))], None);
+        self.change_progress(update, vec![error.map_or(Datum::Null, Datum::Text)]).await
     }
 
-    async fn change_progress(&mut self, sql: &str, parameters: Vec<Datum>) -> Result<(), Report> {
-        if self.execute(&self.prepare(sql, Vec::new())?, parameters).await? == 1 {
+    /// An UPDATE of the subscription's own entry.
+    fn update<const N: usize>(&self, values: [(&str, Expr); N], condition: Option<Expr>) -> Query {
+        let is_own = column("entry").binary("=", Expr::number(0));
+        Query::update(
+            self.progress.clone().into(),
+            values,
+            Expr::all([is_own].into_iter().chain(condition)),
+        )
+    }
+
+    async fn change_progress(
+        &mut self,
+        change: Query,
+        parameters: Vec<Datum>,
+    ) -> Result<(), Report> {
+        if self.execute(&self.prepare(change, Vec::new())?, parameters).await? == 1 {
             return Ok(());
         }
         Err(Report::new(
@@ -201,4 +253,16 @@ impl Local {
 
 fn position(Lsn(position): Lsn) -> Datum {
     Datum::Int8(position.cast_signed())
+}
+
+fn column(name: &str) -> Expr {
+    Expr::column([name])
+}
+
+fn begin() -> Statement {
+    Statement::Transaction(TransactionStatement::Begin { is_start: false, modes: Modes::default() })
+}
+
+fn end(commits: bool) -> Statement {
+    Statement::Transaction(TransactionStatement::End { commits, chain: false })
 }

@@ -9,6 +9,8 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use publisher::pgoutput::{Change, Row, Value};
+use syntax::ast;
+use syntax::ast::{Body, Delete, Expr, Ident, Query, Select, Source};
 use types::copy::{CopyFormat, CopyOptions, CopyWriter};
 
 use super::local::Local;
@@ -91,7 +93,7 @@ impl Pending {
         }
         if !data.is_empty() {
             let names: Vec<String> = target.columns.iter().map(|it| it.name.clone()).collect();
-            let mut copy = local.begin_copy(&target.name, &names).await?;
+            let mut copy = local.begin_copy(&target.only.name, &names).await?;
             local.push(&mut copy, &data).await?;
             local.end_copy(copy).await?;
         }
@@ -107,17 +109,29 @@ fn is_plain(ty: SqlType) -> bool {
 async fn delete(keys: &[Vec<Value>], target: &mut Target, local: &mut Local) -> Result<(), Report> {
     let types = target.key_types(local)?;
     let names = target.key.iter().map(|at| &target.columns[*at].name);
-    let (lists, conditions): (Vec<_>, Vec<_>) = names
-        .zip(1..)
-        .map(|(name, n)| (format!("unnest(${n}) AS k{n}"), format!("t.{name} = u.k{n}")))
-        .unzip();
-    let (only, lists, conditions) = (&target.only, lists.join(", "), conditions.join(" AND "));
-    let sql = match &target.key[..] {
-        [column] => format!("DELETE FROM {only} WHERE {} = ANY ($1)", target.columns[*column].name),
-        _ => format!("DELETE FROM {only} AS t USING (SELECT {lists}) AS u WHERE {conditions}"),
+    let query = match (&target.key[..], names.zip(1..)) {
+        ([column], _) => {
+            let is_listed =
+                Expr::column([&target.columns[*column].name]).is_among(Expr::parameter(1));
+            Query::delete(target.only.clone(), Some(is_listed))
+        }
+        (_, names) => {
+            let lists = names
+                .clone()
+                .map(|(name, n)| Expr::call("unnest", [Expr::parameter(n)]).named(name));
+            let equal = names
+                .map(|(name, _)| Expr::column(["t", name]).binary("=", Expr::column(["u", name])));
+            let delete = Delete {
+                target: ast::Target { relation: target.only.clone(), alias: Some(Ident::new("t")) },
+                using: vec![Source::query(Select::of(lists)).named("u").into()],
+                filter: Some(Expr::all(equal)),
+                returning: Vec::new(),
+            };
+            Body::Delete(Box::new(delete)).into()
+        }
     };
     let prepared =
-        local.prepare(&sql, types.iter().map(|ty| Some(SqlType::array_of(*ty))).collect())?;
+        local.prepare(query, types.iter().map(|ty| Some(SqlType::array_of(*ty))).collect())?;
     let array = |(at, ty): (usize, &SqlType)| {
         keys.iter()
             .map(|key| local.datum(&key[at], *ty))

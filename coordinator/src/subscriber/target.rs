@@ -10,6 +10,7 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use executor::prepared::Prepared;
 use publisher::pgoutput::{Change, Relation, Row, Value};
+use syntax::ast::{Expr, Ident, Kind, Overriding, Query, RelationName, Select, Source, TypeName};
 use types::text::quoting::quote_ident;
 
 use super::local::Local;
@@ -21,7 +22,6 @@ const STATEMENTS_MAX: usize = 64;
 pub(super) struct Mapped {
     /// In the publisher's rows.
     pub(super) at: usize,
-    /// Quoted.
     pub(super) name: String,
     pub(super) ty: SqlType,
     /// No UPDATE can assign it.
@@ -40,9 +40,10 @@ enum Shape {
 
 /// Holds for one definition of each table.
 pub(super) struct Target {
+    /// As messages show it.
     pub(super) name: String,
-    /// The same without the tables that inherit from it.
-    pub(super) only: String,
+    /// Without the tables that inherit from it.
+    pub(super) only: RelationName,
     pub(super) columns: Vec<Mapped>,
     /// The columns that find a row, as indexes into those.
     pub(super) key: Vec<usize>,
@@ -84,7 +85,7 @@ impl Target {
             if is_stored(&column) {
                 identity.extend(is_identity.then_some((column, columns.len())));
                 let is_fixed = column.generated == Some(Generated::IdentityAlways);
-                columns.push(Mapped { at, name: quote_ident(published), ty: column.ty, is_fixed });
+                columns.push(Mapped { at, name: published.clone(), ty: column.ty, is_fixed });
             }
         }
         let of_identity = |attnum: &i16| {
@@ -98,14 +99,14 @@ impl Target {
             if is_partitioned { local.state().descendants(table.oid) } else { Vec::new() };
         let mut triggers = partitions.iter().flat_map(|it| &it.triggers).chain(&table.triggers);
         Ok(Self {
-            only: if is_partitioned { name.clone() } else { format!("ONLY {name}") },
+            name: name.to_string(),
+            only: RelationName { name, is_only: !is_partitioned },
             is_unique: unique.is_some(),
             key: unique.unwrap_or_else(|| identity.iter().map(|(_, at)| *at).collect()),
             is_complete: table.visible_columns().filter(is_stored).count() == columns.len(),
             has_triggers: triggers.any(|trigger| trigger.is_active(true)),
             width: relation.columns.len(),
             statements: HashMap::new(),
-            name,
             columns,
         })
     }
@@ -147,7 +148,11 @@ impl Target {
             } else {
                 b"null"
             };
-            format!(", {} = {}", self.columns[*column].name, String::from_utf8_lossy(text))
+            format!(
+                ", {} = {}",
+                quote_ident(&self.columns[*column].name),
+                String::from_utf8_lossy(text)
+            )
         };
         let key: String = self.key.iter().zip(self.key_of(row)).map(shown).collect();
         format!("{verb} {}{key}", self.name)
@@ -233,8 +238,8 @@ impl Target {
         if let Some(known) = self.statements.get(shape) {
             return Ok(Arc::clone(known));
         }
-        let (sql, declared) = self.text(shape);
-        let prepared = local.prepare(&sql, declared)?;
+        let (query, declared) = self.query(shape);
+        let prepared = local.prepare(query, declared)?;
         if self.statements.len() >= STATEMENTS_MAX {
             self.statements.clear();
         }
@@ -244,46 +249,59 @@ impl Target {
 
     /// Without a unique key, values are compared as text, since not all types have an equality, and
     /// one of several equal rows is changed.
-    fn text(&self, shape: &Shape) -> (String, Vec<Option<SqlType>>) {
-        let (Self { name, only, columns, .. }, (new, old)) = (self, self.parameters(shape));
+    fn query(&self, shape: &Shape) -> (Query, Vec<Option<SqlType>>) {
+        let (Self { only, columns, .. }, (new, old)) = (self, self.parameters(shape));
         let mut declared = vec![None; new.len()];
         let (mut conditions, mut assignments) = (Vec::new(), Vec::new());
+        let text = |value: Expr| value.cast(TypeName::built_in("text"));
         for column in old.iter().map(|at| &columns[*at]) {
             declared.push((!self.is_unique).then_some(column.ty));
-            let (name, n) = (&column.name, declared.len());
-            conditions.push(match self.is_unique {
-                true => format!("{name} = ${n}"),
-                false => format!("{name}::text IS NOT DISTINCT FROM ${n}::text"),
+            let (own, given) = (Expr::column([&column.name]), Expr::parameter(declared.len()));
+            conditions.push(if self.is_unique {
+                own.binary("=", given)
+            } else {
+                text(own).is_same(text(given))
             });
         }
         let operator = if matches!(shape, Shape::Differs(_)) { "<>" } else { "=" };
         for (column, n) in new.iter().map(|at| &columns[*at]).zip(1..) {
-            let list = if column.is_fixed { &mut conditions } else { &mut assignments };
-            list.push(format!("{} {operator} ${n}", column.name));
+            if column.is_fixed {
+                conditions.push(Expr::column([&column.name]).binary(operator, Expr::parameter(n)));
+            } else {
+                assignments.push((column.name.as_str(), Expr::parameter(n)));
+            }
         }
-        let mut condition = conditions.join(" AND ");
+        let select = |output: Expr, condition| {
+            Query::from(
+                Select::of([output]).reading(Source::from(only.clone())).filtered(condition),
+            )
+        };
         if !self.is_unique {
-            condition +=
-                &format!(" AND ctid = (SELECT ctid FROM {only} WHERE {condition} LIMIT 1)");
+            let first = select(Expr::column(["ctid"]), Expr::all(conditions.clone())).limited(1);
+            conditions
+                .push(Expr::column(["ctid"]).binary("=", Kind::Subquery(Box::new(first)).into()));
         }
-        let sql = match shape {
-            Shape::Insert if columns.is_empty() => format!("INSERT INTO {name} DEFAULT VALUES"),
+        let condition = Expr::all(conditions);
+        let query = match shape {
             Shape::Insert => {
-                let (names, values): (Vec<_>, Vec<_>) =
-                    columns.iter().zip(1..).map(|(it, n)| (&*it.name, format!("${n}"))).unzip();
-                let (names, values) = (names.join(", "), values.join(", "));
-                format!("INSERT INTO {name} ({names}) OVERRIDING SYSTEM VALUE VALUES ({values})")
+                let names = columns.iter().map(|it| Ident::new(&it.name)).collect();
+                let row = (!columns.is_empty())
+                    .then(|| Query::values((1..=columns.len()).map(Expr::parameter)));
+                Query::insert(
+                    only.name.clone(),
+                    names,
+                    row.is_some().then_some(Overriding::System),
+                    row,
+                )
             }
             // It changes nothing, and counts as not finding its row.
             Shape::Update(_) if assignments.is_empty() => {
-                format!("DELETE FROM {only} WHERE false AND {condition}")
+                Query::delete(only.clone(), Some(Expr::all([false.into(), condition])))
             }
-            Shape::Update(_) => {
-                format!("UPDATE {only} SET {} WHERE {condition}", assignments.join(", "))
-            }
-            Shape::Delete => format!("DELETE FROM {only} WHERE {condition}"),
-            Shape::Differs(_) => format!("SELECT 1 FROM {only} WHERE {condition}"),
+            Shape::Update(_) => Query::update(only.clone(), assignments, condition),
+            Shape::Delete => Query::delete(only.clone(), Some(condition)),
+            Shape::Differs(_) => select(Expr::number(1), condition),
         };
-        (sql, declared)
+        (query, declared)
     }
 }

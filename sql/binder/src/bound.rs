@@ -4,8 +4,8 @@ use common::collations::Collation;
 use common::ids::Oid;
 use common::types::SqlType;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use sqlparser::ast::Statement;
-use syntax::rewrite::row_lock::RowLockStrength;
+use syntax::ast::{LockPolicy, Query, RowLockStrength};
+use syntax::statement::Statement;
 use syntax::statement::cursor::Movement;
 
 /// How EXPLAIN writes the plan.
@@ -199,15 +199,6 @@ pub struct BoundPart {
     pub is_unread: bool,
 }
 
-/// What happens to a row that another transaction has locked. Where a table has several clauses,
-/// the last of these counts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum LockPolicy {
-    Wait,
-    SkipLocked,
-    NoWait,
-}
-
 /// One table whose rows a query locks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BoundRowLock {
@@ -236,12 +227,13 @@ pub struct BoundLocking {
 
 /// Where a locking query is written. A WITH query is bound again for each reference, but must lock
 /// once: a second run could find other rows free.
-#[derive(PartialEq, Eq, Debug)]
+#[derive(PartialEq, Debug)]
 pub struct LockingOrigin {
     /// The views in whose definitions it stands.
     pub(crate) views: Vec<Oid>,
-    pub(crate) span: sqlparser::tokenizer::Span,
-    pub(crate) query: sqlparser::ast::Query,
+    /// Where it begins in its text.
+    pub(crate) offset: usize,
+    pub(crate) query: Query,
 }
 
 impl BoundLocking {
@@ -356,20 +348,10 @@ pub enum BoundStatement {
     },
     /// DECLARE, FETCH, MOVE, CLOSE.
     Cursor(Box<BoundCursor>),
-    /// The command tag of [`syntax::parse::ParsedStatement::maintenance`].
-    Maintenance(&'static str),
-    /// DDL that the parser does not know.
-    Object(std::sync::Arc<syntax::statement::object::ObjectStatement>),
     /// CALL.
     Call(Box<BoundCall>),
-    /// DO, and what makes and changes functions.
-    Routine(std::sync::Arc<syntax::statement::routine::RoutineStatement>),
-    /// CREATE DATABASE and its like.
-    Database(std::sync::Arc<syntax::statement::database::DatabaseStatement>),
-    /// PREPARE TRANSACTION and what ends such ones.
-    TwoPhase(syntax::statement::transaction::TwoPhase),
     /// DDL, COPY, transaction control, SET, SHOW, …
-    Utility(Box<Statement>),
+    Utility(std::sync::Arc<Statement>),
     /// No statement at all.
     Empty,
 }

@@ -36,13 +36,12 @@ use functions::effects::has_subquery;
 use functions::evaluation::live_settings::Readers;
 use functions::routines::Routine;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::Ident;
-use syntax::position::Location;
+use syntax::position::Span;
 use syntax::variables::Names;
 
 use crate::accesses::Accesses;
 use crate::bound::{BoundLocking, BoundPart};
-use crate::error::BindError;
+
 use crate::schema::{CatalogView, ViewInfo};
 use scope::MissingRows;
 use settings::ActiveSettings;
@@ -52,8 +51,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) view: &'a dyn CatalogView,
     pub(crate) settings: ActiveSettings<'a>,
     pub(crate) parameters: &'a ParameterTypes,
-    /// The text that positions count in.
-    pub(crate) source: &'a str,
+    /// The bytes of the statement's text, with which the limits of its work grow.
+    pub(crate) length: usize,
     /// Variables of the program around the statement.
     pub(crate) names: Option<&'a dyn Names>,
     /// The text may name relations by their oids, as views' texts do.
@@ -93,7 +92,7 @@ pub(crate) struct Binder<'a> {
     pub(crate) open_literals: RefCell<HashMap<Expr, TypedExpr>>,
     /// Where columns stand for the first time outside of aggregates: grouping may refuse them
     /// later.
-    pub(crate) column_locations: RefCell<HashMap<Column, Location>>,
+    pub(crate) column_locations: RefCell<HashMap<Column, Span>>,
     /// The columns of JOIN … USING that are computed, each with what it is: grouping by that will
     /// do.
     pub(crate) merged_values: RefCell<HashMap<Expr, Expr>>,
@@ -119,13 +118,13 @@ impl<'a> Binder<'a> {
         view: &'a dyn CatalogView,
         settings: &'a SessionSettings,
         parameters: &'a ParameterTypes,
-        source: &'a str,
+        length: usize,
     ) -> Self {
         Self {
             view,
             settings: ActiveSettings::new(settings),
             parameters,
-            source,
+            length,
             names: None,
             is_own: false,
             inlining: Vec::new(),
@@ -150,7 +149,7 @@ impl<'a> Binder<'a> {
             locked_names: RefCell::default(),
             locking: RefCell::default(),
             with_row_keys: Cell::new(false),
-            steps_left: Cell::new(STEPS_MAX + source.len()),
+            steps_left: Cell::new(STEPS_MAX + length),
             expansions: Cell::new(0),
         }
     }
@@ -166,20 +165,6 @@ impl<'a> Binder<'a> {
         let id = self.next_id.get();
         self.next_id.set(id + 1);
         format!("{prefix}{id}")
-    }
-
-    /// Where an identifier stands in the text.
-    pub(crate) fn position(&self, ident: &Ident) -> Option<u32> {
-        if self.views.borrow().is_empty() {
-            syntax::position::position_of(ident.span.start, self.source)
-        } else {
-            None
-        }
-    }
-
-    /// An error at the position of an identifier.
-    pub(crate) fn error_at(&self, ident: &Ident, error: BindError) -> BindError {
-        error.at(self.position(ident))
     }
 }
 

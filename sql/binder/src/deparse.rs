@@ -83,9 +83,9 @@ pub type Rows<'a> = &'a [(&'a str, &'a [(String, SqlType)])];
 impl Deparser<'_> {
     /// The query of a view whose columns have these names.
     pub fn query(&self, view: &Arc<ViewInfo>, names: &[String]) -> Result<String> {
-        let query = crate::view::query_of(view)?;
+        let query = parse::parse_query(&view.query)?;
         let parameters = ParameterTypes::default();
-        let binder = Binder::new(self.view, self.settings, &parameters, "");
+        let binder = Binder::new(self.view, self.settings, &parameters, 0);
         binder.views.borrow_mut().push(Arc::clone(view));
         let wanted = self.column_types(view, true);
         let write = |writer: &Writer<'_, '_>| {
@@ -114,9 +114,9 @@ impl Deparser<'_> {
     /// A query's columns; `None` when it is refused. Unless `is_stored`, its names mean what they
     /// mean to the reader.
     fn columns(&self, view: &Arc<ViewInfo>, is_stored: bool) -> Option<Vec<Output>> {
-        let query = crate::view::query_of(view).ok()?;
+        let query = parse::parse_query(&view.query).ok()?;
         let parameters = ParameterTypes::default();
-        let binder = Binder::new(self.view, self.settings, &parameters, "");
+        let binder = Binder::new(self.view, self.settings, &parameters, 0);
         binder.views.borrow_mut().push(Arc::clone(view));
         let bind =
             || binder.query(&query, None, None).and_then(|relation| binder.settled(relation));
@@ -150,7 +150,7 @@ impl Deparser<'_> {
     ) -> Result<Definition> {
         let tree = parse::parse_expression(text)?;
         let parameters = ParameterTypes::default();
-        let binder = Binder::new(self.view, self.settings, &parameters, text);
+        let binder = Binder::new(self.view, self.settings, &parameters, text.len());
         let mut scope = Scope::default();
         for (name, columns) in rows {
             let named: Vec<_> =

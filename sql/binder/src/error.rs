@@ -3,6 +3,7 @@
 use common::error::{ClauseProblem, ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use functions::error::FunctionError;
+use syntax::position::Span;
 
 /// Result of parsing and binding.
 pub type Result<T, E = BindError> = std::result::Result<T, E>;
@@ -18,6 +19,17 @@ pub enum BindError {
     Plan(#[from] datafusion::error::DataFusionError),
     #[error(transparent)]
     Function(#[from] FunctionError),
+    /// A name that is not in scope. The FROM clause around it may know more.
+    #[error("{0}")]
+    Unresolved(Report, Unresolved),
+}
+
+/// What an expression names in vain.
+#[derive(Debug)]
+pub enum Unresolved {
+    Item(String),
+    /// Without a qualifier.
+    Column(String),
 }
 
 impl BindError {
@@ -50,13 +62,13 @@ impl BindError {
 
     /// The same with a position, unless it has one or can have none.
     #[must_use]
-    pub fn at(self, position: Option<u32>) -> Self {
-        if matches!(self, Self::Function(FunctionError::Computed(_))) {
-            return self;
+    pub fn at(self, span: Span) -> Self {
+        match self {
+            Self::Function(FunctionError::Computed(_)) => self,
+            _ if span.position().is_none() => self,
+            Self::Unresolved(report, name) => Self::Unresolved(span.locate(report), name),
+            other => span.locate(other).into(),
         }
-        let mut report = self.report();
-        report.position = report.position.or(position);
-        report.into()
     }
 }
 
@@ -69,7 +81,7 @@ impl From<Report> for BindError {
 impl SqlError for BindError {
     fn sqlstate(&self) -> SqlState {
         match self {
-            Self::Refused(report) => report.sqlstate,
+            Self::Refused(report) | Self::Unresolved(report, _) => report.sqlstate,
             Self::Plan(_) => SqlState::FEATURE_NOT_SUPPORTED,
             Self::Function(error) => error.sqlstate(),
         }
@@ -77,7 +89,7 @@ impl SqlError for BindError {
 
     fn report(&self) -> Report {
         match self {
-            Self::Refused(report) => Report::clone(report),
+            Self::Refused(report) | Self::Unresolved(report, _) => Report::clone(report),
             Self::Function(error) => error.report(),
             Self::Plan(error) => match find_report(error) {
                 Some(report) => report.clone(),

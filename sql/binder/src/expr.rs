@@ -43,15 +43,12 @@ use datafusion::logical_expr::Expr;
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    AccessExpr, BinaryOperator, CastKind, Expr as Tree, Ident, Subscript, UnaryOperator,
-};
-use syntax::ident::{ident_name, is_bare_function};
-use syntax::operator::OperatorName;
+use syntax::ast::{Expr as Tree, Ident, Kind, ObjectName, Step, Test, TypeName};
 
 use crate::context::Binder;
 use crate::context::environment::{Environment, Truth};
 use crate::error::{BindError, Result};
+use crate::expr::positions::placed;
 
 /// A set-returning function where no rows can come out.
 pub(crate) fn sets_not_allowed(what: &str) -> BindError {
@@ -72,76 +69,108 @@ impl Binder<'_> {
         env.truth.set(truth_below(tree, before));
         let bound = self.expression_of(tree, env);
         env.truth.set(before);
-        self.with_changed_settings(tree, bound.map_err(|error| self.placed(tree, error))?, env)
+        self.with_changed_settings(tree, bound.map_err(|error| placed(tree, error))?, env)
     }
 
     fn expression_of(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
-        match tree {
-            Tree::Value(value) => self.literal(&value.value),
-            Tree::Identifier(ident) => self.column(ident, env),
-            Tree::CompoundIdentifier(parts) => self.qualified_column(parts, env),
-            Tree::BinaryOp { left, op, right } => self.binary(left, op, right, env),
-            Tree::UnaryOp { op: UnaryOperator::Not, expr } if is_in_subquery(expr) => {
-                match unnested(expr) {
-                    Tree::InSubquery { expr, subquery, negated } => {
-                        let left = self.row_entries(expr, env)?;
-                        self.in_subquery(left, subquery, !negated, env)
-                    }
-                    other => self.unary(UnaryOperator::Not, other, env),
-                }
+        match &tree.kind {
+            Kind::Literal(value) => literal::literal(value),
+            Kind::Parameter(number) => self.parameter(*number),
+            Kind::Column(name) => match name.single() {
+                Some(ident) => self.column(ident, env),
+                None => self.qualified_column(&name.0, env),
+            },
+            Kind::Star(name) => self.row_of_item(name, env),
+            Kind::Indirection(root, steps) => self.access(root, steps, env),
+            Kind::Default => Err(BindError::new(
+                SqlState::SYNTAX_ERROR,
+                "DEFAULT is not allowed in this context",
+            )),
+            Kind::CurrentOf(_) => Err(BindError::unsupported("WHERE CURRENT OF on this relation")),
+            Kind::SessionValue(name, digits) => {
+                let digits = digits.iter().map(|digits| literal::number(&digits.to_string()));
+                Ok(resolve::call(&self.cx(), name, digits.collect::<Result<_>>()?, false)?)
             }
-            Tree::UnaryOp { op, expr } => self.unary(*op, expr, env),
-            Tree::Nested(inner) => self.expression(inner, env),
-            Tree::Function(function) => self.function(function, env),
-            Tree::Cast { expr, data_type, .. }
-                if let Some(wants_array) = type_name::polymorphic(data_type) =>
-            {
-                let value = self.expression(expr, env)?;
-                if wants_array && !value.ty.is_array {
-                    return Err(BindError::new(
-                        SqlState::CANNOT_COERCE,
-                        format!("cannot cast type {} to anyarray", value.ty),
-                    ));
-                }
-                Ok(value)
+            Kind::Prefix(name, operand) => {
+                self.named_operator(name, vec![self.expression(operand, env)?])
             }
-            Tree::Cast {
-                kind: CastKind::Cast | CastKind::DoubleColon,
-                expr,
-                data_type,
-                format: None,
-            } => {
-                let named = type_name::named_type(data_type, &self.settings).map_err(|error| {
-                    self.at_cast(expr, data_type, self.missing_type(data_type, error))
-                })?;
-                let value = match expr.as_ref() {
-                    Tree::Array(array) if array.named && named.ty.is_array => {
-                        let array = self.array_as(array, named.ty.without_alias(), env)?;
-                        return self.in_domain(self.cast_to(array, named.ty)?, &named, false);
-                    }
-                    expr => self.expression(expr, env)?,
-                };
-                if value.ty == named.ty && value.ty.alias == named.ty.alias {
-                    return Ok(value);
-                }
-                let is_constant = value.is_unknown();
-                let cast = self
-                    .cast_to(value, named.ty)
-                    .and_then(|value| self.in_domain(value, &named, is_constant));
-                cast.map_err(|error| self.at_constant(expr, error))
+            Kind::Binary(left, name, right) => self.binary(left, name, right, env),
+            Kind::And(operands) => self.logical(operands, "AND", env),
+            Kind::Or(operands) => self.logical(operands, "OR", env),
+            Kind::Not(operand) => self.negation(operand, env),
+            Kind::Is { value, test, negated } => self.test(value, *test, *negated, env),
+            Kind::IsDistinct { left, right, negated } => {
+                self.is_distinct(left, right, *negated, env)
             }
-            Tree::TypedString(typed) => self.typed_string(typed),
-            Tree::Interval(interval) => self.interval(interval),
-            Tree::Case { operand, conditions, else_result, .. } => {
-                self.case(operand.as_deref(), conditions, else_result.as_deref(), env)
+            Kind::Between { value, low, high, negated, is_symmetric: false } => {
+                self.between(value, low, high, *negated, env)
             }
-            Tree::Subquery(query) => self.scalar_subquery(query, env),
-            Tree::Exists { subquery, negated } => self.exists(subquery, *negated, env),
-            Tree::InSubquery { expr, subquery, negated } => {
-                let left = self.row_entries(expr, env)?;
-                self.in_subquery(left, subquery, *negated, env)
+            Kind::Between { value, low, high, negated, is_symmetric: true } => {
+                let [one, other] = [(low, high), (high, low)]
+                    .map(|(low, high)| self.between(value, low, high, *negated, env));
+                let both = if *negated { Expr::and } else { Expr::or };
+                Ok(TypedExpr::new(both(one?.expr, other?.expr), Scalar::Bool))
             }
-            _ => self.predicate(tree, env),
+            Kind::Like { syntax, value, pattern, escape, negated } => {
+                self.like((*syntax, *negated), value, pattern, escape.as_deref(), env)
+            }
+            Kind::InList { value, list, negated } => self.in_list(value, list, *negated, env),
+            Kind::InQuery { value, query, negated } => {
+                self.in_subquery(self.row_entries(value, env)?, query, *negated, env)
+            }
+            Kind::Quantified { left, operator, right, all } => {
+                self.any_all(left, operator, right, *all, env)
+            }
+            Kind::Subquery(query) => self.scalar_subquery(query, env),
+            Kind::Exists(query) => self.exists(query, false, env),
+            Kind::ArrayQuery(query) => self.array_subquery(query, env),
+            Kind::Array(elements) => self.array(elements, env),
+            Kind::Row { entries, .. } => Ok(rows::constructor(self.entries(entries, env)?)),
+            Kind::Case(case) => self.case(case, env),
+            Kind::Cast(value, ty) => self.cast(value, ty, env),
+            Kind::Collate(value, collation) => self.collate(value, collation, env),
+            Kind::Call(call) => self.function(call, env),
+            Kind::Special(special, arguments) => self.special_call(*special, arguments, env),
+        }
+    }
+
+    fn cast(&self, tree: &Tree, ty: &TypeName, env: &Environment<'_>) -> Result<TypedExpr> {
+        if let Some(wants_array) = type_name::polymorphic(ty) {
+            let value = self.expression(tree, env)?;
+            if wants_array && !value.ty.is_array {
+                let message = format!("cannot cast type {} to anyarray", value.ty);
+                return Err(BindError::new(SqlState::CANNOT_COERCE, message));
+            }
+            return Ok(value);
+        }
+        let named = type_name::named_type(ty, &self.settings).map_err(|error| {
+            self.check_schema(&ty.name.parts()).err().unwrap_or(error).at(ty.span)
+        })?;
+        if let (Kind::Array(elements), true) = (&tree.kind, named.ty.is_array) {
+            let array = self.array_as(elements, named.ty.without_alias(), env)?;
+            return self.in_domain(self.cast_to(array, named.ty)?, &named, false);
+        }
+        let value = self.expression(tree, env)?;
+        if value.ty == named.ty && value.ty.alias == named.ty.alias {
+            return Ok(value);
+        }
+        let is_constant = value.is_unknown();
+        let cast =
+            self.cast_to(value, named.ty).and_then(|it| self.in_domain(it, &named, is_constant));
+        cast.map_err(|error| if tree.as_string().is_some() { error.at(tree.span) } else { error })
+    }
+
+    /// NOT goes into a subquery's test, which can then become a join.
+    fn negation(&self, operand: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
+        match &operand.kind {
+            Kind::InQuery { value, query, negated } => {
+                self.in_subquery(self.row_entries(value, env)?, query, !negated, env)
+            }
+            Kind::Exists(query) => self.exists(query, true, env),
+            _ => Ok(TypedExpr::new(
+                Expr::Not(Box::new(self.condition(operand, env, "NOT")?)),
+                Scalar::Bool,
+            )),
         }
     }
 
@@ -149,112 +178,37 @@ impl Binder<'_> {
     /// the whole.
     pub(crate) fn row_entries(&self, tree: &Tree, env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
         let truth = env.truth.replace(Truth::Value);
-        let entries = match operators::spread_row(tree) {
-            Some(entries) => self.entries(&entries, env),
+        let entries = match tree.as_row() {
+            Some(entries) => self.entries(entries, env),
             None => self.expression(tree, env).map(|value| vec![value]),
         };
         env.truth.set(truth);
         entries
     }
 
-    /// Predicates with a syntax of their own.
-    fn predicate(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
-        match tree {
-            Tree::InList { expr, list, negated } => self.in_list(expr, list, *negated, env),
-            Tree::Between { expr, negated, low, high } => {
-                self.between(expr, low, high, *negated, env)
-            }
-            Tree::IsNull(inner) => self.is_null(inner, false, env),
-            Tree::IsNotNull(inner) => self.is_null(inner, true, env),
-            Tree::IsTrue(inner) => self.truth(inner, Expr::IsTrue, "IS TRUE", env),
-            Tree::IsNotTrue(inner) => self.truth(inner, Expr::IsNotTrue, "IS NOT TRUE", env),
-            Tree::IsFalse(inner) => self.truth(inner, Expr::IsFalse, "IS FALSE", env),
-            Tree::IsNotFalse(inner) => self.truth(inner, Expr::IsNotFalse, "IS NOT FALSE", env),
-            Tree::IsUnknown(inner) => self.truth(inner, Expr::IsUnknown, "IS UNKNOWN", env),
-            Tree::IsNotUnknown(inner) => {
-                self.truth(inner, Expr::IsNotUnknown, "IS NOT UNKNOWN", env)
-            }
-            Tree::IsDistinctFrom(left, right) => self.is_distinct(left, right, false, env),
-            Tree::IsNotDistinctFrom(left, right) => self.is_distinct(left, right, true, env),
-            Tree::Like { negated, expr, pattern, escape_char, .. } => self.like(
-                if *negated { "!~~" } else { "~~" },
-                expr,
-                pattern,
-                escape_char.as_deref(),
-                env,
-            ),
-            Tree::ILike { negated, expr, pattern, escape_char, .. } => self.like(
-                if *negated { "!~~*" } else { "~~*" },
-                expr,
-                pattern,
-                escape_char.as_deref(),
-                env,
-            ),
-            Tree::SimilarTo { negated, expr, pattern, escape_char } => {
-                self.similar(expr, pattern, escape_char.as_deref(), *negated, env)
-            }
-            Tree::AnyOp { left, compare_op, right, .. } => {
-                self.any_all(left, &OperatorName::of_binary(compare_op), right, false, env)
-            }
-            Tree::AllOp { left, compare_op, right } => {
-                self.any_all(left, &OperatorName::of_binary(compare_op), right, true, env)
-            }
-            Tree::AtTimeZone { timestamp, time_zone } => {
-                self.at_time_zone(timestamp, time_zone, env)
-            }
-            Tree::Collate { expr, collation } => self.collate(expr, collation, env),
-            Tree::Array(array) if array.named => self.array(array, env),
-            Tree::Array(_) => {
-                Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"[\""))
-            }
-            Tree::CompoundFieldAccess { root, access_chain } => {
-                self.access(root, access_chain, env)
-            }
-            Tree::Extract { .. }
-            | Tree::Position { .. }
-            | Tree::Substring { .. }
-            | Tree::Trim { .. }
-            | Tree::IsNormalized { .. }
-            | Tree::Overlay { .. } => self.special_call(tree, env),
-            Tree::Tuple(entries) => Ok(rows::constructor(self.entries(entries, env)?)),
-            Tree::QualifiedWildcard(name, _) => self.row_of_item(name, env),
-            Tree::Prefixed { prefix, value } => self.prefixed(prefix, value, env),
-            other => Err(BindError::unsupported(format!("the expression {other}"))),
-        }
-    }
-
-    /// `ARRAY[…]`; a bare list in square brackets inside it is a sub-array, which adds a dimension.
-    fn array(&self, array: &sqlparser::ast::Array, env: &Environment<'_>) -> Result<TypedExpr> {
-        let element = |tree: &Tree| match tree {
-            Tree::Array(inner) if !inner.named => self.array(inner, env),
-            tree => self.expression(tree, env),
-        };
-        let elements = array.elem.iter().map(element).collect::<Result<Vec<_>>>()?;
+    /// `ARRAY[…]`. An array among the elements adds a dimension.
+    fn array(&self, trees: &[Tree], env: &Environment<'_>) -> Result<TypedExpr> {
+        let elements = self.all(trees, env)?;
         resolve::array_constructor(&self.cx(), elements.clone()).map_err(|error| {
-            let trees: Vec<&Tree> = array.elem.iter().collect();
+            let trees: Vec<&Tree> = trees.iter().collect();
             self.common_type(&trees, &elements, "ARRAY").err().unwrap_or_else(|| error.into())
         })
     }
 
     /// `ARRAY[…]::ty`: each element is cast for itself.
-    fn array_as(
-        &self,
-        array: &sqlparser::ast::Array,
-        ty: SqlType,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let mut elements = Vec::with_capacity(array.elem.len());
-        for tree in &array.elem {
-            elements.push(match tree {
-                Tree::Array(inner) if !inner.named => self.array_as(inner, ty, env)?,
-                tree => {
+    fn array_as(&self, trees: &[Tree], ty: SqlType, env: &Environment<'_>) -> Result<TypedExpr> {
+        let mut elements = Vec::with_capacity(trees.len());
+        for tree in trees {
+            elements.push(match &tree.kind {
+                Kind::Array(inner) => self.array_as(inner, ty, env)?,
+                _ => {
                     let value = self.expression(tree, env)?;
                     let part = if value.ty.is_array && !value.ty.is_domain_over_arrays() {
                         ty
                     } else {
                         ty.element()
                     };
-                    self.cast_to(value, part).map_err(|error| self.placed(tree, error))?
+                    self.cast_to(value, part).map_err(|error| placed(tree, error))?
                 }
             });
         }
@@ -273,8 +227,8 @@ impl Binder<'_> {
         negated: bool,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        let entries = match (operators::spread_row(tree), self.item_of(tree, env)?) {
-            (Some(entries), _) => self.entries(&entries, env)?,
+        let entries = match (tree.as_row(), self.item_of(tree, env)?) {
+            (Some(entries), _) => self.entries(entries, env)?,
             (None, Some(item)) if !item.is_value => {
                 self.note_row_read(item);
                 item.row_columns().map(|column| column.value.clone()).collect()
@@ -299,76 +253,58 @@ impl Binder<'_> {
         Ok(TypedExpr::new(all.unwrap_or_else(|| datafusion::logical_expr::lit(true)), Scalar::Bool))
     }
 
-    fn truth(
+    fn test(
         &self,
         tree: &Tree,
-        test: fn(Box<Expr>) -> Expr,
-        name: &str,
+        test: Test,
+        negated: bool,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        Ok(TypedExpr::new(test(Box::new(self.condition(tree, env, name)?)), Scalar::Bool))
+        let (node, name): (fn(Box<Expr>) -> Expr, _) = match (test, negated) {
+            (Test::Null, _) => return self.is_null(tree, negated, env),
+            (Test::True, false) => (Expr::IsTrue, "IS TRUE"),
+            (Test::True, true) => (Expr::IsNotTrue, "IS NOT TRUE"),
+            (Test::False, false) => (Expr::IsFalse, "IS FALSE"),
+            (Test::False, true) => (Expr::IsNotFalse, "IS NOT FALSE"),
+            (Test::Unknown, false) => (Expr::IsUnknown, "IS UNKNOWN"),
+            (Test::Unknown, true) => (Expr::IsNotUnknown, "IS NOT UNKNOWN"),
+        };
+        Ok(TypedExpr::new(node(Box::new(self.condition(tree, env, name)?)), Scalar::Bool))
     }
 
     fn collate(
         &self,
         tree: &Tree,
-        collation: &sqlparser::ast::ObjectName,
+        collation: &ObjectName,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
         let collation = collation::named_collation(collation, &self.settings)?;
         Ok(functions::collation::collate(self.expression(tree, env)?, collation)?)
     }
 
-    /// `a[1]`, `t.a[1]`, `(t.c).f`: the names before the first subscript are a column's, those in
-    /// other positions are of columns in rows.
-    fn access(
+    /// `a[1]`, `(t.c).f`. With `.*` at its end, it is the row as one value.
+    pub(crate) fn access(
         &self,
         root: &Tree,
-        chain: &[AccessExpr],
+        steps: &[Step],
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        // `(t).column.field` of a FROM item, where `t.column` is all that a name says.
-        let is_item = matches!(root, Tree::Nested(_)) && self.item_of(root, env)?.is_some();
-        let mut names = match (root, unnested(root)) {
-            (Tree::Identifier(ident), _) => vec![ident.clone()],
-            (_, Tree::Identifier(ident)) if is_item => vec![ident.clone()],
-            _ => Vec::new(),
-        };
-        if !names.is_empty() {
-            let dotted = chain.iter().map_while(|access| match access {
-                AccessExpr::Dot(Tree::Identifier(ident)) => Some(ident.clone()),
-                _ => None,
-            });
-            names.extend(dotted.take(if is_item { 1 } else { chain.len() }));
-        }
-        let qualified = names.len() > 1;
-        let mut value = if qualified {
-            self.qualified_column(&names, env)?
-        } else {
-            self.expression(root, env)?
+        // `(t).column` of a FROM item is `t.column`.
+        let (mut value, steps) = match (root.as_name(), steps) {
+            (Some(item), [Step::Field(column), rest @ ..])
+                if self.item_of(root, env)?.is_some() =>
+            {
+                (self.qualified_column(&[item.clone(), column.clone()], env)?, rest)
+            }
+            _ => (self.expression(root, env)?, steps),
         };
         let mut subscripts = Vec::new();
-        for access in chain.iter().skip(names.len().saturating_sub(1)) {
-            match access {
-                AccessExpr::Subscript(subscript) => {
-                    subscripts.push(self.subscript(subscript, env)?)
-                }
-                AccessExpr::Dot(Tree::Identifier(name)) if !matches!(root, Tree::Value(_)) => {
-                    value = self.subscripted(value, std::mem::take(&mut subscripts))?;
-                    value = self.field_or_call(value, name, env)?;
-                }
-                AccessExpr::Dot(other) => {
-                    let near = if matches!(root, Tree::Value(_)) {
-                        ".".to_owned()
-                    } else {
-                        other.to_string()
-                    };
-                    return Err(BindError::new(
-                        SqlState::SYNTAX_ERROR,
-                        format!("syntax error at or near \"{near}\""),
-                    ));
-                }
+        for step in steps {
+            if let Step::Field(name) = step {
+                value = self.subscripted(value, std::mem::take(&mut subscripts))?;
+                value = self.field_or_call(value, name, env)?;
             }
+            subscripts.extend(self.subscript(step, env)?);
         }
         self.subscripted(value, subscripts)
     }
@@ -402,70 +338,49 @@ impl Binder<'_> {
         Ok(TypedExpr { expr: within, ..letter })
     }
 
+    /// `None` for a step that is no subscript.
     pub(crate) fn subscript(
         &self,
-        subscript: &Subscript,
+        step: &Step,
         env: &Environment<'_>,
-    ) -> Result<resolve::Subscript> {
+    ) -> Result<Option<resolve::Subscript>> {
         let bound =
-            |tree: &Option<Tree>| tree.as_ref().map(|tree| self.expression(tree, env)).transpose();
-        Ok(match subscript {
-            Subscript::Index { index } => resolve::Subscript::Index(self.expression(index, env)?),
-            Subscript::Slice { lower_bound, upper_bound, stride: None } => {
-                resolve::Subscript::Slice(bound(lower_bound)?, bound(upper_bound)?)
-            }
-            Subscript::Slice { stride: Some(_), .. } => {
-                return Err(BindError::unsupported("an array slice with a stride"));
-            }
+            |tree: &Option<Box<Tree>>| tree.as_ref().map(|it| self.expression(it, env)).transpose();
+        Ok(match step {
+            Step::Index(index) => Some(resolve::Subscript::Index(self.expression(index, env)?)),
+            Step::Slice(low, high) => Some(resolve::Subscript::Slice(bound(low)?, bound(high)?)),
+            Step::Field(_) | Step::Star => None,
         })
     }
 
     fn column(&self, ident: &Ident, env: &Environment<'_>) -> Result<TypedExpr> {
-        let name = ident_name(ident);
-        if name == "default" && ident.quote_style.is_none() {
-            return Err(self.error_at(
-                ident,
-                BindError::new(SqlState::SYNTAX_ERROR, "DEFAULT is not allowed in this context"),
-            ));
-        }
-        let found = self.find(env, |scope| Ok(scope.column(&name)?.cloned()));
-        let found = found
-            .and_then(|found| self.or_variable(found, std::slice::from_ref(&name)))
-            .map_err(|e| self.error_at(ident, e))?;
-        match found {
+        let name = &ident.name;
+        let found = self.find(env, |scope| Ok(scope.column(name)?.cloned()))?;
+        match self.or_variable(found, std::slice::from_ref(name))? {
             Some(value) => {
-                self.note_location(&value.expr, ident.span.start, env);
+                self.note_location(&value.expr, ident.span, env);
                 Ok(value)
             }
-            None if ident.quote_style.is_none() && is_bare_function(&name) => {
-                self.bare_function(&name)
-            }
-            None => match self.whole_row(&name, env).map_err(|e| self.error_at(ident, e))? {
-                Some(row) => Ok(row),
-                None => Err(self.error_at(ident, self.missing_column(None, &name, env))),
-            },
+            None => self.whole_row(name, env)?.ok_or_else(|| self.missing_column(None, name, env)),
         }
     }
 
-    /// The FROM item of this query that a name means, with or without parentheses, when no column
-    /// is called so.
+    /// The FROM item of this query that a name means, when no column is called so.
     pub(crate) fn item_of<'e>(
         &self,
         tree: &Tree,
         env: &Environment<'e>,
     ) -> Result<Option<&'e crate::context::scope::ScopeTable>> {
-        match unnested(tree) {
-            Tree::Identifier(ident)
-                if env.scope.column(&ident_name(ident)).ok().flatten().is_none() =>
-            {
-                env.scope.table(None, &ident_name(ident))
+        match tree.as_name() {
+            Some(ident) if env.scope.column(&ident.name).ok().flatten().is_none() => {
+                env.scope.table(None, &ident.name)
             }
             _ => Ok(None),
         }
     }
 
     fn qualified_column(&self, parts: &[Ident], env: &Environment<'_>) -> Result<TypedExpr> {
-        let names: Vec<String> = parts.iter().map(ident_name).collect();
+        let names: Vec<String> = parts.iter().map(|it| it.name.clone()).collect();
         let (schema, table, column) = match names.as_slice() {
             [table, column] => (None, table, column),
             [schema, table, column] => (Some(schema.as_str()), table, column),
@@ -475,10 +390,9 @@ impl Binder<'_> {
             [_, _, _, _] => {
                 let message =
                     format!("cross-database references are not implemented: {}", names.join("."));
-                return Err(self.error_at(
-                    &parts[0],
-                    BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message),
-                ));
+                return Err(
+                    BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(parts[0].span)
+                );
             }
             _ => {
                 return Err(BindError::new(
@@ -498,20 +412,18 @@ impl Binder<'_> {
         });
         let first = &parts[0];
         let found = found.and_then(|found| self.or_variable(found, &names));
-        match found.map_err(|e| self.error_at(first, e))? {
+        match found.map_err(|e| e.at(first.span))? {
             Some(value) => {
-                self.note_location(&value.expr, first.span.start, env);
+                self.note_location(&value.expr, first.span, env);
                 Ok(value)
             }
             None if table_found => {
                 match self.computed_column(table, &parts[parts.len() - 1], env)? {
                     Some(value) => Ok(value),
-                    None => {
-                        Err(self.error_at(first, self.missing_column(Some(table), column, env)))
-                    }
+                    None => Err(self.missing_column(Some(table), column, env).at(first.span)),
                 }
             }
-            None => Err(self.error_at(first, self.missing_item(table, env))),
+            None => Err(self.missing_item(table, env).at(first.span)),
         }
     }
 
@@ -539,41 +451,16 @@ impl Binder<'_> {
         }
         Ok(None)
     }
-
-    fn bare_function(&self, name: &str) -> Result<TypedExpr> {
-        Ok(resolve::call(&self.cx(), name, Vec::new(), false)?)
-    }
 }
 
 /// What becomes of the parts of an expression of which `truth` becomes.
 fn truth_below(tree: &Tree, truth: Truth) -> Truth {
-    match tree {
-        Tree::Nested(_)
-        | Tree::InSubquery { .. }
-        | Tree::Exists { .. }
-        | Tree::AnyOp { .. }
-        | Tree::AllOp { .. } => truth,
-        Tree::BinaryOp { op: BinaryOperator::And, .. } => truth,
-        Tree::BinaryOp { op: BinaryOperator::Or, .. } if truth == Truth::Conjunct => {
-            Truth::Positive
-        }
-        Tree::BinaryOp { op: BinaryOperator::Or, .. } => truth,
-        Tree::UnaryOp { op: UnaryOperator::Not, expr }
-            if is_in_subquery(expr) || matches!(unnested(expr), Tree::Exists { .. }) =>
-        {
-            truth
-        }
+    let is_subquery = |tree: &Tree| matches!(tree.kind, Kind::InQuery { .. } | Kind::Exists(_));
+    match &tree.kind {
+        Kind::Or(_) if truth == Truth::Conjunct => Truth::Positive,
+        Kind::And(_) | Kind::Or(_) | Kind::Quantified { .. } => truth,
+        Kind::Not(operand) if is_subquery(operand) => truth,
+        _ if is_subquery(tree) => truth,
         _ => Truth::Value,
-    }
-}
-
-fn is_in_subquery(tree: &Tree) -> bool {
-    matches!(unnested(tree), Tree::InSubquery { .. })
-}
-
-pub(crate) fn unnested(tree: &Tree) -> &Tree {
-    match tree {
-        Tree::Nested(inner) => unnested(inner),
-        other => other,
     }
 }

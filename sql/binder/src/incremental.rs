@@ -4,7 +4,7 @@
 //! with [`syntax::variables::Names`] that have rows under one of the names below.
 
 use common::ids::Oid;
-use types::text::quoting::quote_ident;
+use syntax::ast::{Expr, ObjectName, Query, Select, Source};
 
 use crate::schema::RelationInfo;
 
@@ -29,12 +29,14 @@ pub(crate) fn of_stored(name: &str) -> Option<Oid> {
 }
 
 /// The stored rows with their corrections.
-pub(crate) fn corrected(view: &RelationInfo) -> String {
-    let columns = view.columns.iter().map(|column| format!("s.{}", quote_ident(&column.name)));
-    let (columns, stored) = (columns.collect::<Vec<_>>().join(", "), stored(view.oid));
+pub(crate) fn corrected(view: &RelationInfo) -> Query {
+    let table = |name: &str| Source::table(ObjectName::new([name]));
     let [added, removed] = corrections(view.oid);
-    format!(
-        "SELECT {columns} FROM \"{stored}\" s WHERE NOT EXISTS (SELECT 1 FROM \"{removed}\" r \
-         WHERE r.key = s.\"{KEY}\") UNION ALL SELECT * FROM \"{added}\""
-    )
+    let is_removed = Select::of([Expr::number(1)])
+        .reading(table(&removed).named("r"))
+        .filtered(Expr::column(["r", "key"]).binary("=", Expr::column(["s", KEY])));
+    let kept = Select::of(view.columns.iter().map(|column| Expr::column(["s", &column.name])))
+        .reading(table(&stored(view.oid)).named("s"))
+        .filtered(!Expr::exists(is_removed));
+    Query::from(kept).union(true, Select::of([Expr::star(None)]).reading(table(&added)))
 }

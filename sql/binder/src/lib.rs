@@ -55,10 +55,10 @@ pub use context::scope::NamedColumn;
 pub use expr::domain::domain_conditions;
 pub use expr::standalone::{
     IndexPart, bind_check, bind_copy_condition, bind_expression, bind_expression_in,
-    bind_index_part, bind_parameter_value, bind_trigger_condition,
+    bind_index_part, bind_parameter_value, bind_stored, bind_trigger_condition,
 };
 pub use query::from_clause::find_relation;
-pub use query::materialized_ctes::is_change;
+
 pub use query::row_locks::LockedRows;
 pub use statement::bind;
 pub use view::updatable::updatable_columns;

@@ -19,11 +19,8 @@ use common::ids::{FIRST_USER_OID, Oid};
 use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
-use sqlparser::ast::{
-    ArrayElemTypeDef, BinaryOperator, DataType, Expr, Ident, ObjectName, Query, TableFactor,
-    TypedString, Value, ValueWithSpan, VisitMut, VisitorMut,
-};
-use syntax::operator::{OperatorName, prefixed};
+use syntax::ast::visit::changing::{Node, Visitor, walk_expr};
+use syntax::ast::{Expr, Kind, Literal, ObjectName, OperatorName, Query, TypeName};
 use syntax::references::split_at_references;
 use types::format_settings::FormatSettings;
 use types::text::quoting::quote_ident;
@@ -53,14 +50,14 @@ const READ_BY_SETTINGS: &[Scalar] = &[
 /// # Errors
 ///
 /// [`common::sqlstate::SqlState::FEATURE_NOT_SUPPORTED`] when no such form is found.
-pub fn pinned<T: Clone + VisitMut, M: PartialEq>(
+pub fn pinned<T: Clone + Node, M: PartialEq>(
     original: &T,
     settings: &SessionSettings,
     meaning: impl Fn(&T, &SessionSettings) -> Option<M>,
 ) -> Result<T, Report> {
     let mut tree = original.clone();
     let mut names = Names { settings, has_changed: false };
-    let _ = tree.visit(&mut names);
+    let _ = tree.accept(&mut names);
     let positions = Attempt::of(&mut tree.clone(), settings, 0..0, 0).positions;
     if positions == 0 && !names.has_changed {
         return Ok(tree);
@@ -96,19 +93,17 @@ pub fn pinned<T: Clone + VisitMut, M: PartialEq>(
     }
 }
 
-/// The same for an expression's text.
+/// The text to store of an expression.
 ///
 /// # Errors
 ///
 /// As [`pinned`].
 pub fn pinned_text<M: PartialEq>(
-    text: &str,
+    tree: &Expr,
     settings: &SessionSettings,
-    meaning: impl Fn(&str, &SessionSettings) -> Option<M>,
+    meaning: impl Fn(&Expr, &SessionSettings) -> Option<M>,
 ) -> Result<String, Report> {
-    let Ok(tree) = syntax::parse::parse_expression(text) else { return Ok(text.to_owned()) };
-    let new = pinned(&tree, settings, |tree, settings| meaning(&tree.to_string(), settings))?;
-    Ok(if new == tree { text.to_owned() } else { new.to_string() })
+    Ok(pinned(tree, settings, meaning)?.to_string())
 }
 
 /// The same for the query of a view, whose text names relations by oid already.
@@ -142,11 +137,11 @@ pub fn columns_used(
         .map_err(|error| error.report())
 }
 
-/// A type in the text of a definition.
-pub fn type_name(ty: SqlType) -> String {
+/// A type as a definition names it.
+pub fn type_name(ty: SqlType) -> Result<TypeName, Report> {
     match ty.oid() {
-        made if made >= FIRST_USER_OID => format!("{}.made", quote_ident(&made.reference())),
-        _ => ty.to_string(),
+        made if made >= FIRST_USER_OID => Ok(ObjectName::new([&*made.reference(), "made"]).into()),
+        _ => syntax::parse::parse_type(&ty.to_string()),
     }
 }
 
@@ -218,30 +213,8 @@ struct Names<'s> {
 }
 
 impl Names<'_> {
-    fn pin(&mut self, ty: &mut DataType) {
-        match ty {
-            DataType::Array(
-                ArrayElemTypeDef::SquareBracket(element, _)
-                | ArrayElemTypeDef::AngleBracket(element),
-            ) => self.pin(element),
-            DataType::Custom(name, _) => {
-                let Some(written) =
-                    name.0.last().and_then(|part| part.as_ident()).map(syntax::ident::ident_name)
-                else {
-                    return;
-                };
-                let Some(oid) = crate::expr::type_name::made_type(name, self.settings) else {
-                    return;
-                };
-                *name = qualified(&oid.reference(), &written);
-                self.has_changed = true;
-            }
-            _ => {}
-        }
-    }
-
     fn pin_collation(&mut self, name: &mut ObjectName) {
-        let Some(only) = single(name) else { return };
+        let Some(only) = name.single().map(|only| only.name.clone()) else { return };
         let has_it = |schema: &&String| {
             self.settings.types.collation(self.settings.schema_meant(schema), &only).is_some()
         };
@@ -249,34 +222,26 @@ impl Names<'_> {
             .is_none_or(|built_in| built_in.definition().system_locale.is_some())
             && let Some(schema) = self.settings.search_path.iter().find(has_it)
         {
-            *name = qualified(schema, &only);
+            *name = ObjectName::new([schema, &only]);
             self.has_changed = true;
         }
     }
 }
 
-impl VisitorMut for Names<'_> {
+impl Visitor for Names<'_> {
     type Break = ();
 
-    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        match expr {
-            Expr::Cast { data_type, .. } => self.pin(data_type),
-            Expr::TypedString(typed) => self.pin(&mut typed.data_type),
-            Expr::Collate { collation, .. } => self.pin_collation(collation),
-            _ => {}
+    fn expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        if let Kind::Collate(_, collation) = &mut expr.kind {
+            self.pin_collation(collation);
         }
-        ControlFlow::Continue(())
+        walk_expr(self, expr)
     }
 
-    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
-        if let TableFactor::Table { alias, .. }
-        | TableFactor::Derived { alias, .. }
-        | TableFactor::Function { alias, .. }
-        | TableFactor::UNNEST { alias, .. }
-        | TableFactor::TableFunction { alias, .. } = factor
-        {
-            let columns = alias.iter_mut().flat_map(|alias| &mut alias.columns);
-            columns.filter_map(|column| column.data_type.as_mut()).for_each(|ty| self.pin(ty));
+    fn type_name(&mut self, ty: &mut TypeName) -> ControlFlow<()> {
+        if let Some(oid) = crate::expr::type_name::made_type(&ty.name, self.settings) {
+            ty.name = ObjectName::new([&*oid.reference(), ty.name.last()]);
+            self.has_changed = true;
         }
         ControlFlow::Continue(())
     }
@@ -292,14 +257,14 @@ struct Attempt<'s> {
 }
 
 impl<'s> Attempt<'s> {
-    fn of<T: VisitMut>(
+    fn of<T: Node>(
         tree: &mut T,
         settings: &'s SessionSettings,
         changed: Range<usize>,
         form: usize,
     ) -> Self {
         let mut attempt = Self { settings, changed, form, positions: 0, has_changed: false };
-        let _ = tree.visit(&mut attempt);
+        let _ = tree.accept(&mut attempt);
         attempt
     }
 
@@ -317,60 +282,26 @@ impl<'s> Attempt<'s> {
     /// A function's name as that of each function that it may mean.
     fn function_names(&self, name: &ObjectName) -> Vec<ObjectName> {
         let (schema, only) = match name.0.as_slice() {
-            [name] => (None, name),
-            [schema, name] => (schema.as_ident().map(syntax::ident::ident_name), name),
+            [name] => (None, &name.name),
+            [schema, name] if Oid::of_reference(&schema.name).is_none() => {
+                (Some(self.settings.schema_meant(&schema.name)), &name.name)
+            }
             _ => return Vec::new(),
         };
-        let Some(only) = only.as_ident().map(syntax::ident::ident_name) else { return Vec::new() };
-        if schema.as_deref().and_then(Oid::of_reference).is_some() {
-            return Vec::new();
-        }
-        let schema = schema.as_deref().map(|schema| self.settings.schema_meant(schema));
-        let found = self.settings.routines.named(&self.settings.search_path, schema, &only);
-        found.iter().map(|routine| qualified(&routine.oid.reference(), &only)).collect()
+        let found = self.settings.routines.named(&self.settings.search_path, schema, only);
+        found.iter().map(|routine| ObjectName::new([&routine.oid.reference(), only])).collect()
     }
 
-    /// An operator's name as that of each operator that it may mean, in the parts of which
-    /// [`BinaryOperator::PGCustomBinaryOperator`] has them.
-    fn operator_names(&self, name: &OperatorName) -> Vec<Vec<String>> {
+    /// An operator's name as that of each operator that it may mean.
+    fn operator_names(&self, name: &OperatorName) -> Vec<OperatorName> {
         if name.schema.as_deref().and_then(Oid::of_reference).is_some() {
             return Vec::new();
         }
         let schema = name.schema.as_deref().map(|schema| self.settings.schema_meant(schema));
         let found =
             self.settings.routines.operators(&self.settings.search_path, schema, &name.symbol);
-        found
-            .iter()
-            .map(|operator| {
-                vec![quote_ident(&operator.signature.oid.reference()), name.symbol.clone()]
-            })
-            .collect()
-    }
-
-    fn operations(&self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Vec<Expr> {
-        if matches!(op, BinaryOperator::And | BinaryOperator::Or) {
-            return Vec::new();
-        }
-        let operand = |expr: &Expr| match expr {
-            Expr::BinaryOp { .. } => Box::new(Expr::Nested(Box::new(expr.clone()))),
-            other => Box::new(other.clone()),
-        };
-        let operation = |name| {
-            let op = BinaryOperator::PGCustomBinaryOperator(name);
-            Expr::Nested(Box::new(Expr::BinaryOp {
-                left: operand(left),
-                op,
-                right: operand(right),
-            }))
-        };
-        self.operator_names(&OperatorName::of_binary(op)).into_iter().map(operation).collect()
-    }
-
-    /// An operator before its only operand.
-    fn prefix_operations(&self, expr: &Expr) -> Vec<Expr> {
-        let Some((name, operand)) = OperatorName::of_only_operand(expr) else { return Vec::new() };
-        let names = self.operator_names(&name).into_iter();
-        names.map(|name| Expr::Nested(Box::new(prefixed(&name, operand.clone())))).collect()
+        let schemas = found.iter().map(|operator| Some(operator.signature.oid.reference()));
+        schemas.map(|schema| OperatorName { schema, ..name.clone() }).collect()
     }
 
     /// What a constant is written as by default, when its own text means something else to others,
@@ -413,65 +344,27 @@ impl<'s> Attempt<'s> {
     }
 }
 
-impl VisitorMut for Attempt<'_> {
+impl Visitor for Attempt<'_> {
     type Break = ();
 
-    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
-        if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } =
-            factor
-        {
-            let forms = self.function_names(name);
-            self.attempt(name, forms);
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        match expr {
-            Expr::Function(call) => {
+    fn expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        match &mut expr.kind {
+            Kind::Call(call) => {
                 let forms = self.function_names(&call.name);
                 self.attempt(&mut call.name, forms);
             }
-            Expr::BinaryOp { left, op, right } => {
-                let forms = self.operations(left, op, right);
-                self.attempt(expr, forms);
+            Kind::Prefix(operator, _)
+            | Kind::Binary(_, operator, _)
+            | Kind::Quantified { operator, .. } => {
+                let forms = self.operator_names(operator);
+                self.attempt(operator, forms);
             }
-            Expr::AnyOp { compare_op, .. } | Expr::AllOp { compare_op, .. } => {
-                let names = self.operator_names(&OperatorName::of_binary(compare_op)).into_iter();
-                let forms = names.map(BinaryOperator::PGCustomBinaryOperator).collect();
-                self.attempt(compare_op, forms);
-            }
-            Expr::UnaryOp { .. } | Expr::Prefixed { .. } => {
-                let forms = self.prefix_operations(expr);
-                self.attempt(expr, forms);
-            }
-            Expr::Value(ValueWithSpan { value: Value::SingleQuotedString(text), .. })
-            | Expr::TypedString(TypedString {
-                value: ValueWithSpan { value: Value::SingleQuotedString(text), .. },
-                ..
-            }) => {
+            Kind::Literal(Literal::String(text)) => {
                 let forms = self.constants(text);
                 self.attempt(text, forms);
             }
             _ => {}
         }
-        ControlFlow::Continue(())
+        walk_expr(self, expr)
     }
-}
-
-/// The only part of a name.
-fn single(name: &ObjectName) -> Option<String> {
-    if let [part] = name.0.as_slice() {
-        part.as_ident().map(syntax::ident::ident_name)
-    } else {
-        None
-    }
-}
-
-fn qualified(schema: &str, name: &str) -> ObjectName {
-    let part = |text: &str| match quote_ident(text) == text {
-        true => Ident::new(text),
-        false => Ident::with_quote('"', text),
-    };
-    ObjectName::from(vec![part(schema), part(name)])
 }

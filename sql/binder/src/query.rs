@@ -7,7 +7,7 @@
 //! | `set_returning`, `series`, `inlined_sets` | set-returning functions, in FROM and in the select list |
 //! | `values` | VALUES lists |
 //! | `distinct` | row equality for DISTINCT and set operations |
-//! | `recursion`, `materialized_ctes` | checks of recursive WITH queries; WITH queries that run once |
+//! | `recursion`, `search_cycle`, `materialized_ctes` | checks of recursive WITH queries; their SEARCH and CYCLE clauses; WITH queries that run once |
 //! | `inherited_order`, `row_order` | pass the order of a FROM item on to the result, and to aggregates |
 //! | `tids` | which columns hold the `ctid` of rows |
 //! | `row_locks`, `locked_view_order`, `cursor` | FOR UPDATE; DECLARE CURSOR and WHERE CURRENT OF |
@@ -26,6 +26,7 @@ pub(crate) mod ordering;
 pub(crate) mod recursion;
 pub(crate) mod row_locks;
 pub(crate) mod row_order;
+mod search_cycle;
 pub(crate) mod select;
 pub(crate) mod select_list;
 pub(crate) mod series;
@@ -50,11 +51,7 @@ use datafusion::logical_expr::{
 use functions::context::CastContext;
 use functions::resolve::{self, AggregateCall, SortKey, WindowCall};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Expr as Tree, LimitClause, OrderBy, OrderByKind, Query, SetExpr, SetOperator, SetQuantifier,
-    UnaryOperator, Value,
-};
-use syntax::ident::ident_name;
+use syntax::ast::{Alias, Body, Expr as Tree, Kind, Query, SetOperator, SortItem, With};
 
 use crate::context::Binder;
 use crate::context::ctes::{Cte, CteBody, Ctes, names};
@@ -63,7 +60,7 @@ use crate::context::relation::{Output, Relation};
 use crate::context::scope::Scope;
 use crate::context::sort_keys::{direction, sorted_by};
 use crate::error::{BindError, Result};
-use crate::expr::unnested;
+use crate::expr::positions::at_column;
 
 /// WITH queries and views are bound again for each reference, so a short text can stand for a huge
 /// plan. This limits the memory of that plan.
@@ -92,7 +89,7 @@ impl Binder<'_> {
 
     fn count_expansion(&self) -> Result<()> {
         self.expansions.set(self.expansions.get() + 1);
-        if self.expansions.get() > EXPANSIONS_MAX + self.source.len() {
+        if self.expansions.get() > EXPANSIONS_MAX + self.length {
             let message = "the statement is too complex: its views and WITH queries expand to too \
                            many queries";
             return Err(BindError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
@@ -112,101 +109,73 @@ impl Binder<'_> {
             let alone = Query { with: None, ..query.clone() };
             return self.locking_query(&alone, outer, ctes);
         }
-        let has_comma = |query: &Query| {
-            matches!(query.limit_clause, Some(LimitClause::OffsetCommaLimit { .. }))
-        };
-        if let SetExpr::Query(inner) = query.body.as_ref()
-            && !has_comma(query)
-            && !has_comma(inner)
-        {
-            return self.query(&with_outer_clauses(inner, query)?, outer, ctes);
-        }
         let no_scope = Scope::default();
         let env = Environment::new(&no_scope, outer, ctes, "LIMIT");
-        if let (Some(_), Some(LimitClause::LimitOffset { limit: Some(_), .. })) =
-            (&query.fetch, &query.limit_clause)
-        {
-            return Err(BindError::new(
-                SqlState::SYNTAX_ERROR,
-                "multiple LIMIT clauses not allowed",
-            ));
-        }
-        let relation = match query.body.as_ref() {
-            SetExpr::Select(select) => self.select(select, Some(query), outer, ctes)?,
-            SetExpr::Values(values) => {
-                self.order_values(self.values(values, outer, ctes)?, query.order_by.as_ref(), &env)?
+        let relation = match &query.body {
+            Body::Select(select) => self.select(select, query, outer, ctes)?,
+            Body::Values(rows) => {
+                self.order_values(self.values(rows, outer, ctes)?, &query.order_by, &env)?
             }
-            body => {
-                let relation = self.set_expression(body, outer, ctes)?;
-                self.order_output(relation, query.order_by.as_ref())?
+            Body::SetOperation { .. } => {
+                self.order_output(self.set_operations(query, outer, ctes)?, &query.order_by)?
             }
+            _ => return Err(BindError::unsupported("a data-modifying statement inside a query")),
         };
         self.limit(relation, query, &env)
     }
 
     /// A WITH clause inside a statement: it changes no rows.
-    pub(crate) fn check_with(&self, with: &sqlparser::ast::With) -> Result<()> {
+    pub(crate) fn check_with(&self, with: &With) -> Result<()> {
         self.check_names(with)?;
-        match with.cte_tables.iter().find(|cte| materialized_ctes::is_change(cte)) {
+        match with.queries.iter().find(|cte| cte.query.is_dml()) {
             Some(cte) => {
                 let message =
                     "WITH clause containing a data-modifying statement must be at the top level";
-                Err(self.error_at(
-                    &cte.alias.name,
-                    BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message),
-                ))
+                Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .at(cte.alias.name.span))
             }
             None => Ok(()),
         }
     }
 
-    pub(crate) fn check_names(&self, with: &sqlparser::ast::With) -> Result<()> {
-        for (at, cte) in with.cte_tables.iter().enumerate() {
-            let name = ident_name(&cte.alias.name);
-            if with.cte_tables[..at].iter().any(|c| ident_name(&c.alias.name) == name) {
+    pub(crate) fn check_names(&self, with: &With) -> Result<()> {
+        for (at, cte) in with.queries.iter().enumerate() {
+            let name = cte.alias.name.name.clone();
+            if with.queries[..at].iter().any(|c| c.alias.name.name == name) {
                 let error = BindError::new(
                     SqlState::DUPLICATE_ALIAS,
                     format!("WITH query name \"{name}\" specified more than once"),
                 );
-                return Err(self.error_at(&cte.alias.name, error));
+                return Err(error.at(cte.alias.name.span));
             }
         }
+        with.queries.iter().try_for_each(|cte| search_cycle::check(cte, with))?;
         self.check_recursion(with)
     }
 
-    pub(crate) fn set_expression(
+    /// The body of a query that is a chain of set operations, without recursion to its left.
+    fn set_operations(
         &self,
-        body: &SetExpr,
+        query: &Query,
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Relation> {
-        match body {
-            SetExpr::Select(select) => self.select(select, None, outer, ctes),
-            SetExpr::Query(query) => self.query(query, outer, ctes),
-            SetExpr::Values(values) => self.values(values, outer, ctes),
-            SetExpr::SetOperation { left, op, set_quantifier, right } => {
-                let all = match set_quantifier {
-                    SetQuantifier::All => true,
-                    SetQuantifier::None | SetQuantifier::Distinct => false,
-                    SetQuantifier::ByName
-                    | SetQuantifier::AllByName
-                    | SetQuantifier::DistinctByName => {
-                        return Err(BindError::unsupported("UNION BY NAME"));
-                    }
-                };
-                self.keeps_open.set(true);
-                let left = self.set_expression(left, outer, ctes)?;
-                self.keeps_open.set(true);
-                let other = right;
-                let right = self.set_expression(right, outer, ctes)?;
-                self.keeps_open.set(false);
-                self.set_operation(*op, all, left, right, other)
-            }
-            SetExpr::Table(_) => Err(BindError::unsupported("TABLE in this place")),
-            SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
-                Err(BindError::unsupported("a data-modifying statement inside a query"))
-            }
+        let (mut first, mut others) = (query, Vec::new());
+        while let Body::SetOperation { operator, all, left, right } = &first.body
+            && (others.is_empty() || first.is_bare())
+        {
+            others.push((*operator, *all, right));
+            first = left;
         }
+        let operand = |query: &Query| {
+            self.keeps_open.set(true);
+            let relation = self.query(query, outer, ctes);
+            self.keeps_open.set(false);
+            relation
+        };
+        others.into_iter().try_rfold(operand(first)?, |left, (operator, all, right)| {
+            self.set_operation(operator, all, left, operand(right)?, right)
+        })
     }
 
     /// Casts all columns.
@@ -273,40 +242,19 @@ impl Binder<'_> {
     }
 
     /// ORDER BY after a set operation: output columns by name or number.
-    fn order_output(&self, relation: Relation, order: Option<&OrderBy>) -> Result<Relation> {
-        let Some(order) = order else { return Ok(relation) };
+    fn order_output(&self, relation: Relation, order: &[SortItem]) -> Result<Relation> {
         let mut keys = Vec::new();
-        for item in order_expressions(order)? {
-            let column = match (
-                self.output_meant(&item.expr, "ORDER BY", &relation.columns)?,
-                unnested(&item.expr),
-            ) {
-                (Some(at), _) => &relation.columns[at],
-                (None, Tree::Identifier(ident)) => {
-                    let message = format!("column \"{}\" does not exist", ident_name(ident));
-                    return Err(
-                        self.error_at(ident, BindError::new(SqlState::UNDEFINED_COLUMN, message))
-                    );
-                }
-                (None, Tree::CompoundIdentifier(parts)) if parts.len() == 2 => {
-                    return Err(self.error_at(
-                        &parts[0],
-                        crate::context::scope::missing_from(&ident_name(&parts[0])),
-                    ));
-                }
-                (None, tree) => return Err(self.at_beginning(tree, invalid_set_order())),
+        for item in order {
+            let Some(at) = self.output_meant(&item.value, "ORDER BY", &relation.columns)? else {
+                return Err(invalid_set_order(&item.value).at(item.value.span));
             };
-            keys.push(self.sort_expr(column.value.clone(), item)?);
+            keys.push(self.sort_expr(relation.columns[at].value.clone(), item)?);
         }
         Ok(Relation { plan: sorted(relation.plan, keys), columns: relation.columns })
     }
 
     /// The key of one ORDER BY item.
-    pub(crate) fn sort_expr(
-        &self,
-        value: TypedExpr,
-        item: &sqlparser::ast::OrderByExpr,
-    ) -> Result<SortExpr> {
+    pub(crate) fn sort_expr(&self, value: TypedExpr, item: &SortItem) -> Result<SortExpr> {
         let (descending, nulls_first) = direction(item)?;
         let key = resolve::sort_key_expr(&self.cx(), sorted_by(value, item))?;
         Ok(SortExpr { expr: key.expr, asc: !descending, nulls_first })
@@ -331,27 +279,33 @@ impl Binder<'_> {
                     LogicalPlan::TableScan(TableScanBuilder::new(table.as_str(), source).build()?);
                 self.renamed(scan, columns.clone())?
             }
-            CteBody::Query { query, recursive: true } => match query.body.as_ref() {
-                SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right }
-                    if names(right.as_ref(), &cte.name) =>
+            CteBody::Query { tree, recursive } => match &tree.query.body {
+                Body::SetOperation { left, operator: SetOperator::Union, all, right }
+                    if *recursive && names(right, &cte.name) =>
                 {
-                    let all = matches!(set_quantifier, SetQuantifier::All);
                     let own =
-                        query.with.as_ref().map(|with| Ctes::of_clause(with, Some(seen), around));
-                    self.recursive_cte(
-                        cte,
-                        own.as_ref().unwrap_or(seen),
-                        around,
-                        (left, right),
-                        all,
-                    )?
+                        tree.query.with.as_ref().map(|it| Ctes::of_clause(it, Some(seen), around));
+                    let seen = own.as_ref().unwrap_or(seen);
+                    if tree.search.is_none() && tree.cycle.is_none() {
+                        return self.recursive_cte(
+                            (cte.alias, 0),
+                            seen,
+                            around,
+                            (left, right),
+                            *all,
+                        );
+                    }
+                    let mut start = self.on_trial(|| self.query(left, around, Some(seen)))?.columns;
+                    from_clause::rename_columns(&mut start, cte.alias)?;
+                    let columns = start.into_iter().map(|column| column.name).collect();
+                    let (alias, left, right) = search_cycle::expanded(tree, columns, left, right)?;
+                    let columns = (&alias, tree.added_columns());
+                    return self.recursive_cte(columns, seen, around, (&left, &right), *all);
                 }
-                _ => self.query(query, around, Some(seen))?,
+                _ => self.query(&tree.query, around, Some(seen))?,
             },
-            CteBody::Query { query, recursive: false } => self.query(query, around, Some(seen))?,
         };
-        from_clause::rename_columns(&mut relation.columns, cte.alias)
-            .map_err(|error| self.error_at(&cte.alias.name, error))?;
+        from_clause::rename_columns(&mut relation.columns, cte.alias)?;
         Ok(relation)
     }
 
@@ -372,14 +326,14 @@ impl Binder<'_> {
 
     fn recursive_cte(
         &self,
-        cte: &Rc<Cte<'_>>,
+        (alias, hidden): (&Alias, usize),
         seen: &Ctes<'_>,
         around: Option<&Environment<'_>>,
-        (left, right): (&SetExpr, &SetExpr),
+        (left, right): (&Query, &Query),
         all: bool,
     ) -> Result<Relation> {
-        let cx = self.cx();
-        let mut start = self.set_expression(left, around, Some(seen))?;
+        let (cx, name) = (self.cx(), &alias.name.name);
+        let mut start = self.query(left, around, Some(seen))?;
         let settled = start.columns.iter().map(|c| {
             Ok(Output { value: resolve::settle_unknown(&cx, c.value.clone())?, ..c.clone() })
         });
@@ -387,7 +341,7 @@ impl Binder<'_> {
         // Numbers in the form that the type itself says: the step may compute them in another one.
         let types: Vec<SqlType> = settled.iter().map(|c| c.value.ty).collect();
         start = self.cast_columns(Relation { plan: start.plan, columns: settled }, &types)?;
-        from_clause::rename_columns(&mut start.columns, cte.alias)?;
+        from_clause::rename_columns(&mut start.columns, alias)?;
         let table = self.unique("work");
         // The working table's columns go by their position.
         let fields: Vec<_> = start
@@ -400,9 +354,9 @@ impl Binder<'_> {
         let schema = Arc::new(arrow::datatypes::Schema::new(fields));
         let body =
             CteBody::WorkTable { table: table.clone(), schema, columns: start.columns.clone() };
-        let inside = seen.with(Cte { name: cte.name.clone(), alias: cte.alias, body });
+        let inside = seen.with(Cte { name: name.clone(), alias, body, hidden });
         self.keeps_open.set(true);
-        let step = self.set_expression(right, around, Some(&inside))?;
+        let step = self.query(right, around, Some(&inside))?;
         self.keeps_open.set(false);
         let step = self.with_open_literals(step);
         if step.columns.len() != start.columns.len() {
@@ -410,21 +364,21 @@ impl Binder<'_> {
                 SqlState::SYNTAX_ERROR,
                 "each UNION query must have the same number of columns",
             );
-            return Err(self.at_column(right, 0, error));
+            return Err(at_column(right, 0, error));
         }
         for (at, (first, next)) in start.columns.iter().zip(&step.columns).enumerate() {
             let common =
                 resolve::common_type(&cx, &[first.value.clone(), next.value.clone()], "UNION");
-            let common = common.map_err(|error| self.at_column(right, at, error.into()))?;
-            refuse_other_collation(&cte.name, at, &first.value, &next.value)
-                .map_err(|error| self.at_column(left, at, error))?;
+            let common = common.map_err(|error| at_column(right, at, error.into()))?;
+            refuse_other_collation(name, at, &first.value, &next.value)
+                .map_err(|error| at_column(left, at, error))?;
             let (ty, next) = (first.value.ty, next.value.ty);
             let (common, is_limited) = (common.without_typmod(), ty != ty.without_typmod());
             if common != ty.without_typmod() || is_limited && next != ty {
                 let message = format!(
                     "recursive query \"{}\" column {} has type {} in non-recursive term but type \
                      {} overall",
-                    cte.name,
+                    name,
                     at + 1,
                     ty,
                     common
@@ -432,7 +386,7 @@ impl Binder<'_> {
                 let report = Report::new(SqlState::DATATYPE_MISMATCH, message);
                 let report = report
                     .with_hint("Cast the output of the non-recursive term to the correct type.");
-                return Err(self.at_column(left, at, report.into()));
+                return Err(at_column(left, at, report.into()));
             }
         }
         let step = self.with_nulls(self.cast_columns(step, &types)?)?;
@@ -479,68 +433,16 @@ pub(crate) fn sorted(plan: LogicalPlan, keys: Vec<SortExpr>) -> LogicalPlan {
     }
 }
 
-/// The items of an ORDER BY.
-pub(crate) fn order_expressions(order: &OrderBy) -> Result<&[sqlparser::ast::OrderByExpr]> {
-    match &order.kind {
-        OrderByKind::Expressions(items) => Ok(items),
-        OrderByKind::All(_) => Err(BindError::unsupported("ORDER BY ALL")),
-    }
-}
-
-/// An item of ORDER BY or GROUP BY that is a constant, as it is written: a minus belongs to it. A
-/// parameter is none.
-pub(crate) fn constant(tree: &Tree) -> Option<String> {
-    match tree {
-        Tree::Value(value) if !matches!(value.value, Value::Placeholder(_)) => {
-            Some(value.to_string())
+/// The error for an item that names no output column of a set operation.
+fn invalid_set_order(tree: &Tree) -> BindError {
+    match if let Kind::Column(name) = &tree.kind { name.0.as_slice() } else { &[] } {
+        [column] => {
+            let message = format!("column \"{}\" does not exist", column.name);
+            return BindError::new(SqlState::UNDEFINED_COLUMN, message);
         }
-        Tree::UnaryOp { op: UnaryOperator::Minus, expr } => match unnested(expr) {
-            Tree::Value(value) if matches!(value.value, Value::Number(..)) => {
-                Some(format!("-{value}"))
-            }
-            _ => None,
-        },
-        _ => None,
+        [table, _] => return crate::context::scope::missing_from(&table.name),
+        _ => {}
     }
-}
-
-/// A parenthesised query combined with the clauses after the parentheses, which belong to it.
-pub(crate) fn with_outer_clauses(inner: &Query, around: &Query) -> Result<Query> {
-    let once = |is_twice: bool, clause: &str| match is_twice {
-        true => Err(BindError::new(
-            SqlState::SYNTAX_ERROR,
-            format!("multiple {clause} clauses not allowed"),
-        )),
-        false => Ok(()),
-    };
-    let counts = |query: &Query| match query.limit_clause.clone() {
-        Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit, offset),
-        _ => (None, None),
-    };
-    let ((limit, offset), (limit_after, offset_after)) = (counts(inner), counts(around));
-    once(inner.order_by.is_some() && around.order_by.is_some(), "ORDER BY")?;
-    once(offset.is_some() && offset_after.is_some(), "OFFSET")?;
-    once(
-        (limit.is_some() || inner.fetch.is_some())
-            && (limit_after.is_some() || around.fetch.is_some()),
-        "LIMIT",
-    )?;
-    once(inner.with.is_some() && around.with.is_some(), "WITH")?;
-    let (limit, offset) = (limit.or(limit_after), offset.or(offset_after));
-    Ok(Query {
-        order_by: inner.order_by.clone().or_else(|| around.order_by.clone()),
-        limit_clause: (limit.is_some() || offset.is_some()).then(|| LimitClause::LimitOffset {
-            limit,
-            offset,
-            limit_by: Vec::new(),
-        }),
-        fetch: inner.fetch.clone().or_else(|| around.fetch.clone()),
-        locks: [inner.locks.as_slice(), &around.locks].concat(),
-        ..inner.clone()
-    })
-}
-
-fn invalid_set_order() -> BindError {
     Report::new(SqlState::FEATURE_NOT_SUPPORTED, "invalid UNION/INTERSECT/EXCEPT ORDER BY clause")
         .with_detail("Only result column names can be used, not expressions or functions.")
         .with_hint(

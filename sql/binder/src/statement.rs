@@ -1,15 +1,17 @@
 //! The entry point for a whole statement: dispatches on its kind.
 
 use std::cell::Cell;
-use std::ops::ControlFlow;
+
 use std::sync::Arc;
 
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::evaluation::live_settings::Readers;
-use sqlparser::ast::{Expr as Tree, Query, Statement, Value, visit_expressions};
-use syntax::parse::{ParsedStatement, Syntax};
+use syntax::ast::{Kind, Query, visit};
+use syntax::clause::options::CommandOption;
+use syntax::parse::ParsedStatement;
+use syntax::statement::Statement;
 use syntax::statement::routine::RoutineStatement;
 use syntax::variables::Names;
 
@@ -48,23 +50,11 @@ fn bind_with(
         inlines_sets: !is_own,
         missing_rows,
         live_readers: Cell::new(live_readers),
-        ..Binder::new(view, settings, &parameters, statement.source())
+        ..Binder::new(view, settings, &parameters, statement.text().len())
     };
-    let bound = match &statement.syntax {
-        Syntax::Empty => BoundStatement::Empty,
-        Syntax::Maintenance(tag) => BoundStatement::Maintenance(tag),
-        Syntax::Object(object) => BoundStatement::Object(Arc::clone(object)),
-        Syntax::Routine(routine) => match routine.as_ref() {
-            RoutineStatement::Call(call) => binder.procedure_call(call)?,
-            _ => BoundStatement::Routine(Arc::clone(routine)),
-        },
-        Syntax::Cursor(cursor) => binder.cursor(cursor)?,
-        Syntax::Database(statement) => BoundStatement::Database(Arc::clone(statement)),
-        Syntax::TwoPhase(statement) => BoundStatement::TwoPhase(statement.clone()),
-        Syntax::Statement(tree) if names.is_some_and(Names::is_definition) => {
-            binder.in_definition(|| binder.statement(tree))?
-        }
-        Syntax::Statement(tree) => binder.statement(tree)?,
+    let bound = match names.is_some_and(Names::is_definition) {
+        true => binder.in_definition(|| binder.statement(&statement.tree))?,
+        false => binder.statement(&statement.tree)?,
     };
     let readers = binder.live_readers.get();
     if binder.missing_rows.get() == MissingRows::Wanted {
@@ -86,46 +76,35 @@ fn bind_with(
 }
 
 impl Binder<'_> {
-    pub(crate) fn statement(&self, tree: &Statement) -> Result<BoundStatement> {
-        Ok(match tree {
+    fn statement(&self, tree: &Arc<Statement>) -> Result<BoundStatement> {
+        Ok(match tree.as_ref() {
+            Statement::Empty => BoundStatement::Empty,
             Statement::Query(query) => self.query_statement(query)?,
-            Statement::Insert(_)
-            | Statement::Update(_)
-            | Statement::Delete(_)
-            | Statement::Merge(_) => self.change(tree, None)?,
-            Statement::Explain { analyze, verbose, statement, options, .. } => {
-                let (analyze, verbose, format) =
-                    explain_options(*analyze, *verbose, options.as_deref().unwrap_or_default())?;
-                BoundStatement::Explain {
-                    analyze,
-                    verbose,
-                    format,
-                    statement: Box::new(self.statement(statement)?),
+            Statement::Routine(RoutineStatement::Call(call)) => self.procedure_call(call)?,
+            Statement::Cursor(cursor) => self.cursor(cursor)?,
+            Statement::Explain { options, statement } => {
+                let (analyze, verbose, format) = explain_options(options)?;
+                let statement = Box::new(self.statement(statement)?);
+                BoundStatement::Explain { analyze, verbose, format, statement }
+            }
+            other => {
+                if let Statement::CreateTable(create) = other {
+                    create.query().into_iter().try_for_each(|it| self.note_parameters(it))?;
                 }
+                BoundStatement::Utility(Arc::clone(tree))
             }
-            Statement::CreateTable(create) if let Some(query) = &create.query => {
-                self.note_parameters(query)?;
-                BoundStatement::Utility(Box::new(tree.clone()))
-            }
-            other => BoundStatement::Utility(Box::new(other.clone())),
         })
     }
 
     /// Finds the parameters and variables in the query of CREATE TABLE AS, which is bound again
     /// when the table is filled.
     fn note_parameters(&self, query: &Query) -> Result<()> {
-        let found = visit_expressions(query, |part| match part {
-            Tree::Value(value) if matches!(value.value, Value::Placeholder(_)) => {
-                ControlFlow::Break(())
-            }
-            _ => ControlFlow::Continue(()),
-        });
-        if self.names.is_none() && found.is_continue() {
+        if self.names.is_none() && !visit::any(query, |it| matches!(it.kind, Kind::Parameter(_))) {
             return Ok(());
         }
         let binder = Binder {
             names: self.names,
-            ..Binder::new(self.view, &self.settings, self.parameters, self.source)
+            ..Binder::new(self.view, &self.settings, self.parameters, self.length)
         };
         match binder.query_statement(query) {
             // A routine may create what the query reads, so its errors wait for the execution.
@@ -135,37 +114,26 @@ impl Binder<'_> {
     }
 }
 
-fn explain_options(
-    mut analyze: bool,
-    mut verbose: bool,
-    options: &[sqlparser::ast::UtilityOption],
-) -> Result<(bool, bool, ExplainFormat)> {
-    let mut format = ExplainFormat::Text;
+fn explain_options(options: &[CommandOption]) -> Result<(bool, bool, ExplainFormat)> {
+    let (mut analyze, mut verbose, mut format) = (false, false, ExplainFormat::Text);
     for option in options {
-        let on = !matches!(
-            option.arg.as_ref().map(ToString::to_string).as_deref(),
-            Some("false" | "off" | "0" | "FALSE" | "OFF")
-        );
-        match option.name.value.to_ascii_lowercase().as_str() {
-            "analyze" => analyze = on,
-            "verbose" => verbose = on,
-            "format" => format = explain_format(option.arg.as_ref())?,
-            "costs" | "settings" | "buffers" | "wal" | "timing" | "summary" => {}
-            other => {
-                let message = format!("unrecognized EXPLAIN option \"{other}\"");
-                return Err(BindError::new(SqlState::SYNTAX_ERROR, message));
-            }
+        match option.name.as_str() {
+            "analyze" => analyze = option.flag()?,
+            "verbose" => verbose = option.flag()?,
+            "format" => format = explain_format(option.value.as_deref())?,
+            "costs" | "settings" | "buffers" | "wal" | "timing" | "summary" => _ = option.flag()?,
+            _ => return Err(option.unrecognized("EXPLAIN").into()),
         }
     }
     Ok((analyze, verbose, format))
 }
 
-fn explain_format(given: Option<&sqlparser::ast::Expr>) -> Result<ExplainFormat> {
+fn explain_format(given: Option<&str>) -> Result<ExplainFormat> {
     let invalid = |code, message: String| Err(BindError::new(code, message));
     let Some(given) = given else {
         return invalid(SqlState::SYNTAX_ERROR, "format requires a parameter".to_owned());
     };
-    let word = given.to_string().trim_matches('\'').to_ascii_lowercase();
+    let word = given.to_ascii_lowercase();
     match word.as_str() {
         "text" => Ok(ExplainFormat::Text),
         "json" => Ok(ExplainFormat::Json),

@@ -13,9 +13,8 @@ use datafusion::logical_expr::LogicalPlan;
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{ObjectName, Query, Statement, TableAlias};
-use syntax::ident::name_parts;
-use syntax::parse::{Syntax, parse_generated};
+use syntax::ast::{Alias, ObjectName};
+use syntax::parse::parse_query;
 
 use crate::context::Binder;
 use crate::context::relation::Output;
@@ -39,7 +38,7 @@ impl Binder<'_> {
                 "stack depth limit exceeded",
             ));
         }
-        let query = query_of(view)?;
+        let query = parse_query(&view.query)?;
         self.views.borrow_mut().push(Arc::clone(view));
         self.owners.borrow_mut().push(info.oid);
         let bound = self.in_definition(|| {
@@ -149,8 +148,8 @@ impl Binder<'_> {
     pub(crate) fn alias_in_view<'t>(
         &self,
         info: &RelationInfo,
-        alias: &'t TableAlias,
-    ) -> Cow<'t, TableAlias> {
+        alias: &'t Alias,
+    ) -> Cow<'t, Alias> {
         let views = self.views.borrow();
         let used = views
             .last()
@@ -168,7 +167,7 @@ impl Binder<'_> {
             .enumerate()
             .filter(|(at, _)| !is_dropped(*at))
             .map(|(_, column)| column.clone());
-        Cow::Owned(TableAlias { columns: columns.collect(), ..alias.clone() })
+        Cow::Owned(Alias { columns: columns.collect(), ..alias.clone() })
     }
 
     /// See [`crate::pinning::columns_used`].
@@ -177,29 +176,18 @@ impl Binder<'_> {
         catalog: &dyn CatalogView,
         settings: &SessionSettings,
     ) -> Result<BTreeSet<(Oid, i16)>> {
-        let query = query_of(&view)?;
+        let query = parse_query(&view.query)?;
         let parameters = ParameterTypes::default();
-        let binder = Binder::new(catalog, settings, &parameters, "");
+        let binder = Binder::new(catalog, settings, &parameters, 0);
         binder.views.borrow_mut().push(Arc::new(view));
         binder.query(&query, None, None)?;
         Ok(binder.accesses.take().dependencies.columns())
     }
 }
 
-/// The query that a view shows.
-pub(crate) fn query_of(view: &ViewInfo) -> Result<Box<Query>> {
-    let no_query = || BindError::unsupported("a view of something that is no query");
-    let parsed = parse_generated(&view.query)?.into_iter().next().ok_or_else(no_query)?;
-    let Syntax::Statement(tree) = parsed.syntax else { return Err(no_query()) };
-    match Arc::unwrap_or_clone(tree) {
-        Statement::Query(query) => Ok(query),
-        _ => Err(no_query()),
-    }
-}
-
 /// The materialized view whose query is named, by its oid.
 pub(crate) fn defined(name: &ObjectName) -> Result<Option<Oid>> {
-    let parts = name_parts(name)?;
+    let parts = name.parts();
     let [only] = parts.as_slice() else { return Ok(None) };
     let oid = only.strip_prefix(REFERENCE).and_then(|rest| rest.strip_prefix('='));
     Ok(oid.and_then(|oid| oid.parse().ok()).map(Oid))
@@ -207,7 +195,7 @@ pub(crate) fn defined(name: &ObjectName) -> Result<Option<Oid>> {
 
 /// The oid of a relation that a view's text names.
 pub(crate) fn referenced(name: &ObjectName) -> Result<Option<Oid>> {
-    let parts = name_parts(name)?;
+    let parts = name.parts();
     let [only] = parts.as_slice() else { return Ok(None) };
     Ok(Oid::of_reference(only))
 }
@@ -218,9 +206,9 @@ pub(crate) fn bind_view(
     catalog: &dyn CatalogView,
     settings: &SessionSettings,
 ) -> Result<LogicalPlan> {
-    let query = query_of(view)?;
+    let query = parse_query(&view.query)?;
     let parameters = ParameterTypes::default();
-    let binder = Binder::new(catalog, settings, &parameters, "");
+    let binder = Binder::new(catalog, settings, &parameters, 0);
     binder.views.borrow_mut().push(Arc::clone(view));
     Ok(binder.query(&query, None, None).and_then(|relation| binder.settled(relation))?.plan)
 }

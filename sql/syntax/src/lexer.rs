@@ -1,299 +1,409 @@
-//! Text to tokens, split as PostgreSQL splits them.
+//! Text to tokens, split as PostgreSQL splits them, in one pass over those of `sqlparser`'s
+//! tokenizer.
 //!
-//! `sqlparser`'s tokenizer makes the first pass. The child modules correct it:
+//! The result has no whitespace, and one form for each kind of token:
 //!
-//! | module | subject |
+//! | token | form |
 //! | --- | --- |
-//! | `escape_strings`, `unicode_escapes` | `E'…'`, `U&'…'` and `U&"…"` |
-//! | `numbers` | `1_000`, `0x1F` |
-//! | `operators` | where an operator ends |
-//! | `markers` | keeps the markers of [`crate::rewrite`] out of a client's text |
+//! | name or keyword | `Word`, folded and truncated |
+//! | string, however it is quoted | `SingleQuotedString`, with its value |
+//! | `B'…'`, `X'…'` | `HexStringLiteral`, whose text begins with `b` or `x` |
+//! | number | `Number`, in decimal digits |
+//! | `$1` | `Placeholder`, with the digits |
+//! | operator | `CustomBinaryOperator` |
+//!
+//! A token's span has bytes for its columns, and the first character's position for its line
+//! ([`span_of`]).
 
 pub mod escape_strings;
-pub(crate) mod markers;
 mod numbers;
-mod operators;
 mod unicode_escapes;
 
+use std::any::TypeId;
+use std::iter::Peekable;
+use std::ops::Range;
+
 use common::error::Report;
+use common::ids::REFERENCE;
 use common::sqlstate::SqlState;
-use sqlparser::keywords::Keyword as K;
-use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer, Whitespace};
+use sqlparser::dialect::{Dialect, PostgreSqlDialect};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{self, Location, Token, TokenWithSpan, Tokenizer, Word};
 
-use crate::dialect::PartitaDialect;
-use crate::position::{OffsetMap, char_position, near, position_of};
-use crate::tokens::significant;
-
-/// Comments of a text that may begin right after an operator which `sqlparser` takes them for a
-/// part of.
-const COMMENTS_MAX: usize = 100;
+use crate::position::{Span, char_position};
 
 /// The most bytes of a name.
 const NAME_BYTES_MAX: usize = 63;
+/// Stored definitions use these in names, so clients may not.
+const RESERVED_CHARACTERS: [char; 3] = [REFERENCE, '\u{2}', '\u{3}'];
+/// An operator ends in a sign only if it has one of these.
+const NON_STANDARD: [char; 10] = ['~', '!', '@', '#', '%', '^', '&', '|', '`', '?'];
 
-pub(crate) fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>, Report> {
-    tokens_and_notices(text).map(|(tokens, _)| tokens)
+/// Who wrote a text.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Origin {
+    Client,
+    /// A client, inside a string of its statement. Positions in it mean nothing to the client.
+    Parameter,
+    /// A release of the server printed it. It may name objects by their oids.
+    Stored,
 }
 
 /// The tokens of a text, and the notices about its names.
-pub(crate) fn tokens_and_notices(text: &str) -> Result<(Vec<TokenWithSpan>, Vec<Report>), Report> {
-    reserve_stack_for_visitors();
-    let mut tokens = join_adjacent_strings(numbers::join(with_operators(text)?, text));
-    let mut notices = Vec::new();
-    for token in &mut tokens {
-        if let Token::DollarQuotedString(text) = &mut token.token {
-            token.token = Token::SingleQuotedString(std::mem::take(&mut text.value));
-        }
-        let Token::Word(word) = &mut token.token else { continue };
-        if word.value.is_empty() && word.quote_style == Some('"') {
-            let report = Report::new(
-                SqlState::SYNTAX_ERROR,
-                "zero-length delimited identifier at or near \"\"\"\"",
-            );
-            return Err(
-                report.at(char_position(text, OffsetMap::new(text).offset(token.span.start)))
-            );
-        }
-        notices.extend(truncate_name(&mut word.value));
+pub(crate) fn tokenize(
+    source: &str,
+    origin: Origin,
+) -> Result<(Vec<TokenWithSpan>, Vec<Report>), Report> {
+    if source.contains('\0') {
+        let message = "invalid byte sequence for encoding \"UTF8\": 0x00";
+        return Err(Report::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message));
     }
-    free_names(&mut tokens);
-    unicode_escapes::normalise(&mut tokens, text)?;
-    Ok((tokens, notices))
-}
-
-/// The tokens of a text, as `sqlparser` sees them.
-fn raw_tokens(text: &str) -> Result<Vec<TokenWithSpan>, Report> {
-    let dialect = PartitaDialect::default();
-    let (plain, values) = escape_strings::without_values(text)?;
-    let mut tokens =
-        Tokenizer::new(&dialect, &plain).tokenize_with_location().map_err(|error| {
-            let mut offset = OffsetMap::new(text).offset(error.location);
-            let is_dollar = error.message.contains("dollar");
-            if error.message.contains("comment") {
-                offset = text.rfind("/*").unwrap_or(offset);
-            } else if is_dollar && !text[offset..].starts_with('$') {
-                // The quote that opens stands last.
-                let after = text.rfind('$').unwrap_or(offset);
-                offset = text[..after].rfind('$').unwrap_or(offset);
-            }
-            let rest = &text[offset..];
-            let what = if error.message.contains("comment") {
-                "unterminated /* comment"
-            } else if rest.starts_with('"') {
-                "unterminated quoted identifier"
-            } else if is_dollar || rest.starts_with('$') {
-                "unterminated dollar-quoted string"
-            } else if error.message.contains("nterminated")
-                || error.message.contains("Expected close delimiter")
-            {
-                "unterminated quoted string"
-            } else {
-                "syntax error"
-            };
-            Report::new(SqlState::SYNTAX_ERROR, format!("{what} at or near \"{rest}\""))
-                .at(char_position(text, offset))
-        })?;
-    escape_strings::fill(&mut tokens, values);
-    Ok(tokens)
-}
-
-/// The tokens of a text with its operators as PostgreSQL has them.
-fn with_operators(text: &str) -> Result<Vec<TokenWithSpan>, Report> {
-    let mut tokens = raw_tokens(text)?;
-    let mut first = 0;
-    for _ in 0..COMMENTS_MAX {
-        let Some(comment) = operators::normalise(&mut tokens, first, text) else { break };
-        first = tokens.len();
-        let placed = |position: Location| match position.line {
-            1 => Location::new(comment.line, comment.column + position.column - 1),
-            line => Location::new(comment.line + line - 1, position.column),
-        };
-        let rest = raw_tokens(&text[OffsetMap::new(text).offset(comment)..])?;
-        tokens.extend(rest.into_iter().map(|t| TokenWithSpan {
-            span: Span::new(placed(t.span.start), placed(t.span.end)),
-            ..t
-        }));
-    }
-    Ok(tokens)
-}
-
-/// Truncates a name that is too long; the text carried by the parser's markers has no limit.
-fn truncate_name(name: &mut String) -> Option<Report> {
-    if name.len() <= NAME_BYTES_MAX || name.starts_with(common::ids::REFERENCE) {
-        return None;
-    }
-    let whole = name.clone();
-    name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
-    Some(Report::new(
-        SqlState::NAME_TOO_LONG,
-        format!("identifier \"{whole}\" will be truncated to \"{name}\""),
-    ))
-}
-
-/// Strings separated only by whitespace that contains a line break are one string.
-fn join_adjacent_strings(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    use Token::{
-        EscapedStringLiteral, HexStringLiteral, NationalStringLiteral,
-        SingleQuotedByteStringLiteral, SingleQuotedString,
+    let (masked, escaped) = escape_strings::masked(source)?;
+    let raw = raw_tokens(&masked, source)?;
+    let mut lexer = Lexer {
+        source,
+        origin,
+        tokens: Vec::with_capacity(raw.len()),
+        raw: raw.into_iter().peekable(),
+        escaped: escaped.into_iter(),
+        notices: Vec::new(),
+        counted: (0, 0),
     };
-    let mut joined: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
-    let (mut last, mut has_break) = (0, false);
-    for token in tokens {
-        if let (SingleQuotedString(more), true, Some(before)) =
-            (&token.token, has_break, joined.get_mut(last))
-            && let SingleQuotedString(text)
-            | EscapedStringLiteral(text)
-            | NationalStringLiteral(text)
-            | HexStringLiteral(text)
-            | SingleQuotedByteStringLiteral(text) = &mut before.token
+    while let Some((token, range)) = lexer.raw.next() {
+        lexer.read(token, range)?;
+    }
+    Ok((lexer.tokens, lexer.notices))
+}
+
+/// The bytes of one of these tokens.
+pub(crate) fn span_of(token: &TokenWithSpan) -> Span {
+    Span::new(token.span.start.column, token.span.end.column, token.span.start.line)
+}
+
+/// Whether operators are made of this byte.
+pub(crate) fn is_of_operator(byte: u8) -> bool {
+    b"+-*/<>=~!@#%^&|`?".contains(&byte)
+}
+
+/// 42601 `what at or near "…"`, or `what at end of input` for an empty range.
+pub(crate) fn error_near(what: &str, source: &str, range: Range<usize>) -> Report {
+    let (message, offset) = match source.get(range.clone()).filter(|text| !text.is_empty()) {
+        Some(text) => (format!("{what} at or near \"{text}\""), range.start),
+        None => (format!("{what} at end of input"), source.trim_end().len()),
+    };
+    Report::new(SqlState::SYNTAX_ERROR, message).at(char_position(source, offset))
+}
+
+/// What the tokenizer needs to know of PostgreSQL.
+#[derive(Debug)]
+pub(crate) struct Postgres;
+
+impl Dialect for Postgres {
+    // The tokenizer asks for the dialect's type where it has no method for a difference.
+    fn dialect(&self) -> TypeId {
+        TypeId::of::<PostgreSqlDialect>()
+    }
+
+    fn is_delimited_identifier_start(&self, character: char) -> bool {
+        character == '"'
+    }
+
+    fn is_identifier_start(&self, character: char) -> bool {
+        character.is_ascii_alphabetic() || character == '_' || !character.is_ascii()
+    }
+
+    fn is_identifier_part(&self, character: char) -> bool {
+        self.is_identifier_start(character) || character.is_ascii_digit() || character == '$'
+    }
+
+    fn is_custom_operator_part(&self, character: char) -> bool {
+        u8::try_from(character).is_ok_and(is_of_operator)
+    }
+
+    fn supports_geometric_types(&self) -> bool {
+        true
+    }
+
+    fn supports_nested_comments(&self) -> bool {
+        true
+    }
+
+    fn supports_string_escape_constant(&self) -> bool {
+        true
+    }
+}
+
+type Raw = (Token, Range<usize>);
+
+/// The tokenizer's tokens other than whitespace, with their bytes.
+fn raw_tokens(masked: &str, source: &str) -> Result<Vec<Raw>, Report> {
+    let mut all = Vec::new();
+    let has_failed =
+        Tokenizer::new(&Postgres, masked).tokenize_with_location_into_buf(&mut all).is_err();
+    let mut tokens = Vec::with_capacity(all.len() / 2 + 1);
+    let (mut characters, mut at, mut start) = (masked.chars(), Location::new(1, 1), 0);
+    for TokenWithSpan { token, span } in all {
+        while at != span.end
+            && let Some(character) = characters.next()
         {
-            text.push_str(more);
-            (before.span.end, has_break) = (token.span.end, false);
-            joined.truncate(last + 1);
-            continue;
+            at = match character {
+                '\n' => Location::new(at.line + 1, 1),
+                _ => Location::new(at.line, at.column + 1),
+            };
         }
-        match &token.token {
-            Token::Whitespace(Whitespace::Newline | Whitespace::SingleLineComment { .. }) => {
-                has_break = true
-            }
-            Token::Whitespace(Whitespace::Space | Whitespace::Tab) => {}
-            _ => (last, has_break) = (joined.len(), false),
+        let end = masked.len() - characters.as_str().len();
+        if !matches!(token, Token::Whitespace(_)) {
+            tokens.push((token, start..end));
         }
-        joined.push(token);
+        start = end;
     }
-    joined
+    if has_failed { Err(unterminated(source, start)) } else { Ok(tokens) }
 }
 
-/// Two strings side by side in one line, and a number that runs into a word, are errors.
-pub(crate) fn refuse_neighbours(tokens: &[TokenWithSpan], source: &str) -> Result<(), Report> {
-    let mut before: Option<&TokenWithSpan> = None;
+/// The error for a token that begins at an offset and has no end.
+fn unterminated(source: &str, start: usize) -> Report {
+    let what = match source.as_bytes().get(start..).unwrap_or_default() {
+        [b'/', b'*', ..] => "unterminated /* comment",
+        [b'"', ..] => "unterminated quoted identifier",
+        [b'$', ..] => "unterminated dollar-quoted string",
+        [b'b' | b'B', b'\'', ..] => "unterminated bit string literal",
+        [b'x' | b'X', b'\'', ..] => "unterminated hexadecimal string literal",
+        [b'\'', ..] | [_, b'\'', ..] => "unterminated quoted string",
+        _ => "syntax error",
+    };
+    error_near(what, source, start..source.len())
+}
 
-    for token in tokens {
-        match (before.map(|t| &t.token), &token.token) {
-            (
-                Some(Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_)),
-                Token::SingleQuotedString(_),
-            ) => {
-                return Err(near(token, source));
+struct Lexer<'a> {
+    source: &'a str,
+    origin: Origin,
+    raw: Peekable<std::vec::IntoIter<Raw>>,
+    /// The values of the `E'…'` strings that are still to come.
+    escaped: std::vec::IntoIter<String>,
+    tokens: Vec<TokenWithSpan>,
+    notices: Vec<Report>,
+    /// The bytes and the characters before the last token.
+    counted: (usize, usize),
+}
+
+impl Lexer<'_> {
+    fn read(&mut self, token: Token, range: Range<usize>) -> Result<(), Report> {
+        let rest = self.source.as_bytes().get(range.start..).unwrap_or_default();
+        match (token, rest) {
+            (_, [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..]) => self.number(range.start)?,
+            (_, [b'u' | b'U', b'&', b'\'' | b'"', ..]) => self.with_unicode_escapes(range.start)?,
+            (_, [first, ..]) if is_of_operator(*first) => self.operators(range.start)?,
+            (Token::Word(Word { value, quote_style: Some(_), .. }), _) => {
+                self.name(value, true, range)?;
             }
-            (Some(Token::Number(digits, _)), Token::Word(word))
-                if before.is_some_and(|t| t.span.end == token.span.start) =>
-            {
-                return Err(junk(
-                    &format!("{digits}{}", word.value),
-                    before.unwrap_or(token),
-                    source,
-                ));
-            }
-            (_, Token::Number(digits, true)) => {
-                return Err(junk(&format!("{digits}L"), token, source));
-            }
-            (_, Token::Placeholder(name))
-                if name.get(1..).is_some_and(|n| {
-                    n.starts_with(|c: char| c.is_ascii_digit()) && n.contains(char::is_alphabetic)
-                }) =>
-            {
-                return Err(near(token, source).with(|fields| {
-                    fields.message = format!("trailing junk after parameter at or near \"{name}\"")
-                }));
-            }
-            (_, Token::HexStringLiteral(_)) => {
-                let rest = &source[OffsetMap::new(source).offset(token.span.start)..];
-                if rest.starts_with('0') {
-                    return Err(junk(
-                        rest.split(|c: char| !c.is_alphanumeric() && c != '_')
-                            .next()
-                            .unwrap_or(rest),
-                        token,
-                        source,
-                    ));
+            (Token::Word(Word { mut value, .. }), _) => {
+                // The first character may have been masked.
+                if rest.starts_with(b"_") {
+                    value.replace_range(..1, "_");
                 }
+                value.make_ascii_lowercase();
+                self.name(value, false, range)?;
             }
-            _ => {}
+            (Token::SingleQuotedString(text), _) => self.string(text, range),
+            (Token::NationalStringLiteral(text), _) => {
+                self.name("nchar".to_owned(), false, range.start..range.start + 1)?;
+                self.string(text, range.start + 1..range.end);
+            }
+            (Token::EscapedStringLiteral(_), _) => {
+                let value = self.escaped.next().unwrap_or_default();
+                self.push(Token::SingleQuotedString(value), range);
+            }
+            (Token::DollarQuotedString(text), _) => {
+                self.push(Token::SingleQuotedString(text.value), range);
+            }
+            (Token::HexStringLiteral(digits), _) => self.bits('x', &digits, range),
+            (Token::SingleQuotedByteStringLiteral(digits), _) => self.bits('b', &digits, range),
+            (Token::Placeholder(name), [b'$', b'0'..=b'9', ..]) => {
+                if !name[1..].bytes().all(|byte| byte.is_ascii_digit()) {
+                    return Err(error_near("trailing junk after parameter", self.source, range));
+                }
+                self.push(Token::Placeholder(name[1..].to_owned()), range);
+            }
+            (Token::Placeholder(_), _) => self.push(Token::Char('$'), range.start..range.start + 1),
+            (other, _) => self.push(other, range),
         }
-        if !matches!(token.token, Token::Whitespace(_)) {
-            before = Some(token);
+        Ok(())
+    }
+
+    fn push(&mut self, token: Token, range: Range<usize>) {
+        let passed = self.source.get(self.counted.0..range.start).unwrap_or_default();
+        self.counted = (range.start, self.counted.1 + passed.chars().count());
+        let position = if self.origin == Origin::Client { self.counted.1 + 1 } else { 0 };
+        let location = |offset: usize| Location::new(position as u64, offset as u64);
+        let span = tokenizer::Span::new(location(range.start), location(range.end));
+        self.tokens.push(TokenWithSpan { token, span });
+    }
+
+    /// Drops the raw tokens up to an offset, at which one of them must end.
+    fn skip_to(&mut self, end: usize) -> Result<(), Report> {
+        while let Some((_, range)) = self.raw.next_if(|(_, range)| range.start < end) {
+            if range.end > end {
+                return Err(error_near("syntax error", self.source, end..range.end));
+            }
         }
+        Ok(())
     }
-    Ok(())
-}
 
-fn junk(what: &str, token: &TokenWithSpan, source: &str) -> Report {
-    let report = Report::new(
-        SqlState::SYNTAX_ERROR,
-        format!("trailing junk after numeric literal at or near \"{what}\""),
-    );
-    match position_of(token.span.start, source) {
-        Some(position) => report.at(position),
-        None => report,
+    fn name(&mut self, mut name: String, quoted: bool, range: Range<usize>) -> Result<(), Report> {
+        if name.is_empty() {
+            return Err(error_near("zero-length delimited identifier", self.source, range));
+        }
+        if quoted && self.origin != Origin::Stored && name.contains(RESERVED_CHARACTERS) {
+            return Err(Report::new(SqlState::INVALID_NAME, "invalid character in name")
+                .with_detail("The characters U+0001, U+0002 and U+0003 are reserved in names.")
+                .at(char_position(self.source, range.start)));
+        }
+        if name.len() > NAME_BYTES_MAX && !name.starts_with(REFERENCE) {
+            let kept = name.floor_char_boundary(NAME_BYTES_MAX);
+            let message =
+                format!("identifier \"{name}\" will be truncated to \"{}\"", &name[..kept]);
+            self.notices.push(Report::new(SqlState::NAME_TOO_LONG, message));
+            name.truncate(kept);
+        }
+        let quote_style = quoted.then_some('"');
+        self.push(
+            Token::Word(Word { value: name, quote_style, keyword: Keyword::NoKeyword }),
+            range,
+        );
+        Ok(())
     }
-}
 
-/// Makes plain names of the words that are no keywords where they stand.
-fn free_names(tokens: &mut [TokenWithSpan]) {
-    let positions: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
-    for (position, &at) in positions.iter().enumerate() {
-        let token =
-            |position: usize| positions.get(position).map_or(&Token::EOF, |at| &tokens[*at].token);
-        let keyword =
-            |token: &Token| if let Token::Word(word) = token { word.keyword } else { K::NoKeyword };
-        let (before, next) = (token(position.wrapping_sub(1)), token(position + 1));
-        let ends_item =
-            matches!(next, Token::EOF | Token::SemiColon | Token::Comma | Token::RParen)
-                || keyword(next) == K::FROM;
-        let is_name = match keyword(token(position)) {
-            K::NoKeyword => false,
-            _ if *before == Token::Period => true,
-            _ if (keyword(token(position.wrapping_sub(2))), keyword(before))
-                == (K::INSERT, K::INTO) =>
-            {
-                true
-            }
-            K::REPLACE => keyword(before) == K::UPDATE,
-            // Of other databases.
-            K::TOP
-            | K::DIV
-            | K::GLOB
-            | K::MEMBER
-            | K::MINUS
-            | K::REGEXP
-            | K::RLIKE
-            | K::XOR
-            | K::UNSIGNED
-            | K::SIGNED => true,
-            K::PIVOT | K::UNPIVOT | K::TRY_CAST | K::SAFE_CAST | K::TRY_CONVERT => true,
-            // Functions like others.
-            K::CEIL | K::FLOOR | K::SUBSTR | K::CONVERT => true,
-            K::CUBE | K::ROLLUP | K::TRIM | K::UNNEST => *next != Token::LParen,
-            // A label.
-            K::TABLE | K::SELECT if keyword(before) == K::AS => {
-                matches!(next, Token::EOF | Token::Comma | Token::RParen)
-                    || keyword(token(position)) == K::TABLE && keyword(next) == K::FROM
-            }
-            K::AND
-            | K::OR
-            | K::IS
-            | K::IN
-            | K::BETWEEN
-            | K::LIKE
-            | K::ILIKE
-            | K::SIMILAR
-            | K::COLLATE => ends_item,
-            K::TABLE | K::SELECT => {
-                ends_item && matches!(before, Token::Number(..) | Token::SingleQuotedString(_))
-            }
-            _ => false,
+    /// A string with those that continue it on later lines, and where they end.
+    fn continued(&mut self, mut text: String, mut end: usize) -> (String, usize) {
+        let source = self.source;
+        while let Some((Token::SingleQuotedString(more), range)) =
+            self.raw.next_if(|(next, range)| {
+                matches!(next, Token::SingleQuotedString(_))
+                    && source.get(end..range.start).is_some_and(escape_strings::goes_on)
+            })
+        {
+            text.push_str(&more);
+            end = range.end;
+        }
+        (text, end)
+    }
+
+    fn string(&mut self, text: String, range: Range<usize>) {
+        let (text, end) = self.continued(text, range.end);
+        self.push(Token::SingleQuotedString(text), range.start..end);
+    }
+
+    fn bits(&mut self, radix: char, digits: &str, range: Range<usize>) {
+        let (text, end) = self.continued(format!("{radix}{digits}"), range.end);
+        self.push(Token::HexStringLiteral(text), range.start..end);
+    }
+
+    fn number(&mut self, start: usize) -> Result<(), Report> {
+        let (length, digits) = numbers::read(&self.source[start..]);
+        let end = start + length;
+        let after = &self.source[end..];
+        if after.starts_with(|next| Postgres.is_identifier_start(next)) {
+            let junk = after.find(|next| !Postgres.is_identifier_part(next)).unwrap_or(after.len());
+            let what = "trailing junk after numeric literal";
+            return Err(error_near(what, self.source, start..end + junk));
+        }
+        self.push(Token::Number(digits, false), start..end);
+        self.skip_to(end)
+    }
+
+    /// Splits a run of operator characters: `a->-1` is `a -> -1`. A comment ends it.
+    fn operators(&mut self, mut start: usize) -> Result<(), Report> {
+        let bytes = self.source.as_bytes();
+        let is_comment = |at: usize| matches!(bytes[at..], [b'-', b'-', ..] | [b'/', b'*', ..]);
+        let length = (start..bytes.len())
+            .take_while(|at| is_of_operator(bytes[*at]) && !is_comment(*at))
+            .count();
+        if length == 0 {
+            return Err(unterminated(self.source, start));
+        }
+        let (run, end) = (&self.source[start..start + length], start + length);
+        // What follows the first operator is signs, each an operator by itself.
+        let mut length = match run.contains(NON_STANDARD) {
+            true => run.len(),
+            false => run.trim_end_matches(['+', '-']).len().max(1),
         };
-        if let (true, Token::Word(word)) = (is_name, &mut tokens[at].token) {
-            word.keyword = K::NoKeyword;
+        while start < end {
+            let token = match &self.source[start..start + length] {
+                "=>" => Token::RArrow,
+                "!=" => Token::CustomBinaryOperator("<>".to_owned()),
+                symbol => Token::CustomBinaryOperator(symbol.to_owned()),
+            };
+            self.push(token, start..start + length);
+            (start, length) = (start + length, 1);
+        }
+        self.skip_to(end)
+    }
+
+    /// `U&'…'` or `U&"…"`, with its UESCAPE clause.
+    fn with_unicode_escapes(&mut self, start: usize) -> Result<(), Report> {
+        self.skip_to(start + 2)?;
+        let ((text, end), is_name) = match self.raw.next() {
+            Some((Token::SingleQuotedString(text), range)) => {
+                (self.continued(text, range.end), false)
+            }
+            Some((Token::Word(word), range)) => ((word.value, range.end), true),
+            _ => return Err(error_near("syntax error", self.source, start..start + 2)),
+        };
+        let (escape, end) = self.escape_clause()?.unwrap_or(('\\', end));
+        let text = unicode_escapes::decoded(&text, escape).map_err(|(report, characters)| {
+            report.at(char_position(self.source, start) + 3 + characters)
+        })?;
+        if is_name {
+            return self.name(text, true, start..end);
+        }
+        self.push(Token::SingleQuotedString(text), start..end);
+        Ok(())
+    }
+
+    /// The character of `UESCAPE 'c'`, and where the clause ends.
+    fn escape_clause(&mut self) -> Result<Option<(char, usize)>, Report> {
+        let is_clause = |(token, _): &Raw| {
+            matches!(token, Token::Word(word)
+                if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("uescape"))
+        };
+        if self.raw.next_if(is_clause).is_none() {
+            return Ok(None);
+        }
+        let (token, range) = self.raw.next().unwrap_or((Token::EOF, 0..0));
+        let Token::SingleQuotedString(text) = token else {
+            let what = "UESCAPE must be followed by a simple string literal";
+            return Err(error_near(what, self.source, range));
+        };
+        match text.as_bytes() {
+            [byte] if !byte.is_ascii_hexdigit() && !b"+'\" \t\n\r\x0c".contains(byte) => {
+                Ok(Some((char::from(*byte), range.end)))
+            }
+            _ => Err(error_near("invalid Unicode escape character", self.source, range)),
         }
     }
 }
 
-/// `sqlparser`'s visitors move to a new stack when less than a minimum is left. Its default is
-/// smaller than one of their frames in an unoptimised build (200 kB). Every tree begins as tokens,
-/// so the minimum is raised here.
-fn reserve_stack_for_visitors() {
-    static RAISED: std::sync::Once = std::sync::Once::new();
-    RAISED.call_once(|| recursive::set_minimum_stack_size(512 << 10));
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn split(text: &str) -> Vec<&str> {
+        let (tokens, _) = tokenize(text, Origin::Client).unwrap();
+        tokens.iter().map(|token| span_of(token).text(text)).collect()
+    }
+
+    #[test]
+    fn operators_end_where_postgresql_ends_them() {
+        assert_eq!(split("a->-1"), ["a", "->", "-", "1"]);
+        assert_eq!(split("=+- !=- ==="), ["=", "+", "-", "!=-", "==="]);
+        assert_eq!(split("1 |--2\n 3 <@/*é*/4"), ["1", "|", "3", "<@", "4"]);
+    }
+
+    #[test]
+    fn spans_count_bytes() {
+        assert_eq!(
+            split("é E'é\\n'\n'x' (r)._a 0x1F"),
+            ["é", "E'é\\n'\n'x'", "(", "r", ")", ".", "_a", "0x1F"]
+        );
+    }
 }

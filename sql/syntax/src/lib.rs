@@ -1,47 +1,39 @@
 //! SQL text to syntax trees, with PostgreSQL's syntax errors. This is the only crate that sees SQL
 //! tokens. It knows no catalog, functions or plans.
 //!
-//! The trees are `sqlparser`'s, or our own for statements that `sqlparser` lacks. `sqlparser` also
-//! accepts the syntax of other databases, and reports an error where its last attempt failed. So a
-//! recogniser for PostgreSQL's grammar decides whether a query is valid and where its error is, and
-//! `sqlparser` only builds the tree.
+//! One recursive-descent parser reads all statements, with one function for each rule of
+//! PostgreSQL's grammar. `sqlparser` supplies the tokenizer and the token cursor.
 //!
 //! | module | subject |
 //! | --- | --- |
-//! | [`parse`] | the entry points; runs the next four modules in order |
+//! | [`parse`] | the entry points |
 //! | [`lexer`] | text to tokens |
-//! | `validate` | rejects what PostgreSQL rejects |
-//! | [`rewrite`] | token rewrites for syntax that `sqlparser` lacks |
-//! | [`statement`] | recursive descent parsers for statements that `sqlparser` lacks |
-//! | [`dialect`], [`operator`], [`sequence_options`] | our hooks into `sqlparser`'s expression and column parsers |
-//! | [`embedded`] | reads expressions that a rewrite has embedded in a name |
-//! | [`ident`], [`built_in_types`], [`output_name`] | what identifiers, type names and unlabelled output columns mean without a catalog |
-//! | [`outline`] | searches a text by word, to position errors that have lost their tree |
-//! | [`references`] | finds references by oid in stored definitions |
+//! | `parser` | the cursor that rules read tokens through, and the limit on a tree's height |
+//! | [`ast`], `grammar`, `print` | expressions, queries and DML: their tree, their rules, and their text |
+//! | [`statement`] | all other statements, each with its tree and its rules |
+//! | [`table`], [`clause`] | the definitions of tables and indexes; clauses that several statements have |
+//! | `legacy` | the markers in definitions that earlier releases have stored |
+//! | [`built_in_types`], [`output_name`] | what type names and unlabelled output columns mean without a catalog |
 //! | [`literals`] | replaces literals by parameters, for the statement cache |
 //! | [`constants`] | the text of a statement without its constants, for statistics and logs |
 //! | [`variables`] | the variables of the routine that a statement is part of |
-//! | [`position`], `errors`, `tokens` | positions in the text, syntax errors, helpers for reading tokens |
-//!
-//! Write new syntax as recursive descent in [`statement`]. Do not add token rewrites.
+//! | [`references`] | the oids in the text of a stored definition |
+//! | [`position`] | positions in the text |
 
+pub mod ast;
 pub mod built_in_types;
+pub mod clause;
 pub mod constants;
-pub mod dialect;
-pub mod embedded;
-mod errors;
-pub mod ident;
+mod grammar;
+mod legacy;
 pub mod lexer;
 pub mod literals;
-pub mod operator;
-pub mod outline;
 pub mod output_name;
 pub mod parse;
+mod parser;
 pub mod position;
+mod print;
 pub mod references;
-pub mod rewrite;
-pub mod sequence_options;
 pub mod statement;
-mod tokens;
-mod validate;
+pub mod table;
 pub mod variables;

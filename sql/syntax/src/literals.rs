@@ -14,6 +14,8 @@
 //! Literals that are only compared keep their meaning as parameters, and hide no indexed
 //! expression. Such a template may serve any statement that looks rows up.
 
+use crate::lexer::is_of_operator;
+
 /// Texts that are longer are not worth it.
 const TEXT_BYTES_MAX: usize = 4 << 10;
 /// Literals of one text.
@@ -175,10 +177,6 @@ fn token(text: &str, at: usize) -> Option<(Option<Literal>, usize)> {
         _ => at + 1,
     };
     Some((None, end))
-}
-
-fn is_of_operator(byte: u8) -> bool {
-    b"+-*/<>=~!@#%^&|`?".contains(&byte)
 }
 
 fn begins_simply(text: &str) -> bool {

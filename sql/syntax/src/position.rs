@@ -1,84 +1,78 @@
-//! Positions in SQL text, and syntax errors that point at a token.
+//! Positions in SQL text.
 
 use common::error::Report;
-use common::sqlstate::SqlState;
-use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-pub use sqlparser::tokenizer::Location;
-
-/// PostgreSQL's syntax error at a token.
-pub(crate) fn near(token: &TokenWithSpan, source: &str) -> Report {
-    if token.token == Token::EOF || token.span.start.line == 0 {
-        return at_end(source);
-    }
-    let mut positions = OffsetMap::new(source);
-    let start = positions.offset(token.span.start);
-    let end = positions.offset(token.span.end).max(start);
-    let shown = source
-        .get(start..end)
-        .filter(|s| !s.is_empty())
-        .map_or_else(|| token.to_string(), str::to_owned);
-    Report::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{shown}\""))
-        .at(char_position(source, start))
+/// Where in its source a node was parsed.
+///
+/// All spans are equal, so that trees compare by their structure alone.
+#[derive(Clone, Copy, Default, Eq)]
+pub struct Span {
+    start: u32,
+    end: u32,
+    /// That of the first character, from 1; 0 for none.
+    position: u32,
 }
 
-pub(crate) fn at_end(source: &str) -> Report {
-    let position = char_position(source, source.trim_end().len());
-    Report::new(SqlState::SYNTAX_ERROR, "syntax error at end of input").at(position)
+impl Span {
+    /// The span of a node that was built and not parsed.
+    pub const NONE: Self = Self { start: 0, end: 0, position: 0 };
+
+    pub(crate) fn new(start: u64, end: u64, position: u64) -> Self {
+        let narrow = |number| u32::try_from(number).unwrap_or(u32::MAX);
+        Self { start: narrow(start), end: narrow(end), position: narrow(position) }
+    }
+
+    /// From its start to the end of another.
+    pub(crate) fn to(self, last: Self) -> Self {
+        Self { end: last.end, ..self }
+    }
+
+    /// The same text, with the position of another span.
+    pub(crate) fn positioned(self, first: Self) -> Self {
+        Self { position: first.position, ..self }
+    }
+
+    /// The offset of the first byte.
+    pub fn start(self) -> usize {
+        self.start as usize
+    }
+
+    /// The offset after the last byte.
+    pub fn end(self) -> usize {
+        self.end as usize
+    }
+
+    /// The position of the first character, as errors report it. A node has none if it was built,
+    /// or parsed from a stored definition.
+    pub fn position(self) -> Option<u32> {
+        (self.position > 0).then_some(self.position)
+    }
+
+    /// An error at this position, unless it has another.
+    pub fn locate(self, error: impl Into<Report>) -> Report {
+        error.into().with(|report| report.position = report.position.or(self.position()))
+    }
+
+    /// The text of the node.
+    pub fn text(self, source: &str) -> &str {
+        source.get(self.start()..self.end()).unwrap_or_default()
+    }
+}
+
+impl PartialEq for Span {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl std::fmt::Debug for Span {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}..{}", self.start, self.end)
+    }
 }
 
 /// One-based position in characters of a byte offset.
 pub fn char_position(text: &str, offset: usize) -> u32 {
     let before = text.get(..offset).map_or(0, |t| t.chars().count());
     u32::try_from(before + 1).unwrap_or(u32::MAX)
-}
-
-/// The position of a span's start in a text; `None` for the empty span of something that was made
-/// up.
-pub fn position_of(location: Location, text: &str) -> Option<u32> {
-    offset_of(location, text).map(|offset| char_position(text, offset))
-}
-
-/// The byte offset of such a position.
-pub fn offset_of(location: Location, text: &str) -> Option<usize> {
-    (location.line > 0).then(|| OffsetMap::new(text).offset(location))
-}
-
-/// Turns the tokenizer's lines and columns (in characters) into byte offsets; cheap when asked in
-/// ascending order.
-pub(crate) struct OffsetMap<'a> {
-    text: &'a str,
-    at: Location,
-    offset: usize,
-}
-
-impl<'a> OffsetMap<'a> {
-    pub(crate) fn new(text: &'a str) -> Self {
-        Self { text, at: Location::new(1, 1), offset: 0 }
-    }
-
-    /// What is written between two positions.
-    pub(crate) fn text_of(&mut self, start: Location, end: Location) -> &'a str {
-        let text = self.text;
-        let start = self.offset(start);
-        text.get(start..self.offset(end)).unwrap_or_default()
-    }
-
-    pub(crate) fn offset(&mut self, wanted: Location) -> usize {
-        if (wanted.line, wanted.column) < (self.at.line, self.at.column) {
-            (self.at, self.offset) = (Location::new(1, 1), 0);
-        }
-        for ch in self.text[self.offset..].chars() {
-            if (self.at.line, self.at.column) >= (wanted.line, wanted.column) {
-                break;
-            }
-            self.offset += ch.len_utf8();
-            if ch == '\n' {
-                self.at = Location::new(self.at.line + 1, 1);
-            } else {
-                self.at.column += 1;
-            }
-        }
-        self.offset
-    }
 }

@@ -1,16 +1,12 @@
 //! Takes a view's query apart: inner joins of tables, a filter, and then outputs or groups.
 
-use std::ops::ControlFlow;
-
 use catalog::objects::{ViewQuery, ViewUse};
 use common::error::Report;
 use common::ids::Oid;
-use sqlparser::ast::{
-    Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, JoinOperator, Select,
-    SelectItem, SetExpr, Statement, TableFactor, TableWithJoins, visit_expressions,
+use syntax::ast::{
+    Body, Expr, FromItem, Ident, JoinKind, Kind, Output, Query, Select, Source, SourceKind, visit,
 };
-use syntax::ident::{ident_name, name_parts};
-use syntax::parse::{Syntax, parse_generated};
+use syntax::parse::parse_query;
 
 use crate::grouping::Grouping;
 
@@ -54,7 +50,8 @@ pub(crate) fn refuse<const N: usize>(things: [(bool, &str); N]) -> Result<(), Re
 
 impl Definition {
     pub(crate) fn of(query: &ViewQuery) -> Result<Self, Report> {
-        let mut select = select_of(&query.text)?;
+        let tree = parse_query(&query.text)?;
+        let mut select = select_of(&tree)?.clone();
         let mut inputs = Vec::new();
         each_table(&mut select.from, &mut |table| {
             inputs.push(input_of(table, &query.uses)?);
@@ -63,16 +60,20 @@ impl Definition {
         refuse([
             (inputs.is_empty(), "no table"),
             (inputs.len() > INPUTS_MAX, "more than five tables"),
-            (matches!(select.distinct, Some(Distinct::On(_))), "DISTINCT ON"),
+            (select.distinct.as_ref().is_some_and(|on| !on.is_empty()), "DISTINCT ON"),
         ])?;
-        if let ControlFlow::Break(what) = visit_expressions(&select, |it| check(it, &inputs)) {
+        let is_listed = |part: &Expr| {
+            tree.as_select()
+                .is_some_and(|it| it.outputs.iter().any(|it| std::ptr::eq(&it.value, part)))
+        };
+        if let Some(what) = visit::find(&tree, |it| obstacle(it, is_listed(it), &inputs)) {
             return Err(refused(what));
         }
         let is_column = |name: &Ident| inputs.iter().any(|input| input.has(name));
         let shape = match (Grouping::of(&select, is_column)?, &select.distinct) {
-            (Some(_), Some(Distinct::Distinct)) => return Err(refused("DISTINCT over groups")),
+            (Some(_), Some(_)) => return Err(refused("DISTINCT over groups")),
             (Some(grouping), _) => Shape::Groups(Box::new(grouping)),
-            (None, Some(Distinct::Distinct)) => Shape::Distinct,
+            (None, Some(_)) => Shape::Distinct,
             (None, _) => Shape::Rows,
         };
         Ok(Self { select, inputs, shape })
@@ -82,27 +83,24 @@ impl Definition {
     /// table's position in [`ViewQuery::uses`] and the column's name, unless FROM has it twice.
     pub(crate) fn shown_columns(&self) -> Vec<Option<(usize, String)>> {
         let shown = |expr: &Expr| {
-            let (table, column) = match expr {
-                Expr::Identifier(column) => (None, column),
-                Expr::CompoundIdentifier(parts) if let [table, column] = &parts[..] => {
-                    (Some(ident_name(table)), column)
-                }
+            let Kind::Column(name) = &expr.kind else { return None };
+            let (table, column) = match &name.0[..] {
+                [column] => (None, column),
+                [table, column] => (Some(table.name.clone()), column),
                 _ => return None,
             };
             let is_named = |input: &Input| table.as_ref().is_none_or(|name| *name == input.alias);
             let mut inputs = self.inputs.iter().filter(|it| is_named(it) && it.has(column));
             let used = inputs.next().filter(|_| inputs.next().is_none())?.used;
             let mentions = self.inputs.iter().filter(|it| it.used == used).count();
-            (mentions == 1).then(|| (used, ident_name(column)))
+            (mentions == 1).then(|| (used, column.name.clone()))
         };
         let mut columns = Vec::new();
-        for item in &self.select.projection {
-            match (item, &self.inputs[..]) {
-                (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }, _) => {
-                    columns.push(shown(expr));
-                }
-                (SelectItem::Wildcard(_), [only]) => {
-                    columns.extend(only.columns.iter().map(|it| Some((only.used, it.clone()))));
+        for Output { value, .. } in &self.select.outputs {
+            match (&value.kind, &self.inputs[..]) {
+                _ if !value.is_star() => columns.push(shown(value)),
+                (Kind::Star(_), [only]) => {
+                    columns.extend(only.columns.iter().map(|it| Some((only.used, it.clone()))))
                 }
                 _ => break,
             }
@@ -111,66 +109,47 @@ impl Definition {
     }
 
     /// FROM and WHERE, with a subquery in place of each input.
-    pub(crate) fn joined(&self, subquery: impl Fn(usize) -> String) -> Result<String, Report> {
+    pub(crate) fn joined(&self, subquery: impl Fn(usize) -> Select) -> Result<Select, Report> {
         let (mut from, mut numbers) = (self.select.from.clone(), 0..);
         each_table(&mut from, &mut |table| {
             let at = numbers.next().unwrap_or_default();
-            let alias = Ident::with_quote('"', &self.inputs[at].alias);
-            let mut select = select_of(&format!("SELECT 1 FROM ({}) AS {alias}", subquery(at)))?;
-            *table = select.from.swap_remove(0).relation;
+            *table = Source::query(subquery(at)).named(&self.inputs[at].alias);
             Ok(())
         })?;
-        let from = from.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        Ok(match &self.select.selection {
-            Some(filter) => format!("FROM {from} WHERE {filter}"),
-            None => format!("FROM {from}"),
-        })
+        Ok(Select { from, filter: self.select.filter.clone(), ..Select::default() })
     }
 }
 
 impl Input {
     fn has(&self, column: &Ident) -> bool {
-        self.columns.contains(&ident_name(column))
+        self.columns.contains(&column.name)
     }
 }
 
-fn select_of(text: &str) -> Result<Select, Report> {
-    let parsed = parse_generated(text)?.into_iter().next().map(|parsed| parsed.syntax);
-    let Some(Syntax::Statement(tree)) = parsed else { return Err(refused("no query")) };
-    let Statement::Query(outer) = &*tree else { return Err(refused("no query")) };
-    let mut query = outer;
-    loop {
-        refuse([
-            (query.with.is_some(), "WITH"),
-            (query.limit_clause.is_some() || query.fetch.is_some(), "LIMIT or OFFSET"),
-            (query.order_by.is_some(), "ORDER BY"),
-            (!query.locks.is_empty(), "a locking clause"),
-        ])?;
-        match &*query.body {
-            SetExpr::Query(inner) => query = inner,
-            SetExpr::Select(select) => return Ok(Select::clone(select)),
-            SetExpr::SetOperation { op, .. } => return Err(refused(&op.to_string())),
-            _ => return Err(refused("no table")),
-        }
+fn select_of(query: &Query) -> Result<&Select, Report> {
+    refuse([
+        (query.with.is_some(), "WITH"),
+        (query.is_limited(), "LIMIT or OFFSET"),
+        (!query.order_by.is_empty(), "ORDER BY"),
+        (!query.locks.is_empty(), "a locking clause"),
+    ])?;
+    match &query.body {
+        Body::Select(select) => Ok(select),
+        Body::SetOperation { operator, .. } => Err(refused(operator.keyword())),
+        _ => Err(refused("no table")),
     }
 }
 
 fn each_table(
-    from: &mut [TableWithJoins],
-    visit: &mut dyn FnMut(&mut TableFactor) -> Result<(), Report>,
+    from: &mut [FromItem],
+    visit: &mut dyn FnMut(&mut Source) -> Result<(), Report>,
 ) -> Result<(), Report> {
-    for TableWithJoins { relation, joins } in from {
-        let is_inner = |operator: &JoinOperator| {
-            matches!(
-                operator,
-                JoinOperator::Join(_) | JoinOperator::Inner(_) | JoinOperator::CrossJoin(_)
-            )
-        };
-        refuse([(!joins.iter().all(|join| is_inner(&join.join_operator)), "an outer join")])?;
-        for table in [relation].into_iter().chain(joins.iter_mut().map(|join| &mut join.relation)) {
+    for FromItem { first, joins } in from {
+        refuse([(joins.iter().any(|join| join.kind != JoinKind::Inner), "an outer join")])?;
+        for table in [first].into_iter().chain(joins.iter_mut().map(|join| &mut join.right)) {
             match table {
-                TableFactor::NestedJoin { table_with_joins, alias: None } => {
-                    each_table(std::slice::from_mut(table_with_joins), visit)?
+                Source { kind: SourceKind::Joined(item), alias: None, .. } => {
+                    each_table(std::slice::from_mut(item), visit)?
                 }
                 table => visit(table)?,
             }
@@ -179,61 +158,51 @@ fn each_table(
     Ok(())
 }
 
-fn input_of(table: &TableFactor, uses: &[ViewUse]) -> Result<Input, Report> {
-    let TableFactor::Table { name, alias, args: None, with_hints, sample, .. } = table else {
-        return Err(refused(match table {
-            TableFactor::Derived { .. } => "a subquery",
-            TableFactor::NestedJoin { .. } => "an alias for a join",
-            _ => "a function in FROM",
-        }));
+fn input_of(Source { kind, alias, .. }: &Source, uses: &[ViewUse]) -> Result<Input, Report> {
+    let (relation, sample) = match kind {
+        SourceKind::Relation(relation, sample) => (relation, sample),
+        SourceKind::Subquery(_) => return Err(refused("a subquery")),
+        SourceKind::Joined(_) => return Err(refused("an alias for a join")),
+        SourceKind::Functions { .. } => return Err(refused("a function in FROM")),
     };
     refuse([
-        (!with_hints.is_empty(), "ONLY"),
+        (relation.is_only, "ONLY"),
         (sample.is_some(), "TABLESAMPLE"),
         (alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()), "column aliases in FROM"),
     ])?;
-    let oid = name_parts(name)?.first().and_then(|name| Oid::of_reference(name));
+    let oid = Oid::of_reference(relation.name.last());
     let used = uses.iter().position(|used| Some(used.relation) == oid);
     let used = used.ok_or_else(|| refused("a relation that is no table"))?;
     Ok(Input {
         used,
-        alias: alias.as_ref().map_or_else(|| uses[used].name.clone(), |it| ident_name(&it.name)),
+        alias: alias.as_ref().map_or_else(|| uses[used].name.clone(), |it| it.name.name.clone()),
         columns: uses[used].columns.iter().map(|(_, name)| name.clone()).collect(),
     })
 }
 
-/// Breaks at what depends on more than the values of one joined row.
-fn check(expr: &Expr, inputs: &[Input]) -> ControlFlow<&'static str> {
+/// What an expression has that depends on more than the values of one joined row.
+fn obstacle(expr: &Expr, is_listed: bool, inputs: &[Input]) -> Option<&'static str> {
     const WHOLE_ROW: &str = "a whole row or a system column as a value";
-    let is_whole = |argument: &FunctionArg| {
-        matches!(argument, FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_)))
-    };
-    ControlFlow::Break(match expr {
-        Expr::Subquery(_) | Expr::InSubquery { .. } | Expr::Exists { .. } => "a subquery",
-        Expr::GroupingSets(_) | Expr::Cube(_) | Expr::Rollup(_) => "grouping sets",
-        Expr::QualifiedWildcard(..) => WHOLE_ROW,
-        Expr::Identifier(name)
-            if !inputs.iter().any(|input| input.has(name))
-                && inputs.iter().any(|input| input.alias == ident_name(name)) =>
-        {
-            WHOLE_ROW
+    Some(match &expr.kind {
+        Kind::Subquery(_) | Kind::InQuery { .. } | Kind::Exists(_) | Kind::ArrayQuery(_) => {
+            "a subquery"
         }
-        Expr::CompoundIdentifier(parts) => match &parts[..] {
-            [table, column]
-                if inputs.iter().any(|it| it.alias == ident_name(table) && it.has(column)) =>
+        Kind::Star(_) if !is_listed => WHOLE_ROW,
+        Kind::Column(name) => match &name.0[..] {
+            [name]
+                if inputs.iter().any(|it| it.has(name))
+                    || inputs.iter().all(|it| it.alias != name.name) =>
             {
-                return ControlFlow::Continue(());
+                return None;
             }
-            [_, _] => WHOLE_ROW,
+            [table, column] if inputs.iter().any(|it| it.alias == table.name && it.has(column)) => {
+                return None;
+            }
+            [_] | [_, _] => WHOLE_ROW,
             _ => "a column that is qualified by a schema",
         },
-        Expr::Function(call) => match &call.args {
-            _ if call.over.is_some() => "a window function",
-            FunctionArguments::None => "a function that is not immutable",
-            FunctionArguments::Subquery(_) => "a subquery",
-            FunctionArguments::List(list) if list.args.iter().any(is_whole) => WHOLE_ROW,
-            FunctionArguments::List(_) => return ControlFlow::Continue(()),
-        },
-        _ => return ControlFlow::Continue(()),
+        Kind::Call(call) if call.over.is_some() => "a window function",
+        Kind::SessionValue(..) => "a function that is not immutable",
+        _ => return None,
     })
 }

@@ -1,14 +1,12 @@
 //! Separates what a grouped query computes of each row from what it computes of each group.
 
 use std::ops::ControlFlow;
+use syntax::ast::visit;
+use syntax::ast::visit::changing::{Visitor, walk_expr};
 
 use common::error::Report;
 use functions::resolve::is_aggregate;
-use sqlparser::ast::{
-    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
-    GroupByExpr, Ident, Select, SelectItem, Value, VisitMut, VisitorMut, visit_expressions,
-};
-use syntax::ident::{ident_name, name_parts};
+use syntax::ast::{self, Call, Expr, GroupItem, Ident, Select};
 
 use crate::definition::{refuse, refused};
 
@@ -28,8 +26,8 @@ pub(crate) struct Grouping {
 #[derive(PartialEq)]
 pub(crate) struct Aggregate {
     pub(crate) kind: Kind,
-    /// SQL text. It is NULL for a row that does not count.
-    pub(crate) argument: String,
+    /// It is NULL for a row that does not count.
+    pub(crate) argument: Expr,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,52 +54,53 @@ impl Grouping {
         select: &Select,
         is_column: impl Fn(&Ident) -> bool,
     ) -> Result<Option<Self>, Report> {
-        let GroupByExpr::Expressions(grouped, _) = &select.group_by else {
-            return Err(refused("GROUP BY ALL"));
-        };
-        let items = select.projection.iter().filter_map(|item| match item {
-            SelectItem::UnnamedExpr(expr) => Some((expr, None)),
-            SelectItem::ExprWithAlias { expr, alias } => Some((expr, Some(ident_name(alias)))),
-            _ => None,
-        });
-        let items: Vec<_> = items.collect();
-        if grouped.is_empty()
+        let items = &select.outputs;
+        if select.group_by.is_empty()
             && select.having.is_none()
-            && !items.iter().any(|it| has_aggregate(it.0))
+            && !items.iter().any(|it| has_aggregate(&it.value))
         {
             return Ok(None);
         }
-        refuse([(items.len() < select.projection.len(), "* beside groups")])?;
-        let named = |key: &Expr| match key {
-            Expr::Value(value) if let Value::Number(number, _) = &value.value => {
-                items.get(number.parse::<usize>().ok()?.checked_sub(1)?)
-            }
-            Expr::Identifier(name) if !is_column(name) => {
-                items.iter().find(|(_, alias)| *alias == Some(ident_name(name)))
+        refuse([
+            (items.iter().any(|it| it.value.is_star()), "* beside groups"),
+            (
+                select
+                    .group_by
+                    .iter()
+                    .any(|it| !matches!(it, GroupItem::Value(_) | GroupItem::Empty)),
+                "grouping sets",
+            ),
+        ])?;
+        let named = |key: &Expr| match (key.as_number(), key.as_name()) {
+            (Some(number), _) => items.get(number.parse::<usize>().ok()?.checked_sub(1)?),
+            (_, Some(name)) if !is_column(name) => {
+                items.iter().find(|it| it.alias.as_ref() == Some(name))
             }
             _ => None,
         };
-        let keys = grouped.iter().flat_map(|key| match key {
-            Expr::Tuple(keys) => keys.as_slice(),
-            key => std::slice::from_ref(key),
-        });
-        let keys: Vec<_> = keys.map(|key| named(key).map_or(key, |item| item.0).clone()).collect();
+        let keys =
+            select.group_by.iter().flat_map(GroupItem::values).flat_map(|key| match &key.kind {
+                ast::Kind::Row { entries, has_keyword: false } => entries.as_slice(),
+                _ => std::slice::from_ref(key),
+            });
+        let keys: Vec<_> =
+            keys.map(|key| named(key).map_or(key, |item| &item.value).clone()).collect();
         let mut grouping = Self { is_total: keys.is_empty(), keys, ..Self::default() };
         let mut split = |expr: &Expr| {
             let mut expr = expr.clone();
             let mut splitter =
                 Splitter { grouping: &mut grouping, is_column: &is_column, adds_keys: true };
-            expr.visit(&mut splitter).break_value().map_or(Ok(expr), Err)
+            splitter.expr(&mut expr).break_value().map_or(Ok(expr), Err)
         };
-        let outputs = items.iter().map(|(expr, _)| split(expr)).collect::<Result<_, _>>()?;
+        let outputs = items.iter().map(|item| split(&item.value)).collect::<Result<_, _>>()?;
         let having = select.having.as_ref().map(split).transpose()?;
         Ok(Some(Self { outputs, having, ..grouping }))
     }
 }
 
 /// The name of a key or an aggregate. No column has it.
-pub(crate) fn part(letter: char, number: usize) -> Ident {
-    Ident::with_quote('"', format!("\u{1}{letter}{number}"))
+pub(crate) fn part(letter: char, number: usize) -> String {
+    format!("\u{1}{letter}{number}")
 }
 
 fn position_in<T: PartialEq>(all: &mut Vec<T>, one: T) -> usize {
@@ -111,26 +110,19 @@ fn position_in<T: PartialEq>(all: &mut Vec<T>, one: T) -> usize {
     })
 }
 
-fn has(expr: &Expr, is_it: impl Fn(&Expr) -> bool) -> bool {
-    visit_expressions(expr, |part| {
-        if is_it(part) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })
-    .is_break()
-}
-
-fn aggregate_name(expr: &Expr) -> Option<(String, &Function)> {
-    let Expr::Function(call) = expr else { return None };
-    Some((name_parts(&call.name).ok()?.pop().filter(|name| is_aggregate(name))?, call))
+fn aggregate_call(expr: &Expr) -> Option<&Call> {
+    expr.as_call().filter(|call| is_aggregate(call.name.last()))
 }
 
 fn has_aggregate(expr: &Expr) -> bool {
-    has(expr, |part| aggregate_name(part).is_some())
+    visit::any(expr, |part| aggregate_call(part).is_some())
 }
 
-fn aggregate_of(name: &str, call: &Function) -> Result<Aggregate, Report> {
+fn aggregate_of(call: &Call) -> Result<Aggregate, Report> {
+    let name = call.name.last();
     let unknown = || refused(&format!("the aggregate {name}"));
-    let FunctionArguments::List(list) = &call.args else { return Err(unknown()) };
-    let kind = match (name, list.duplicate_treatment == Some(DuplicateTreatment::Distinct)) {
+
+    let kind = match (name, call.is_distinct) {
         ("count", false) => Kind::Count,
         ("count", true) => Kind::CountDistinct,
         ("sum", false) => Kind::Sum,
@@ -140,50 +132,47 @@ fn aggregate_of(name: &str, call: &Function) -> Result<Aggregate, Report> {
         ("max" | "bool_or", _) => Kind::Greatest,
         _ => return Err(unknown()),
     };
-    let argument = match &list.args[..] {
-        [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))] => argument.to_string(),
-        [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)] => "true".to_owned(),
+    let argument = match &call.arguments[..] {
+        [only] => only.value.clone(),
+        [] if call.is_star => true.into(),
         _ => return Err(unknown()),
     };
-    let filtered = call.filter.as_ref().map(|it| format!("CASE WHEN {it} THEN {argument} END"));
+    let filtered = call.filter.clone().map(|it| Expr::when(it, argument.clone(), None));
     Ok(Aggregate { kind, argument: filtered.unwrap_or(argument) })
 }
 
 impl<F: Fn(&Ident) -> bool> Splitter<'_, F> {
     fn reads_rows(&self, expr: &Expr) -> bool {
-        has(expr, |part| match part {
-            Expr::Identifier(name) => (self.is_column)(name),
-            part => matches!(part, Expr::CompoundIdentifier(_)),
+        visit::any(expr, |part| match &part.kind {
+            ast::Kind::Column(name) => name.single().is_none_or(self.is_column),
+            _ => false,
         })
     }
 }
 
-impl<F: Fn(&Ident) -> bool> VisitorMut for Splitter<'_, F> {
+impl<F: Fn(&Ident) -> bool> Visitor for Splitter<'_, F> {
     type Break = Report;
 
-    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Report> {
-        if let Some((name, call)) = aggregate_name(expr) {
+    fn expr(&mut self, expr: &mut Expr) -> ControlFlow<Report> {
+        if let Some(call) = aggregate_call(expr) {
             let aggregate =
-                aggregate_of(&name, call).map_or_else(ControlFlow::Break, ControlFlow::Continue)?;
+                aggregate_of(call).map_or_else(ControlFlow::Break, ControlFlow::Continue)?;
             *expr =
-                Expr::Identifier(part('a', position_in(&mut self.grouping.aggregates, aggregate)));
+                Expr::column([part('a', position_in(&mut self.grouping.aggregates, aggregate))]);
         } else if has_aggregate(expr) || !self.reads_rows(expr) {
         } else if let Some(at) = self.grouping.keys.iter().position(|key| key == expr) {
-            *expr = Expr::Identifier(part('k', at));
+            *expr = Expr::column([part('k', at)]);
         } else if self.adds_keys {
             // What is left may spell a key differently. A part of that would split its groups.
             let mut replaced = expr.clone();
-            replaced.visit(&mut Splitter {
-                grouping: self.grouping,
-                is_column: self.is_column,
-                adds_keys: false,
-            })?;
+            Splitter { grouping: self.grouping, is_column: self.is_column, adds_keys: false }
+                .expr(&mut replaced)?;
             if self.reads_rows(&replaced) {
                 replaced =
-                    Expr::Identifier(part('k', position_in(&mut self.grouping.keys, expr.clone())));
+                    Expr::column([part('k', position_in(&mut self.grouping.keys, expr.clone()))]);
             }
             *expr = replaced;
         }
-        ControlFlow::Continue(())
+        walk_expr(self, expr)
     }
 }

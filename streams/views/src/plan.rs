@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use syntax::parse::ParsedStatement;
 
 use binder::bound::{BoundStatement, OutputColumn};
 use binder::schema::defining_query;
@@ -27,7 +28,7 @@ use executor::session::definer::prepare_as_server;
 use functions::routines::{has_call, is_immutable};
 use parking_lot::Mutex;
 use partition::key::KeyColumn;
-use sqlparser::ast::Ident;
+use syntax::ast::{Call, Expr, Literal, ObjectName, Select, Source, Test, TypeName};
 use syntax::variables::OfDefinition;
 
 use crate::definition::{Definition, Shape, refuse, refused};
@@ -65,8 +66,9 @@ pub async fn check(session: &mut SessionState, view: Oid) -> Result<(), Report> 
 /// The number of rows of a materialized view's query. It computes them all, so it meets their
 /// errors.
 pub async fn count(session: &mut SessionState, view: Oid) -> Result<u64, Report> {
-    let text = format!("SELECT count(q::text) FROM \"{}\" q", defining_query(view));
-    let prepared = bind(session, &text, OfDefinition::default())?;
+    let rows = Expr::call("count", [cast(Expr::column(["q"]), "text")]);
+    let query = Select::of([rows]).reading(source(defining_query(view)).named("q"));
+    let prepared = bind(session, query, OfDefinition::default())?;
     let StatementResult::Rows { columns, rows, .. } = execute_inside(session, &prepared).await?
     else {
         return Err(Report::internal("a query has no rows"));
@@ -98,23 +100,25 @@ fn weighted_row(types: &[SqlType]) -> RowType {
     RowType::intern(RowDefinition::anonymous(columns))
 }
 
-fn listed(items: impl IntoIterator<Item = impl ToString>) -> String {
-    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+fn source(name: impl Into<String>) -> Source {
+    Source::table(ObjectName::new([name]))
 }
 
-fn quoted(name: &str) -> Ident {
-    Ident::with_quote('"', name)
+fn column(letter: char, number: usize) -> Expr {
+    Expr::column([format!("{letter}{number}")])
+}
+
+fn cast(value: Expr, ty: &str) -> Expr {
+    value.cast(TypeName::built_in(ty))
 }
 
 fn bind(
     session: &mut SessionState,
-    text: &str,
+    query: Select,
     given: OfDefinition,
 ) -> Result<Arc<Prepared>, Report> {
-    let statement =
-        syntax::parse::parse_generated(text)?.pop().ok_or_else(|| refused("no query"))?;
-    let bound =
-        prepare_as_server(session, &statement.own().with_names(Arc::new(given)), Vec::new());
+    let statement = ParsedStatement::built(query).with_names(Arc::new(given));
+    let bound = prepare_as_server(session, &statement, Vec::new());
     bound.map_err(|error| match error.sqlstate {
         SqlState::UNDEFINED_COLUMN => refused("a whole row or a system column as a value"),
         _ => refused("this query").with_detail(error.message.clone()),
@@ -158,8 +162,8 @@ impl Plan {
         let definition = Definition::of(query)?;
         sources.check(&state)?;
         // The statements below are bound with all privileges, and this one with the owner's.
-        let own = format!("SELECT FROM {}", quoted(&defining_query(sources.view.oid)));
-        bind(session, &own, OfDefinition::default())?.denied.clone().map_or(Ok(()), Err)?;
+        let own = Select::default().reading(source(defining_query(sources.view.oid)));
+        bind(session, own, OfDefinition::default())?.denied.clone().map_or(Ok(()), Err)?;
         // A function may be replaced, and then the stored rows would be those of the old one.
         let is_code = |oid| state.routine(oid).is_some() || state.operator(oid).is_some();
         refuse([(binder::pinning::used(&query.text).any(is_code), "a user-defined function")])?;
@@ -169,7 +173,7 @@ impl Plan {
         let origins = definition.shown_columns().into_iter().map(|it| origin(it?)).collect();
         let mut plan =
             Self { definition, layout: None, outputs: None, origins, terms: Mutex::default() };
-        let rows = bind(session, &plan.rows_text(sources, 0)?, OfDefinition(Vec::new()))?;
+        let rows = bind(session, plan.rows_query(sources, 0)?, OfDefinition(Vec::new()))?;
         require_linear(session, &rows)?;
         let columns = &rows.columns()[1..];
         match &plan.definition.shape {
@@ -181,7 +185,7 @@ impl Plan {
                     SUMMARIES.to_owned(),
                     weighted_row(&layout.summary_types()),
                 )]);
-                let outputs = bind(session, &outputs_text(grouping, &layout), given)?;
+                let outputs = bind(session, outputs_query(grouping, &layout), given)?;
                 require_linear(session, &outputs)?;
                 (plan.layout, plan.outputs) = (Some(layout), Some(outputs));
             }
@@ -212,54 +216,50 @@ impl Plan {
         if let Some(known) = self.terms.lock().get(&term) {
             return Ok(Arc::clone(known));
         }
-        let rows = self.rows_text(sources, term)?;
-        let text = match (&self.definition.shape, &self.layout) {
-            (Shape::Groups(_), Some(layout)) => partial_text(&rows, layout, term),
+        let rows = self.rows_query(sources, term)?;
+        let query = match (&self.definition.shape, &self.layout) {
+            (Shape::Groups(_), Some(layout)) => partial_query(rows, layout, term),
             _ => rows,
         };
         let given = sources.tables.iter().enumerate();
         let given = given.map(|(at, source)| (changes_name(at), weighted_row(&source.types())));
-        let prepared = bind(session, &text, OfDefinition(given.collect()))?;
+        let prepared = bind(session, query, OfDefinition(given.collect()))?;
         self.terms.lock().insert(term, Arc::clone(&prepared));
         Ok(prepared)
     }
 
     /// For each joined row: its weight, and its outputs or its keys and arguments.
-    fn rows_text(&self, sources: &Sources, term: Term) -> Result<String, Report> {
+    fn rows_query(&self, sources: &Sources, term: Term) -> Result<Select, Report> {
         let Definition { select, inputs, shape } = &self.definition;
         let is_changed = |input: usize| term & (1 << input) != 0;
-        let from = self.definition.joined(|input| {
-            let source = &sources.tables[inputs[input].used];
-            let columns =
-                source.columns.iter().zip(1..).map(|((column, name), at)| {
-                    match is_changed(input) {
-                        true => format!("c{at} AS {}", quoted(name)),
-                        false => format!("{} AS {}", quoted(&column.name), quoted(name)),
-                    }
-                });
-            let weight = is_changed(input).then(|| format!("c0 AS {}", part('w', input)));
-            let name = if is_changed(input) {
-                changes_name(inputs[input].used)
-            } else {
-                source.oid.reference()
-            };
-            format!("SELECT {} FROM {}", listed(columns.chain(weight)), quoted(&name))
+        let joined = self.definition.joined(|input| {
+            let (used, is_changed) = (inputs[input].used, is_changed(input));
+            let table = &sources.tables[used];
+            let columns = table.columns.iter().zip(1..).map(|((own, name), at)| {
+                if is_changed { column('c', at) } else { Expr::column([&own.name]) }.named(name)
+            });
+            let weight = is_changed.then(|| column('c', 0).named(part('w', input)));
+            let name = if is_changed { changes_name(used) } else { table.oid.reference() };
+            Select::of(columns.chain(weight)).reading(source(name))
         })?;
-        let sign = if term != 0 && term.count_ones().is_multiple_of(2) { "-1" } else { "1" };
-        let factors = (0..inputs.len())
+        let sign = if term != 0 && term.count_ones().is_multiple_of(2) { -1 } else { 1 };
+        let weight = (0..inputs.len())
             .filter(|input| is_changed(*input))
-            .map(|it| format!(" * {}", part('w', it)));
-        let weight = format!("({sign})::int8{} AS weight", factors.collect::<String>());
-        let columns: Vec<String> = match shape {
+            .fold(cast(Expr::number(sign), "int8"), |weight, input| {
+                weight.binary("*", Expr::column([part('w', input)]))
+            });
+        let mut outputs = vec![weight.named("weight")];
+        match shape {
             Shape::Groups(grouping) => {
-                let keys =
-                    grouping.keys.iter().enumerate().map(|(at, key)| format!("{key} AS k{at}"));
-                let arguments = grouping.aggregates.iter().enumerate();
-                keys.chain(arguments.map(|(at, it)| format!("{} AS a{at}", it.argument))).collect()
+                let (keys, arguments) =
+                    (grouping.keys.iter().enumerate(), grouping.aggregates.iter().enumerate());
+                outputs.extend(keys.map(|(at, key)| key.clone().named(format!("k{at}"))));
+                outputs
+                    .extend(arguments.map(|(at, it)| it.argument.clone().named(format!("a{at}"))));
             }
-            _ => select.projection.iter().map(ToString::to_string).collect(),
-        };
-        Ok(format!("SELECT {} {from}", listed([weight].into_iter().chain(columns))))
+            _ => outputs.extend(select.outputs.iter().cloned()),
+        }
+        Ok(Select { outputs, ..joined })
     }
 }
 
@@ -309,56 +309,55 @@ fn layout(
 }
 
 /// A weight, the keys, a number of rows, and the parts that [`crate::groups::Groups::add`] takes.
-fn partial_text(rows: &str, layout: &Layout, term: Term) -> String {
-    let keys = (0..layout.keys.len()).map(|at| format!("k{at}"));
-    let mut grouped: Vec<String> =
-        (term != 0).then(|| "weight".to_owned()).into_iter().chain(keys.clone()).collect();
-    let weight = if term == 0 { "1::int8" } else { "weight" }.to_owned();
-    let mut columns: Vec<String> =
-        [weight].into_iter().chain(keys).chain(["count(*)".to_owned()]).collect();
+fn partial_query(rows: Select, layout: &Layout, term: Term) -> Select {
+    let keys = (0..layout.keys.len()).map(|at| column('k', at));
+    let weight = (term != 0).then(|| Expr::column(["weight"]));
+    let mut grouped: Vec<Expr> = weight.iter().cloned().chain(keys.clone()).collect();
+    let weight = weight.unwrap_or_else(|| cast(Expr::number(1), "int8"));
+    let mut columns: Vec<Expr> =
+        [weight].into_iter().chain(keys).chain([Call::count().into()]).collect();
     for (at, (kind, ty)) in layout.aggregates.iter().enumerate() {
-        let argument = format!("a{at}");
-        columns.push(format!("count({argument})"));
+        let argument = || column('a', at);
+        columns.push(Expr::call("count", [argument()]));
         columns.push(match kind {
-            Kind::Count => "NULL::numeric".to_owned(),
+            Kind::Count => cast(Literal::Null.into(), "numeric"),
             Kind::Sum | Kind::Average => {
                 if ty.scalar == Scalar::Numeric {
-                    grouped.push(format!(
-                        "scale({argument}), CASE WHEN scale({argument}) IS NULL THEN {argument} END"
-                    ));
+                    let scale = Expr::call("scale", [argument()]);
+                    grouped.extend([
+                        scale.clone(),
+                        Expr::when(scale.is(Test::Null), argument(), None),
+                    ]);
                 }
-                format!("sum({argument})::numeric")
+                cast(Expr::call("sum", [argument()]), "numeric")
             }
             _ => {
-                grouped.push(argument.clone());
-                argument
+                grouped.push(argument());
+                argument()
             }
         });
     }
-    let grouped =
-        if grouped.is_empty() { String::new() } else { format!(" GROUP BY {}", listed(grouped)) };
-    format!("SELECT {} FROM ({rows}) q{grouped}", listed(columns))
+    Select::of(columns).reading(Source::query(rows).named("q")).grouped(grouped)
 }
 
-fn outputs_text(grouping: &Grouping, layout: &Layout) -> String {
-    let keys = (0..layout.keys.len()).map(|at| format!("c{} AS {}", at + 1, part('k', at)));
+fn outputs_query(grouping: &Grouping, layout: &Layout) -> Select {
+    let keys = (0..layout.keys.len()).map(|at| column('c', at + 1).named(part('k', at)));
     let aggregates = layout.aggregates.iter().enumerate().map(|(at, (kind, ty))| {
-        let [count, value] = [1, 2].map(|own| format!("c{}", layout.keys.len() + 2 * at + own));
+        let [count, value] = [1, 2].map(|own| column('c', layout.keys.len() + 2 * at + own));
         let result = match (kind, ty.scalar) {
             (Kind::Count | Kind::CountDistinct, _) => count,
-            (Kind::Sum, Scalar::Int2 | Scalar::Int4) => format!("{value}::int8"),
-            (Kind::Average, _) => format!("{value} / nullif({count}, 0)::numeric"),
-            (Kind::Least | Kind::Greatest, Scalar::Varchar) if !ty.is_array => {
-                format!("{value}::text")
+            (Kind::Sum, Scalar::Int2 | Scalar::Int4) => cast(value, "int8"),
+            (Kind::Average, _) => {
+                let count = Call::new(ObjectName::new(["nullif"]), [count, Expr::number(0)]);
+                value.binary("/", cast(count.into(), "numeric"))
             }
+            (Kind::Least | Kind::Greatest, Scalar::Varchar) if !ty.is_array => cast(value, "text"),
             _ => value,
         };
-        format!("{result} AS {}", part('a', at))
+        result.named(part('a', at))
     });
-    let parts = listed(["c0".to_owned()].into_iter().chain(keys).chain(aggregates));
-    let outputs = listed(
-        ["c0".to_owned()].into_iter().chain(grouping.outputs.iter().map(ToString::to_string)),
-    );
-    let having = grouping.having.as_ref().map(|it| format!(" WHERE {it}")).unwrap_or_default();
-    format!("SELECT {outputs} FROM (SELECT {parts} FROM {}) g{having}", quoted(SUMMARIES))
+    let parts = Select::of([column('c', 0).into()].into_iter().chain(keys).chain(aggregates));
+    let outputs = Select::of([column('c', 0)].into_iter().chain(grouping.outputs.iter().cloned()));
+    let groups = outputs.reading(Source::query(parts.reading(source(SUMMARIES))).named("g"));
+    Select { filter: grouping.having.clone(), ..groups }
 }

@@ -38,6 +38,17 @@ const WITHOUT_DATAFUSION: [&str; 10] = [
     "sql/syntax",
     "sql/plpgsql",
 ];
+/// The files that parse a client's statements, or those in the body of a routine.
+const PARSING_STATEMENTS: [&str; 7] = [
+    "coordinator/routines/src/call.rs",
+    "coordinator/routines/src/cursors.rs",
+    "coordinator/routines/src/evaluate.rs",
+    "coordinator/src/statement_cache.rs",
+    "sql/binder/src/expr/routines.rs",
+    "sql/binder/src/query/inlined_sets.rs",
+    "sql/syntax/src/parse.rs",
+];
+
 /// The crate whose folders are one recursion: statements run constraints and triggers, which run
 /// statements.
 const RECURSIVE: &str = "coordinator/executor";
@@ -75,6 +86,44 @@ fn the_crates_below_plans_are_free_of_datafusion() {
             assert!(found.is_none(), "{name} depends on {}", found.unwrap().name);
         }
     }
+}
+
+#[test]
+fn only_the_parser_uses_sqlparser_and_not_its_tree() {
+    for package in metadata().workspace_packages() {
+        let name = crate_directory(package);
+        assert!(
+            name == "sql/syntax" || package.dependencies.iter().all(|d| d.name != "sqlparser"),
+            "{name}"
+        );
+    }
+    let found = product_files_with(&[
+        concat!("sqlparser", "::ast"),
+        concat!("sqlparser", "::{"),
+        concat!("sql::sql", "parser"),
+    ]);
+    assert!(found.is_empty(), "{found:?}");
+}
+
+/// The server builds its own statements as trees (`syntax::ast`).
+#[test]
+fn only_the_text_of_users_is_parsed_as_statements() {
+    let calls = ["parse_statements(", "statements.parse("];
+    let found = product_files_with(&calls);
+    assert_eq!(found, PARSING_STATEMENTS, "a statement of the server's own must not be SQL text");
+}
+
+/// The files below a `src` folder that have any of these texts, sorted.
+fn product_files_with(texts: &[&str]) -> Vec<String> {
+    let files = repository_files().into_iter().filter(|path| {
+        let name = relative(path);
+        name.ends_with(".rs")
+            && name.contains("/src/")
+            && texts.iter().any(|it| read(path).contains(it))
+    });
+    let mut names: Vec<String> = files.map(|path| relative(&path)).collect();
+    names.sort();
+    names
 }
 
 #[test]

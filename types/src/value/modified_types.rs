@@ -32,13 +32,12 @@ pub fn numeric(precision: u64, scale: i64) -> Result<SqlType, Report> {
 /// `char(length)` or `varchar(length)`, which errors call `name`.
 pub fn characters(scalar: Scalar, length: u64, name: &str) -> Result<SqlType, Report> {
     if length == 0 {
-        return Err(invalid_modifier(name, format!("length for type {name} must be at least 1")));
+        return Err(invalid_modifier(format!("length for type {name} must be at least 1")));
     }
     if length > CHARACTERS_MAX {
-        return Err(invalid_modifier(
-            name,
-            format!("length for type {name} cannot exceed {CHARACTERS_MAX}"),
-        ));
+        return Err(invalid_modifier(format!(
+            "length for type {name} cannot exceed {CHARACTERS_MAX}"
+        )));
     }
     Ok(SqlType::with_typmod(scalar, i32::try_from(length).unwrap_or(i32::MAX - 4) + 4))
 }
@@ -48,15 +47,12 @@ pub fn bit_string(scalar: Scalar, length: Option<u64>) -> Result<SqlType, Report
     let name = if scalar == Scalar::Bit { "bit" } else { "varbit" };
     match length {
         None => Ok(scalar.into()),
-        Some(0) => {
-            Err(invalid_modifier(name, format!("length for type {name} must be at least 1")))
-        }
+        Some(0) => Err(invalid_modifier(format!("length for type {name} must be at least 1"))),
         Some(length) => match i32::try_from(length).ok().filter(|n| *n <= BITS_MAX) {
             Some(length) => Ok(SqlType::with_typmod(scalar, length)),
-            None => Err(invalid_modifier(
-                name,
-                format!("length for type {name} cannot exceed {BITS_MAX}"),
-            )),
+            None => {
+                Err(invalid_modifier(format!("length for type {name} cannot exceed {BITS_MAX}")))
+            }
         },
     }
 }
@@ -71,7 +67,6 @@ pub fn seconds(scalar: Scalar, precision: Option<u64>) -> Result<SqlType, Report
 }
 
 /// The error for a modifier that a type does not take.
-pub fn invalid_modifier(type_name: &str, message: impl Into<String>) -> Report {
+pub fn invalid_modifier(message: impl Into<String>) -> Report {
     Report::new(SqlState::INVALID_PARAMETER_VALUE, message)
-        .with_kind(ErrorKind::InvalidTypeModifier { type_name: type_name.to_owned() })
 }

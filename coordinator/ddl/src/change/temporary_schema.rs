@@ -13,7 +13,7 @@ use executor::session::SessionState;
 use functions::context::TEMPORARY_SCHEMA;
 use schema::names::split_name;
 use schema::privileges::allowed;
-use sqlparser::ast::ObjectName;
+use syntax::ast::ObjectName;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};

@@ -2,6 +2,7 @@
 //! themselves, at once, as in PostgreSQL; ALTER is part of its transaction, as other schema changes
 //! are.
 
+use crate::database::schemas::new_owner;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,10 +15,11 @@ use common::error::{Report, Severity};
 use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
-use executor::session::{SessionState, set_statement};
+use executor::session::SessionState;
 use rpc::coordinator_api::SessionEnd;
-use sqlparser::ast::{Reset, Statement};
+use syntax::clause::role_name::RoleName;
 use syntax::statement::database::{DatabaseOption, DatabaseStatement};
+use syntax::statement::setting::SettingChange;
 use txn::coordinator::Coordinator;
 use txn::databases::missing;
 
@@ -34,7 +36,7 @@ const LEAVE_WAIT: Duration = Duration::from_secs(5);
 const LEAVE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs one of these statements.
-pub async fn execute(
+pub(crate) async fn execute(
     session: &mut SessionState,
     statement: &DatabaseStatement,
 ) -> Result<StatementResult, Report> {
@@ -89,22 +91,6 @@ fn named<'a>(state: &'a CatalogState, name: &str) -> Result<&'a Arc<Database>, R
     state.database_named(name).ok_or_else(|| missing(name))
 }
 
-fn owner(session: &SessionState, name: &str) -> Result<String, Report> {
-    let state = session.state();
-    let role = match name {
-        "current_user" | "current_role" => state.role(session.role()),
-        "session_user" => state.role(session.settings.roles().session().oid),
-        _ => state.role_named(name),
-    };
-    let role = role.ok_or_else(|| {
-        Report::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
-    })?;
-    if !state.is_member_of(session.role(), role.oid) {
-        return Err(refused(format!("must be member of role \"{}\"", role.name)));
-    }
-    Ok(role.name.clone())
-}
-
 fn refused(message: String) -> Report {
     Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
 }
@@ -134,9 +120,10 @@ async fn create(
     let mut wanted = DatabaseOptions::read(options, true)?;
     session.notices.append(&mut wanted.notices);
     let owner = match &wanted.owner {
-        Some(name) => owner(session, name)?,
-        None => owner(session, "current_user")?,
+        Some(name) => RoleName::Named(name.clone()),
+        None => RoleName::Current,
     };
+    let owner = new_owner(session, &owner)?.name.clone();
     if !makes_databases(session) {
         return Err(refused("permission denied to create database".to_owned()));
     }
@@ -372,7 +359,6 @@ fn named_by(statement: &DatabaseStatement) -> &str {
         | DatabaseStatement::SetTablespace { name, .. }
         | DatabaseStatement::RefreshCollation { name }
         | DatabaseStatement::Setting { name, .. }
-        | DatabaseStatement::SettingFromCurrent { name, .. }
         | DatabaseStatement::Options { name, .. } => name,
     }
 }
@@ -402,7 +388,7 @@ async fn altered(
         }
         DatabaseStatement::OwnerTo { name, owner } => {
             let database = found(name)?;
-            Database { owner: self::owner(session, owner)?, ..database }
+            Database { owner: new_owner(session, owner)?.name.clone(), ..database }
         }
         DatabaseStatement::SetTablespace { name, tablespace } => {
             found(name)?;
@@ -417,10 +403,7 @@ async fn altered(
             return Ok(None);
         }
         DatabaseStatement::Setting { name, change } => with_setting(session, found(name)?, change)?,
-        DatabaseStatement::SettingFromCurrent { name, setting } => {
-            let (database, value) = (found(name)?, session.show(setting)?);
-            with_value(session, database, setting, Some(value))?
-        }
+
         DatabaseStatement::Options { name, options } => {
             let wanted = DatabaseOptions::read(options, false)?;
             if let Some(tablespace) = &wanted.tablespace {
@@ -490,24 +473,14 @@ async fn renamed(
 fn with_setting(
     session: &SessionState,
     database: Database,
-    change: &Statement,
+    change: &SettingChange,
 ) -> Result<Database, Report> {
-    match change {
-        Statement::Set(set) => {
-            let (name, value) = set_statement::assigned(set)
-                .ok_or_else(|| Report::unsupported(format!("ALTER DATABASE with {set}")))?;
-            with_value(session, database, &name, value)
+    match (change, change.assigned()) {
+        (_, Some((name, value))) => with_value(session, database, name, value),
+        (SettingChange::FromCurrent(name), _) => {
+            with_value(session, database, name, Some(session.show(name)?))
         }
-        Statement::Reset(reset) => match &reset.reset {
-            Reset::ALL => Ok(Database { settings: Vec::new(), ..database }),
-            Reset::ConfigurationParameter(name) => {
-                with_value(session, database, &set_statement::setting_name(name), None)
-            }
-            Reset::SessionAuthorization => {
-                with_value(session, database, "session_authorization", None)
-            }
-        },
-        other => Err(Report::unsupported(format!("ALTER DATABASE with {other}"))),
+        _ => Ok(Database { settings: Vec::new(), ..database }),
     }
 }
 

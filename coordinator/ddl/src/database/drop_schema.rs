@@ -12,7 +12,7 @@ use common::types::SqlType;
 use executor::session::SessionState;
 use schema::built_in::lookup;
 use schema::names::split_name;
-use sqlparser::ast::ObjectName;
+use syntax::ast::ObjectName;
 
 use crate::dependency::extension_dependents;
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};

@@ -10,8 +10,8 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::built_in::definitions::PG_CATALOG;
 use schema::built_in::lookup::OWN;
-use schema::names::{folded, split_name};
-use sqlparser::ast::Ident;
+use schema::names::split_name;
+use syntax::ast::Ident;
 use syntax::statement::extension::{Action, ExtensionStatement, NamedOption, Subject};
 
 use crate::change::ids::Ids;
@@ -110,7 +110,7 @@ async fn changes(
         Action::Comment(text) => vec![comment::change(found.oid, 0, text.as_deref())],
         Action::SetSchema(schema) => {
             vec![Change::PutExtension(InstalledExtension {
-                schema: schema_named(context, &folded(schema))?,
+                schema: schema_named(context, &schema.name)?,
                 ..*found
             })]
         }
@@ -198,7 +198,7 @@ async fn create(
     of_extension(session, name, true)?;
     let schema = match options.iter().find(|option| option.0 == "schema") {
         Some((_, schema)) => schema_named(context, &schema.join("."))?,
-        None => context.new_name(&Ident::with_quote('"', name).into(), false)?.0.oid,
+        None => context.new_name(&Ident::new(name).into(), false)?.0.oid,
     };
     let database = context
         .state

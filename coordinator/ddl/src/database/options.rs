@@ -39,13 +39,6 @@ fn malformed(message: String) -> Report {
     Report::new(SqlState::SYNTAX_ERROR, message)
 }
 
-fn at(report: Report, option: &DatabaseOption) -> Report {
-    match option.position {
-        Some(position) => report.at(position),
-        None => report,
-    }
-}
-
 impl DatabaseOptions {
     /// Reads options; `is_new`: those of CREATE DATABASE.
     pub(crate) fn read(options: &[DatabaseOption], is_new: bool) -> Result<Self, Report> {
@@ -53,13 +46,14 @@ impl DatabaseOptions {
         let known_to_alter = ["is_template", "allow_connections", "connection_limit", "tablespace"];
         for (position, option) in options.iter().enumerate() {
             if !is_new && !known_to_alter.contains(&option.name.as_str()) {
-                return Err(at(
-                    malformed(format!("option \"{}\" not recognized", option.name)),
-                    option,
-                ));
+                return Err(option
+                    .span
+                    .locate(malformed(format!("option \"{}\" not recognized", option.name))));
             }
             if options[..position].iter().any(|before| before.name == option.name) {
-                return Err(at(malformed("conflicting or redundant options".to_owned()), option));
+                return Err(option
+                    .span
+                    .locate(malformed("conflicting or redundant options".to_owned())));
             }
             wanted.take(option)?;
         }
@@ -101,11 +95,14 @@ impl DatabaseOptions {
             "locale" | "collation_version" => {}
             "location" => {
                 let report = Report::new(SqlState::WARNING, "LOCATION is not supported anymore");
-                self.notices
-                    .push(at(report.with_hint("Consider using tablespaces instead."), option));
+                self.notices.push(
+                    option.span.locate(report.with_hint("Consider using tablespaces instead.")),
+                );
             }
             other => {
-                return Err(at(malformed(format!("option \"{other}\" not recognized")), option));
+                return Err(option
+                    .span
+                    .locate(malformed(format!("option \"{other}\" not recognized"))));
             }
         }
         Ok(())
@@ -260,7 +257,8 @@ fn number_of_database(option: &DatabaseOption) -> Result<Option<Oid>, Report> {
 }
 
 fn encoding(option: &DatabaseOption) -> Result<Option<i32>, Report> {
-    let unknown = |message: String| at(Report::new(SqlState::UNDEFINED_OBJECT, message), option);
+    let unknown =
+        |message: String| option.span.locate(Report::new(SqlState::UNDEFINED_OBJECT, message));
     match &option.value {
         OptionValue::Default => Ok(None),
         OptionValue::Number(digits) => match digits.parse() {

@@ -1,5 +1,7 @@
 //! CREATE SCHEMA, with the statements that it may contain, and ALTER SCHEMA … RENAME.
 
+use catalog::objects::roles::Role;
+use executor::prepared::Prepared;
 use std::sync::Arc;
 
 use catalog::objects::Schema;
@@ -13,7 +15,10 @@ use executor::result::StatementResult;
 use executor::session::{SessionState, definer};
 use schema::built_in::lookup;
 use schema::names::split_name;
-use sqlparser::ast::{SchemaName, Statement};
+use syntax::clause::role_name::RoleName;
+use syntax::statement::Statement;
+use syntax::statement::object::CreateSchema;
+use syntax::statement::trigger::TriggerStatement;
 use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
@@ -22,21 +27,17 @@ use crate::lookup::context::DdlContext;
 use crate::role::roles;
 use crate::user_type::type_statements::rename_definition;
 
-pub(crate) async fn create_schema(
+async fn create_empty(
     session: &mut SessionState,
-    name: &SchemaName,
+    name: &str,
+    owner: Option<Oid>,
     if_not_exists: bool,
 ) -> Result<StatementResult, Report> {
-    let owner = schema_owner(session, name)?;
-    let name = match name {
-        SchemaName::UnnamedAuthorization(user) => role_named(session, user)?.name.clone(),
-        name => schema_called(name)?,
-    };
-    refuse_system_schema_name(&name)?;
+    refuse_system_schema_name(name)?;
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
-        let exists = context.state.schema_named(&name).is_some()
-            || matches!(name.as_str(), "information_schema" | "partita");
+        let exists = context.state.schema_named(name).is_some()
+            || matches!(name, "information_schema" | "partita");
         if exists {
             let report = Report::new(
                 SqlState::DUPLICATE_SCHEMA,
@@ -53,7 +54,7 @@ pub(crate) async fn create_schema(
         let oid = Ids::take(session, 1).await?.oid()?;
         let change = Change::CreateSchema(Schema {
             oid,
-            name: name.clone(),
+            name: name.to_owned(),
             owner: None,
             database: context.state.own_database(),
         });
@@ -67,51 +68,50 @@ pub(crate) async fn create_schema(
     Err(too_many_attempts())
 }
 
-/// CREATE SCHEMA with statements, whose bare names are of the new schema.
-pub(crate) async fn create_schema_with(
+/// CREATE SCHEMA, with what is created in it.
+pub(crate) async fn create_schema(
     session: &mut SessionState,
-    schema: &str,
-    elements: &[String],
+    prepared: &Prepared,
+    create: &CreateSchema,
 ) -> Result<StatementResult, Report> {
-    // What others may need comes first.
-    const KINDS: [&str; 6] = ["SEQUENCE", "TABLE", "VIEW", "INDEX", "TRIGGER", "GRANT"];
-    let parsed = syntax::parse::parse_generated(schema)?;
-    let Some(syntax::parse::Syntax::Statement(tree)) =
-        parsed.first().map(|statement| &statement.syntax)
-    else {
-        return Err(Report::internal("CREATE SCHEMA is something else"));
-    };
-    let Statement::CreateSchema { schema_name, if_not_exists, .. } = tree.as_ref() else {
-        return Err(Report::internal("CREATE SCHEMA is something else"));
-    };
-    if *if_not_exists {
+    let owner = create.owner.as_ref().map(|role| new_owner(session, role)).transpose()?;
+    let name =
+        create.name.clone().or_else(|| Some(owner.as_ref()?.name.clone())).unwrap_or_default();
+    if create.if_not_exists && !create.elements.is_empty() {
         let message = "CREATE SCHEMA IF NOT EXISTS cannot include schema elements";
         return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    let kind = |text: &String| {
-        let words: Vec<String> = text.split(' ').take(4).map(str::to_ascii_uppercase).collect();
-        KINDS.iter().position(|kind| words.iter().any(|word| word == kind)).unwrap_or(KINDS.len())
-    };
-    elements.iter().try_for_each(|text| refuse_elsewhere(text, &schema_called(schema_name)?))?;
-    let mut elements: Vec<&String> = elements.iter().collect();
-    elements.sort_by_key(|text| kind(text));
-    create_schema(session, schema_name, false).await?;
+    let mut elements = create
+        .elements
+        .iter()
+        .map(|it| Ok((turn(it, &name)?, it)))
+        .collect::<Result<Vec<_>, Report>>()?;
+    elements.sort_by_key(|(turn, _)| *turn);
+    let created =
+        create_empty(session, &name, owner.map(|role| role.oid), create.if_not_exists).await?;
+    if elements.is_empty() {
+        return Ok(created);
+    }
     let path = session.settings.show("search_path")?;
-    let name = match schema_name {
-        SchemaName::UnnamedAuthorization(user) => role_named(session, user)?.name.clone(),
-        name => schema_called(name)?,
-    };
-    let made = session.state().schema_named(&name).map(|schema| schema.oid);
+    let schema = session.state().schema_named(&name).map(|schema| schema.oid);
     // What is in it belongs to its owner from the beginning.
     let _acting = definer::act_as_owner(
         session,
-        made.ok_or_else(|| Report::internal("a schema that was made has gone"))?,
+        schema.ok_or_else(|| Report::internal("a new schema has gone"))?,
     )?;
     session.settings.set("search_path", &format!("{}, {path}", quote_ident(&name)))?;
-    let done = create_elements(session, &elements).await;
+    let done = async {
+        for (_, element) in elements {
+            let element =
+                session.prepare(&prepared.statement.with_statement(element.clone()), Vec::new())?;
+            executor::execute::execute_inside(session, &element).await?;
+        }
+        Ok(created)
+    }
+    .await;
     session.settings.set("search_path", &path)?;
     definer::leave(session);
-    done.map(|()| StatementResult::Command("CREATE SCHEMA".into()))
+    done
 }
 
 /// ALTER SCHEMA … RENAME TO.
@@ -161,84 +161,36 @@ fn refuse_system_schema_name(name: &str) -> Result<(), Report> {
     Ok(())
 }
 
-/// 42P15 for a part of a schema that names another one.
-fn refuse_elsewhere(element: &str, schema: &str) -> Result<(), Report> {
-    use syntax::parse::Syntax;
-    use syntax::statement::object::ObjectStatement;
-    use syntax::statement::trigger::TriggerStatement;
-    for statement in syntax::parse::parse_generated(element)? {
-        let name = match &statement.syntax {
-            Syntax::Statement(tree) => match tree.as_ref() {
-                Statement::CreateTable(create) => Some(create.name.clone()),
-                Statement::CreateView(create) => Some(create.name.clone()),
-                Statement::CreateIndex(create) => Some(create.table_name.clone()),
-                _ => None,
-            },
-            Syntax::Object(object) => match object.as_ref() {
-                ObjectStatement::CreateSequence { name, .. } => Some(name.clone()),
-                ObjectStatement::Trigger(TriggerStatement::Create(create)) => {
-                    Some(create.table.clone())
-                }
-                _ => None,
-            },
-            _ => None,
-        };
-        let Some((Some(other), _)) = name.map(|name| split_name(&name)).transpose()? else {
-            continue;
-        };
-        if other != schema {
-            let message = format!(
-                "CREATE specifies a schema ({other}) different from the one being created \
-                 ({schema})"
-            );
-            return Err(Report::new(SqlState::INVALID_SCHEMA_DEFINITION, message));
-        }
-    }
-    Ok(())
-}
-
-async fn create_elements(session: &mut SessionState, elements: &[&String]) -> Result<(), Report> {
-    for text in elements {
-        for statement in &syntax::parse::parse_generated(text)? {
-            let prepared = session.prepare(statement, Vec::new())?;
-            executor::execute::execute_inside(session, &prepared).await?;
-        }
-    }
-    Ok(())
-}
-
-fn schema_called(name: &SchemaName) -> Result<String, Report> {
-    Ok(match name {
-        SchemaName::Simple(name) | SchemaName::NamedAuthorization(name, _) => split_name(name)?.1,
-        SchemaName::UnnamedAuthorization(user) => schema::names::folded(user),
-    })
-}
-
-/// Whom AUTHORIZATION names; what is not there is no owner.
-fn schema_owner(session: &SessionState, name: &SchemaName) -> Result<Option<Oid>, Report> {
-    let (SchemaName::UnnamedAuthorization(user) | SchemaName::NamedAuthorization(_, user)) = name
-    else {
-        return Ok(None);
+/// When an element of CREATE SCHEMA is created: what others may need comes first. One that names
+/// another schema is refused.
+fn turn(element: &Statement, schema: &str) -> Result<u8, Report> {
+    let (turn, name) = match element {
+        Statement::CreateSequence { name, .. } => (0, name),
+        Statement::CreateTable(create) => (1, &create.name),
+        Statement::CreateView(create) => (2, &create.name),
+        Statement::CreateIndex(create) => (3, &create.table.name),
+        Statement::Trigger(TriggerStatement::Create(create)) => (4, &create.table),
+        _ => return Ok(5),
     };
-    let owner = role_named(session, user)?;
-    if !session.state().is_member_of(session.role(), owner.oid) {
+    let Some(other) = split_name(name)?.0.filter(|other| other != schema) else { return Ok(turn) };
+    let message = format!(
+        "CREATE specifies a schema ({other}) different from the one being created ({schema})"
+    );
+    Err(Report::new(SqlState::INVALID_SCHEMA_DEFINITION, message))
+}
+
+/// The role that is to own a schema or a database. The session must be a member of it.
+pub(super) fn new_owner(session: &SessionState, name: &RoleName) -> Result<Arc<Role>, Report> {
+    let state = session.state();
+    let (found, shown) = match name {
+        RoleName::Current => (state.role(session.role()), "current_user"),
+        RoleName::Session => (state.role(session.settings.roles().session().oid), "session_user"),
+        RoleName::Named(name) => (state.role_named(name), name.as_str()),
+        RoleName::Public => (None, "public"),
+    };
+    let owner = found.ok_or_else(|| roles::missing(shown))?;
+    if !state.is_member_of(session.role(), owner.oid) {
         return Err(roles::denied(format!("must be member of role \"{}\"", owner.name)));
     }
-    Ok(Some(owner.oid))
-}
-
-fn role_named(
-    session: &SessionState,
-    name: &sqlparser::ast::Ident,
-) -> Result<Arc<catalog::objects::roles::Role>, Report> {
-    let state = session.state();
-    let folded = schema::names::folded(name);
-    let found = match folded.as_str() {
-        "current_user" | "current_role" if name.quote_style.is_none() => state.role(session.role()),
-        "session_user" if name.quote_style.is_none() => {
-            state.role(session.settings.roles().session().oid)
-        }
-        folded => state.role_named(folded),
-    };
-    found.map(Arc::clone).ok_or_else(|| roles::missing(&folded))
+    Ok(Arc::clone(owner))
 }

@@ -9,8 +9,7 @@ use common::user_types::extensions::Extension;
 use common::user_types::text_search::{Dictionary, Mapping, SearchKind, SearchObject, Template};
 use executor::session::SessionState;
 use functions::resolve::{search_object_named, search_objects};
-use schema::names::folded;
-use sqlparser::ast::{Ident, ObjectName};
+use syntax::ast::{Ident, ObjectName};
 use syntax::statement::extension::{Action, ExtensionStatement, NamedOption, Subject};
 use types::text::quoting::quote_ident;
 use types::text_search::dictionaries::Normalizer;
@@ -66,9 +65,9 @@ pub(super) async fn changes(
             .await
             .map(|()| Vec::new());
         }
-        (Action::Rename(name), _) => object.name = folded(name),
+        (Action::Rename(name), _) => object.name = name.name.clone(),
         (Action::SetSchema(schema), _) => {
-            let name = ObjectName::from(vec![schema.clone(), Ident::with_quote('"', &object.name)]);
+            let name = ObjectName::new([&schema.name, &object.name]);
             object.schema = context.new_name(&name, false)?.0.oid;
             creates_in(session, &name)?;
         }
@@ -225,7 +224,7 @@ fn set_options(dictionary: &mut Dictionary, options: &[NamedOption]) -> Result<(
 }
 
 fn token_type(name: &Ident) -> Result<u8, Report> {
-    let name = folded(name);
+    let name = name.name.clone();
     let found =
         TYPES.iter().zip(1..).find(|((alias, _), _)| *alias == name).map(|(_, number)| number);
     found.ok_or_else(|| {

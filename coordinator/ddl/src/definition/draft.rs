@@ -1,27 +1,29 @@
 //! The columns and constraints of a table as written. [`super::table_builder`] turns them into
 //! catalog objects.
 
-use crate::expression::stored_expression::unqualified_text;
+use crate::definition::storage_parameters::written_parameters;
+use crate::expression::stored_expression::unqualified;
+use catalog::objects::Check;
 use std::sync::Arc;
+use syntax::ast::{Expr, Ident, TypeName};
+use syntax::clause::sequence::SequenceOptions;
+use syntax::parse::parse_expression;
+use syntax::position::Span;
+use syntax::table::constraint;
+use syntax::table::constraint::{Constraint, ConstraintKind, Key, Timing};
+use syntax::table::create::ColumnDefinition;
 
 use binder::expr::type_name::{NamedType, named_type};
 use catalog::objects::triggers::ConstraintTiming;
 use catalog::objects::{Column, Generated, Index, Inheritance, Table};
 use common::datum::Datum;
-use common::error::{ErrorKind, Report, SqlError};
+use common::error::{ErrorKind, Report};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use schema::names::folded;
 use schema::storage_parameters::Parameter;
-use sqlparser::ast::{
-    CheckConstraint, ColumnDef, ColumnOption, ColumnOptionDef, ConstraintCharacteristics, DataType,
-    ExcludeConstraint, Expr, GeneratedAs, IndexColumn as IndexColumnTree, IndexOption,
-    NullsDistinctOption, TableConstraint,
-};
-use syntax::sequence_options::{SequenceOptions, of_parser_options};
 
-use crate::definition::foreign_key::{ForeignDraft, deferral};
+use crate::definition::foreign_key::ForeignDraft;
 use crate::expression::defaults::column_default;
 use crate::lookup::collation_names::column_collation;
 use crate::lookup::columns::{attnum, folded_names};
@@ -45,59 +47,45 @@ pub(crate) struct UniqueDraft {
     /// The storage parameters of its index.
     pub(crate) parameters: Vec<Parameter>,
     pub(crate) exclusion: Option<Exclusion>,
+    pub(crate) span: Span,
 }
 
 /// What an EXCLUDE constraint compares.
 #[derive(Clone, Debug)]
 pub(crate) enum Exclusion {
-    Written(Box<ExcludeConstraint>),
+    Written(Box<constraint::Exclusion>),
     /// As a constraint of another table: that table, the index, the operators.
     Like(Arc<Table>, Arc<Index>, Vec<String>),
 }
 
-/// The parameters of a key, which `syntax::statement::alter_table` stores as index options.
-fn key_parameters(options: &[IndexOption]) -> Vec<Parameter> {
-    let parameter = |option: &IndexOption| match option {
-        IndexOption::Comment(text) => {
-            text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()))
-        }
-        IndexOption::Using(_) => None,
-    };
-    options.iter().filter_map(parameter).collect()
-}
-
 /// When a deferrable constraint is looked at; `None` for one that always holds.
-fn timing(tree: Option<&ConstraintCharacteristics>) -> Result<Option<ConstraintTiming>, Report> {
-    let (is_deferrable, initially_deferred) = deferral(tree)?;
-    Ok(is_deferrable.then_some(ConstraintTiming { is_deferrable, initially_deferred }))
+fn timing(Timing { is_deferrable, is_deferred }: Timing) -> Option<ConstraintTiming> {
+    is_deferrable.then_some(ConstraintTiming { is_deferrable, initially_deferred: is_deferred })
 }
 
 /// A CHECK constraint as written, or as a parent has it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct CheckDraft {
     pub(crate) name: Option<String>,
-    /// SQL text.
-    pub(crate) expression: String,
+    pub(crate) expression: Expr,
     pub(crate) no_inherit: bool,
     pub(crate) not_valid: bool,
     pub(crate) inheritance: Inheritance,
 }
 
 impl CheckDraft {
-    fn of(tree: &CheckConstraint, name: Option<String>) -> Self {
-        let name = name.or_else(|| tree.name.as_ref().map(folded));
-        Self {
-            name,
-            expression: tree.expr.to_string(),
-            no_inherit: tree.no_inherit,
-            ..Self::default()
-        }
+    /// A valid constraint like one that another table has.
+    pub(crate) fn like(check: &Check, inheritance: Inheritance) -> Result<Self, Report> {
+        let (name, expression) = (Some(check.name.clone()), parse_expression(&check.expression)?);
+        Ok(Self { name, expression, no_inherit: check.no_inherit, not_valid: false, inheritance })
     }
 }
 
 /// A table as written.
 #[derive(Debug, Default)]
 pub(crate) struct TableDraft {
+    /// The generation expressions as they are written, by their columns.
+    pub(crate) generated: Vec<(String, Expr)>,
     pub(crate) columns: Vec<Column>,
     pub(crate) uniques: Vec<UniqueDraft>,
     pub(crate) checks: Vec<CheckDraft>,
@@ -115,11 +103,11 @@ impl TableDraft {
     /// Adds a column with its own constraints.
     pub(crate) fn add_column(
         &mut self,
-        tree: &ColumnDef,
+        tree: &ColumnDefinition,
         table: &str,
         context: &DdlContext,
     ) -> Result<(), Report> {
-        let name = folded(&tree.name);
+        let name = tree.name.name.clone();
         if self.columns.iter().any(|c| c.name == name && !c.dropped) {
             return Err(Report::new(
                 SqlState::DUPLICATE_COLUMN,
@@ -134,10 +122,12 @@ impl TableDraft {
                 format!("tables can have at most {COLUMNS_MAX} columns"),
             ));
         }
-        let serial = serial_type(&tree.data_type);
+        let written = tree.ty.as_ref().ok_or_else(|| Report::internal("a column has no type"))?;
+        let serial = serial_type(written);
         let named = match serial {
             Some(ty) => NamedType::from(ty),
-            None => named_type(&tree.data_type, &context.settings).map_err(|e| e.report())?,
+            None => named_type(written, &context.settings)
+                .map_err(|error| written.span.locate(error))?,
         };
         let ty = named.ty;
         refuse_pseudo_type(&name, ty)?;
@@ -163,139 +153,131 @@ impl TableDraft {
                 is_identity: false,
             });
         }
-        for option in &tree.options {
-            self.column_option(&mut column, option, table, context)?;
-        }
+        self.column_options(&mut column, tree, table, context)?;
         if serial.is_some() && (column.default.is_some() || column.generated.is_some()) {
             let message = format!(
                 "multiple default values specified for column \"{name}\" of table \"{table}\""
             );
-            return Err(Report::new(SqlState::SYNTAX_ERROR, message).with_kind(
-                ErrorKind::ConflictingValueSources { column: name, are_defaults: true },
-            ));
+            return Err(Report::new(SqlState::SYNTAX_ERROR, message));
         }
         self.columns.push(column);
         Ok(())
     }
 
-    pub(crate) fn column_option(
+    /// Applies the collation and the constraints of a column.
+    pub(crate) fn column_options(
         &mut self,
         column: &mut Column,
-        tree: &ColumnOptionDef,
+        tree: &ColumnDefinition,
         table: &str,
         context: &DdlContext,
     ) -> Result<(), Report> {
-        let constraint = tree.name.as_ref().map(folded);
-        let name = column.name.clone();
-        match &tree.option {
-            ColumnOption::Null if column.not_null => return Err(conflicting_null(&name, table)),
-            ColumnOption::Null => self.nulls.push(name),
-            ColumnOption::NotNull if self.nulls.contains(&name) => {
-                return Err(conflicting_null(&name, table));
+        if let Some(name) = &tree.collation {
+            column.collation = column_collation(name, column.ty, &context.settings)
+                .map_err(|error| name.span().locate(error))?;
+        }
+        tree.constraints
+            .iter()
+            .try_for_each(|it| self.column_constraint(column, it, table, context))
+    }
+
+    fn column_constraint(
+        &mut self,
+        column: &mut Column,
+        tree: &Constraint,
+        table: &str,
+        context: &DdlContext,
+    ) -> Result<(), Report> {
+        let (name, here) = (column.name.clone(), |error: Report| tree.span.locate(error));
+        match &tree.kind {
+            ConstraintKind::Null if column.not_null => {
+                return Err(here(conflicting_null(&name, table)));
             }
-            ColumnOption::NotNull => column.not_null = true,
-            ColumnOption::Default(expr) => {
-                refuse_second(column, ValueSource::Default, table)?;
+            ConstraintKind::Null => self.nulls.push(name),
+            ConstraintKind::NotNull if self.nulls.contains(&name) => {
+                return Err(here(conflicting_null(&name, table)));
+            }
+            ConstraintKind::NotNull => column.not_null = true,
+            ConstraintKind::Default(expr) => {
+                refuse_second(column, ValueSource::Default, table).map_err(here)?;
                 column.default = column_default(expr, column, context)?;
             }
-            ColumnOption::PrimaryKey(key) => {
-                let timing = timing(key.characteristics.as_ref())?;
-                let columns = vec![name];
-                self.uniques.push(UniqueDraft {
-                    name: constraint,
-                    is_primary: true,
-                    columns,
-                    timing,
-                    ..UniqueDraft::default()
-                });
-            }
-            ColumnOption::Unique(unique) => {
-                let nulls_not_distinct = unique.nulls_distinct == NullsDistinctOption::NotDistinct;
-                let (columns, timing) = (vec![name], timing(unique.characteristics.as_ref())?);
-                self.uniques.push(UniqueDraft {
-                    name: constraint,
-                    columns,
-                    nulls_not_distinct,
-                    timing,
-                    ..UniqueDraft::default()
-                });
-            }
-            ColumnOption::Check(check) => self.checks.push(CheckDraft::of(check, constraint)),
-            ColumnOption::Collation(name) => {
-                column.collation = column_collation(name, column.ty, &context.settings)?
-            }
-            ColumnOption::ForeignKey(key) => {
-                self.foreign_keys.push(ForeignDraft::of(key, constraint, Some(&name))?)
-            }
-            ColumnOption::Generated { generation_expr: Some(expr), .. } => {
-                refuse_second(column, ValueSource::Generated, table)?;
+            ConstraintKind::Generated(expr) => {
+                refuse_second(column, ValueSource::Generated, table).map_err(here)?;
                 column.generated = Some(Generated::Stored);
                 // Bound when all columns are known.
-                column.default = Some(unqualified_text(&expr.to_string(), table)?);
+                let expr = unqualified(expr, table);
+                column.default = Some(expr.to_string());
+                self.generated.push((name, expr));
             }
-            ColumnOption::Generated { generated_as, sequence_options, .. } => {
-                refuse_second(column, ValueSource::Identity, table)?;
-                column.generated = Some(identity_kind(column.ty, *generated_as)?);
-                let options = of_parser_options(sequence_options.as_deref().unwrap_or_default());
+            ConstraintKind::Identity { is_always, options } => {
+                refuse_second(column, ValueSource::Identity, table).map_err(here)?;
+                column.generated = Some(identity_kind(column.ty, *is_always)?);
                 column.not_null = true;
                 self.sequences.push(OwnedSequence {
                     column: name,
                     ty: column.ty,
-                    options,
+                    options: options.clone(),
                     is_identity: true,
                 });
             }
-            other => return Err(Report::unsupported(format!("the column option {other}"))),
+            _ => self.constrain(tree, Some(&name))?,
         }
         Ok(())
     }
 
     /// Adds a table constraint.
-    pub(crate) fn add_constraint(&mut self, tree: &TableConstraint) -> Result<(), Report> {
-        match tree {
-            TableConstraint::PrimaryKey(key) => {
-                let columns = plain_columns(&key.columns)?;
-                self.uniques.push(UniqueDraft {
-                    name: key.name.as_ref().map(folded),
-                    is_primary: true,
-                    columns,
-                    nulls_not_distinct: false,
-                    timing: timing(key.characteristics.as_ref())?,
-                    include: folded_names(&key.include),
-                    parameters: key_parameters(&key.index_options),
-                    exclusion: None,
-                });
+    pub(crate) fn add_constraint(&mut self, tree: &Constraint) -> Result<(), Report> {
+        self.constrain(tree, None)
+    }
+
+    /// Adds a constraint of the table, which may be written at a column.
+    fn constrain(&mut self, tree: &Constraint, column: Option<&str>) -> Result<(), Report> {
+        let (name, attributes) =
+            (tree.name.as_ref().map(|name| name.name.clone()), tree.attributes);
+        let columns = |listed: &[Ident]| {
+            column.map_or_else(|| folded_names(listed), |name| vec![name.to_owned()])
+        };
+        let unique = UniqueDraft {
+            name: name.clone(),
+            timing: timing(attributes.timing),
+            span: tree.span,
+            ..UniqueDraft::default()
+        };
+        match &tree.kind {
+            ConstraintKind::Key(Key { index: Some(_), .. }) => {
+                let message = "cannot use an existing index in CREATE TABLE";
+                return Err(tree
+                    .span
+                    .locate(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)));
             }
-            TableConstraint::Unique(unique) => {
-                let columns = plain_columns(&unique.columns)?;
-                let nulls_not_distinct = unique.nulls_distinct == NullsDistinctOption::NotDistinct;
-                let name = unique.name.as_ref().map(folded);
-                let timing = timing(unique.characteristics.as_ref())?;
-                let (include, parameters) =
-                    (folded_names(&unique.include), key_parameters(&unique.index_options));
-                self.uniques.push(UniqueDraft {
-                    name,
-                    is_primary: false,
-                    columns,
-                    nulls_not_distinct,
-                    timing,
-                    include,
-                    parameters,
-                    exclusion: None,
-                });
-            }
-            TableConstraint::Check(check) => self.checks.push(CheckDraft::of(check, None)),
-            TableConstraint::ForeignKey(key) => {
-                self.foreign_keys.push(ForeignDraft::of(key, None, None)?)
-            }
-            TableConstraint::Exclude(tree) => self.uniques.push(UniqueDraft {
-                name: tree.name.as_ref().map(folded),
-                timing: timing(tree.characteristics.as_ref())?,
-                include: folded_names(&tree.include),
-                exclusion: Some(Exclusion::Written(Box::new(tree.clone()))),
-                ..UniqueDraft::default()
+            ConstraintKind::Key(key) => self.uniques.push(UniqueDraft {
+                is_primary: key.is_primary,
+                columns: columns(&key.columns),
+                nulls_not_distinct: key.nulls_not_distinct,
+                include: folded_names(&key.include),
+                parameters: written_parameters(&key.options),
+                ..unique
             }),
-            other => return Err(Report::unsupported(format!("the constraint {other}"))),
+            ConstraintKind::Exclusion(exclusion) => self.uniques.push(UniqueDraft {
+                include: folded_names(&exclusion.include),
+                exclusion: Some(Exclusion::Written(Box::new(exclusion.clone()))),
+                ..unique
+            }),
+            ConstraintKind::Check(expression) => self.checks.push(CheckDraft {
+                name,
+                expression: expression.clone(),
+                no_inherit: attributes.is_no_inherit,
+                not_valid: false,
+                inheritance: Inheritance::default(),
+            }),
+            ConstraintKind::ForeignKey(key) => self.foreign_keys.push(ForeignDraft::of(
+                key,
+                name,
+                columns(&key.columns),
+                attributes.timing,
+            )),
+            _ => return Err(Report::internal("a constraint of a column has no column")),
         }
         Ok(())
     }
@@ -315,7 +297,6 @@ fn conflicting_null(column: &str, table: &str) -> Report {
         "conflicting NULL/NOT NULL declarations for column \"{column}\" of table \"{table}\""
     );
     Report::new(SqlState::SYNTAX_ERROR, message)
-        .with_kind(ErrorKind::ConflictingNullability { column: column.to_owned() })
 }
 
 /// 42701 for the name of a column that every table has.
@@ -341,8 +322,8 @@ pub(crate) fn refuse_pseudo_type(column: &str, ty: SqlType) -> Result<(), Report
 }
 
 /// The type of a serial column.
-fn serial_type(ty: &DataType) -> Option<SqlType> {
-    let scalar = match ty.to_string().to_lowercase().as_str() {
+pub(crate) fn serial_type(ty: &TypeName) -> Option<SqlType> {
+    let scalar = match ty.built_in_name().filter(|_| !ty.is_array && ty.modifiers.is_empty())? {
         "serial" | "serial4" => Scalar::Int4,
         "bigserial" | "serial8" => Scalar::Int8,
         "smallserial" | "serial2" => Scalar::Int2,
@@ -384,32 +365,14 @@ fn refuse_second(column: &Column, new: ValueSource, table: &str) -> Result<(), R
         SqlState::SYNTAX_ERROR,
         format!("{what} for column \"{}\" of table \"{table}\"", column.name),
     );
-    let are_defaults = matches!((old, new), (ValueSource::Default, ValueSource::Default));
-    Err(report.with_kind(ErrorKind::ConflictingValueSources {
-        column: column.name.clone(),
-        are_defaults,
-    }))
-}
-
-/// The names of an index column list without expressions.
-fn plain_columns(columns: &[IndexColumnTree]) -> Result<Vec<String>, Report> {
-    columns
-        .iter()
-        .map(|c| match &c.column.expr {
-            Expr::Identifier(ident) => Ok(folded(ident)),
-            other => Err(Report::unsupported(format!("the key expression {other}"))),
-        })
-        .collect()
+    Err(report)
 }
 
 /// How an identity column of a type is generated.
-pub(crate) fn identity_kind(ty: SqlType, generated_as: GeneratedAs) -> Result<Generated, Report> {
+pub(crate) fn identity_kind(ty: SqlType, is_always: bool) -> Result<Generated, Report> {
     if ty.is_array || !matches!(ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8) {
         let message = "identity column type must be smallint, integer, or bigint";
         return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    Ok(match generated_as {
-        GeneratedAs::Always => Generated::IdentityAlways,
-        GeneratedAs::ByDefault | GeneratedAs::ExpStored => Generated::IdentityByDefault,
-    })
+    Ok(if is_always { Generated::IdentityAlways } else { Generated::IdentityByDefault })
 }

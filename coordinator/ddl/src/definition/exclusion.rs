@@ -5,13 +5,13 @@ use catalog::objects::triggers::{Trigger, TriggerFiring};
 use catalog::objects::{
     Enforcement, IndexColumn, IndexState, Maintenance, Table, UniqueConstraint,
 };
-use common::error::{ErrorKind, Report, SqlError};
+use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use partition::key::KeyColumn;
 use query::inverted::is_inverted;
-use schema::names::folded;
-use sqlparser::ast::{ExcludeConstraint, ExcludeConstraintOperator};
+use syntax::ast::{Expr, Ident, OperatorName};
+use syntax::table::constraint;
 
 use crate::definition::draft::{Exclusion, UniqueDraft};
 use crate::definition::index_builder::{IndexDraft, copied_index};
@@ -83,9 +83,9 @@ impl TableBuilder<'_> {
     fn written_exclusion<'d>(
         &self,
         table: &Table,
-        tree: &ExcludeConstraint,
+        tree: &constraint::Exclusion,
     ) -> Result<(IndexDraft<'d>, Vec<String>), Report> {
-        let method = tree.index_method.as_ref().map(folded).filter(|method| method != "btree");
+        let method = tree.method.clone().filter(|method| method != "btree");
         match method.as_deref() {
             None | Some("gist" | "spgist" | "hash") => {}
             Some(name @ ("gin" | "brin")) => {
@@ -100,24 +100,23 @@ impl TableBuilder<'_> {
                 ));
             }
         }
-        let trees: Vec<_> = tree.elements.iter().map(|element| element.column.clone()).collect();
+        let trees: Vec<_> = tree.elements.iter().map(|(element, _)| element.clone()).collect();
         let (columns, _) =
             index_expression::elements(&trees, table, self.settings, method.as_deref())?;
         let operators = tree
             .elements
             .iter()
             .zip(&columns)
-            .map(|(element, column)| self.operator(&element.operator, table, column));
+            .map(|((_, operator), column)| self.operator(operator, table, column));
         let operators = operators.collect::<Result<Vec<_>, _>>()?;
-        let included = |name: &sqlparser::ast::Ident| {
+        let included = |name: &Ident| {
             let missing = || {
                 Report::new(
                     SqlState::UNDEFINED_COLUMN,
-                    format!("column \"{}\" named in key does not exist", folded(name)),
+                    format!("column \"{}\" named in key does not exist", name.name.clone()),
                 )
-                .with_kind(ErrorKind::UndefinedKeyColumn { name: folded(name) })
             };
-            table.column_named(&folded(name)).map(|column| column.attnum).ok_or_else(missing)
+            table.column_named(&name.name).map(|column| column.attnum).ok_or_else(missing)
         };
         let draft = IndexDraft {
             name: String::new(),
@@ -130,7 +129,7 @@ impl TableBuilder<'_> {
             state: IndexState::Ready,
             options: Vec::new(),
             predicate: tree
-                .where_clause
+                .predicate
                 .as_ref()
                 .map(|tree| index_expression::predicate(tree, table, self.settings))
                 .transpose()?,
@@ -145,23 +144,18 @@ impl TableBuilder<'_> {
 
     fn operator(
         &self,
-        tree: &ExcludeConstraintOperator,
+        tree: &OperatorName,
         table: &Table,
         column: &IndexColumn,
     ) -> Result<String, Report> {
-        let symbol = match tree {
-            ExcludeConstraintOperator::Token(symbol) => symbol.as_str(),
-            ExcludeConstraintOperator::PGOperator(parts) => parts.last().map_or("", String::as_str),
-        };
-        let (symbol, ty) = (if symbol == "!=" { "<>" } else { symbol }, column.ty(table));
+        let (symbol, ty) = (tree.symbol.as_str(), column.ty(table));
         let operand = [("c".to_owned(), ty, None)];
         binder::bind_expression(
-            &format!("c {symbol} c"),
+            &Expr::column(["c"]).binary(symbol, Expr::column(["c"])),
             &operand,
             Scalar::Bool.into(),
             self.settings,
-        )
-        .map_err(|e| e.report().with(|fields| fields.position = None))?;
+        )?;
         if !COMMUTATIVE.contains(&symbol) {
             let name = ty.plain_name();
             return Err(Report::new(

@@ -10,12 +10,9 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::foreign_keys::comparison;
-use schema::names::{folded, split_name};
-use sqlparser::ast::{
-    ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial,
-    ForeignKeyConstraint, ObjectName, ReferentialAction as ActionTree,
-};
-use syntax::rewrite::foreign_key::set_columns;
+use schema::names::split_name;
+use syntax::ast::ObjectName;
+use syntax::table::constraint::{self, ReferentialAction as ActionTree, Timing};
 
 use crate::definition::table_builder::{NewTable, TableBuilder};
 use crate::lookup::columns::folded_names;
@@ -42,53 +39,33 @@ impl ForeignDraft {
     /// From its syntax tree; `column` is the column that it stands with, and `name` what is written
     /// before it there.
     pub(crate) fn of(
-        tree: &ForeignKeyConstraint,
+        tree: &constraint::ForeignKey,
         name: Option<String>,
-        column: Option<&str>,
-    ) -> Result<Self, Report> {
-        if tree.match_kind == Some(ConstraintReferenceMatchKind::Partial) {
-            return Err(Report::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "MATCH PARTIAL not yet implemented",
-            ));
+        columns: Vec<String>,
+        timing: Timing,
+    ) -> Self {
+        Self {
+            name,
+            columns,
+            referenced: tree.table.clone(),
+            referenced_columns: folded_names(&tree.referenced),
+            is_full: tree.is_match_full,
+            on_delete: action_of(tree.on_delete),
+            on_update: action_of(tree.on_update),
+            set_columns: folded_names(&tree.set_columns),
+            is_deferrable: timing.is_deferrable,
+            initially_deferred: timing.is_deferred,
         }
-        let (is_deferrable, initially_deferred) = deferral(tree.characteristics.as_ref())?;
-        Ok(Self {
-            name: name.or_else(|| tree.name.as_ref().map(folded)),
-            columns: column
-                .map_or_else(|| folded_names(&tree.columns), |column| vec![column.to_owned()]),
-            referenced: tree.foreign_table.clone(),
-            referenced_columns: folded_names(&tree.referred_columns),
-            is_full: tree.match_kind == Some(ConstraintReferenceMatchKind::Full),
-            on_delete: action_of(tree.on_delete.as_ref()),
-            on_update: action_of(tree.on_update.as_ref()),
-            set_columns: set_columns(tree),
-            is_deferrable,
-            initially_deferred,
-        })
     }
 }
 
-/// Whether a constraint is DEFERRABLE, and INITIALLY DEFERRED.
-pub(crate) fn deferral(tree: Option<&ConstraintCharacteristics>) -> Result<(bool, bool), Report> {
-    let (deferrable, initially) = tree.map_or((None, None), |c| (c.deferrable, c.initially));
-    let initially_deferred = initially == Some(DeferrableInitial::Deferred);
-    if deferrable == Some(false) && initially_deferred {
-        return Err(Report::new(
-            SqlState::SYNTAX_ERROR,
-            "constraint declared INITIALLY DEFERRED must be DEFERRABLE",
-        ));
-    }
-    Ok((deferrable.unwrap_or(initially_deferred), initially_deferred))
-}
-
-fn action_of(tree: Option<&ActionTree>) -> ReferentialAction {
+fn action_of(tree: ActionTree) -> ReferentialAction {
     match tree {
-        None | Some(ActionTree::NoAction) => ReferentialAction::NoAction,
-        Some(ActionTree::Restrict) => ReferentialAction::Restrict,
-        Some(ActionTree::Cascade) => ReferentialAction::Cascade,
-        Some(ActionTree::SetNull) => ReferentialAction::SetNull,
-        Some(ActionTree::SetDefault) => ReferentialAction::SetDefault,
+        ActionTree::NoAction => ReferentialAction::NoAction,
+        ActionTree::Restrict => ReferentialAction::Restrict,
+        ActionTree::Cascade => ReferentialAction::Cascade,
+        ActionTree::SetNull => ReferentialAction::SetNull,
+        ActionTree::SetDefault => ReferentialAction::SetDefault,
     }
 }
 

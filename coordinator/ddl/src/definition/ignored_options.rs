@@ -7,15 +7,13 @@ use catalog::objects::{Enforcement, Index, Table};
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
-use schema::names::folded;
 use schema::settings::parse_bool;
 use schema::storage_parameters::{OF_ENTRIES, OF_JOBS, OF_POLICIES, SWITCHES};
-use sqlparser::ast::{Expr, Ident};
-use syntax::rewrite::create_view::CHECK_OPTION;
-use syntax::statement::alter_table::{StorageHint, TableAction};
+use syntax::ast::Ident;
+use syntax::statement::view::CHECK_OPTION;
+use syntax::table::action::{StorageHint, TableAction};
 
 use crate::definition::partition_policy::can_be_set;
-use crate::definition::storage_parameters::option_value;
 use crate::lookup::columns::column_index;
 use crate::lookup::relations::unsupported_action;
 
@@ -97,7 +95,7 @@ pub(crate) fn check_table(
 ) -> Result<(), Report> {
     match action {
         TableAction::Options(options) => {
-            let is_other = |(name, _): &&(Ident, _)| !OF_JOBS.contains(&folded(name).as_str());
+            let is_other = |(name, _): &&(String, _)| !OF_JOBS.contains(&name.as_str());
             check_parameters(
                 &options.iter().filter(is_other).cloned().collect::<Vec<_>>(),
                 |name| can_be_set(name) || SWITCHES.contains(&name),
@@ -105,15 +103,15 @@ pub(crate) fn check_table(
             )
         }
         TableAction::Storage { column: Some(column), hint, .. } => {
-            column_index(table, &folded(column)).and_then(|_| check_column(hint))
+            column_index(table, &column.name).and_then(|_| check_column(hint))
         }
         TableAction::Storage { hint: StorageHint::Tablespace(name), .. } => check_tablespace(name),
         TableAction::Storage { hint: StorageHint::AccessMethod(name), .. }
-            if folded(name) != "heap" =>
+            if name.name != "heap" =>
         {
             Err(Report::new(
                 SqlState::UNDEFINED_OBJECT,
-                format!("access method \"{}\" does not exist", folded(name)),
+                format!("access method \"{}\" does not exist", name.name.clone()),
             ))
         }
         TableAction::Storage { hint: StorageHint::ClusterOn(index), .. } => {
@@ -181,7 +179,7 @@ fn index_of(
     table: &Table,
     name: &Ident,
 ) -> Result<Option<Arc<Index>>, Report> {
-    let name = folded(name);
+    let name = name.name.clone();
     if table
         .uniques
         .iter()
@@ -204,23 +202,25 @@ fn index_of(
 
 fn check_column(hint: &StorageHint) -> Result<(), Report> {
     let is_among = |name: &Ident, known: &[&str]| {
-        known.iter().any(|word| name.value.eq_ignore_ascii_case(word))
+        known.iter().any(|word| name.name.eq_ignore_ascii_case(word))
     };
     match hint {
         StorageHint::Statistics(target) => check_statistics(*target),
         StorageHint::Storage(kind)
             if !is_among(kind, &["plain", "external", "extended", "main"]) =>
         {
-            Err(invalid(format!("invalid storage type \"{}\"", folded(kind))))
+            Err(invalid(format!("invalid storage type \"{}\"", kind.name.clone())))
         }
         StorageHint::Compression(method) if !is_among(method, &["default", "pglz", "lz4"]) => {
-            Err(invalid(format!("invalid compression method \"{}\"", folded(method))))
+            Err(invalid(format!("invalid compression method \"{}\"", method.name.clone())))
         }
         StorageHint::ColumnOptions(options) => {
             let mut names =
                 options.iter().filter(|(_, value)| value.is_some()).map(|(name, _)| name);
-            match names.find(|name| !is_among(name, &["n_distinct", "n_distinct_inherited"])) {
-                Some(name) => Err(unrecognized(&folded(name))),
+            match names
+                .find(|name| !["n_distinct", "n_distinct_inherited"].contains(&name.as_str()))
+            {
+                Some(name) => Err(unrecognized(name)),
                 None => Ok(()),
             }
         }
@@ -237,7 +237,7 @@ fn check_statistics(target: i64) -> Result<(), Report> {
 }
 
 fn check_tablespace(name: &Ident) -> Result<(), Report> {
-    match folded(name).as_str() {
+    match name.name.clone().as_str() {
         "pg_default" => Ok(()),
         "pg_global" => {
             Err(invalid("only shared relations can be placed in pg_global tablespace".to_owned()))
@@ -252,21 +252,20 @@ fn check_tablespace(name: &Ident) -> Result<(), Report> {
 /// Checks SET ( … ) and RESET ( … ); the latter has no values, and takes any name.
 /// Those that `has_effect` names are checked where they take it.
 fn check_parameters(
-    options: &[(Ident, Option<Expr>)],
+    options: &[(String, Option<String>)],
     has_effect: impl Fn(&str) -> bool,
     is_known: impl Fn(&str) -> bool,
 ) -> Result<(), Report> {
     for (name, value) in options {
-        let name = folded(name);
-        if has_effect(&name) && (value.is_some() || OF_POLICIES.contains(&name.as_str())) {
+        if has_effect(name) && (value.is_some() || OF_POLICIES.contains(&name.as_str())) {
             continue;
         }
         if PLACEMENT.contains(&name.as_str()) {
             return Err(Report::unsupported(format!("changing the parameter \"{name}\"")));
         }
-        let Some(value) = value.as_ref().map(option_value) else { continue };
-        if !is_known(&name) {
-            return Err(unrecognized(&name));
+        let Some(value) = value else { continue };
+        if !is_known(name) {
+            return Err(unrecognized(name));
         }
         if name == "fillfactor" {
             let percent: i64 = value.parse().map_err(|_| {

@@ -10,7 +10,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use partition::hash::{buckets_for, buckets_to_grow};
 use partition::key::{KeyColumn, KeySchema};
-use syntax::statement::partition_clause::{Method, PartitionClause};
+use syntax::table::partition_clause::{Method, PartitionClause};
 
 use crate::definition::index_keys::{KeyUse, assign_classes, key_columns};
 use crate::definition::partition_policy;

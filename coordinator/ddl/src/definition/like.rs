@@ -10,8 +10,8 @@ use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::privileges::{allowed, denied, relation_kind};
-use syntax::rewrite::create_table::Like;
-use syntax::sequence_options::SequenceOptions;
+use syntax::clause::sequence::SequenceOptions;
+use syntax::table::create::Like;
 
 use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
 use crate::lookup::columns::attnum;
@@ -30,11 +30,11 @@ struct Included {
 }
 
 impl Included {
-    fn of(options: &[(bool, String)]) -> Result<Self, Report> {
+    fn of(options: &[(bool, &str)]) -> Self {
         let mut included = Self::default();
         for (including, what) in options {
             let on = *including;
-            match what.as_str() {
+            match *what {
                 "defaults" => included.defaults = on,
                 "constraints" => included.constraints = on,
                 "identity" => included.identity = on,
@@ -49,16 +49,10 @@ impl Included {
                         indexes: on,
                     }
                 }
-                "comments" | "compression" | "statistics" | "storage" => {}
-                other => {
-                    return Err(Report::new(
-                        SqlState::SYNTAX_ERROR,
-                        format!("syntax error at or near \"{other}\""),
-                    ));
-                }
+                _ => {}
             }
         }
-        Ok(included)
+        included
     }
 }
 
@@ -68,8 +62,10 @@ pub(crate) fn expand(
     like: &Like,
     context: &DdlContext,
 ) -> Result<(), Report> {
-    let other = context.table(&like.table)?.ok_or_else(|| missing_relation(&like.table))?;
-    let included = Included::of(&like.options)?;
+    let other = context
+        .table(&like.table)?
+        .ok_or_else(|| like.table.span().locate(missing_relation(&like.table)))?;
+    let included = Included::of(&like.options);
     if allowed(
         &context.state,
         context.settings.role,
@@ -92,12 +88,9 @@ pub(crate) fn expand(
         draft.columns.push(copy);
     }
     if included.constraints {
-        draft.checks.extend(other.checks.iter().map(|check| CheckDraft {
-            name: Some(check.name.clone()),
-            expression: check.expression.clone(),
-            no_inherit: check.no_inherit,
-            ..CheckDraft::default()
-        }));
+        for check in &other.checks {
+            draft.checks.push(CheckDraft::like(check, Inheritance::default())?);
+        }
     }
     if included.indexes {
         take_indexes(draft, &other, context);

@@ -4,10 +4,10 @@ use binder::expr::type_name::named_type;
 use catalog::objects::{Column, Inheritance};
 use common::composites::RowDefinition;
 use common::datum::Datum;
-use common::error::{ErrorKind, Report, SqlError};
+use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
-use schema::names::folded;
-use sqlparser::ast::{ColumnDef, DataType};
+use syntax::ast::TypeName;
+use syntax::table::create::ColumnDefinition;
 
 use crate::definition::draft::TableDraft;
 use crate::lookup::columns::attnum;
@@ -15,7 +15,7 @@ use crate::lookup::context::DdlContext;
 
 impl TableDraft {
     /// Adds the columns of a composite type.
-    pub(crate) fn add_type(&mut self, name: &DataType, context: &DdlContext) -> Result<(), Report> {
+    pub(crate) fn add_type(&mut self, name: &TypeName, context: &DdlContext) -> Result<(), Report> {
         let of = composite_type(context, name)?;
         self.of_type = Some(of.oid);
         for (_, attribute) in of.visible() {
@@ -40,20 +40,16 @@ impl TableDraft {
     /// Adds the constraints of a column that a type gave the table.
     pub(crate) fn add_options(
         &mut self,
-        tree: &ColumnDef,
+        tree: &ColumnDefinition,
         table: &str,
         context: &DdlContext,
     ) -> Result<(), Report> {
-        let name = folded(&tree.name);
-        let missing = || {
-            Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
-                .with_kind(ErrorKind::UndefinedColumn { name: name.clone() })
-        };
+        let name = tree.name.name.clone();
+        let missing =
+            || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
         let at = self.columns.iter().position(|column| column.name == name).ok_or_else(missing)?;
         let mut column = self.columns[at].clone();
-        for option in &tree.options {
-            self.column_option(&mut column, option, table, context)?;
-        }
+        self.column_options(&mut column, tree, table, context)?;
         self.columns[at] = column;
         Ok(())
     }
@@ -62,7 +58,7 @@ impl TableDraft {
 /// The definition of a type that CREATE TYPE … AS made.
 pub(crate) fn composite_type(
     context: &DdlContext,
-    name: &DataType,
+    name: &TypeName,
 ) -> Result<&'static RowDefinition, Report> {
     let named = named_type(name, &context.settings).map_err(|e| e.report())?;
     let of = named

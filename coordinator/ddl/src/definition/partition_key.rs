@@ -7,11 +7,12 @@ use binder::IndexPart;
 use catalog::objects::declarative_partitions::{LocaleOrder, PartitionKey, PartitionStrategy};
 use catalog::objects::{Generated, IndexColumn, RowComputation, Table, UniqueConstraint};
 use common::collations::in_effect;
-use common::error::{ErrorKind, Report};
+use common::error::Report;
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
-use sqlparser::ast::Expr;
-use syntax::statement::partition_clause::{Method, PartitionClause};
+use syntax::ast::Expr;
+use syntax::position::Span;
+use syntax::table::partition_clause::{Method, PartitionClause};
 
 use crate::definition::draft::UniqueDraft;
 
@@ -42,22 +43,24 @@ pub(crate) fn partition_key(
             "cannot use \"list\" partition strategy with more than one column",
         ));
     }
-    let missing = |name: &String| {
-        Report::new(
-            SqlState::UNDEFINED_COLUMN,
-            format!("column \"{name}\" named in partition key does not exist"),
-        )
-        .with_kind(ErrorKind::UndefinedColumn { name: name.clone() })
+    let missing = |at: usize, name: &String| {
+        let message = format!("column \"{name}\" named in partition key does not exist");
+        clause
+            .spans
+            .get(at)
+            .unwrap_or(&Span::NONE)
+            .locate(Report::new(SqlState::UNDEFINED_COLUMN, message))
     };
-    let columns = clause.columns.iter().map(|name| match table.column_named(name) {
-        Some(column) if column.generated == Some(Generated::Stored) => Err(Report::new(
-            SqlState::INVALID_OBJECT_DEFINITION,
-            "cannot use generated column in partition key",
-        )
-        .with_detail(format!("Column \"{name}\" is a generated column."))),
-        None if name.is_empty() => Ok(0),
-        column => column.map(|column| column.attnum).ok_or_else(|| missing(name)),
-    });
+    let columns =
+        clause.columns.iter().enumerate().map(|(at, name)| match table.column_named(name) {
+            Some(column) if column.generated == Some(Generated::Stored) => Err(Report::new(
+                SqlState::INVALID_OBJECT_DEFINITION,
+                "cannot use generated column in partition key",
+            )
+            .with_detail(format!("Column \"{name}\" is a generated column."))),
+            None if name.is_empty() => Ok(0),
+            column => column.map(|column| column.attnum).ok_or_else(|| missing(at, name)),
+        });
     let expressions = clause
         .expressions
         .iter()
@@ -103,7 +106,7 @@ fn key_expression(
     settings: &SessionSettings,
 ) -> Result<RowComputation, Report> {
     let bound = computation(
-        &unqualified(tree, table).to_string(),
+        &unqualified(tree, &table.name),
         &table.columns,
         IndexPart::PartitionKey,
         settings,

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use catalog::objects::Column;
-use common::error::{ErrorKind, Report, SqlError};
+use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
 use partition::hash::{HASH_VALUES, hash_split_points};
 use partition::key::KeySchema;
 use query::row_expression::RowExpression;
-use syntax::statement::partition_clause::SplitValue;
+use syntax::ast::Expr;
 
 /// The value of the option `partitions` or `buckets`.
 pub(super) fn count(name: &str, value: &str) -> Result<u32, Report> {
@@ -42,12 +42,12 @@ pub(crate) fn hash_lowers(partitions: u32) -> Vec<Bytes> {
 pub(crate) fn range_lowers(
     key: &KeySchema,
     names: &[String],
-    splits: &[Vec<SplitValue>],
+    splits: &[Vec<Expr>],
     settings: &SessionSettings,
 ) -> Result<Vec<Bytes>, Report> {
     let mut lowers = vec![Bytes::new()];
     for split in splits {
-        let position = split.first().and_then(|value| value.position);
+        let position = split.first().and_then(|value| value.span.position());
         let refused = |message: &str| {
             Report::new(SqlState::INVALID_TABLE_DEFINITION, message)
                 .with(|fields| fields.position = position)
@@ -57,7 +57,7 @@ pub(crate) fn range_lowers(
         }
         let mut values = Vec::with_capacity(split.len());
         for (at, (value, column)) in split.iter().zip(&key.columns).enumerate() {
-            let bound = binder::bind_expression(&value.value.to_string(), &[], column.ty, settings);
+            let bound = binder::bind_expression(value, &[], column.ty, settings);
             let computed = bound.map_err(|e| e.report()).and_then(|bound| {
                 RowExpression::compile(&bound.expr, &[], &[], column.ty, settings)?
                     .evaluate(&[], &[])
@@ -77,7 +77,7 @@ pub(crate) fn range_lowers(
                     _ => report.message.clone(),
                 };
                 Report::new(report.sqlstate, message)
-                    .with(|fields| fields.position = value.position)
+                    .with(|fields| fields.position = value.span.position())
             })?);
         }
         let lower = Bytes::from(key.key(&values).map_err(|e| e.report())?);
@@ -102,7 +102,6 @@ pub(crate) fn partition_columns(columns: &[Column], names: &[String]) -> Result<
                     SqlState::UNDEFINED_COLUMN,
                     format!("column \"{name}\" named in partition key does not exist"),
                 )
-                .with_kind(ErrorKind::UndefinedColumn { name: name.to_string() })
             })
     };
     names.iter().map(find).collect()

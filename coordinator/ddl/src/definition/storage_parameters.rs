@@ -16,8 +16,10 @@ use schema::storage_parameters::{
     BUCKETS, COLOCATE_WITH, COLOCATION_GROUP, IndexShape, KEY_COLUMNS, MAINTENANCE, OF_INDEXES,
     OF_POLICIES, PARTITION_BY, PARTITIONS, Parameter, SCOPE, SPLIT_AT, SWITCHES, value,
 };
-use sqlparser::ast::{CreateTableOptions, Expr, Ident, ObjectName, SqlOption};
-use syntax::statement::partition_clause::{Method, PartitionClause};
+use syntax::ast::ObjectName;
+use syntax::clause::options;
+use syntax::table::partition_clause;
+use syntax::table::partition_clause::{Method, PartitionClause};
 
 use crate::definition::table_builder::PartitionOptions;
 use crate::definition::{partition_policy, split_points};
@@ -45,14 +47,13 @@ pub(crate) fn clause(
         ));
     }
     let parsed = key.map(|key| {
-        syntax::statement::partition_clause::parse_key(key)
-            .map_err(|cause| invalid_value(PARTITION_BY, key, cause))
+        partition_clause::parse_key(key).map_err(|cause| invalid_value(PARTITION_BY, key, cause))
     });
     match (parsed.transpose()?, splits) {
         (None, None) => Ok(written.cloned()),
         (Some(clause), None) => Ok(Some(clause)),
         (Some(clause), Some(splits)) if clause.method == Method::Range => {
-            let splits = syntax::statement::partition_clause::parse_splits(splits)
+            let splits = partition_clause::parse_splits(splits)
                 .map_err(|cause| invalid_value(SPLIT_AT, splits, cause))?;
             Ok(Some(PartitionClause { splits, ..clause }))
         }
@@ -85,7 +86,7 @@ pub(crate) fn partition_options<'a>(
             PARTITIONS => wish.partitions = Some(split_points::count(name, value)?),
             BUCKETS => wish.buckets = Some(split_points::count(name, value)?),
             KEY_COLUMNS => {
-                wish.key_columns = syntax::statement::partition_clause::parse_columns(value)
+                wish.key_columns = partition_clause::parse_columns(value)
                     .map_err(|cause| invalid_value(name, value, cause))?;
             }
             COLOCATE_WITH => wish.colocate_with = Some(partner(value, context)?),
@@ -146,12 +147,9 @@ pub(crate) fn partition_options<'a>(
 
 /// The table that `colocate_with` names.
 fn partner(text: &str, context: &DdlContext) -> Result<Arc<Table>, Report> {
-    let parts: Vec<Ident> = match schema::names::split(text) {
-        Ok(parts) => parts.into_iter().map(|part| Ident::with_quote('"', part)).collect(),
-        // A name with spaces needs no quotes here.
-        Err(_) => text.split('.').map(Ident::new).collect(),
-    };
-    let name = ObjectName::from(parts);
+    // A name with spaces needs no quotes here.
+    let name = schema::names::split(text)
+        .map_or_else(|_| ObjectName::new(text.to_ascii_lowercase().split('.')), ObjectName::new);
     context.table(&name)?.ok_or_else(|| missing_relation(&name))
 }
 
@@ -289,24 +287,9 @@ pub(crate) fn index_partitions_max(
 }
 
 /// Storage parameters as (name, value).
-pub(crate) fn table_parameters(
-    options: &CreateTableOptions,
-) -> Result<Vec<(String, String)>, Report> {
-    let list = match options {
-        CreateTableOptions::None => return Ok(Vec::new()),
-        CreateTableOptions::With(list)
-        | CreateTableOptions::Options(list)
-        | CreateTableOptions::Plain(list) => list,
-        CreateTableOptions::TableProperties(_) => return Err(Report::unsupported("TBLPROPERTIES")),
-    };
-    let named = list.iter().map(|option| match option {
-        SqlOption::KeyValue { key, value } => Ok((schema::names::folded(key), option_value(value))),
-        SqlOption::Ident(key) => Ok((schema::names::folded(key), "true".to_owned())),
-        other => Err(Report::unsupported(format!("the table option {other}"))),
-    });
-    let mut own = Vec::with_capacity(list.len());
-    for option in named {
-        let (name, value) = option?;
+pub(crate) fn table_parameters(options: &[options::Parameter]) -> Result<Vec<Parameter>, Report> {
+    let mut own = Vec::with_capacity(options.len());
+    for (name, value) in written_parameters(options) {
         match name.split_once('.') {
             // What is for the table that PostgreSQL keeps long values in.
             Some(("toast", _)) => {}
@@ -322,11 +305,7 @@ pub(crate) fn table_parameters(
     Ok(own)
 }
 
-/// The text of an option's value, without quotes.
-pub(crate) fn option_value(value: &Expr) -> String {
-    match value {
-        Expr::Value(value) => value.clone().into_string().unwrap_or_else(|| value.to_string()),
-        Expr::Identifier(ident) => schema::names::folded(ident),
-        other => other.to_string(),
-    }
+/// The options of a WITH clause, with their values as text.
+pub(crate) fn written_parameters(options: &[options::Parameter]) -> Vec<Parameter> {
+    options.iter().map(|option| (option.name.clone(), option.text())).collect()
 }

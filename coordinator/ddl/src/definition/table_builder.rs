@@ -13,7 +13,7 @@ use catalog::objects::{
 use catalog::placement;
 use catalog::state::CatalogState;
 use common::datum::Datum;
-use common::error::{ErrorKind, Report, SqlError};
+use common::error::Report;
 use common::ids::{Oid, RelationId};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -21,7 +21,8 @@ use functions::context::SessionSettings;
 use partition::hash::buckets_for;
 use partition::key::{KeyColumn, KeySchema};
 use schema::storage_parameters::{IndexShape, colocation};
-use syntax::statement::partition_clause::{Method, PartitionClause};
+use syntax::ast::Expr;
+use syntax::table::partition_clause::{Method, PartitionClause};
 
 use crate::change::ids::Ids;
 use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
@@ -95,13 +96,7 @@ impl<'a> TableBuilder<'a> {
         self.refuse_second_primary_key(&draft)?;
         let oid = self.ids.oid()?;
         let storage = self.ids.relation()?;
-        let key = draft.uniques.iter().find(|u| u.is_primary);
-        let is_kept_by_it = key.is_some_and(|key| key.timing.is_none());
-        let primary = key.map(|key| attnums(&draft.columns, &key.columns, true)).transpose()?;
-        for attnum in primary.iter().flatten() {
-            draft.columns[usize::try_from(attnum - 1).unwrap_or(0)].not_null = true;
-        }
-        let primary = primary.filter(|key| is_kept_by_it && compare_bytes(&draft.columns, key));
+        let primary = storage_key(&mut draft)?;
         let (partitioning, lowers) = self.partitioning(&mut draft, primary.as_deref())?;
         let map = self.table_map(storage, &partitioning, &lowers)?;
         let mut table = Table {
@@ -132,7 +127,7 @@ impl<'a> TableBuilder<'a> {
             published: Vec::new(),
             hints: Default::default(),
         };
-        check_generated(&mut table.columns, |_| true, self.settings)?;
+        check_generated(&mut table.columns, |_| true, &draft.generated, self.settings)?;
         let sequences = draft
             .sequences
             .iter()
@@ -188,11 +183,12 @@ impl<'a> TableBuilder<'a> {
     }
 
     fn refuse_second_primary_key(&self, draft: &TableDraft) -> Result<(), Report> {
-        if draft.uniques.iter().filter(|u| u.is_primary).count() > 1 {
+        if let Some(second) = draft.uniques.iter().filter(|u| u.is_primary).nth(1) {
             let message =
                 format!("multiple primary keys for table \"{}\" are not allowed", self.name);
-            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message)
-                .with_kind(ErrorKind::SecondPrimaryKey));
+            return Err(second
+                .span
+                .locate(Report::new(SqlState::INVALID_TABLE_DEFINITION, message)));
         }
         Ok(())
     }
@@ -340,14 +336,14 @@ impl<'a> TableBuilder<'a> {
     pub(crate) fn check(&mut self, table: &Table, draft: CheckDraft) -> Result<Check, Report> {
         let CheckDraft { name, expression, no_inherit, not_valid, inheritance } = draft;
         let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
-        let expression = stored_expression::unqualified_text(&expression, &table.name)?;
-        binder::bind_check(&expression, &columns, self.settings).map_err(|e| e.report())?;
-        let meaning = |text: &str, settings: &SessionSettings| {
-            binder::bind_check(text, &columns, settings).ok().map(|bound| bound.expr)
+        let tree = stored_expression::unqualified(&expression, &table.name);
+        binder::bind_check(&tree, &columns, self.settings)?;
+        let meaning = |tree: &Expr, settings: &SessionSettings| {
+            Some(binder::bind_check(tree, &columns, settings).ok()?.expr)
         };
-        let expression = pinned_text(&expression, self.settings, meaning)?;
+        let expression = pinned_text(&tree, self.settings, meaning)?;
         // A check of one column has the column in its name.
-        let named = stored_expression::column_names(&expression)?;
+        let named = stored_expression::column_names(&tree);
         let used: Vec<&str> = columns
             .iter()
             .map(|(name, ..)| name.as_str())
@@ -382,7 +378,8 @@ impl<'a> TableBuilder<'a> {
         if let Some(exclusion) = &draft.exclusion {
             return self.exclusion(new, (&draft, exclusion), state);
         }
-        let columns = attnums(&new.table.columns, &draft.columns, draft.is_primary)?;
+        let columns = attnums(&new.table.columns, &draft.columns, draft.is_primary)
+            .map_err(|it| draft.span.locate(it))?;
         let shown: Vec<&str> = if draft.is_primary {
             Vec::new()
         } else {
@@ -514,7 +511,6 @@ fn missing_key_column(name: &str) -> Report {
         SqlState::UNDEFINED_COLUMN,
         format!("column \"{name}\" named in key does not exist"),
     )
-    .with_kind(ErrorKind::UndefinedKeyColumn { name: name.to_owned() })
 }
 
 /// The attnums of named columns.
@@ -580,4 +576,14 @@ pub(crate) fn key_schema(
         hash_buckets: buckets,
         salts: Vec::new(),
     })
+}
+
+/// Makes the columns of the primary key NOT NULL, and returns them if rows can be stored by them.
+fn storage_key(draft: &mut TableDraft) -> Result<Option<Vec<i16>>, Report> {
+    let Some(key) = draft.uniques.iter().find(|unique| unique.is_primary) else { return Ok(None) };
+    let columns = attnums(&draft.columns, &key.columns, true).map_err(|it| key.span.locate(it))?;
+    for attnum in &columns {
+        draft.columns[usize::try_from(attnum - 1).unwrap_or(0)].not_null = true;
+    }
+    Ok(Some(columns).filter(|it| key.timing.is_none() && compare_bytes(&draft.columns, it)))
 }

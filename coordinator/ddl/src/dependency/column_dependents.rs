@@ -1,7 +1,6 @@
 //! What depends on a column, and the removal of a column with its constraints, indexes, triggers
 //! and sequences.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use catalog::objects::EXPIRE_AT;
@@ -13,8 +12,7 @@ use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
-use schema::names::folded;
-use sqlparser::ast::{Expr, Ident, visit_expressions};
+use syntax::ast::{Expr, Kind, visit};
 
 use crate::expression::index_expression;
 use crate::lookup::context::DdlContext;
@@ -123,7 +121,7 @@ fn expires_by(context: &DdlContext, table: &Table, attnum: i16) -> bool {
 pub(crate) fn names_of(text: &str, table: &Table, ty: SqlType, context: &DdlContext) -> Vec<i16> {
     let visible: Vec<&Column> = table.visible_columns().collect();
     let columns: Vec<_> = visible.iter().map(|c| c.named()).collect();
-    let Ok(bound) = binder::bind_expression(text, &columns, ty, &context.settings.for_definition())
+    let Ok(bound) = binder::bind_stored(text, &columns, ty, &context.settings.for_definition())
     else {
         return Vec::new();
     };
@@ -137,16 +135,9 @@ pub(crate) fn triggers_on_column<'a>(
     table: &'a Table,
     column: &'a Column,
 ) -> impl Iterator<Item = &'a Trigger> {
-    let is_it = |ident: Option<&Ident>| ident.is_some_and(|ident| folded(ident) == column.name);
+    let is_it = |part: &Expr| matches!(&part.kind, Kind::Column(name) if name.0.len() > 1 && name.last() == column.name);
     let names = move |text: &String| {
-        let Ok(condition) = syntax::parse::parse_expression(text) else { return false };
-        let found = visit_expressions(&condition, |part| match part {
-            Expr::CompoundIdentifier(parts) if parts.len() > 1 && is_it(parts.last()) => {
-                ControlFlow::Break(())
-            }
-            _ => ControlFlow::Continue(()),
-        });
-        found.is_break()
+        syntax::parse::parse_expression(text).is_ok_and(|it| visit::any(&it, is_it))
     };
     table.triggers.iter().filter(move |trigger| {
         trigger.columns.contains(&column.attnum) || trigger.condition.as_ref().is_some_and(names)

@@ -4,7 +4,7 @@
 //! for these. An operator whose symbol is also built in, as `%` is, goes unnoticed: a view that
 //! uses one fails with 42883 once the extension has gone.
 
-use std::ops::ControlFlow;
+use common::ids::Oid;
 use std::sync::Arc;
 
 use binder::expr::call::extensions_needed;
@@ -16,10 +16,8 @@ use common::types::{SCALARS, SqlType};
 use common::user_types::extensions::Extension;
 use common::user_types::text_search::{SearchKind, SearchObject, Template};
 use functions::resolve;
-use schema::names::folded;
 use schema::operator_classes;
-use sqlparser::ast::{Expr, Query, Visit, visit_expressions};
-use syntax::operator::OperatorName;
+use syntax::ast::{Expr, Kind, ObjectName, Query, visit};
 use types::text_search::configurations::UNACCENT;
 
 use crate::dependency::column_dependents::views_on;
@@ -154,35 +152,20 @@ fn names(text: &str, extension: Extension) -> bool {
         !resolve::operator_exists(name) && extensions_needed(name).any(|known| known == extension)
     };
     let is_its_type = |name: &str| {
-        SCALARS.iter().any(|row| {
-            Extension::of_type(row.0) == Some(extension)
-                && name.trim_end_matches("[]").ends_with(row.3)
-        })
+        SCALARS.iter().any(|row| Extension::of_type(row.0) == Some(extension) && name == row.3)
     };
-    let is_named = |part: &Expr| match part {
-        Expr::Function(call) if !call.name.to_string().contains(common::ids::REFERENCE) => call
-            .name
-            .0
-            .last()
-            .and_then(|part| part.as_ident())
-            .is_some_and(|name| is_only_its(&folded(name))),
-        Expr::BinaryOp { op, .. } => is_only_its(&OperatorName::of_binary(op).symbol),
-        Expr::Cast { data_type, .. } => Some(data_type.to_string()).is_some_and(|name| {
-            !name.contains(common::ids::REFERENCE) && is_its_type(&name.to_lowercase())
-        }),
+    let is_built_in =
+        |name: &ObjectName| name.0.iter().all(|part| Oid::of_reference(&part.name).is_none());
+    let is_named = |part: &Expr| match &part.kind {
+        Kind::Call(call) => is_built_in(&call.name) && is_only_its(call.name.last()),
+        Kind::Binary(_, operator, _) => is_only_its(&operator.symbol),
+        Kind::Cast(_, ty) => is_built_in(&ty.name) && is_its_type(ty.name.last()),
         _ => false,
     };
     match syntax::parse::parse_expression(text) {
-        Ok(expression) => has_part(&expression, is_named),
+        Ok(expression) => visit::any(&expression, is_named),
         Err(_) => {
-            syntax::parse::parse_query(text).is_ok_and(|query: Query| has_part(&query, is_named))
+            syntax::parse::parse_query(text).is_ok_and(|query: Query| visit::any(&query, is_named))
         }
     }
-}
-
-fn has_part(tree: &impl Visit, is_it: impl Fn(&Expr) -> bool) -> bool {
-    visit_expressions(tree, |part| {
-        if is_it(part) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })
-    .is_break()
 }

@@ -12,14 +12,13 @@ use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
-use schema::names::{folded, split_name};
+use schema::names::split_name;
 use schema::storage_parameters::OF_POLICIES;
 use schema::storage_parameters::shown::is_temporary;
-use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, TableConstraint};
-use syntax::rewrite::domain::domain_name;
-use syntax::statement::alter_table::{AlterTable, TableAction};
-use syntax::statement::object::ObjectKind;
+use syntax::clause::object_kind::ObjectKind;
 use syntax::statement::role::OwnedObject;
+use syntax::table::action::{AlterTable, TableAction};
+use syntax::table::constraint::{ConstraintKind, Key};
 
 use crate::change::table_locks::{locked, locked_as};
 use crate::change::transaction::refuse_pending;
@@ -31,21 +30,23 @@ use crate::lookup::relations::{key_constraint, skipped_relation, unsupported_act
 use crate::permissions::privileges::must_own;
 use crate::role::{owners, roles};
 use crate::table::{alter_children, repartition, storage_hints};
-use crate::user_type::domains;
 use crate::view::views;
 
 pub(super) async fn execute(
     session: &mut SessionState,
     alter: &AlterTable,
 ) -> Result<StatementResult, Report> {
-    if let Some(domain) = domain_name(&alter.name) {
-        return domains::alter(session, &domain, &alter.actions).await;
-    }
     let (kind, if_exists, name) = (alter.kind, alter.if_exists, &alter.name);
     match alter.actions.as_slice() {
         [TableAction::Rename(to)] => {
-            rename::execute(session, kind, if_exists, name, &rename::Destination::Name(folded(to)))
-                .await?
+            rename::execute(
+                session,
+                kind,
+                if_exists,
+                name,
+                &rename::Destination::Name(to.name.clone()),
+            )
+            .await?
         }
         [TableAction::SetSchema(to)] => {
             rename::execute(
@@ -53,7 +54,7 @@ pub(super) async fn execute(
                 kind,
                 if_exists,
                 name,
-                &rename::Destination::Schema(folded(to)),
+                &rename::Destination::Schema(to.name.clone()),
             )
             .await?
         }
@@ -167,7 +168,7 @@ async fn of_index(
                 .index(&alter.name)?
                 .ok_or_else(|| gone().with_detail("The table's rows are stored by this key."))?;
             Box::pin(placement::change(session, &index, options)).await?;
-        } else if options.iter().any(|(name, _)| OF_POLICIES.contains(&folded(name).as_str())) {
+        } else if options.iter().any(|(name, _)| OF_POLICIES.contains(&name.as_str())) {
             let found = context.index(&alter.name)?.ok_or_else(gone)?;
             locked(session, found.table).await?;
             let index = session.state().index(found.oid).ok_or_else(gone)?;
@@ -188,9 +189,7 @@ async fn of_table(
     for action in &actions {
         refuse_by_kind(table, action)?;
     }
-    let renames = |action: &&TableAction| {
-        matches!(renamed(action), Some(AlterTableOperation::RenameColumn { .. }))
-    };
+    let renames = |action: &&TableAction| matches!(action, TableAction::RenameColumn { .. });
     if !actions.iter().all(renames) {
         refuse_pending(session, table, "ALTER TABLE")?;
     }
@@ -215,17 +214,11 @@ async fn of_table(
     Ok(())
 }
 
-fn renamed(action: &TableAction) -> Option<&AlterTableOperation> {
-    if let TableAction::Plain(operation) = action { Some(operation) } else { None }
-}
-
 /// Materialized views have what is said of their storage; the columns of a table that CREATE TABLE
 /// … OF made are its type's.
 fn refuse_by_kind(table: &Table, action: &TableAction) -> Result<(), Report> {
     let is_kept = match action {
-        TableAction::Plain(operation) => {
-            matches!(operation.as_ref(), AlterTableOperation::RenameColumn { .. })
-        }
+        TableAction::RenameColumn { .. } => true,
         TableAction::Storage { words, .. } => {
             !matches!(*words, "SET LOGGED" | "SET UNLOGGED" | "SET WITHOUT OIDS")
         }
@@ -240,12 +233,9 @@ fn refuse_by_kind(table: &Table, action: &TableAction) -> Result<(), Report> {
     }
     let what = match action {
         TableAction::SetType { .. } => "alter column type of",
-        TableAction::Plain(operation) => match operation.as_ref() {
-            AlterTableOperation::AddColumn { .. } => "add column to",
-            AlterTableOperation::DropColumn { .. } => "drop column from",
-            AlterTableOperation::RenameColumn { .. } => "rename column of",
-            _ => return Ok(()),
-        },
+        TableAction::AddColumn { .. } => "add column to",
+        TableAction::DropColumn { .. } => "drop column from",
+        TableAction::RenameColumn { .. } => "rename column of",
         _ => return Ok(()),
     };
     match table.of_type {
@@ -260,27 +250,23 @@ fn refuse_by_kind(table: &Table, action: &TableAction) -> Result<(), Report> {
 /// what comes, and what is new may refer to what has changed.
 fn pass(action: &TableAction) -> u8 {
     match action {
-        TableAction::DropIdentity { .. } | TableAction::DropExpression { .. } => 0,
+        TableAction::DropIdentity { .. }
+        | TableAction::DropExpression { .. }
+        | TableAction::DropColumn { .. }
+        | TableAction::DropConstraint { .. }
+        | TableAction::SetDefault { value: None, .. }
+        | TableAction::SetNotNull { is_not_null: false, .. } => 0,
         TableAction::SetType { .. } => 1,
-        TableAction::AddIdentity { .. } => 5,
-        TableAction::Plain(operation) => match operation.as_ref() {
-            AlterTableOperation::DropColumn { .. }
-            | AlterTableOperation::DropConstraint { .. }
-            | AlterTableOperation::AlterColumn {
-                op: AlterColumnOperation::DropDefault | AlterColumnOperation::DropNotNull,
-                ..
-            } => 0,
-            AlterTableOperation::AddColumn { .. } => 2,
-            AlterTableOperation::AlterColumn { op: AlterColumnOperation::SetNotNull, .. } => 3,
-            AlterTableOperation::AddConstraint {
-                constraint: TableConstraint::PrimaryKey(_) | TableConstraint::Unique(_),
-                ..
-            } => 4,
-            AlterTableOperation::AddConstraint { .. } | AlterTableOperation::AlterColumn { .. } => {
-                5
-            }
-            _ => 6,
-        },
+        TableAction::AddColumn { .. } => 2,
+        TableAction::SetNotNull { .. } => 3,
+        TableAction::AddConstraint(added)
+            if matches!(added.kind, ConstraintKind::Key(Key { index: None, .. })) =>
+        {
+            4
+        }
+        TableAction::AddIdentity { .. }
+        | TableAction::AddConstraint(_)
+        | TableAction::SetDefault { .. } => 5,
         _ => 6,
     }
 }

@@ -13,12 +13,13 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::built_in::lookup;
 use schema::names::split_name;
-use sqlparser::ast::{DropBehavior, DropDomain, ObjectName, ObjectType, Statement};
+use syntax::ast::ObjectName;
+use syntax::clause::object_kind::ObjectKind;
+use syntax::statement::object::{DropObjects, ObjectType};
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
 use crate::change::transaction::refuse_pending;
 use crate::database::drop_schema;
-use crate::database::schemas::create_schema;
 use crate::dependency::key_dependents::{cascade_to_foreign_keys, referencing_keys};
 use crate::dependency::relation_dependents::{
     add_partitions, defaults_using, drop_dependents, heirs,
@@ -26,7 +27,7 @@ use crate::dependency::relation_dependents::{
 use crate::index::partition_indexes;
 use crate::lookup::built_in_objects;
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::{cascades_to, describe_relation, plain_name, skipped_object};
+use crate::lookup::descriptions::{cascades_to, describe_relation, skipped_object};
 use crate::lookup::relations::key_constraint;
 use crate::lookup::type_names::missing_type;
 use crate::sequence;
@@ -34,64 +35,44 @@ use crate::user_type::type_statements;
 
 pub(super) async fn execute(
     session: &mut SessionState,
-    tree: &Statement,
+    statement: &DropObjects,
 ) -> Result<StatementResult, Report> {
-    match tree {
-        Statement::CreateSchema { schema_name, if_not_exists, .. } => {
-            create_schema(session, schema_name, *if_not_exists).await
+    let DropObjects { kind, if_exists, names, cascade } = statement;
+    for _ in 0..ATTEMPTS_MAX {
+        let context = DdlContext::of(session);
+        let (mut changes, mut gone) = (Vec::new(), Vec::new());
+        for name in names {
+            drop_one(
+                &context,
+                session,
+                (*kind, name),
+                (*if_exists, *cascade),
+                &mut gone,
+                &mut changes,
+            )?;
         }
-        Statement::Drop { object_type, if_exists, names, cascade, .. } => {
-            let verb = match object_type {
-                ObjectType::Table => "DROP TABLE",
-                ObjectType::Index => "DROP INDEX",
-                ObjectType::Schema => "DROP SCHEMA",
-                ObjectType::Type => "DROP TYPE",
-                ObjectType::Sequence => "DROP SEQUENCE",
-                ObjectType::View => "DROP VIEW",
-                ObjectType::MaterializedView => "DROP MATERIALIZED VIEW",
-                ObjectType::Collation => "DROP COLLATION",
-                other => return Err(Report::unsupported(format!("DROP {other}"))),
-            };
-            for _ in 0..ATTEMPTS_MAX {
-                let context = DdlContext::of(session);
-                let mut changes = Vec::new();
-                let mut gone = Vec::new();
-                for name in names {
-                    drop_one(
-                        &context,
-                        session,
-                        (*object_type, name),
-                        (*if_exists, *cascade),
-                        &mut gone,
-                        &mut changes,
-                    )?;
-                }
-                add_partitions(&context, &mut gone);
-                let heirs = heirs(&context, &gone);
-                if !are_locked(session, &context, &gone).await?
-                    || !are_locked(session, &context, &heirs).await?
-                {
-                    continue;
-                }
-                drop_dependents(&context, session, (&gone, &heirs), *cascade, &mut changes)?;
-                used_rows(&context, session, &gone, *cascade, &mut changes)?;
-                used_sequences(&context, session, (&gone, &heirs), *cascade, &mut changes)?;
-                changes.extend(gone.iter().map(|oid| match object_type {
-                    ObjectType::View => Change::DropView(*oid),
-                    _ => Change::DropTable(*oid),
-                }));
-                changes.extend(partitioned_tables(&context.state, &gone)?);
-                if changes.is_empty()
-                    || propose(session, context.state.version(), &changes).await?.is_some()
-                {
-                    return Ok(StatementResult::Command(verb.into()));
-                }
-            }
-            Err(too_many_attempts())
+        add_partitions(&context, &mut gone);
+        let heirs = heirs(&context, &gone);
+        if !are_locked(session, &context, &gone).await?
+            || !are_locked(session, &context, &heirs).await?
+        {
+            continue;
         }
-        Statement::DropDomain(drop) => drop_domain(session, drop).await,
-        other => Err(Report::unsupported(format!("the statement {other}"))),
+        drop_dependents(&context, session, (&gone, &heirs), *cascade, &mut changes)?;
+        used_rows(&context, session, &gone, *cascade, &mut changes)?;
+        used_sequences(&context, session, (&gone, &heirs), *cascade, &mut changes)?;
+        changes.extend(gone.iter().map(|oid| match kind {
+            ObjectType::Relation(ObjectKind::View) => Change::DropView(*oid),
+            _ => Change::DropTable(*oid),
+        }));
+        changes.extend(partitioned_tables(&context.state, &gone)?);
+        if changes.is_empty()
+            || propose(session, context.state.version(), &changes).await?.is_some()
+        {
+            return Ok(StatementResult::Command(format!("DROP {}", kind.keyword())));
+        }
     }
+    Err(too_many_attempts())
 }
 
 /// Handles one name of a DROP. A table or view is added to `gone`, because it must be locked first;
@@ -106,26 +87,33 @@ fn drop_one(
 ) -> Result<(), Report> {
     match object_type {
         ObjectType::Type => drop_type(context, name, (if_exists, cascade), None, session, changes)?,
-        ObjectType::Sequence => sequence(context, name, if_exists, cascade, session, changes)?,
-        ObjectType::Table => gone.extend(found_table(context, name, false, if_exists, session)?),
-        ObjectType::MaterializedView => {
+        ObjectType::Domain => {
+            drop_type(context, name, (if_exists, cascade), Some("domain"), session, changes)?
+        }
+        ObjectType::Relation(ObjectKind::Sequence) => {
+            sequence(context, name, if_exists, cascade, session, changes)?
+        }
+        ObjectType::Relation(ObjectKind::Table) => {
+            gone.extend(found_table(context, name, false, if_exists, session)?)
+        }
+        ObjectType::Relation(ObjectKind::MaterializedView) => {
             gone.extend(found_table(context, name, true, if_exists, session)?)
         }
-        ObjectType::View => gone.extend(found_view(context, name, if_exists, session)?),
+        ObjectType::Relation(ObjectKind::View) => {
+            gone.extend(found_view(context, name, if_exists, session)?)
+        }
         ObjectType::Collation => match context.drop_collation(name, cascade)? {
             Some(change) => changes.push(change),
-            None if if_exists => {
-                session.notices.push(skipped_object("collation", &plain_name(name)))
-            }
+            None if if_exists => session.notices.push(skipped_object("collation", &name.dotted())),
             None => {
-                let message = format!(
-                    "collation \"{}\" for encoding \"UTF8\" does not exist",
-                    plain_name(name)
-                );
+                let message =
+                    format!("collation \"{}\" for encoding \"UTF8\" does not exist", name.dotted());
                 return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
             }
         },
-        ObjectType::Index => drop_index(context, name, (if_exists, cascade), session, changes)?,
+        ObjectType::Relation(ObjectKind::Index) => {
+            drop_index(context, name, (if_exists, cascade), session, changes)?
+        }
         _ => drop_schema::drop_schema(context, name, if_exists, cascade, session, changes)?,
     }
     Ok(())
@@ -141,31 +129,6 @@ fn partitioned_tables(state: &CatalogState, gone: &[Oid]) -> Result<Vec<Change>,
         gone.iter().filter_map(of_partition).filter(|whole| !gone.contains(whole)).collect();
     let tables = whole.into_iter().filter_map(|whole| state.table(whole));
     tables.map(|table| with_next_epochs(state, &table).map(Change::PutPartitionMap)).collect()
-}
-
-async fn drop_domain(
-    session: &mut SessionState,
-    drop: &DropDomain,
-) -> Result<StatementResult, Report> {
-    let cascade = matches!(drop.drop_behavior, Some(DropBehavior::Cascade));
-    for _ in 0..ATTEMPTS_MAX {
-        let context = DdlContext::of(session);
-        let mut changes = Vec::new();
-        drop_type(
-            &context,
-            &drop.name,
-            (drop.if_exists, cascade),
-            Some("domain"),
-            session,
-            &mut changes,
-        )?;
-        if changes.is_empty()
-            || propose(session, context.state.version(), &changes).await?.is_some()
-        {
-            return Ok(StatementResult::Command("DROP DOMAIN".into()));
-        }
-    }
-    Err(too_many_attempts())
 }
 
 /// Locks the tables that go; `false` when they have changed before they were locked.
@@ -267,11 +230,11 @@ fn drop_type(
         Some(ty) if kind.is_some() && ty.domain().is_none() => {
             return Err(Report::new(
                 SqlState::WRONG_OBJECT_TYPE,
-                format!("\"{}\" is not a domain", plain_name(name)),
+                format!("\"{}\" is not a domain", name.dotted()),
             ));
         }
         Some(ty) => changes.extend(type_statements::drop_type(context, session, &ty, cascade)?),
-        None if if_exists => session.notices.push(skipped_object("type", &plain_name(name))),
+        None if if_exists => session.notices.push(skipped_object("type", &name.dotted())),
         None => {
             let own = built_in_objects::own_type(name).and_then(SqlType::from_oid);
             return Err(own.map_or_else(

@@ -1,17 +1,24 @@
 //! The first step of DROP OWNED: runs a DROP statement for each object that the roles own.
 
 use catalog::objects::roles::FIRST_USER_OID;
-use catalog::objects::routines::RoutineType;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use executor::prepared::Prepared;
 use executor::session::SessionState;
-use sqlparser::ast::{DropBehavior, DropDomain, Ident, ObjectName, ObjectType, Statement};
-use syntax::statement::role::RoleName;
-use types::text::quoting::quote_ident;
+use syntax::ast::{ObjectName, OperatorName};
+use syntax::clause::object_kind::ObjectKind;
+use syntax::clause::role_name::RoleName;
+use syntax::parse::parse_type;
+use syntax::statement::Statement;
+use syntax::statement::extension::{self, ExtensionStatement, Subject};
+use syntax::statement::object::{DropObjects, ObjectType};
+use syntax::statement::operator_and_cast::{OperatorSignature, OperatorStatement};
+use syntax::statement::routine::{
+    ArgumentSyntax, ArgumentWord, RoutineName, RoutineStatement, RoutineWord,
+};
 
-use crate::dispatch::drop;
 use crate::role::owners::{required, roles_of};
 use crate::role::role_dependents::owned_objects;
 use crate::role::roles::{Work, is_bootstrap};
@@ -19,6 +26,7 @@ use crate::role::roles::{Work, is_bootstrap};
 /// Drops what roles own, kind by kind.
 pub(super) async fn drop_objects(
     session: &mut SessionState,
+    prepared: &Prepared,
     roles: &[RoleName],
     cascade: bool,
 ) -> Result<(), Report> {
@@ -73,36 +81,34 @@ pub(super) async fn drop_objects(
         let of_kind = owned
             .iter()
             .filter(|(oid, found)| *found == kind && !goes_along(*oid) && !goes_with_range(*oid));
-        for statement in drop_statements(&now, of_kind.map(|(oid, _)| *oid), kind, cascade) {
-            Box::pin(drop_one(session, statement)).await.map_err(|error| match error.sqlstate {
-                SqlState::DEPENDENT_OBJECTS_STILL_EXIST => {
-                    let message =
-                        "cannot drop desired object(s) because other objects depend on them";
-                    error.with(|error| error.message = message.to_owned())
-                }
-                _ => error,
-            })?;
+        for statement in drop_statements(&now, of_kind.map(|(oid, _)| *oid), kind, cascade)? {
+            let prepared =
+                session.prepare(&prepared.statement.with_statement(statement), Vec::new())?;
+            Box::pin(executor::execute::execute_inside(session, &prepared)).await.map_err(
+                |error| match error.sqlstate {
+                    SqlState::DEPENDENT_OBJECTS_STILL_EXIST => {
+                        let message =
+                            "cannot drop desired object(s) because other objects depend on them";
+                        error.with(|error| error.message = message.to_owned())
+                    }
+                    _ => error,
+                },
+            )?;
         }
     }
     Ok(())
 }
 
-async fn drop_one(session: &mut SessionState, statement: DropStatement) -> Result<(), Report> {
-    match statement {
-        DropStatement::Plain(statement) => drop::execute(session, &statement).await.map(|_| ()),
-        DropStatement::Text(text) => {
-            for statement in &syntax::parse::parse_statements(&text)? {
-                let prepared = session.prepare(statement, Vec::new())?;
-                executor::execute::execute_inside(session, &prepared).await?;
-            }
-            Ok(())
-        }
+fn object_type(kind: &str) -> ObjectType {
+    match kind {
+        "view" => ObjectType::Relation(ObjectKind::View),
+        "materialized view" => ObjectType::Relation(ObjectKind::MaterializedView),
+        "table" => ObjectType::Relation(ObjectKind::Table),
+        "sequence" => ObjectType::Relation(ObjectKind::Sequence),
+        "type" => ObjectType::Type,
+        "collation" => ObjectType::Collation,
+        _ => ObjectType::Schema,
     }
-}
-
-enum DropStatement {
-    Plain(Box<Statement>),
-    Text(String),
 }
 
 /// What drops objects of one kind: those that one statement can name together.
@@ -111,84 +117,72 @@ fn drop_statements(
     objects: impl Iterator<Item = Oid>,
     kind: &str,
     cascade: bool,
-) -> Vec<DropStatement> {
-    let quoted = |name: &str| Ident::with_quote('"', name);
+) -> Result<Vec<Statement>, Report> {
+    let schema_name = |schema: Oid| state.schema(schema).map(|schema| schema.name.clone());
     let in_schema = |schema: Oid, name: &str| {
-        Some(ObjectName::from(vec![quoted(&state.schema(schema)?.name), quoted(name)]))
+        ObjectName::new(schema_name(schema).into_iter().chain([name.to_owned()]))
     };
-    let how = if cascade { " CASCADE" } else { "" };
+    let of_extension = |subject, name| {
+        let action = extension::Action::Drop { if_exists: false, others: Vec::new(), cascade };
+        Statement::Extension(Box::new(ExtensionStatement { subject, name, action }))
+    };
     let (mut statements, mut names) = (Vec::new(), Vec::new());
     for oid in objects {
         if let Some(routine) = state.routine(oid) {
-            let name = in_schema(routine.schema, &routine.name)
-                .map(|name| name.to_string())
-                .unwrap_or_default();
-            statements.push(DropStatement::Text(format!(
-                "DROP ROUTINE {name}({}){how}",
-                routine.input_names().join(",")
-            )));
-        } else if let Some(operator) = state.operators().find(|operator| operator.oid == oid) {
-            let schema = state
-                .schema(operator.schema)
-                .map(|schema| quote_ident(&schema.name))
-                .unwrap_or_default();
-            let left = operator.left.as_ref().map_or_else(|| "NONE".to_owned(), RoutineType::name);
-            let text = format!(
-                "DROP OPERATOR {schema}.{}({left},{}){how}",
-                operator.name,
-                operator.right.name()
-            );
-            statements.push(DropStatement::Text(text));
-        } else if let Some(installed) = state.extensions().find(|installed| installed.oid == oid) {
-            statements.push(DropStatement::Text(format!(
-                "DROP EXTENSION {}{how}",
-                quoted(installed.extension.name())
-            )));
-        } else if let Some(object) = state.search_objects().find(|object| object.oid == oid) {
-            statements.extend(
-                in_schema(object.schema, &object.name)
-                    .map(|name| DropStatement::Text(format!("DROP {kind} {name}{how}"))),
-            );
-        } else if let Some(ty) = state.user_type(oid).filter(|ty| ty.domain().is_some()) {
-            let Some(name) = in_schema(ty.schema, &ty.name) else { continue };
-            let behavior = if cascade { DropBehavior::Cascade } else { DropBehavior::Restrict };
-            let drop = DropDomain { if_exists: false, name, drop_behavior: Some(behavior) };
-            statements.push(DropStatement::Plain(Box::new(Statement::DropDomain(drop))));
-        } else {
-            let named =
-                schema_and_name(state, oid).and_then(|(schema, name)| in_schema(schema, &name));
-            names.extend(named.or_else(|| {
-                state.schema(oid).map(|schema| ObjectName::from(vec![quoted(&schema.name)]))
+            let argument = |ty: &String| {
+                Ok(ArgumentSyntax {
+                    mode: ArgumentWord::In,
+                    name: None,
+                    ty: parse_type(ty)?,
+                    default: None,
+                })
+            };
+            let arguments =
+                routine.input_names().iter().map(argument).collect::<Result<_, Report>>()?;
+            let routines = vec![RoutineName {
+                name: in_schema(routine.schema, &routine.name),
+                arguments: Some(arguments),
+            }];
+            statements.push(Statement::Routine(RoutineStatement::Drop {
+                kind: RoutineWord::Routine,
+                if_exists: false,
+                routines,
+                cascade,
             }));
+        } else if let Some(operator) = state.operators().find(|operator| operator.oid == oid) {
+            let name = OperatorName {
+                schema: schema_name(operator.schema),
+                ..OperatorName::bare(&operator.name)
+            };
+            let left = operator.left.as_ref().map(|ty| parse_type(&ty.name())).transpose()?;
+            let operators = vec![OperatorSignature {
+                name,
+                operands: vec![left, Some(parse_type(&operator.right.name())?)],
+            }];
+            let drop = OperatorStatement::Drop { if_exists: false, operators, cascade };
+            statements.push(Statement::Routine(RoutineStatement::Operator(Box::new(drop))));
+        } else if let Some(installed) = state.extensions().find(|installed| installed.oid == oid) {
+            statements.push(of_extension(
+                Subject::Extension,
+                ObjectName::new([installed.extension.name()]),
+            ));
+        } else if let Some(object) = state.search_objects().find(|object| object.oid == oid) {
+            let subject = if kind == Subject::Dictionary.words() {
+                Subject::Dictionary
+            } else {
+                Subject::Configuration
+            };
+            statements.push(of_extension(subject, in_schema(object.schema, &object.name)));
+        } else {
+            let named = schema_and_name(state, oid).map(|(schema, name)| in_schema(schema, &name));
+            names.extend(named.or_else(|| schema_name(oid).map(|name| ObjectName::new([name]))));
         }
     }
-    let object_type = object_type(kind);
+    let kind = object_type(kind);
     if !names.is_empty() {
-        let drop = Statement::Drop {
-            object_type,
-            if_exists: false,
-            names,
-            cascade,
-            restrict: false,
-            purge: false,
-            temporary: false,
-            table: None,
-        };
-        statements.push(DropStatement::Plain(Box::new(drop)));
+        statements.push(Statement::Drop(DropObjects { kind, if_exists: false, names, cascade }));
     }
-    statements
-}
-
-fn object_type(kind: &str) -> ObjectType {
-    match kind {
-        "view" => ObjectType::View,
-        "materialized view" => ObjectType::MaterializedView,
-        "table" => ObjectType::Table,
-        "sequence" => ObjectType::Sequence,
-        "type" => ObjectType::Type,
-        "collation" => ObjectType::Collation,
-        _ => ObjectType::Schema,
-    }
+    Ok(statements)
 }
 
 /// The schema and name of a table, view, sequence, type or collation.

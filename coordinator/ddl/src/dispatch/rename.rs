@@ -7,8 +7,8 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
-use sqlparser::ast::ObjectName;
-use syntax::statement::object::ObjectKind;
+use syntax::ast::ObjectName;
+use syntax::clause::object_kind::ObjectKind;
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
 use crate::change::table_locks::{locked, locked_as};

@@ -7,9 +7,9 @@ use common::error::{Report, SqlError};
 use common::types::SqlType;
 use functions::context::SessionSettings;
 use functions::routines::{has_call, is_immutable};
-use sqlparser::ast::Expr;
+use syntax::ast::Expr;
 
-use crate::expression::stored_expression::{stored_text, unqualified};
+use crate::expression::stored_expression::{unqualified, with_oids};
 use crate::lookup::context::DdlContext;
 
 /// What such an expression is.
@@ -28,16 +28,16 @@ pub(crate) fn over_row(
     (expr, ty): (&Expr, SqlType),
     clause: &'static str,
 ) -> Result<OverRow, Report> {
-    let text = stored_text(&unqualified(expr, table), context)?;
+    let tree = with_oids(&unqualified(expr, &table.name), context)?;
     let visible: Vec<&Column> = table.visible_columns().collect();
     let named: Vec<_> = visible.iter().map(|column| column.named()).collect();
-    let bind = |text: &str, settings: &SessionSettings| {
-        binder::bind_expression_in(clause, text, &named, ty, settings)
+    let bind = |tree: &Expr, settings: &SessionSettings| {
+        binder::bind_expression_in(clause, tree, &named, ty, settings)
             .map_err(|error| error.report())
     };
-    let bound = bind(&text, &context.settings)?;
-    let meaning = |text: &str, settings: &SessionSettings| Some(bind(text, settings).ok()?.expr);
-    let text = pinned_text(&text, &context.settings, meaning)?;
+    let bound = bind(&tree, &context.settings)?;
+    let meaning = |tree: &Expr, settings: &SessionSettings| Some(bind(tree, settings).ok()?.expr);
+    let text = pinned_text(&tree, &context.settings, meaning)?;
     let read = bound.expr.column_refs().into_iter().filter_map(|it| it.name.parse::<usize>().ok());
     Ok(OverRow {
         columns: read.filter_map(|at| visible.get(at).copied().cloned()).collect(),

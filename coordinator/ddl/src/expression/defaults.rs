@@ -6,13 +6,14 @@ use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
-use sqlparser::ast::{CastKind, DataType, Expr};
+use syntax::ast::{Expr, Kind, visit};
+use syntax::position::Span;
 
-use crate::expression::stored_expression::{self, stored_text};
+use crate::expression::stored_expression::{self, with_oids};
 use crate::lookup::context::DdlContext;
 
 /// What errors call a default.
-pub(crate) const DEFAULT_CLAUSE: &str = "DEFAULT expressions";
+const DEFAULT_CLAUSE: &str = "DEFAULT expressions";
 
 /// The text of a default of a column or a domain, once it is known to fit its type.
 pub(crate) fn default_text(
@@ -21,30 +22,30 @@ pub(crate) fn default_text(
     ty: SqlType,
     context: &DdlContext,
 ) -> Result<String, Report> {
-    let names_relation = ty == Scalar::Regclass.into() && matches!(expr, Expr::Value(_));
-    let typed = || Expr::Cast {
-        kind: CastKind::DoubleColon,
-        expr: Box::new(expr.clone()),
-        data_type: DataType::Regclass,
-        format: None,
+    let tree = match ty == Scalar::Regclass.into() && matches!(expr.kind, Kind::Literal(_)) {
+        true => with_oids(&expr.clone().cast(stored_expression::regclass()), context)?,
+        false => with_oids(expr, context)?,
     };
-    let text =
-        if names_relation { stored_text(&typed(), context)? } else { stored_text(expr, context)? };
-    if stored_expression::names_columns(expr) {
-        return Err(Report::new(
+    let refused = |what: &str| {
+        Report::new(
             SqlState::FEATURE_NOT_SUPPORTED,
-            "cannot use column reference in DEFAULT expression",
+            format!("cannot use {what} in DEFAULT expression"),
         )
-        .with_kind(ErrorKind::InvalidDefault));
-    }
-    let bound = binder::bind_expression_in(DEFAULT_CLAUSE, &text, &[], ty, &context.settings)
-        .map_err(|e| naming_column(e.report(), "default", name, ty))?;
-    refuse_subquery(&bound.expr, "DEFAULT expression")
-        .map_err(|report| report.with_kind(ErrorKind::InvalidDefault))?;
-    let meaning = |text: &str, settings: &SessionSettings| {
-        binder::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr)
     };
-    pinned_text(&text, &context.settings, meaning)
+    let misplaced = |part: &Expr| match part.kind {
+        Kind::Column(_) | Kind::Star(_) => Some(part.span.locate(refused("column reference"))),
+        Kind::Subquery(_) | Kind::Exists(_) | Kind::ArrayQuery(_) | Kind::InQuery { .. } => {
+            Some(part.focus.locate(refused("subquery")))
+        }
+        _ => None,
+    };
+    visit::find(&tree, misplaced).map_or(Ok(()), Err)?;
+    binder::bind_expression_in(DEFAULT_CLAUSE, &tree, &[], ty, &context.settings)
+        .map_err(|e| naming_column(e.report(), "default", name, ty))?;
+    let meaning = |tree: &Expr, settings: &SessionSettings| {
+        Some(binder::bind_expression(tree, &[], ty, settings).ok()?.expr)
+    };
+    pinned_text(&tree, &context.settings, meaning)
 }
 
 /// The default of a column; `None` for NULL, which is the same as none unless a domain or a cast to
@@ -55,19 +56,9 @@ pub(crate) fn column_default(
     context: &DdlContext,
 ) -> Result<Option<String>, Report> {
     let text = default_text(expr, &column.name, column.ty, context)?;
-    let is_null = matches!(expr, Expr::Value(value) if value.value == sqlparser::ast::Value::Null);
-    Ok((!is_null || column.domain.is_some() || column.ty != column.ty.without_typmod())
-        .then_some(text))
-}
 
-fn refuse_subquery(expr: &datafusion::logical_expr::Expr, position: &str) -> Result<(), Report> {
-    match functions::effects::has_subquery(expr) {
-        true => Err(Report::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            format!("cannot use subquery in {position}"),
-        )),
-        false => Ok(()),
-    }
+    Ok((!expr.is_null() || column.domain.is_some() || column.ty != column.ty.without_typmod())
+        .then_some(text))
 }
 
 /// Checks the generation expressions of a table's new columns, and brings them into the form that
@@ -75,6 +66,7 @@ fn refuse_subquery(expr: &datafusion::logical_expr::Expr, position: &str) -> Res
 pub(crate) fn check_generated(
     columns: &mut [Column],
     is_new: impl Fn(&Column) -> bool,
+    written: &[(String, Expr)],
     settings: &SessionSettings,
 ) -> Result<(), Report> {
     let visible: Vec<Column> =
@@ -84,10 +76,16 @@ pub(crate) fn check_generated(
         .iter_mut()
         .filter(|c| !c.dropped && !c.hidden && c.generated == Some(Generated::Stored) && is_new(c))
     {
-        let text = column.default.as_deref().unwrap_or("NULL");
-        let bound = binder::bind_expression(text, &names, column.ty, settings)
+        let tree = &match written.iter().find(|(name, _)| *name == column.name) {
+            Some((_, tree)) => tree.clone(),
+            None => syntax::parse::parse_expression(column.default.as_deref().unwrap_or("NULL"))?,
+        };
+        let bound = binder::bind_expression(tree, &names, column.ty, settings)
             .map_err(|e| naming_column(e.report(), "generation", &column.name, column.ty))?;
-        refuse_subquery(&bound.expr, "column generation expression")?;
+        if visit::has_query(tree) {
+            let message = "cannot use subquery in column generation expression";
+            return Err(tree.focus.locate(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)));
+        }
         let used = bound.expr.column_refs();
         let generated = |name: &str| {
             name.parse()
@@ -100,8 +98,12 @@ pub(crate) fn check_generated(
                 "cannot use generated column \"{}\" in column generation expression",
                 other.name
             );
-            return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message)
-                .with_kind(ErrorKind::GeneratedColumnUsed { name: other.name.clone() })
+            let at = visit::find(tree, |it| {
+                it.as_name().filter(|it| it.name == other.name).map(|it| it.span)
+            });
+            return Err(at
+                .unwrap_or(Span::NONE)
+                .locate(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message))
                 .with_detail("A generated column cannot reference another generated column."));
         }
         if !functions::routines::is_immutable(&bound.expr, &settings.routines) {
@@ -111,10 +113,10 @@ pub(crate) fn check_generated(
             ));
         }
         let ty = column.ty;
-        let meaning = |text: &str, settings: &SessionSettings| {
-            binder::bind_expression(text, &names, ty, settings).ok().map(|bound| bound.expr)
+        let meaning = |tree: &Expr, settings: &SessionSettings| {
+            binder::bind_expression(tree, &names, ty, settings).ok().map(|bound| bound.expr)
         };
-        column.default = Some(pinned_text(text, settings, meaning)?);
+        column.default = Some(pinned_text(tree, settings, meaning)?);
     }
     Ok(())
 }
@@ -124,5 +126,8 @@ fn naming_column(report: Report, role: &str, column: &str, ty: SqlType) -> Repor
     let Some(ErrorKind::Unassignable { found }) = report.kind.as_deref() else { return report };
     let message =
         format!("column \"{column}\" is of type {ty} but {role} expression is of type {found}");
-    report.with(|report| report.message = message)
+    report.with(|report| {
+        report.message = message;
+        report.position = None;
+    })
 }

@@ -5,20 +5,21 @@ use binder::expr::collation::named_collation;
 use binder::pinning::pinned_text;
 use catalog::objects::{Column, Index, IndexColumn, RowComputation, Table};
 use common::collations::Collation;
-use common::error::{ErrorKind, Report, SqlError};
+use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
 use functions::routines::{has_call, is_immutable};
 use query::stored_expression;
 use schema::operator_classes;
-use sqlparser::ast::{DataType, Expr};
+use syntax::ast::{Expr, IndexElement, Kind, ObjectName};
+use syntax::parse::parse_expression;
 
 use crate::expression::stored_expression::{renamed_in, unqualified};
 use crate::lookup::context::DdlContext;
 
 /// The elements of an index of an access method, with their names.
 pub(crate) fn elements(
-    trees: &[sqlparser::ast::IndexColumn],
+    trees: &[IndexElement],
     table: &Table,
     settings: &SessionSettings,
     method: Option<&str>,
@@ -43,45 +44,45 @@ pub(crate) fn elements(
 
 /// A column, or an expression.
 fn element(
-    tree: &sqlparser::ast::IndexColumn,
+    tree: &IndexElement,
     table: &Table,
     settings: &SessionSettings,
     taken: &[String],
     is_ordered: bool,
 ) -> Result<IndexColumn, Report> {
-    let options = &tree.column.options;
-    let descending = matches!(options.sort, Some(sqlparser::ast::OrderBySort::Desc));
-    let unqualified = unqualified(&tree.column.expr, table);
-    let (expression, collation) = match bare(&unqualified) {
-        Expr::Collate { expr, collation } => {
-            (bare(expr), Some(named_collation(collation, settings).map_err(|e| e.report())?))
+    if !tree.class_parameters.is_empty() {
+        return Err(Report::unsupported("parameters of an operator class"));
+    }
+    let descending = tree.is_descending == Some(true);
+    let unqualified = unqualified(&tree.value, &table.name);
+    let (expression, collation) = match &unqualified.kind {
+        Kind::Collate(value, collation) => {
+            (value.as_ref(), tree.collation.as_ref().or(Some(collation)))
         }
-        other => (other, None),
+        _ => (&unqualified, tree.collation.as_ref()),
     };
+    let collation = collation.map(|name| named_collation(name, settings)).transpose()?;
     let plain = IndexColumn {
         descending,
-        nulls_first: options.nulls_first.unwrap_or(descending),
+        nulls_first: tree.nulls_first.unwrap_or(descending),
         operator_class: tree
-            .operator_class
+            .class
             .as_ref()
             .map(|name| if is_ordered { ordering_class(name) } else { bare_name(name) })
             .transpose()?,
         collation,
         ..IndexColumn::plain(0)
     };
-    if let Expr::Identifier(ident) = expression {
-        let name = schema::names::folded(ident);
-        let missing = || {
-            Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
-                .with_kind(ErrorKind::UndefinedColumn { name: name.clone() })
-        };
+    if let Some(ident) = expression.as_name() {
+        let name = ident.name.clone();
+        let missing =
+            || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
         return Ok(IndexColumn {
             attnum: table.column_named(&name).ok_or_else(missing)?.attnum,
             ..plain
         });
     }
-    let mut computation =
-        computation(&expression.to_string(), &table.columns, IndexPart::Expression, settings)?;
+    let mut computation = computation(expression, &table.columns, IndexPart::Expression, settings)?;
     computation.name = free_name(name_of(expression), taken);
     Ok(IndexColumn { expression: Some(computation), ..plain })
 }
@@ -92,27 +93,15 @@ pub(crate) fn predicate(
     table: &Table,
     settings: &SessionSettings,
 ) -> Result<RowComputation, Report> {
-    computation(
-        &unqualified(bare(tree), table).to_string(),
-        &table.columns,
-        IndexPart::Predicate,
-        settings,
-    )
+    computation(&unqualified(tree, &table.name), &table.columns, IndexPart::Predicate, settings)
 }
 
-fn bare(expr: &Expr) -> &Expr {
-    match expr {
-        Expr::Nested(inner) => bare(inner),
-        other => other,
-    }
-}
-
-fn bare_name(name: &sqlparser::ast::ObjectName) -> Result<String, Report> {
+fn bare_name(name: &ObjectName) -> Result<String, Report> {
     schema::names::split_name(name).map(|(_, name)| name)
 }
 
 /// The name of an operator class of btree.
-fn ordering_class(name: &sqlparser::ast::ObjectName) -> Result<String, Report> {
+fn ordering_class(name: &ObjectName) -> Result<String, Report> {
     let name = bare_name(name)?;
     let pattern =
         ["text_pattern_ops", "varchar_pattern_ops", "bpchar_pattern_ops", "name_pattern_ops"]
@@ -167,30 +156,10 @@ fn ordering_class(name: &sqlparser::ast::ObjectName) -> Result<String, Report> {
 
 /// How PostgreSQL names an index's column that is an expression.
 fn name_of(expr: &Expr) -> String {
-    match bare(expr) {
-        Expr::Function(call) => call
-            .name
-            .0
-            .last()
-            .and_then(|part| part.as_ident())
-            .map(schema::names::folded)
-            .unwrap_or_else(|| "expr".into()),
-        Expr::Identifier(ident) => schema::names::folded(ident),
-        Expr::Cast { expr, data_type, .. } => match name_of(expr) {
-            name if name == "expr" => type_name(data_type),
-            name => name,
-        },
-        Expr::Case { .. } => "case".to_owned(),
-        Expr::Substring { .. } => "substring".to_owned(),
-        Expr::Extract { .. } => "extract".to_owned(),
-        Expr::Trim { .. } => "btrim".to_owned(),
-        _ => "expr".to_owned(),
-    }
-}
-
-fn type_name(ty: &DataType) -> String {
-    let text = ty.to_string().to_lowercase();
-    text.split(['(', ' ']).next().unwrap_or("expr").to_owned()
+    Some(syntax::output_name::of(expr))
+        .filter(|name| *name != "?column?")
+        .unwrap_or("expr")
+        .to_owned()
 }
 
 fn free_name(name: String, taken: &[String]) -> String {
@@ -200,21 +169,21 @@ fn free_name(name: String, taken: &[String]) -> String {
 
 /// Binds an expression over the stored row.
 pub(crate) fn computation(
-    text: &str,
+    tree: &Expr,
     columns: &[Column],
     part: IndexPart,
     settings: &SessionSettings,
 ) -> Result<RowComputation, Report> {
     let stored = schema::sync_index::stored_columns(columns);
-    let bound = binder::bind_index_part(text, &stored, part, settings).map_err(|e| e.report())?;
+    let bound = binder::bind_index_part(tree, &stored, part, settings).map_err(|e| e.report())?;
     if !is_immutable(&bound.expr, &settings.routines) {
         let message = format!("functions in {} must be marked IMMUTABLE", part.singular());
         return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
-    let meaning = |text: &str, settings: &SessionSettings| {
-        binder::bind_index_part(text, &stored, part, settings).ok().map(|bound| bound.expr)
+    let meaning = |tree: &Expr, settings: &SessionSettings| {
+        binder::bind_index_part(tree, &stored, part, settings).ok().map(|bound| bound.expr)
     };
-    let text = pinned_text(text, settings, meaning)?;
+    let text = pinned_text(tree, settings, meaning)?;
     Ok(RowComputation {
         name: String::new(),
         text,
@@ -231,7 +200,8 @@ pub(crate) fn collation_of(
     settings: &SessionSettings,
 ) -> Result<Option<Collation>, Report> {
     let (stored, reader) = (schema::sync_index::stored_columns(columns), settings.for_definition());
-    let bound = binder::bind_index_part(text, &stored, IndexPart::Expression, &reader);
+    let bound =
+        binder::bind_index_part(&parse_expression(text)?, &stored, IndexPart::Expression, &reader);
     Ok(bound.map_err(|e| e.report())?.collation.collation())
 }
 
@@ -244,12 +214,22 @@ pub(crate) fn bound_again(
 ) -> Result<Index, Report> {
     let (mut new, reader) = (index.clone(), settings.for_definition());
     for expression in new.columns.iter_mut().filter_map(|column| column.expression.as_mut()) {
-        let fresh = computation(&expression.text, columns, IndexPart::Expression, &reader)?;
+        let fresh = computation(
+            &parse_expression(&expression.text)?,
+            columns,
+            IndexPart::Expression,
+            &reader,
+        )?;
         (expression.ty, expression.code) = (fresh.ty, fresh.code);
         keep_kind(expression, fresh.calls_routines)?;
     }
     if let Some(predicate) = &mut new.predicate {
-        let fresh = computation(&predicate.text, columns, IndexPart::Predicate, &reader)?;
+        let fresh = computation(
+            &parse_expression(&predicate.text)?,
+            columns,
+            IndexPart::Predicate,
+            &reader,
+        )?;
         predicate.code = fresh.code;
         keep_kind(predicate, fresh.calls_routines)?;
     }

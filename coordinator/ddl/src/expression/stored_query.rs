@@ -1,7 +1,7 @@
 //! The stored form of the query of a view or policy, with the relations and columns that it uses.
 
-use std::collections::HashMap;
 use std::ops::ControlFlow;
+use syntax::ast::visit::changing::{Visitor, walk_after_with, walk_cte, walk_source};
 
 use binder::pinning::{columns_used, pinned_view};
 use catalog::objects::{ViewQuery, ViewUse};
@@ -10,10 +10,9 @@ use common::error::Report;
 use common::ids::Oid;
 use executor::session::SessionState;
 use schema::built_in::lookup;
-use schema::names::{folded, split_name};
+use schema::names::split_name;
 use schema::schema_view::query_info;
-use sqlparser::ast::{Ident, ObjectName, Query, TableFactor, VisitMut, VisitorMut};
-use syntax::ident::is_only;
+use syntax::ast::{ObjectName, Query, RelationName, Source, SourceKind};
 
 use crate::expression::stored_expression;
 use crate::lookup::context::DdlContext;
@@ -25,16 +24,9 @@ pub(crate) fn stored_query(
     context: &DdlContext,
     query: &Query,
 ) -> Result<ViewQuery, Report> {
-    let mut query = query.clone();
-    stored_expression::with_oids(&mut query, context)?;
-    let mut references = References {
-        context,
-        uses: Vec::new(),
-        known: Vec::new(),
-        of_parts: HashMap::new(),
-        is_call: false,
-    };
-    if let ControlFlow::Break(report) = query.visit(&mut references) {
+    let mut query = stored_expression::with_oids(query, context)?;
+    let mut references = References { context, uses: Vec::new(), known: Vec::new() };
+    if let ControlFlow::Break(report) = references.query(&mut query) {
         return Err(report);
     }
     let uses = references.uses;
@@ -76,71 +68,45 @@ pub(crate) fn needs_column(
 struct References<'a> {
     context: &'a DdlContext,
     uses: Vec<ViewUse>,
-    /// For each query that is being visited, the innermost last: the names of the WITH queries that
-    /// its parts see.
-    known: Vec<Vec<String>>,
-    /// The CTEs visible to each query of a WITH, keyed by its address: the preceding ones, or all
-    /// in WITH RECURSIVE.
-    of_parts: HashMap<*const Query, Vec<String>>,
-    /// The name that comes next is that of a function in FROM, which a relation may have too.
-    is_call: bool,
+    /// The names of the WITH queries that are visible.
+    known: Vec<String>,
 }
 
-impl VisitorMut for References<'_> {
+impl Visitor for References<'_> {
     type Break = Report;
 
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Report> {
-        let of_part = self.of_parts.remove(&std::ptr::from_ref(query));
-        let mut known = of_part.or_else(|| self.known.last().cloned()).unwrap_or_default();
-        if let Some(with) = &query.with {
-            let all: Vec<String> =
-                with.cte_tables.iter().map(|cte| folded(&cte.alias.name)).collect();
-            for (at, cte) in with.cte_tables.iter().enumerate() {
-                let before = if with.recursive { &all[..] } else { &all[..at] };
-                self.of_parts
-                    .insert(std::ptr::from_ref(&*cte.query), [known.as_slice(), before].concat());
+    fn query(&mut self, query: &mut Query) -> ControlFlow<Report> {
+        let outside = self.known.len();
+        if let Some(with) = &mut query.with {
+            // Each sees those before it, or all in WITH RECURSIVE.
+            self.known.extend(
+                with.queries
+                    .iter()
+                    .filter(|_| with.is_recursive)
+                    .map(|it| it.alias.name.name.clone()),
+            );
+            for cte in &mut with.queries {
+                walk_cte(self, cte)?;
+                self.known.push(cte.alias.name.name.clone());
             }
-            known.extend(all);
         }
-        self.known.push(known);
+        walk_after_with(self, query)?;
+        self.known.truncate(outside);
         ControlFlow::Continue(())
     }
 
-    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<Report> {
-        self.known.pop();
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Report> {
-        self.is_call = matches!(factor, TableFactor::Table { args: Some(_), .. });
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_relation(&mut self, name: &mut ObjectName) -> ControlFlow<Report> {
-        if std::mem::take(&mut self.is_call) {
-            return ControlFlow::Continue(());
-        }
-        let is_known = |name: &String| self.known.last().is_some_and(|known| known.contains(name));
-        if let [only] = name.0.as_slice()
-            && only.as_ident().is_some_and(|ident| is_known(&folded(ident)))
+    fn source(&mut self, source: &mut Source) -> ControlFlow<Report> {
+        if let SourceKind::Relation(RelationName { name, .. }, _) = &mut source.kind
+            && name.single().is_none_or(|only| !self.known.contains(&only.name))
+            && let Some(oid) = found_relation(self.context, name)
+                .map_or_else(ControlFlow::Break, ControlFlow::Continue)?
         {
-            return ControlFlow::Continue(());
-        }
-        // ONLY stays before the name.
-        let only = is_only(name).then(|| name.0.remove(0));
-        match found_relation(self.context, name) {
-            // `current_date`, say.
-            Ok(None) => ControlFlow::Continue(()),
-            Ok(Some(oid)) => {
-                *name = ObjectName::from(vec![Ident::with_quote('"', oid.reference())]);
-                name.0.splice(0..0, only);
-                if !self.uses.iter().any(|u| u.relation == oid) {
-                    self.uses.push(used(&self.context.state, oid));
-                }
-                ControlFlow::Continue(())
+            *name = ObjectName::of_oid(oid);
+            if !self.uses.iter().any(|u| u.relation == oid) {
+                self.uses.push(used(&self.context.state, oid));
             }
-            Err(report) => ControlFlow::Break(report),
         }
+        walk_source(self, source)
     }
 }
 

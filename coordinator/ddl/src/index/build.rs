@@ -236,7 +236,7 @@ async fn not_unique(
 ) -> Report {
     let report = could_not_create(&index.name);
     let Ok(mut owner) = AsOwner::of(session, table.oid) else { return report };
-    match duplicated(&mut owner, state, table, index, "true").await {
+    match duplicated(&mut owner, state, table, index, true.into()).await {
         Ok(Some(key)) => report.with_violation(Violation::Duplicate { key, is_new: false }),
         Ok(None) | Err(_) => report.with_detail("The rows of the table have the same key twice."),
     }
@@ -267,7 +267,7 @@ pub(crate) async fn refuse_duplicates(
     let state = session.state();
     let Some(index) = state.index(index) else { return Ok(()) };
     let Some(table) = state.table(index.table) else { return Ok(()) };
-    match duplicated(session, &state, &table, &index, "true").await? {
+    match duplicated(session, &state, &table, &index, true.into()).await? {
         Some(_) => Err(not_unique(session, &state, &table, &index).await),
         None => Ok(()),
     }

@@ -11,11 +11,10 @@ use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
-use schema::names::folded;
 use schema::storage_parameters::IndexShape;
-use sqlparser::ast::{CreateIndex, Expr, Ident, ObjectName};
-use syntax::ident::{is_only, without_only};
-use syntax::statement::partition_clause::PartitionClause;
+use syntax::ast::{IndexElement, ObjectName};
+use syntax::table::CreateIndex;
+use syntax::table::partition_clause::PartitionClause;
 
 use crate::change::ids::Ids;
 use crate::change::object_locks;
@@ -28,28 +27,26 @@ use crate::definition::index_builder::{IndexDraft, copied_index};
 use crate::definition::index_keys::FUNCTIONS_PROTOCOL;
 use crate::definition::inverted::{unused_warning, with_tokens};
 use crate::definition::partition_key::refuse_unique_index;
-use crate::definition::storage_parameters::{self, option_value};
+use crate::definition::storage_parameters::{self, written_parameters};
 use crate::definition::table_builder::TableBuilder;
 use crate::expression::index_expression;
 use crate::index::build::build;
 use crate::index::partition_indexes;
-use crate::lookup::columns::folded_names;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
 
 pub(crate) async fn execute(
     session: &mut SessionState,
     create: &CreateIndex,
-    clause: Option<&PartitionClause>,
 ) -> Result<StatementResult, Report> {
-    if clause.is_some_and(PartitionClause::is_declarative) {
+    if create.partitioning.as_ref().is_some_and(PartitionClause::is_declarative) {
         return Err(Report::unsupported("PARTITION BY a list or an expression of an index"));
     }
     // By itself it has a transaction for its locks alone: the others write meanwhile, and the table
     // stays what it is.
     let is_alone = session.open_block(true);
     let (effects, mut created) = (session.connected.effects.count(), Vec::new());
-    let done = create_all(session, create, clause, &mut created).await;
+    let done = create_all(session, create, &mut created).await;
     if done.is_err() && is_alone {
         created.retain(|index| session.state().index(*index).is_some());
         let drops: Vec<Change> = created.into_iter().map(Change::DropIndex).collect();
@@ -65,16 +62,14 @@ pub(crate) async fn execute(
 async fn create_all(
     session: &mut SessionState,
     create: &CreateIndex,
-    clause: Option<&PartitionClause>,
+
     created: &mut Vec<Oid>,
 ) -> Result<(), Report> {
-    let is_only = is_only(&create.table_name);
-    let create = &CreateIndex { table_name: without_only(&create.table_name), ..create.clone() };
-    create_one(session, create, clause, created).await?;
+    create_one(session, create, created).await?;
     let state = session.state();
     let Some(index) = created.first().and_then(|oid| state.index(*oid)) else { return Ok(()) };
     let whole = state.table(index.table).filter(|table| table.is_declaratively_partitioned());
-    let Some(whole) = whole.filter(|_| !is_only) else { return Ok(()) };
+    let Some(whole) = whole.filter(|_| !create.table.is_only) else { return Ok(()) };
     for partition in state.descendants(whole.oid) {
         let mode = lock_mode(session);
         let partition = locked_as(session, partition.oid, mode).await?;
@@ -87,13 +82,9 @@ async fn create_all(
             .schema(partition.schema)
             .map(|schema| schema.name.clone())
             .unwrap_or_default();
-        let name = [schema, partition.name.clone()].map(|part| Ident::with_quote('"', part));
-        let create = CreateIndex {
-            name: None,
-            table_name: ObjectName::from(name.to_vec()),
-            ..create.clone()
-        };
-        create_one(session, &create, clause, created).await?;
+        let table = ObjectName::new([&schema, &partition.name]).into();
+        let create = CreateIndex { name: None, table, ..create.clone() };
+        create_one(session, &create, created).await?;
     }
     Ok(())
 }
@@ -130,15 +121,14 @@ async fn lock(
 async fn create_one(
     session: &mut SessionState,
     create: &CreateIndex,
-    clause: Option<&PartitionClause>,
+
     created: &mut Vec<Oid>,
 ) -> Result<(), Report> {
-    let given = create.name.as_ref().map(schema::names::split_name).transpose()?;
-    let given = given.map(|(_, name)| name);
-    let locked = lock(session, &create.table_name, given.as_deref()).await?;
+    let given = create.name.as_ref().map(|name| name.name.clone());
+    let locked = lock(session, &create.table.name, given.as_deref()).await?;
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
-        let table = context.table(&create.table_name)?.filter(|table| table.oid == locked);
+        let table = context.table(&create.table.name)?.filter(|table| table.oid == locked);
         let table = table.ok_or_else(object_locks::outdated)?;
         let schema_name =
             context.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
@@ -160,11 +150,11 @@ async fn create_one(
         let partitions = storage_parameters::index_partitions_max(
             &context.state,
             &table,
-            clause,
-            &options(create),
+            create.partitioning.as_ref(),
+            &written_parameters(&create.options),
         )?;
         let mut ids = Ids::take(session, 4 + partitions).await?;
-        let (index, map) = define(create, clause, &context, &table, given.clone(), &mut ids)?;
+        let (index, map) = define(create, &context, &table, given.clone(), &mut ids)?;
         if index.unique {
             refuse_unique_index(&table, &index.columns)?;
         }
@@ -239,29 +229,17 @@ pub(crate) async fn add_missing(
     Ok(())
 }
 
-/// The options of `WITH (name = value, …)`.
-fn options(create: &CreateIndex) -> Vec<(String, String)> {
-    let pair = |expr: &Expr| match expr {
-        Expr::BinaryOp { left, right, .. } => {
-            Some((left.to_string().to_lowercase(), option_value(right)))
-        }
-        Expr::Identifier(name) => Some((folded(name), "true".to_owned())),
-        _ => None,
-    };
-    create.with.iter().filter_map(pair).collect()
-}
-
 fn define(
     create: &CreateIndex,
-    clause: Option<&PartitionClause>,
+
     context: &DdlContext,
     table: &Table,
     given: Option<String>,
     ids: &mut Ids,
 ) -> Result<(Index, Option<PartitionMap>), Report> {
-    let method = access_method(create, context)?;
+    let (method, clause) = (access_method(create, context)?, create.partitioning.as_ref());
     let (columns, shown) =
-        index_expression::elements(&create.columns, table, &context.settings, method.as_deref())?;
+        index_expression::elements(&create.elements, table, &context.settings, method.as_deref())?;
     let predicate = create
         .predicate
         .as_ref()
@@ -273,14 +251,24 @@ fn define(
         .chain(&predicate)
         .any(|part| part.calls_routines);
     let has_entries = Index::has_entries_by(method.as_deref())
-        && (create.unique || !calls_routines || context.state.all_speak(FUNCTIONS_PROTOCOL));
+        && (create.is_unique || !calls_routines || context.state.all_speak(FUNCTIONS_PROTOCOL));
     let include: Result<Vec<i16>, Report> =
-        folded_names(&create.include).iter().map(|name| column_of(table, name)).collect();
-    let shape = IndexShape { columns: &columns, unique: create.unique, has_entries };
+        create.include.iter().map(|it| included_column(table, it)).collect();
+    let shape = IndexShape { columns: &columns, unique: create.is_unique, has_entries };
     let placement = if calls_routines && has_entries {
-        storage_parameters::function_index_placement(table, shape, clause, &options(create))?
+        storage_parameters::function_index_placement(
+            table,
+            shape,
+            clause,
+            &written_parameters(&create.options),
+        )?
     } else {
-        storage_parameters::index_placement(table, shape, clause, &options(create))?
+        storage_parameters::index_placement(
+            table,
+            shape,
+            clause,
+            &written_parameters(&create.options),
+        )?
     };
     let mut builder = TableBuilder::of(context, table, ids);
     let name = builder.constraint_name(
@@ -292,15 +280,15 @@ fn define(
         name,
         columns,
         include: include?,
-        unique: create.unique,
+        unique: create.is_unique,
         local: placement.local,
         maintenance: placement.maintenance,
         partitions: placement.partitions,
         clause: placement.clause.as_ref(),
         state: if has_entries { IndexState::Building } else { IndexState::Ready },
-        options: options(create),
+        options: written_parameters(&create.options),
         predicate,
-        nulls_not_distinct: create.nulls_distinct == Some(false),
+        nulls_not_distinct: create.nulls_not_distinct,
         method,
         is_ordered: false,
     };
@@ -312,8 +300,7 @@ fn define(
 /// ordinary ones do are taken for these; those that look into values are known
 /// ([`Index::has_entries`]).
 fn access_method(create: &CreateIndex, context: &DdlContext) -> Result<Option<String>, Report> {
-    let Some(using) = &create.using else { return Ok(None) };
-    let name = using.to_string().to_lowercase();
+    let Some(name) = create.method.clone() else { return Ok(None) };
     let refused = |what: &str| {
         Err(Report::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -331,19 +318,19 @@ fn access_method(create: &CreateIndex, context: &DdlContext) -> Result<Option<St
             ));
         }
     }
-    if create.unique {
+    if create.is_unique {
         return refused("unique indexes");
     }
     if !create.include.is_empty() && !matches!(name.as_str(), "gist" | "spgist") {
         return refused("included columns");
     }
-    if matches!(name.as_str(), "hash" | "spgist") && create.columns.len() > 1 {
+    if matches!(name.as_str(), "hash" | "spgist") && create.elements.len() > 1 {
         return refused("multicolumn indexes");
     }
-    if create.columns.iter().any(|c| c.column.options.sort.is_some()) {
+    if create.elements.iter().any(|c| c.is_descending.is_some()) {
         return refused("ASC/DESC options");
     }
-    if create.columns.iter().any(|c| c.column.options.nulls_first.is_some()) {
+    if create.elements.iter().any(|c| c.nulls_first.is_some()) {
         return refused("NULLS FIRST/LAST options");
     }
     Ok(Some(name))
@@ -354,4 +341,27 @@ fn column_of(table: &Table, name: &str) -> Result<i16, Report> {
         Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
     })?;
     Ok(column.attnum)
+}
+
+/// A column of INCLUDE.
+fn included_column(table: &Table, element: &IndexElement) -> Result<i16, Report> {
+    let Some(name) = element.value.as_name() else {
+        return Err(Report::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "expressions are not supported in included columns",
+        ));
+    };
+    let options = [
+        (element.collation.is_some(), "a collation"),
+        (element.class.is_some(), "an operator class"),
+        (element.is_descending.is_some(), "ASC/DESC options"),
+        (element.nulls_first.is_some(), "NULLS FIRST/LAST options"),
+    ];
+    match options.iter().find(|(is_given, _)| *is_given) {
+        Some((_, what)) => Err(Report::new(
+            SqlState::INVALID_OBJECT_DEFINITION,
+            format!("including column does not support {what}"),
+        )),
+        None => column_of(table, &name.name),
+    }
 }

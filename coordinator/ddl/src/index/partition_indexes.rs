@@ -8,7 +8,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::names::split_name;
-use sqlparser::ast::ObjectName;
+use syntax::ast::ObjectName;
 
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::key_constraint;

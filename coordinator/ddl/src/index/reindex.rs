@@ -22,8 +22,8 @@ use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
 use rpc::worker_api::LockMode;
 use schema::built_in::lookup;
-use schema::names::{folded, split_name};
-use sqlparser::ast::{Ident, ObjectName};
+use schema::names::split_name;
+use syntax::ast::{Ident, ObjectName};
 use syntax::statement::maintenance::ReindexTarget;
 
 use crate::change::ids::Ids;
@@ -179,7 +179,7 @@ fn of_schema(
     name: &Ident,
 ) -> Result<Vec<Work>, Report> {
     refuse_in_block(session, "REINDEX SCHEMA")?;
-    let (state, name) = (&context.state, folded(name));
+    let (state, name) = (&context.state, name.name.clone());
     match state.schema_named(context.settings.schema_meant(&name)) {
         Some(schema) => {
             must_own(state, session.role(), schema.oid, "schema", &name)?;
@@ -200,7 +200,7 @@ fn check_database(
     command: &str,
 ) -> Result<(), Report> {
     refuse_in_block(session, command)?;
-    let name = folded(name);
+    let name = name.name.clone();
     if *name != *context.settings.database {
         return Err(Report::new(
             SqlState::FEATURE_NOT_SUPPORTED,

@@ -7,7 +7,7 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use schema::built_in::{definitions, lookup};
 use schema::names::split_name;
-use sqlparser::ast::ObjectName;
+use syntax::ast::ObjectName;
 use syntax::statement::routine::{ArgumentWord, RoutineName};
 
 use crate::lookup::context::DdlContext;

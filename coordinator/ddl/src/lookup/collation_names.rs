@@ -2,9 +2,9 @@
 
 use binder::expr::collation::named_collation;
 use common::collations::{Collation, DEFAULT};
-use common::error::{ErrorKind, Report, SqlError};
+use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
-use sqlparser::ast::ObjectName;
+use syntax::ast::ObjectName;
 
 /// The collation of a column that COLLATE names; 42804 for a type without.
 pub(crate) fn column_collation(
@@ -15,9 +15,7 @@ pub(crate) fn column_collation(
     let collation = named_collation(name, settings).map_err(|e| e.report())?;
     if !functions::collation::is_collatable(ty) {
         let message = format!("collations are not supported by type {}", ty.plain_name());
-        return Err(
-            Report::new(SqlState::DATATYPE_MISMATCH, message).with_kind(ErrorKind::NotCollatable)
-        );
+        return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
     }
     Ok(Some(collation).filter(|collation| collation.definition().oid != DEFAULT))
 }

@@ -3,8 +3,7 @@
 use catalog::objects::Table;
 use common::error::Report;
 use common::sqlstate::SqlState;
-use schema::names::folded;
-use sqlparser::ast::Ident;
+use syntax::ast::Ident;
 
 pub(crate) fn column_index(table: &Table, name: &str) -> Result<usize, Report> {
     table
@@ -28,5 +27,5 @@ pub(crate) fn attnum(position: usize) -> Result<i16, Report> {
 
 /// The names of identifiers.
 pub(crate) fn folded_names(idents: &[Ident]) -> Vec<String> {
-    idents.iter().map(folded).collect()
+    idents.iter().map(|it| it.name.clone()).collect()
 }

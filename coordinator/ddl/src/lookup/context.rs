@@ -10,8 +10,8 @@ use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use functions::context::{SessionSettings, TEMPORARY_SCHEMA};
 use schema::built_in::lookup;
-use schema::names::{folded, split_name};
-use sqlparser::ast::{ObjectName, ObjectNamePart};
+use schema::names::split_name;
+use syntax::ast::ObjectName;
 
 use crate::lookup::relations::missing_relation;
 
@@ -82,11 +82,9 @@ impl DdlContext {
 
     /// 0A000 for a name that begins with another database's.
     pub(crate) fn refuse_other_database(&self, name: &ObjectName) -> Result<(), Report> {
-        let [database, schema, object] = name.0.as_slice() else { return Ok(()) };
-        match database.as_ident().map(folded) {
-            Some(database) if *database != *self.settings.database => {
-                let part = |part: &ObjectNamePart| part.as_ident().map(folded).unwrap_or_default();
-                let shown = format!("{database}.{}.{}", part(schema), part(object));
+        match name.0.as_slice() {
+            [database, _, _] if *database.name != *self.settings.database => {
+                let shown = name.dotted();
                 let message = format!("cross-database references are not implemented: \"{shown}\"");
                 Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message))
             }

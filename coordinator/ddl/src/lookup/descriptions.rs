@@ -9,19 +9,9 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::built_in::functions::is_built_in_operator;
 use schema::built_in::pg_type::type_oid;
-use schema::names::folded;
-use sqlparser::ast::ObjectName;
 use types::text::quoting::quote_ident;
 
 use crate::lookup::context::DdlContext;
-
-/// A name as messages show it.
-pub(crate) fn plain_name(name: &ObjectName) -> String {
-    let part = |part: &sqlparser::ast::ObjectNamePart| {
-        part.as_ident().map_or_else(|| part.to_string(), folded)
-    };
-    name.0.iter().map(part).collect::<Vec<_>>().join(".")
-}
 
 /// The name of a type or a function, qualified unless its schema is searched.
 pub(crate) fn qualified_name(context: &DdlContext, schema: &Schema, name: &str) -> String {

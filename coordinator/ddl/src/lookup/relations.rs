@@ -4,33 +4,28 @@ use std::sync::Arc;
 
 use catalog::objects::Table;
 use catalog::state::CatalogState;
-use common::error::{ErrorKind, Report};
+use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::built_in::lookup;
-use schema::names::{folded, split_name};
-use sqlparser::ast::ObjectName;
-use syntax::statement::alter_table::TableAction;
-use syntax::statement::object::ObjectKind;
+use schema::names::split_name;
+use syntax::ast::ObjectName;
+use syntax::clause::object_kind::ObjectKind;
+use syntax::table::action::TableAction;
 
 use crate::lookup::built_in_objects;
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::plain_name;
 
 pub(crate) fn missing_relation(name: &ObjectName) -> Report {
     if built_in_objects::relation(name).is_some() {
         return built_in_objects::refused_relation(name);
     }
-    Report::new(
-        SqlState::UNDEFINED_TABLE,
-        format!("relation \"{}\" does not exist", plain_name(name)),
-    )
-    .with_kind(ErrorKind::UndefinedRelation { name: plain_name(name) })
+    Report::new(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", name.dotted()))
 }
 
 /// The notice of IF EXISTS.
 pub(crate) fn skipped_relation(name: &ObjectName) -> Report {
-    let bare = name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default();
+    let bare = name.last();
     Report::new(
         SqlState::SUCCESSFUL_COMPLETION,
         format!("relation \"{bare}\" does not exist, skipping"),

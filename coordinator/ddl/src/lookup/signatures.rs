@@ -9,11 +9,9 @@ use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use functions::context::SessionSettings;
 use schema::built_in::lookup;
 use schema::names::split_name;
-use sqlparser::ast::{DataType, Ident, ObjectName, ObjectNamePart};
-use syntax::operator::OperatorName;
+use syntax::ast::{ObjectName, OperatorName, TypeName};
 use syntax::statement::operator_and_cast::OperatorSignature;
 use syntax::statement::routine::{ArgumentWord, RoutineName, RoutineWord};
 
@@ -39,10 +37,8 @@ pub(crate) const PSEUDO_TYPES: [&str; 15] = [
     "event_trigger",
 ];
 
-pub(crate) fn routine_type(context: &DdlContext, ty: &DataType) -> Result<RoutineType, Report> {
-    let name = ty.to_string().to_lowercase();
-    // A keyword, which stands in quotes.
-    let name = if name == "\"any\"" { "any".to_owned() } else { name };
+pub(crate) fn routine_type(context: &DdlContext, ty: &TypeName) -> Result<RoutineType, Report> {
+    let name = ty.built_in_name().filter(|_| !ty.is_array).unwrap_or_default().to_owned();
     if PSEUDO_TYPES.contains(&name.as_str()) {
         return Ok(RoutineType::Pseudo(name));
     }
@@ -55,16 +51,6 @@ pub(crate) fn routine_type(context: &DdlContext, ty: &DataType) -> Result<Routin
         return Err(Report::unsupported(format!("the type {ty} in a signature")));
     }
     Ok(RoutineType::Value(ty.without_typmod()))
-}
-
-/// A type as IF EXISTS shows it: one of the standard's with its schema.
-pub(crate) fn type_as_written(ty: &DataType) -> String {
-    match sql_type(ty, &SessionSettings::default()) {
-        Ok(known) if !matches!(ty, DataType::Custom(..) | DataType::Text) => {
-            format!("pg_catalog.{}", known.scalar.internal_name())
-        }
-        _ => ty.to_string().to_lowercase(),
-    }
 }
 
 /// The routine that a statement names.
@@ -161,7 +147,7 @@ pub(crate) fn find_operator(
     wanted: &OperatorSignature,
 ) -> Result<Arc<Operator>, Report> {
     let type_of =
-        |ty: &Option<DataType>| ty.as_ref().map(|ty| routine_type(context, ty)).transpose();
+        |ty: &Option<TypeName>| ty.as_ref().map(|ty| routine_type(context, ty)).transpose();
     let operands = wanted.operands.iter().map(type_of).collect::<Result<Vec<_>, _>>()?;
     let (left, right) = match operands.as_slice() {
         [left, Some(right)] => (left, right),
@@ -211,10 +197,5 @@ pub(crate) fn find_operator(
 /// The schema that a new operator goes to.
 pub(crate) fn operator_schema(context: &DdlContext, name: &OperatorName) -> Result<Oid, Report> {
     // The symbol is not an identifier, but belongs to a schema like any name.
-    let parts = name
-        .schema
-        .iter()
-        .chain([&name.symbol])
-        .map(|part| ObjectNamePart::Identifier(Ident::with_quote('"', part.clone())));
-    Ok(context.new_name(&ObjectName(parts.collect()), false)?.0.oid)
+    Ok(context.new_name(&ObjectName::new(name.schema.iter().chain([&name.symbol])), false)?.0.oid)
 }

@@ -12,11 +12,9 @@ use schema::built_in::functions::built_in_function;
 use schema::built_in::pg_type::{pseudo_type_name, type_oid};
 use schema::names::split_name;
 use schema::privileges::{check_routine, denied};
-use sqlparser::ast::ObjectName;
-use syntax::ident::ident_name;
+use syntax::ast::ObjectName;
 
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::plain_name;
 
 /// A built-in or user-defined function.
 #[derive(Clone, Debug)]
@@ -30,7 +28,7 @@ pub(crate) struct Callee {
 
 /// The last part of a name.
 pub(crate) fn called_name(name: &ObjectName) -> String {
-    name.0.last().and_then(|part| part.as_ident()).map(ident_name).unwrap_or_default()
+    name.last().to_owned()
 }
 
 /// 42501 unless the current role may make something that calls a function, which it names so.
@@ -39,7 +37,7 @@ pub(crate) fn may_call(
     function: Oid,
     name: &ObjectName,
 ) -> Result<(), Report> {
-    let refused = |_| denied("function", &plain_name(name));
+    let refused = |_| denied("function", &name.dotted());
     check_routine(&context.state, context.settings.role, function).map_err(refused)
 }
 
@@ -51,7 +49,7 @@ pub(crate) fn function_of_types(
 ) -> Result<Callee, Report> {
     let missing = || {
         let list: Vec<String> = types.iter().map(RoutineType::name).collect();
-        let name = plain_name(name);
+        let name = name.dotted();
         Report::new(
             SqlState::UNDEFINED_FUNCTION,
             format!("function {name}({}) does not exist", list.join(", ")),

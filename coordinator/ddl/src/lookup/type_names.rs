@@ -9,10 +9,9 @@ use common::types::SCALARS;
 use common::user_types::extensions::Extension;
 use common::user_types::{UserType, UserTypeKind};
 use schema::names::split_name;
-use sqlparser::ast::ObjectName;
+use syntax::ast::ObjectName;
 
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::plain_name;
 
 impl DdlContext {
     /// A type that a user made.
@@ -64,8 +63,8 @@ impl DdlContext {
 }
 
 pub(crate) fn missing_type(name: &ObjectName) -> Report {
-    Report::new(SqlState::UNDEFINED_OBJECT, format!("type \"{}\" does not exist", plain_name(name)))
-        .with_kind(ErrorKind::UndefinedType { name: plain_name(name) })
+    Report::new(SqlState::UNDEFINED_OBJECT, format!("type \"{}\" does not exist", name.dotted()))
+        .with_kind(ErrorKind::UndefinedType)
 }
 
 /// The type of multiranges over a type of ranges that a user made.

@@ -9,29 +9,28 @@ use catalog::state::CatalogState;
 use common::error::{ErrorKind, Report};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use executor::prepared::Prepared;
 use executor::session::SessionState;
 use schema::names::split_name;
 use schema::privileges::{
     allowed, allowed_for_column, check_language, denied, relation_kind, routine_kind,
 };
 use schema::settings::Settings;
-use sqlparser::ast::{
-    AlterTableOperation, ColumnOption, CommentObject, ForeignKeyConstraint, ObjectName, ObjectType,
-    Statement, TableConstraint,
-};
-use syntax::rewrite::domain::domain_name;
-use syntax::statement::alter_table::{AlterTable, TableAction};
-use syntax::statement::object::ObjectStatement;
+use syntax::ast::{Ident, ObjectName, Persistence};
+use syntax::statement::Statement;
+use syntax::statement::object::{Commented, ObjectType};
 use syntax::statement::operator_and_cast::{OperatorChange, OperatorSignature, OperatorStatement};
 use syntax::statement::routine::{
     RoutineChange, RoutineName, RoutineOption, RoutineStatement, RoutineWord,
 };
 use syntax::statement::statistics::StatisticsStatement;
 use syntax::statement::trigger::TriggerStatement;
+use syntax::statement::user_type::{TypeAction, TypeStatement};
+use syntax::table::action::{AlterTable, TableAction};
+use syntax::table::constraint::{Constraint, ConstraintKind, ForeignKey};
+use syntax::table::create::CreateTable;
 
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::{plain_name, qualified_name};
+use crate::lookup::descriptions::qualified_name;
 use crate::lookup::relations::key_constraint;
 use crate::lookup::signatures::{find_operator, find_routine, operator_schema};
 use crate::permissions::privileges::{may_create_in, may_create_schemas, must_own, not_owned};
@@ -138,7 +137,7 @@ impl Checks<'_> {
         };
         match schemas.find_map(|schema| in_schema(schema.oid)) {
             Some(found) if !self.owns_schema(found.schema) => {
-                must_own(self.state(), self.role, found.oid, "collation", &plain_name(name))
+                must_own(self.state(), self.role, found.oid, "collation", &name.dotted())
             }
             _ => Ok(()),
         }
@@ -155,9 +154,9 @@ impl Checks<'_> {
     }
 
     /// Something that moves to another schema.
-    fn moves_to(&self, schema: &sqlparser::ast::Ident) -> Result<(), Report> {
+    fn moves_to(&self, schema: &Ident) -> Result<(), Report> {
         // The code that moves the object reports whether it exists.
-        let schema = self.state().schema_named(&schema::names::folded(schema));
+        let schema = self.state().schema_named(&schema.name);
         schema.map_or(Ok(()), |schema| may_create_in(self.state(), self.role, schema.oid))
     }
 
@@ -170,12 +169,13 @@ impl Checks<'_> {
     }
 
     /// A table that a foreign key references, or the columns of it that the key is about.
-    fn references(&self, key: &ForeignKeyConstraint) -> Result<(), Report> {
-        let Some(table) = self.context.table(&key.foreign_table)? else { return Ok(()) };
+    fn references(&self, key: &ForeignKey) -> Result<(), Report> {
+        let Some(table) = self.context.table(&key.table)? else { return Ok(()) };
         self.uses(&table, Privileges::REFERENCES).or_else(|refused| {
-            let named = key.referred_columns.iter().filter_map(|name| {
-                table.column_named(&schema::names::folded(name)).map(|column| column.attnum)
-            });
+            let named = key
+                .referenced
+                .iter()
+                .filter_map(|name| table.column_named(&name.name).map(|column| column.attnum));
             let of_key = || {
                 table
                     .uniques
@@ -183,7 +183,7 @@ impl Checks<'_> {
                     .find(|unique| unique.is_primary)
                     .map(|unique| unique.columns.clone())
             };
-            let columns = if key.referred_columns.is_empty() {
+            let columns = if key.referenced.is_empty() {
                 of_key().unwrap_or_default()
             } else {
                 named.collect()
@@ -204,84 +204,107 @@ impl Checks<'_> {
 
     fn statement(&self, tree: &Statement) -> Result<(), Report> {
         match tree {
-            Statement::CreateTable(create) => {
-                self.creates(
-                    domain_name(&create.name).as_ref().unwrap_or(&create.name),
-                    create.temporary,
-                )?;
-                if let Some(parents) = &create.inherits {
-                    parents.iter().try_for_each(|parent| self.changes(parent))?;
-                }
-                if let Some(parent) = &create.partition_of {
-                    self.changes(parent)?;
-                }
-                let of_columns =
-                    create.columns.iter().flat_map(|column| &column.options).filter_map(|option| {
-                        match &option.option {
-                            ColumnOption::ForeignKey(key) => Some(key),
-                            _ => None,
-                        }
-                    });
-                let of_table = create.constraints.iter().filter_map(referenced);
-                of_columns.chain(of_table).try_for_each(|key| self.references(key))
-            }
+            Statement::CreateTable(create) => self.table(create),
             Statement::CreateIndex(create) => {
-                self.changes(&create.table_name)?;
-                let table = self.context.table(&create.table_name)?;
+                self.changes(&create.table.name)?;
+                let table = self.context.table(&create.table.name)?;
                 table.map_or(Ok(()), |table| may_create_in(self.state(), self.role, table.schema))
             }
             Statement::CreateView(create) => {
-                self.creates(&create.name, create.temporary)?;
-                // It replaces an existing one.
-                if create.or_replace && self.context.view(&create.name)?.is_some() {
-                    self.changes(&create.name)
-                } else {
-                    Ok(())
-                }
+                self.creates(&create.name, create.is_temporary)?;
+                let replaces = create.or_replace && self.context.view(&create.name)?.is_some();
+                if replaces { self.changes(&create.name) } else { Ok(()) }
             }
-            Statement::Comment { object_type, object_name, .. } => {
-                self.comment(*object_type, object_name)
-            }
-            Statement::CreateSchema { .. } => {
+            Statement::Comment { object, .. } => match object {
+                Commented::Named(kind, name) => self.comment(*kind, name),
+                Commented::Constraint { of_domain: true, owner, .. } => self.ty(owner, false),
+                Commented::Constraint { owner: table, .. }
+                | Commented::Trigger { table, .. }
+                | Commented::Policy { table, .. } => self.changes(table),
+            },
+            Statement::CreateSchema(_) => {
                 may_create_schemas(self.state(), self.role, self.settings)
             }
-            Statement::Drop { object_type, names, .. } => match object_type {
-                ObjectType::Schema => {
-                    names.iter().try_for_each(|name| self.schema(&split_name(name)?.1))
-                }
-                ObjectType::Type => names.iter().try_for_each(|name| self.ty(name, true)),
-                ObjectType::Collation => names.iter().try_for_each(|name| self.collation(name)),
-                _ => names.iter().try_for_each(|name| self.drops(name)),
-            },
-            Statement::DropDomain(drop) => self.ty(&drop.name, true),
-            Statement::Truncate(truncate) => {
-                for target in &truncate.table_names {
-                    if let Some(table) = self.context.table(&target.name)? {
-                        self.uses(&table, Privileges::TRUNCATE)?;
-                    }
-                }
-                Ok(())
+            Statement::RenameSchema { name, .. } => {
+                self.schema(&name.name)?;
+                may_create_schemas(self.state(), self.role, self.settings)
             }
-            Statement::CreateType { name, .. } => self.creates(name, false),
-            Statement::CreateCollation(create) => self.creates(&create.name, false),
-            Statement::AlterType(alter) => self.ty(&alter.name, false),
-            _ => Ok(()),
+            Statement::Drop(drop) => drop.names.iter().try_for_each(|name| match drop.kind {
+                ObjectType::Schema => self.schema(&split_name(name)?.1),
+                ObjectType::Type | ObjectType::Domain => self.ty(name, true),
+                ObjectType::Collation => self.collation(name),
+                _ => self.drops(name),
+            }),
+            Statement::Truncate(truncate) => truncate.tables.iter().try_for_each(|target| {
+                let table = self.context.table(&target.name)?;
+                table.map_or(Ok(()), |table| self.uses(&table, Privileges::TRUNCATE))
+            }),
+            Statement::Type(statement) => self.user_type(statement),
+            Statement::CreateSequence { temporary, name, .. } => self.creates(name, *temporary),
+            Statement::AlterSequence { name, .. } | Statement::Refresh { name, .. } => {
+                self.changes(name)
+            }
+            Statement::AlterTable(alter) => self.alters(alter),
+            Statement::Trigger(trigger) => self.trigger(trigger),
+            Statement::Statistics(statement) => match statement.as_ref() {
+                StatisticsStatement::Create { table, .. } => self.changes(table),
+                _ => Ok(()),
+            },
+            // These check for themselves.
+            Statement::Role(_) | Statement::Publication(_) | Statement::Extension(_) => Ok(()),
+            _ => Err(Report::internal("a statement has no check of its permissions")),
         }
     }
 
-    fn comment(&self, kind: CommentObject, name: &ObjectName) -> Result<(), Report> {
+    fn table(&self, create: &CreateTable) -> Result<(), Report> {
+        // PostgreSQL reports the position only here.
+        self.creates(&create.name, create.persistence == Persistence::Temporary).map_err(
+            |error| {
+                let has_position = create.contents.is_none() && error.is(&ErrorKind::SchemaDenied);
+                if has_position { create.name.span().locate(error) } else { error }
+            },
+        )?;
+        let whole = create.partition_of.iter().map(|(parent, _)| parent);
+        create.inherits.iter().chain(whole).try_for_each(|parent| self.changes(parent))?;
+        let of_columns = create.columns().flat_map(|column| &column.constraints);
+        of_columns.chain(create.constraints()).try_for_each(|it| self.constraint(it))
+    }
+
+    fn constraint(&self, constraint: &Constraint) -> Result<(), Report> {
+        if let ConstraintKind::ForeignKey(key) = &constraint.kind {
+            self.references(key)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn user_type(&self, TypeStatement { name, action }: &TypeStatement) -> Result<(), Report> {
+        match action {
+            TypeAction::CreateEnum(_)
+            | TypeAction::CreateComposite(_)
+            | TypeAction::CreateRange(_)
+            | TypeAction::CreateDomain(_)
+            | TypeAction::CreateCollation { .. } => self.creates(name, false),
+            TypeAction::SetSchema(schema) => {
+                self.ty(name, false).and_then(|()| self.moves_to(schema))
+            }
+            _ => self.ty(name, false),
+        }
+    }
+
+    fn comment(&self, kind: ObjectType, name: &ObjectName) -> Result<(), Report> {
         match kind {
-            CommentObject::Schema => self.schema(&split_name(name)?.1),
-            CommentObject::Type | CommentObject::Domain => self.ty(name, false),
-            CommentObject::Role | CommentObject::User => self.role_itself(&split_name(name)?.1),
-            CommentObject::Column => {
+            ObjectType::Schema => self.schema(&split_name(name)?.1),
+            ObjectType::Type | ObjectType::Domain => self.ty(name, false),
+            ObjectType::Role => self.role_itself(&split_name(name)?.1),
+            ObjectType::Column => {
                 let mut relation = name.clone();
                 relation.0.pop();
                 let composite = || Some(self.context.user_type(&relation).ok()??.oid);
                 let Some(oid) = self.relation(&relation)?.or_else(composite) else { return Ok(()) };
                 must_own(self.state(), self.role, oid, "relation", &split_name(&relation)?.1)
             }
-            CommentObject::Database => Ok(()),
+
             _ => self.changes(name),
         }
     }
@@ -298,72 +321,18 @@ impl Checks<'_> {
         }
     }
 
-    fn object(&self, statement: &ObjectStatement) -> Result<(), Report> {
-        match statement {
-            ObjectStatement::CreateSequence { temporary, name, .. } => {
-                self.creates(name, *temporary)
-            }
-            ObjectStatement::RenameSchema { name, .. } => {
-                self.schema(&schema::names::folded(name))?;
-                may_create_schemas(self.state(), self.role, self.settings)
-            }
-            ObjectStatement::AlterTable(alter) => self.alters(alter),
-            ObjectStatement::AlterSequence { name, .. } | ObjectStatement::Refresh { name, .. } => {
-                self.changes(name)
-            }
-            ObjectStatement::CommentOnTrigger { table, .. }
-            | ObjectStatement::CommentOnPolicy { table, .. } => self.changes(table),
-            ObjectStatement::AlterAttributes { name, .. } => self.ty(name, false),
-            ObjectStatement::SetTypeSchema { name, schema } => {
-                self.ty(name, false)?;
-                self.moves_to(schema)
-            }
-            ObjectStatement::SchemaWithElements { .. } => {
-                may_create_schemas(self.state(), self.role, self.settings)
-            }
-            ObjectStatement::Trigger(trigger) => self.trigger(trigger),
-            ObjectStatement::CommentOnConstraint { of_domain, name, .. } => {
-                if *of_domain {
-                    self.ty(name, false)
-                } else {
-                    self.changes(name)
-                }
-            }
-            ObjectStatement::Statistics(statement) => match statement.as_ref() {
-                StatisticsStatement::Create { table, .. } => self.changes(table),
-                _ => Ok(()),
-            },
-            ObjectStatement::SetConstraints { .. }
-            | ObjectStatement::Role(_)
-            | ObjectStatement::Publication(_)
-            | ObjectStatement::Subscription(_)
-            | ObjectStatement::Extension(_) => Ok(()),
-        }
-    }
-
     fn alters(&self, alter: &AlterTable) -> Result<(), Report> {
-        match domain_name(&alter.name) {
-            Some(name) => self.ty(&name, false)?,
-            None if alter.actions.iter().any(|action| matches!(action, TableAction::Rename(_))) => {
-                self.renames(&alter.name)?
-            }
+        match alter.actions.as_slice() {
+            [TableAction::Rename(_)] => self.renames(&alter.name)?,
             // Who gives it away is asked for more.
-            None if matches!(alter.actions.as_slice(), [TableAction::OwnerTo(_)]) => {}
-            None => self.changes(&alter.name)?,
+            [TableAction::OwnerTo(_)] => {}
+            _ => self.changes(&alter.name)?,
         }
         alter.actions.iter().try_for_each(|action| match action {
-            TableAction::Plain(operation) => match operation.as_ref() {
-                AlterTableOperation::AddConstraint { constraint, .. } => {
-                    referenced(constraint).map_or(Ok(()), |key| self.references(key))
-                }
-                AlterTableOperation::AddColumn { column_def, .. } => {
-                    column_def.options.iter().try_for_each(|option| match &option.option {
-                        ColumnOption::ForeignKey(key) => self.references(key),
-                        _ => Ok(()),
-                    })
-                }
-                _ => Ok(()),
-            },
+            TableAction::AddConstraint(constraint) => self.constraint(constraint),
+            TableAction::AddColumn { column, .. } => {
+                column.constraints.iter().try_for_each(|it| self.constraint(it))
+            }
             TableAction::SetSchema(schema) => self.moves_to(schema),
             TableAction::Inherit { parent, .. } => self.changes(parent),
             TableAction::AttachPartition { partition, .. }
@@ -435,7 +404,7 @@ impl Checks<'_> {
         };
         let owned = |kind: RoutineWord, name: &RoutineName| {
             found(kind, name).map_or(Ok(()), |routine| {
-                must_own(&routine, routine_kind(&routine), &plain_name(&name.name))
+                must_own(&routine, routine_kind(&routine), &name.name.dotted())
             })
         };
         match statement {
@@ -487,10 +456,6 @@ impl Checks<'_> {
     }
 }
 
-fn referenced(constraint: &TableConstraint) -> Option<&ForeignKeyConstraint> {
-    if let TableConstraint::ForeignKey(key) = constraint { Some(key) } else { None }
-}
-
 /// Only superusers vouch for functions.
 fn refuse_leakproof(options: &[RoutineOption]) -> Result<(), Report> {
     if !options
@@ -522,32 +487,8 @@ pub(crate) fn of_extension(session: &SessionState, name: &str, is_new: bool) -> 
 }
 
 /// 42501 for a statement that the current role may not run.
-pub(crate) fn of_statement(
-    session: &SessionState,
-    prepared: &Prepared,
-    tree: &Statement,
-) -> Result<(), Report> {
-    let Some(checks) = checks(session) else { return Ok(()) };
-    checks.statement(tree).map_err(|error| match tree {
-        // PostgreSQL reports the position only here.
-        Statement::CreateTable(create)
-            if create.query.is_none()
-                && domain_name(&create.name).is_none()
-                && error.is(&ErrorKind::SchemaDenied) =>
-        {
-            let name = create.name.0.first().and_then(|part| part.as_ident());
-            let position = name.and_then(|name| {
-                syntax::position::position_of(name.span.start, prepared.statement.source())
-            });
-            error.with(|error| error.position = position)
-        }
-        _ => error,
-    })
-}
-
-/// The same for one that the parser does not know.
-pub(crate) fn of_object(session: &SessionState, statement: &ObjectStatement) -> Result<(), Report> {
-    checks(session).map_or(Ok(()), |checks| checks.object(statement))
+pub(crate) fn of_statement(session: &SessionState, tree: &Statement) -> Result<(), Report> {
+    checks(session).map_or(Ok(()), |checks| checks.statement(tree))
 }
 
 /// The same for one about functions.

@@ -13,7 +13,7 @@ use common::types::Scalar;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
 use schema::names::split_name;
-use sqlparser::ast::{Expr, ObjectName};
+use syntax::ast::{Expr, ObjectName};
 use syntax::statement::publication::Object;
 
 use crate::change::ids::Ids;

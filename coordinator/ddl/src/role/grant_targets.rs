@@ -8,12 +8,11 @@ use common::sqlstate::SqlState;
 use schema::built_in::{functions, lookup};
 use schema::names::split_name;
 use schema::privileges::routine_kind;
-use sqlparser::ast::ObjectName;
+use syntax::ast::ObjectName;
 use syntax::statement::grant::{GrantTarget, ManyObjects};
 use syntax::statement::routine::RoutineWord;
 
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::plain_name;
 use crate::lookup::relations::{key_constraint, missing_relation};
 use crate::lookup::signatures::{find_routine, routine_type};
 use crate::lookup::type_names::missing_type;
@@ -141,7 +140,7 @@ fn language(name: &str) -> Result<Target, Report> {
 }
 
 fn ty(context: &DdlContext, name: &ObjectName, is_domain: bool) -> Result<Target, Report> {
-    let plain = plain_name(name);
+    let plain = name.dotted();
     let target = |oid| Target { oid, class: ObjectClass::Type, kind: "type", name: plain.clone() };
     let is_array = plain
         .strip_prefix('_')

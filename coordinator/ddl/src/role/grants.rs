@@ -10,10 +10,10 @@ use common::error::{Report, Severity};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::privileges::{self, denied};
+use syntax::clause::role_name::RoleName;
 use syntax::statement::grant::{
     DefaultPrivilegesStatement, Grant, GrantTarget, ManyObjects, PrivilegeName,
 };
-use syntax::statement::role::RoleName;
 
 use crate::change::ids::Ids;
 use crate::role::grant_targets::{Target, schema, targets, word_of};

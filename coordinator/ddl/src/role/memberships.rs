@@ -7,8 +7,8 @@ use catalog::state::changes::RoleChange;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use syntax::clause::role_name::RoleName;
 use syntax::statement::grant::GrantRole;
-use syntax::statement::role::RoleName;
 
 use crate::role::roles::{Work, denied, missing};
 

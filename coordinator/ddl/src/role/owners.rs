@@ -12,12 +12,13 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::built_in::lookup;
 use schema::names::split_name;
-use sqlparser::ast::ObjectName;
-use syntax::statement::object::ObjectKind;
-use syntax::statement::role::{OwnedObject, RoleName};
+use syntax::ast::ObjectName;
+use syntax::clause::object_kind::ObjectKind;
+use syntax::clause::role_name::RoleName;
+use syntax::statement::role::OwnedObject;
 
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::{plain_name, qualified_name};
+use crate::lookup::descriptions::qualified_name;
 use crate::lookup::relations::{key_constraint, missing_relation, skipped_relation, wrong_kind};
 use crate::lookup::signatures::{find_operator, find_routine};
 use crate::permissions::privileges::{may_create_in, may_create_schemas, must_own};
@@ -105,7 +106,7 @@ fn change_type(
     let ty = context.existing_type(name)?;
     let wrong = |message: String| Report::new(SqlState::WRONG_OBJECT_TYPE, message);
     if is_domain && ty.domain().is_none() {
-        return Err(wrong(format!("{} is not a domain", plain_name(name))));
+        return Err(wrong(format!("{} is not a domain", name.dotted())));
     }
     if context.state.user_type(ty.oid).is_none() {
         return Err(wrong(format!("{} is a table's row type", ty.name))

@@ -12,10 +12,10 @@ use common::error::{ClauseProblem, ErrorKind, Report, Severity};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::names::split_name;
-use sqlparser::ast::{Expr, ObjectName, Statement};
-use syntax::parse::{Syntax, parse_generated};
+use syntax::ast::{Expr, ObjectName, Query, Select, Source};
+use syntax::clause::role_name::RoleName;
+use syntax::parse::ParsedStatement;
 use syntax::statement::policy::{PolicyClauses, PolicyStatement};
-use syntax::statement::role::RoleName;
 
 use crate::change::ids::Ids;
 use crate::expression::stored_query::stored_query;
@@ -182,10 +182,10 @@ fn fill(
 
 /// The condition as the query whose condition it is.
 fn stored(work: &Work<'_>, table: &ObjectName, condition: &Expr) -> Result<ViewQuery, Report> {
-    let parsed = parse_generated(&format!("SELECT 1 FROM {table} WHERE {condition}"))?.pop();
-    let parsed = parsed.ok_or_else(|| Report::internal("a policy's condition is empty"))?;
+    let rows = Select::of([Expr::number(1)]).reading(Source::table(table.clone()));
+    let query = Query::from(rows.filtered(condition.clone()));
     // Binding reports any error in it.
-    work.session.prepare(&parsed, Vec::new()).map_err(|error| {
+    work.session.prepare(&ParsedStatement::built(query.clone()), Vec::new()).map_err(|error| {
         let message = match error.kind.as_deref() {
             Some(ErrorKind::InClause { clause, problem }) if clause == "WHERE" => {
                 let is_construct = matches!(problem, ClauseProblem::NotAllowed(_));
@@ -193,18 +193,9 @@ fn stored(work: &Work<'_>, table: &ObjectName, condition: &Expr) -> Result<ViewQ
             }
             _ => error.message.clone(),
         };
-        error.with(|error| {
-            error.position = None;
-            error.message = message;
-        })
+        error.with(|error| error.message = message)
     })?;
-    let Syntax::Statement(tree) = &parsed.syntax else {
-        return Err(Report::internal("a policy's condition is no query"));
-    };
-    let Statement::Query(query) = tree.as_ref() else {
-        return Err(Report::internal("a policy's condition is no query"));
-    };
-    stored_query(work.session, &work.context(), query)
+    stored_query(work.session, &work.context(), &query)
 }
 
 fn drop(

@@ -12,12 +12,12 @@ use common::sqlstate::SqlState;
 use common::types::Scalar;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use executor::session::set_statement::assigned;
 use schema::built_in::lookup;
 use schema::passwords;
 use schema::settings::Settings;
-use sqlparser::ast::Statement;
-use syntax::statement::role::{RoleName, RoleOption, RoleStatement, SettingChange};
+use syntax::clause::role_name::RoleName;
+use syntax::statement::role::{RoleOption, RoleStatement};
+use syntax::statement::setting::SettingChange;
 use types::value::text_input;
 
 use crate::change::ids::Ids;
@@ -519,12 +519,7 @@ fn change_values(
         }
         SettingChange::Reset(name) => (name.clone(), None),
         SettingChange::FromCurrent(name) => (name.clone(), Some(settings.show(name)?)),
-        SettingChange::Set(statement) => match statement.as_ref() {
-            Statement::Set(set) => {
-                assigned(set).ok_or_else(|| Report::unsupported(format!("{set} in ALTER ROLE")))?
-            }
-            other => return Err(Report::unsupported(format!("{other} in ALTER ROLE"))),
-        },
+        SettingChange::Set { name, .. } => (name.clone(), change.assigned().and_then(|it| it.1)),
     };
     let canonical = Settings::canonical_name(&name);
     if let Some(value) = &value {

@@ -14,12 +14,11 @@ use functions::resolve::routines::{Chosen, choose, concrete};
 use schema::built_in::functions::any_function_named;
 use schema::names::split_name;
 use schema::routine_signatures::called_type;
-use sqlparser::ast::ObjectName;
+use syntax::ast::{Call, Expr, Literal, ObjectName};
 use syntax::statement::aggregate::CreateAggregate;
-use types::text::quoting::{quote_ident, quote_literal};
+use types::text::quoting::quote_ident;
 
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::plain_name;
 use crate::lookup::signatures::routine_type;
 use crate::lookup::support_functions::{Callee, called_name, exact_function, function_of_oid};
 use crate::routine::parameters::undetermined;
@@ -181,10 +180,9 @@ fn check_transition(
 }
 
 fn check_initial(context: &DdlContext, initial: &str, ty: SqlType) -> Result<(), Report> {
-    let text = format!("CAST({} AS {})", quote_literal(initial), binder::pinning::type_name(ty));
-    let bound = binder::bind_index_part(&text, &[], IndexPart::Expression, &context.settings);
-    // Positions would refer to generated text.
-    bound.map(|_| ()).map_err(|error| error.report().with(|fields| fields.position = None))
+    let tree = Expr::string(initial).cast(binder::pinning::type_name(ty)?);
+    binder::bind_index_part(&tree, &[], IndexPart::Expression, &context.settings)?;
+    Ok(())
 }
 
 /// A support function of an aggregate, with its result type.
@@ -231,7 +229,7 @@ fn called(
         let list: Vec<String> = types.iter().map(RoutineType::name).collect();
         Report::new(
             SqlState::UNDEFINED_FUNCTION,
-            format!("function {}({}) does not exist", plain_name(function), list.join(", ")),
+            format!("function {}({}) does not exist", function.dotted(), list.join(", ")),
         )
     };
     let oid = any_function_named(&name).ok_or_else(missing)?;
@@ -239,12 +237,11 @@ fn called(
         // Of a polymorphic aggregate.
         None => types[0].clone(),
         Some(values) => {
-            let nulls: Vec<String> = values
+            let nulls = values
                 .iter()
-                .map(|ty| format!("CAST(NULL AS {})", binder::pinning::type_name(*ty)))
-                .collect();
-            let text = format!("{function}({})", nulls.join(", "));
-            let bound = binder::bind_index_part(&text, &[], IndexPart::Expression, settings)
+                .map(|ty| Ok(Expr::from(Literal::Null).cast(binder::pinning::type_name(*ty)?)));
+            let call = Call::new(function.clone(), nulls.collect::<Result<Vec<_>, Report>>()?);
+            let bound = binder::bind_index_part(&call.into(), &[], IndexPart::Expression, settings)
                 .map_err(|_| missing())?;
             RoutineType::Value(bound.ty.without_typmod())
         }

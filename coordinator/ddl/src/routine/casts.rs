@@ -14,7 +14,7 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use executor::session::SessionState;
 use functions::context::{CastContext as Context, ExprContext, ParameterTypes};
-use sqlparser::ast::DataType;
+use syntax::ast::TypeName;
 use syntax::statement::operator_and_cast::{
     CastContextSyntax, CastMethodSyntax, CastStatement, CastTypes,
 };
@@ -23,7 +23,7 @@ use syntax::statement::routine::{ArgumentSyntax, RoutineName, RoutineWord};
 use crate::change::ids::Ids;
 use crate::comment;
 use crate::lookup::context::DdlContext;
-use crate::lookup::signatures::{find_routine, routine_type, type_as_written};
+use crate::lookup::signatures::{find_routine, routine_type};
 use crate::lookup::support_functions::{Callee, function_of_oid, function_of_types};
 
 /// What a statement changes.
@@ -81,8 +81,8 @@ pub(super) async fn changes(
                     true => {
                         format!(
                             "cast from type {} to type {} does not exist",
-                            type_as_written(&types.from),
-                            type_as_written(&types.to)
+                            types.from.dotted(),
+                            types.to.dotted()
                         )
                     }
                     false => error.message.clone(),
@@ -113,7 +113,7 @@ fn wrong(message: &str) -> Report {
     Report::new(SqlState::INVALID_OBJECT_DEFINITION, message)
 }
 
-fn value_type(context: &DdlContext, ty: &DataType, which: &str) -> Result<SqlType, Report> {
+fn value_type(context: &DdlContext, ty: &TypeName, which: &str) -> Result<SqlType, Report> {
     match routine_type(context, ty)? {
         RoutineType::Value(ty) => Ok(ty),
         RoutineType::Pseudo(name) => Err(Report::new(
@@ -135,7 +135,7 @@ fn must_own_one(
     (from, to): (SqlType, SqlType),
 ) -> Result<(), Report> {
     let (state, role) = (&context.state, context.settings.role);
-    let owner = |written: &DataType, ty: SqlType| {
+    let owner = |written: &TypeName, ty: SqlType| {
         let domain =
             named_type(written, &context.settings).ok().and_then(|named| named.domain_oid());
         let known = state.user_types().by_either_oid(domain.unwrap_or_else(|| ty.oid()));

@@ -12,9 +12,7 @@ use common::sqlstate::SqlState;
 use common::types::Scalar;
 use executor::session::SessionState;
 use schema::built_in::functions::estimator;
-use schema::names::folded;
-use sqlparser::ast::{DataType, ObjectName};
-use syntax::operator::OperatorName;
+use syntax::ast::{ObjectName, OperatorName, TypeName};
 use syntax::statement::operator_and_cast::{CreateOperator, OperatorChange, OperatorStatement};
 
 use crate::change::ids::Ids;
@@ -179,13 +177,13 @@ fn partner(
 /// What CREATE says, without oid and partners.
 fn definition(context: &DdlContext, create: &CreateOperator) -> Result<Operator, Report> {
     let schema = operator_schema(context, &create.name)?;
-    if create.takes_set {
+    if create.left.iter().chain(&create.right).any(|ty| ty.is_set) {
         return Err(wrong("SETOF type not allowed for operator argument"));
     }
     let function =
         create.function.as_ref().ok_or_else(|| wrong("operator function must be specified"))?;
     let operand =
-        |ty: &Option<DataType>| ty.as_ref().map(|ty| routine_type(context, ty)).transpose();
+        |ty: &Option<TypeName>| ty.as_ref().map(|ty| routine_type(context, ty)).transpose();
     let left = operand(&create.left)?;
     let right = match (operand(&create.right)?, &left) {
         (Some(right), _) => right,
@@ -264,9 +262,8 @@ fn altered(
 ) -> Result<Vec<Change>, Report> {
     let mut new = operator.clone();
     match change {
-        OperatorChange::Owner => return Ok(Vec::new()),
         OperatorChange::SetSchema(schema) => {
-            let name = folded(schema);
+            let name = schema.name.clone();
             let missing = || {
                 Report::new(
                     SqlState::INVALID_SCHEMA_NAME,

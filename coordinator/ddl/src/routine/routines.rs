@@ -1,6 +1,5 @@
 //! CREATE, ALTER, DROP and COMMENT ON functions and procedures.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use binder::expr::type_name::named_type;
@@ -17,9 +16,8 @@ use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use functions::context::SessionSettings;
-use schema::names::folded;
 use schema::privileges::check_routine;
-use sqlparser::ast::{DataType, Expr, ObjectName, visit_expressions};
+use syntax::ast::{Expr, ObjectName, TypeName, visit};
 use syntax::statement::operator_and_cast::{CastStatement, OperatorStatement};
 use syntax::statement::routine::{
     ArgumentSyntax, ArgumentWord, CreateRoutine, ReturnsSyntax, RoutineChange, RoutineName,
@@ -36,13 +34,13 @@ use crate::dependency::routine_dependents::{
 use crate::lookup::built_in_objects;
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{qualified_name, routine_signature};
-use crate::lookup::signatures::{find_routine, routine_type, type_as_written};
+use crate::lookup::signatures::{find_routine, routine_type};
 use crate::permissions::privileges::must_own;
 use crate::permissions::statement_checks;
 use crate::routine::{aggregates, casts, operators, parameters};
 
 /// Runs one of these.
-pub async fn execute(
+pub(crate) async fn execute(
     session: &mut SessionState,
     prepared: &Prepared,
     statement: &RoutineStatement,
@@ -233,7 +231,7 @@ fn without_callers(
 /// standard with their schema.
 fn skipping(kind: RoutineWord, routine: &RoutineName) -> Report {
     let types: Vec<String> =
-        routine.arguments.iter().flatten().map(|argument| type_as_written(&argument.ty)).collect();
+        routine.arguments.iter().flatten().map(|argument| argument.ty.dotted()).collect();
     let message = format!(
         "{} {}({}) does not exist, skipping",
         kind.keyword().to_lowercase(),
@@ -374,10 +372,7 @@ fn definition(context: &DdlContext, create: &CreateRoutine) -> Result<Routine, R
     }
     match routine.language.as_str() {
         "sql" | "plpgsql" => Ok(routine),
-        // What RETURN gives is SQL.
-        "" if routine.body.starts_with("SELECT ") => {
-            Ok(Routine { language: "sql".into(), ..routine })
-        }
+
         "" => wrong("no language specified"),
         "c" | "internal" => Err(Report::unsupported(format!("LANGUAGE {}", routine.language))),
         other => Err(Report::new(
@@ -478,13 +473,7 @@ pub(super) fn argument(
 
 /// The text of an argument's default.
 fn default_text(default: &Expr, ty: &RoutineType, context: &DdlContext) -> Result<String, Report> {
-    let is_query = |part: &Expr| {
-        matches!(part, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. })
-    };
-    let found = visit_expressions(default, |part| {
-        if is_query(part) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    });
-    if found.is_break() {
+    if visit::has_query(default) {
         return Err(Report::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "cannot use subquery in DEFAULT expression",
@@ -492,13 +481,13 @@ fn default_text(default: &Expr, ty: &RoutineType, context: &DdlContext) -> Resul
     }
     // Whatever a polymorphic one is, it can be written.
     let ty = if let RoutineType::Value(ty) = ty { *ty } else { Scalar::Text.into() };
-    let meaning = |text: &str, settings: &SessionSettings| {
-        binder::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr)
+    let meaning = |tree: &Expr, settings: &SessionSettings| {
+        binder::bind_expression(tree, &[], ty, settings).ok().map(|bound| bound.expr)
     };
-    binder::pinning::pinned_text(&default.to_string(), &context.settings, meaning)
+    binder::pinning::pinned_text(default, &context.settings, meaning)
 }
 
-fn domain_of(context: &DdlContext, ty: &DataType) -> Option<Oid> {
+fn domain_of(context: &DdlContext, ty: &TypeName) -> Option<Oid> {
     named_type(ty, &context.settings).ok()?.domain_oid()
 }
 
@@ -509,10 +498,9 @@ fn altered(
 ) -> Result<Vec<Change>, Report> {
     let mut new = routine.clone();
     match change {
-        RoutineChange::Owner => return Ok(Vec::new()),
-        RoutineChange::Rename(name) => new.name = folded(name),
+        RoutineChange::Rename(name) => new.name = name.name.clone(),
         RoutineChange::SetSchema(schema) => {
-            let name = folded(schema);
+            let name = schema.name.clone();
             let missing = || {
                 Report::new(
                     SqlState::INVALID_SCHEMA_NAME,

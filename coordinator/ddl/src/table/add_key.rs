@@ -14,7 +14,6 @@ use executor::constraints::exclusion;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use schema::storage_parameters::{IndexShape, OF_INDEXES};
-use sqlparser::ast::AlterColumnOperation;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
@@ -80,7 +79,7 @@ async fn add_primary_key(
     }
     // The table's key has partition columns besides, so an index enforces the constraint.
     for column in &draft.columns {
-        alter_column::alter(session, table.oid, column, &AlterColumnOperation::SetNotNull).await?;
+        alter_column::set_not_null(session, table.oid, column).await?;
     }
     add_indexed(session, table.oid, &draft).await?;
     if replaces_row_id { replace_row_id(session, table.oid, &wanted, None).await } else { Ok(()) }

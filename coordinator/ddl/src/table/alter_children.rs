@@ -2,6 +2,7 @@
 //! propagates to its children, which may also inherit them from other parents, or declare them
 //! locally. An inherited column or constraint can be changed only in the parent.
 
+use crate::definition::draft::serial_type;
 use std::sync::Arc;
 
 use catalog::objects::{Inheritance, Table};
@@ -9,12 +10,10 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use schema::names::folded;
-use sqlparser::ast::{
-    AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, DropBehavior,
-    TableConstraint,
-};
-use syntax::statement::alter_table::{StorageHint, TableAction, TriggerChoice};
+use syntax::ast::Ident;
+use syntax::table::action::{StorageHint, TableAction, TriggerChoice};
+use syntax::table::constraint::{Constraint, ConstraintKind, Key};
+use syntax::table::create::ColumnDefinition;
 
 use crate::change::proposal::redefine;
 use crate::change::table_locks::locked;
@@ -46,9 +45,8 @@ pub(crate) async fn action(
         refuse_of_partitions(&table, action)?;
     }
     match action {
-        TableAction::Plain(operation) => plain(session, &table, operation, only).await,
         TableAction::SetType { column, .. } => {
-            let name = folded(column);
+            let name = column.name.clone();
             refuse_inherited(&table, &name, "alter")?;
             refuse_alone(session, oid, only, || {
                 format!("type of inherited column \"{name}\" must be changed in child tables too")
@@ -63,7 +61,7 @@ pub(crate) async fn action(
                 error.with(|error| error.sqlstate = SqlState::FEATURE_NOT_SUPPORTED)
             })?;
             if table
-                .column_named(&folded(column))
+                .column_named(&column.name)
                 .is_some_and(|column| column.inheritance.is_inherited())
             {
                 return Err(invalid(
@@ -76,8 +74,11 @@ pub(crate) async fn action(
             hint: StorageHint::Statistics(_) | StorageHint::Storage(_), ..
         } if !only => of_all(session, &table, action).await,
         TableAction::Triggers { which, .. } if table.is_declaratively_partitioned() && !only => {
-            let is_cloned = |name| {
-                table.triggers.iter().any(|trigger| trigger.is_row && trigger.name == folded(name))
+            let is_cloned = |name: &Ident| {
+                table
+                    .triggers
+                    .iter()
+                    .any(|trigger| trigger.is_row && trigger.name == name.name.clone())
             };
             match which {
                 TriggerChoice::Named(name) if !is_cloned(name) => {
@@ -86,7 +87,7 @@ pub(crate) async fn action(
                 _ => of_all(session, &table, action).await,
             }
         }
-        _ => alter_table::action(session, oid, action).await,
+        _ => plain(session, &table, action, only).await,
     }
 }
 
@@ -106,73 +107,70 @@ async fn of_all(
 async fn plain(
     session: &mut SessionState,
     table: &Arc<Table>,
-    operation: &AlterTableOperation,
+    action: &TableAction,
     only: bool,
 ) -> Result<(), Report> {
     let oid = table.oid;
-    if let AlterTableOperation::AlterColumn { column_name, op: AlterColumnOperation::DropNotNull } =
-        operation
-    {
-        refuse_null(session, table, &folded(column_name))?;
+    if let TableAction::SetNotNull { column, is_not_null: false } = action {
+        refuse_null(session, table, &column.name)?;
     }
-    match operation {
-        AlterTableOperation::AddConstraint { constraint, .. }
-            if table.is_declaratively_partitioned()
-                && !only
-                && !matches!(constraint, TableConstraint::Check(_)) =>
-        {
-            add_key(session, table, constraint, operation).await
-        }
-        AlterTableOperation::AddConstraint {
-            constraint: TableConstraint::PrimaryKey(_), ..
-        } if !only => add_primary_key(session, oid, operation).await,
-        AlterTableOperation::AddColumn { column_def, if_not_exists, .. } => {
-            if *if_not_exists && table.column_named(&folded(&column_def.name)).is_some() {
-                return alter_table::plain(session, oid, operation).await;
+    match action {
+        TableAction::AddConstraint(added) if matches!(added.kind, ConstraintKind::Check(_)) => {
+            let mut draft = TableDraft::default();
+            draft.add_constraint(added)?;
+            for check in draft.checks {
+                add_check(
+                    session,
+                    oid,
+                    CheckDraft { not_valid: added.attributes.is_not_valid, ..check },
+                    only,
+                )
+                .await?;
             }
-            add_column(session, table, column_def, only).await
+            Ok(())
         }
-        AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
-            let cascade = matches!(drop_behavior, Some(DropBehavior::Cascade));
+        TableAction::AddConstraint(added) if table.is_declaratively_partitioned() && !only => {
+            add_key(session, table, added, action).await
+        }
+        TableAction::AddConstraint(added)
+            if !only
+                && matches!(
+                    added.kind,
+                    ConstraintKind::Key(Key { is_primary: true, index: None, .. })
+                ) =>
+        {
+            add_primary_key(session, oid, action).await
+        }
+        TableAction::AddColumn { column, if_not_exists } => {
+            if *if_not_exists && table.column_named(&column.name.name).is_some() {
+                return alter_table::action(session, oid, action).await;
+            }
+            add_column(session, table, column, only).await
+        }
+        TableAction::DropColumn { column, if_exists, cascade } => {
             if only {
                 refuse_drop_from_parent_only(session, table)?;
             }
-            for name in column_names {
-                refuse_inherited(table, &folded(name), "drop")?;
-                drop_column(session, oid, &folded(name), (*if_exists, cascade), only).await?;
-            }
-            Ok(())
+            refuse_inherited(table, &column.name, "drop")?;
+            drop_column(session, oid, &column.name, (*if_exists, *cascade), only).await
         }
-        AlterTableOperation::RenameColumn { old_column_name, .. } => {
-            rename_column(session, table, &folded(old_column_name), operation, only).await
+        TableAction::RenameColumn { column, .. } => {
+            rename_column(session, table, &column.name, action, only).await
         }
-        AlterTableOperation::AlterColumn { .. } => {
+        TableAction::SetDefault { .. } | TableAction::SetNotNull { .. } => {
             for heir in with_descendants(session, table, only) {
                 locked(session, heir.oid).await?;
-                alter_table::plain(session, heir.oid, operation).await?;
+                alter_table::action(session, heir.oid, action).await?;
             }
             Ok(())
         }
-        AlterTableOperation::AddConstraint {
-            constraint: constraint @ TableConstraint::Check(_),
-            not_valid,
-        } => {
-            let mut draft = TableDraft::default();
-            draft.add_constraint(constraint)?;
-            for check in draft.checks {
-                add_check(session, oid, CheckDraft { not_valid: *not_valid, ..check }, only)
-                    .await?;
-            }
-            Ok(())
+        TableAction::DropConstraint { name, .. } => {
+            drop_constraint(session, table, &name.name, action, only).await
         }
-        AlterTableOperation::DropConstraint { name, .. } => {
-            drop_constraint(session, table, &folded(name), operation, only).await
+        TableAction::RenameConstraint { name, .. } | TableAction::ValidateConstraint(name) => {
+            of_constraint(session, table, &name.name, action, only).await
         }
-        AlterTableOperation::RenameConstraint { old_name: name, .. }
-        | AlterTableOperation::ValidateConstraint { name } => {
-            of_constraint(session, table, &folded(name), operation, only).await
-        }
-        _ => alter_table::plain(session, oid, operation).await,
+        _ => alter_table::action(session, oid, action).await,
     }
 }
 
@@ -203,22 +201,13 @@ fn refuse_of_partitions(table: &Table, action: &TableAction) -> Result<(), Repor
             table.name
         )))
     };
-    let operation = match action {
-        TableAction::Plain(operation) => operation.as_ref(),
-        TableAction::SetType { column, .. } if in_key(&folded(column)) => {
-            return keep("alter", &folded(column));
+    match action {
+        TableAction::SetType { column, .. } if in_key(&column.name) => keep("alter", &column.name),
+        TableAction::DropColumn { column, .. } if in_key(&column.name) => {
+            keep("drop", &column.name)
         }
-        _ => return Ok(()),
-    };
-    match operation {
-        AlterTableOperation::AddColumn { .. } if table.partition_bound.is_some() => {
+        TableAction::AddColumn { .. } if table.partition_bound.is_some() => {
             Err(Report::new(SqlState::WRONG_OBJECT_TYPE, "cannot add column to a partition"))
-        }
-        AlterTableOperation::DropColumn { column_names, .. } => {
-            match column_names.iter().map(folded).find(|name| in_key(name)) {
-                Some(name) => keep("drop", &name),
-                None => Ok(()),
-            }
         }
         _ => Ok(()),
     }
@@ -243,24 +232,20 @@ fn refuse_null(session: &SessionState, table: &Table, column: &str) -> Result<()
 async fn add_key(
     session: &mut SessionState,
     table: &Arc<Table>,
-    constraint: &TableConstraint,
-    operation: &AlterTableOperation,
+    constraint: &Constraint,
+    action: &TableAction,
 ) -> Result<(), Report> {
     let mut draft = TableDraft::default();
     draft.add_constraint(constraint)?;
     draft.uniques.iter().try_for_each(|unique| refuse_new_key(table, unique))?;
-    let mut of_partition = operation.clone();
-    if let AlterTableOperation::AddConstraint { constraint, .. } = &mut of_partition {
-        match constraint {
-            TableConstraint::PrimaryKey(key) => key.name = None,
-            TableConstraint::Unique(key) => key.name = None,
-            _ => {}
-        }
-    }
-    alter_table::plain(session, table.oid, operation).await?;
+    let name =
+        constraint.name.clone().filter(|_| !matches!(constraint.kind, ConstraintKind::Key(_)));
+    let of_partition =
+        TableAction::AddConstraint(Box::new(Constraint { name, ..constraint.clone() }));
+    alter_table::action(session, table.oid, action).await?;
     for partition in session.state().descendants(table.oid) {
         locked(session, partition.oid).await?;
-        alter_table::plain(session, partition.oid, &of_partition).await?;
+        alter_table::action(session, partition.oid, &of_partition).await?;
     }
     Ok(())
 }
@@ -328,16 +313,15 @@ fn refuse_other_parents(
 async fn add_primary_key(
     session: &mut SessionState,
     table: Oid,
-    operation: &AlterTableOperation,
+    action: &TableAction,
 ) -> Result<(), Report> {
-    alter_table::plain(session, table, operation).await?;
+    alter_table::action(session, table, action).await?;
     let now = session.state().table(table).ok_or_else(gone)?;
     let columns = now.primary_key().map(|key| key.columns.clone()).unwrap_or_default();
     for column in columns.iter().filter_map(|attnum| now.column(*attnum)) {
         for heir in session.state().descendants(table) {
             locked(session, heir.oid).await?;
-            alter_column::alter(session, heir.oid, &column.name, &AlterColumnOperation::SetNotNull)
-                .await?;
+            alter_column::set_not_null(session, heir.oid, &column.name).await?;
         }
     }
     Ok(())
@@ -347,7 +331,7 @@ async fn rename_column(
     session: &mut SessionState,
     table: &Arc<Table>,
     name: &str,
-    operation: &AlterTableOperation,
+    action: &TableAction,
     only: bool,
 ) -> Result<(), Report> {
     refuse_inherited(table, name, "rename")?;
@@ -357,7 +341,7 @@ async fn rename_column(
     for heir in with_descendants(session, table, false) {
         refuse_other_parents(session, table, &heir, name)?;
         locked(session, heir.oid).await?;
-        alter_table::plain(session, heir.oid, operation).await?;
+        alter_table::action(session, heir.oid, action).await?;
     }
     Ok(())
 }
@@ -365,29 +349,28 @@ async fn rename_column(
 async fn add_column(
     session: &mut SessionState,
     table: &Table,
-    tree: &ColumnDef,
+    tree: &ColumnDefinition,
     only: bool,
 ) -> Result<(), Report> {
     refuse_alone(session, table.oid, only, || {
         "column must be added to child tables too".to_owned()
     })?;
     let has_children = session.state().children(table.oid).next().is_some();
-    let is_identity = |option: &ColumnOption| {
-        matches!(option, ColumnOption::Generated { generation_expr: None, .. })
-    };
-    if has_children && tree.options.iter().any(|option| is_identity(&option.option)) {
+    if has_children
+        && tree.constraints.iter().any(|it| matches!(it.kind, ConstraintKind::Identity { .. }))
+    {
         return Err(invalid(
             "cannot recursively add identity column to table that has child tables".to_owned(),
         ));
     }
-    if has_children && tree.data_type.to_string().to_lowercase().contains("serial") {
+    if has_children && tree.ty.as_ref().and_then(serial_type).is_some() {
         return Err(Report::unsupported(
             "ADD COLUMN of a serial type to a table that has child tables",
         ));
     }
     let mut constraints = TableDraft::default();
     alter_table::add_column(session, table.oid, tree, &mut constraints).await?;
-    let name = folded(&tree.name);
+    let name = tree.name.name.clone();
     let added = session
         .state()
         .table(table.oid)

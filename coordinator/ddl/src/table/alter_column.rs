@@ -1,6 +1,7 @@
 //! ALTER TABLE … ALTER COLUMN, DROP COLUMN, RENAME COLUMN, DROP CONSTRAINT.
 
 use std::sync::Arc;
+use syntax::parse::parse_expression;
 
 use binder::expr::type_name::named_type;
 use binder::pinning::type_name;
@@ -16,7 +17,7 @@ use common::types::{Scalar, SqlType};
 use executor::inner_queries::has_row;
 use executor::session::SessionState;
 use partition::key::KeySchema;
-use sqlparser::ast::{AlterColumnOperation, DataType, Expr, ObjectName};
+use syntax::ast::{Expr, ObjectName, Source, Test, TypeName};
 use types::text::quoting::quote_ident;
 
 use crate::change::proposal::{propose, redefine, too_many_attempts};
@@ -38,63 +39,47 @@ use crate::table::collated_keys;
 use crate::table::drop_key::drop_key;
 use crate::table::rewrite::{Rewrite, rewrite};
 
-/// ALTER COLUMN.
-pub(super) async fn alter(
+/// DROP NOT NULL.
+pub(super) async fn drop_not_null(
     session: &mut SessionState,
     table: Oid,
     name: &str,
-    op: &AlterColumnOperation,
 ) -> Result<(), Report> {
-    match op {
-        AlterColumnOperation::SetNotNull => set_not_null(session, table, name).await,
-        AlterColumnOperation::DropNotNull => {
-            redefine(session, table, |table, _| {
-                let at = column_index(table, name)?;
-                if table
-                    .primary_key()
-                    .is_some_and(|k| k.columns.contains(&table.columns[at].attnum))
-                {
-                    return Err(Report::new(
-                        SqlState::INVALID_TABLE_DEFINITION,
-                        format!("column \"{name}\" is in a primary key"),
-                    ));
-                }
-                if table.columns[at].generated.is_some_and(Generated::is_identity) {
-                    let message = format!(
-                        "column \"{name}\" of relation \"{}\" is an identity column",
-                        table.name
-                    );
-                    return Err(Report::new(SqlState::SYNTAX_ERROR, message));
-                }
-                table.columns[at].not_null = false;
-                Ok(Vec::new())
-            })
-            .await
+    redefine(session, table, |table, _| {
+        let at = column_index(table, name)?;
+        if table.primary_key().is_some_and(|k| k.columns.contains(&table.columns[at].attnum)) {
+            return Err(Report::new(
+                SqlState::INVALID_TABLE_DEFINITION,
+                format!("column \"{name}\" is in a primary key"),
+            ));
         }
-        AlterColumnOperation::SetDefault { value } => {
-            redefine(session, table, |table, context| {
-                let at = column_index(table, name)?;
-                refuse_generated(table, at).map_err(|e| e.with(|e| e.hint = None))?;
-                table.columns[at].default = column_default(value, &table.columns[at], context)?;
-                Ok(Vec::new())
-            })
-            .await
+        if table.columns[at].generated.is_some_and(Generated::is_identity) {
+            let message =
+                format!("column \"{name}\" of relation \"{}\" is an identity column", table.name);
+            return Err(Report::new(SqlState::SYNTAX_ERROR, message));
         }
-        AlterColumnOperation::DropDefault => {
-            redefine(session, table, |table, _| {
-                let at = column_index(table, name)?;
-                refuse_generated(table, at)?;
-                table.columns[at].default = None;
-                Ok(Vec::new())
-            })
-            .await
-        }
-        // They are actions of their own.
-        other @ (AlterColumnOperation::SetDataType { .. }
-        | AlterColumnOperation::AddGenerated { .. }) => {
-            Err(Report::internal(format!("{other} is no plain change of a column")))
-        }
-    }
+        table.columns[at].not_null = false;
+        Ok(Vec::new())
+    })
+    .await
+}
+
+/// SET DEFAULT, or without a value DROP DEFAULT.
+pub(super) async fn set_default(
+    session: &mut SessionState,
+    table: Oid,
+    name: &str,
+    value: Option<&Expr>,
+) -> Result<(), Report> {
+    redefine(session, table, |table, context| {
+        let at = column_index(table, name)?;
+        refuse_generated(table, at)
+            .map_err(|e| e.with(|e| e.hint = e.hint.take().filter(|_| value.is_none())))?;
+        let default = value.map(|value| column_default(value, &table.columns[at], context));
+        table.columns[at].default = default.transpose()?.flatten();
+        Ok(Vec::new())
+    })
+    .await
 }
 
 fn refuse_generated(table: &Table, at: usize) -> Result<(), Report> {
@@ -112,24 +97,23 @@ fn refuse_generated(table: &Table, at: usize) -> Result<(), Report> {
     Err(Report::new(SqlState::SYNTAX_ERROR, message).with_hint(hint))
 }
 
-async fn set_not_null(session: &mut SessionState, oid: Oid, name: &str) -> Result<(), Report> {
-    let mut found = (String::new(), String::new(), false);
-    redefine(session, oid, |table, context| {
+pub(super) async fn set_not_null(
+    session: &mut SessionState,
+    oid: Oid,
+    name: &str,
+) -> Result<(), Report> {
+    let mut found = (String::new(), false);
+    redefine(session, oid, |table, _| {
         let at = column_index(table, name)?;
-        let schema = context.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
-        found = (schema, table.name.clone(), table.columns[at].not_null);
+        found = (table.name.clone(), table.columns[at].not_null);
         table.columns[at].not_null = true;
         Ok(Vec::new())
     })
     .await?;
-    let (schema, table, was_set) = found;
-    let column = quote_ident(name);
-    let probe = format!(
-        "SELECT 1 FROM ONLY {}.{} WHERE {column} IS NULL LIMIT 1",
-        quote_ident(&schema),
-        quote_ident(&table)
-    );
-    if was_set || !has_row(session, &probe).await? {
+    let (table, was_set) = found;
+    let (rows, is_null) =
+        (Source::only(ObjectName::of_oid(oid)), Expr::column([name]).is(Test::Null));
+    if was_set || !has_row(session, rows, is_null).await? {
         return Ok(());
     }
     let message = format!("column \"{name}\" of relation \"{table}\" contains null values");
@@ -141,7 +125,7 @@ pub(super) async fn set_type(
     session: &mut SessionState,
     oid: Oid,
     name: &str,
-    (ty, collation): (&DataType, Option<&ObjectName>),
+    (ty, collation): (&TypeName, Option<&ObjectName>),
     using: Option<&Expr>,
 ) -> Result<(), Report> {
     let context = DdlContext::of(session);
@@ -167,7 +151,7 @@ pub(super) async fn set_type(
     let default = column.default.clone().filter(|_| column.generated.is_none());
     if let Some(default) = &default {
         // Casts to the new type as an assignment does.
-        let typed = format!("CAST({default} AS {})", type_name(column.ty));
+        let typed = parse_expression(default)?.cast(type_name(column.ty)?);
         binder::bind_expression(&typed, &[], ty, &context.settings.for_definition()).map_err(
             |_| {
                 Report::new(
@@ -180,7 +164,7 @@ pub(super) async fn set_type(
         )?;
     }
     let (from, changed) = (column.ty, column.attnum);
-    check_foreign_keys(session, &table, at, ty, using.is_some().then_some(value.as_str())).await?;
+    check_foreign_keys(session, &table, at, ty, using.is_some().then_some(&value)).await?;
     let keyed = Box::pin(collated_keys::prepare(session, oid, at, collation)).await?;
     rewrite(session, oid, |_, old| {
         let mut table = Table { indexes: old.indexes.clone(), ..keyed };
@@ -220,13 +204,10 @@ fn converted_default(
     from: SqlType,
     ty: SqlType,
 ) -> Result<String, Report> {
-    let is_literal = matches!(
-        syntax::parse::parse_expression(&default)?,
-        Expr::Value(literal) if literal.clone().into_string().is_some()
-    );
-    let is_plain = !is_literal
-        && binder::bind_expression(&default, &[], ty, &context.settings.for_definition()).is_ok();
-    Ok(if is_plain { default } else { format!("CAST({default} AS {})", type_name(from)) })
+    let tree = parse_expression(&default)?;
+    let is_plain = tree.as_string().is_none()
+        && binder::bind_expression(&tree, &[], ty, &context.settings.for_definition()).is_ok();
+    Ok(if is_plain { default } else { tree.cast(type_name(from)?).to_string() })
 }
 
 /// The foreign keys of a column and to it, when it has another type: 42804 when they cannot be, and
@@ -236,7 +217,7 @@ async fn check_foreign_keys(
     table: &Table,
     at: usize,
     ty: SqlType,
-    value: Option<&str>,
+    value: Option<&Expr>,
 ) -> Result<(), Report> {
     let state = session.state();
     let mut changed = table.clone();
@@ -254,23 +235,17 @@ async fn check_foreign_keys(
         let (Some(child), Some(parent)) = (child, parent) else { continue };
         foreign_key::refuse_types(&child, &parent, &key)?;
         let Some(value) = value.filter(|_| key.is_validated) else { continue };
-        let value = format!("CAST(({value}) AS {})", type_name(ty));
-        let new = Some((name.as_str(), value.as_str()));
-        let child_source = alter_foreign_key::source_of(
-            session,
-            &child,
-            new.filter(|_| Arc::ptr_eq(&child, &changed)),
-        );
-        let parent_source = alter_foreign_key::source_of(
-            session,
-            &parent,
-            new.filter(|_| Arc::ptr_eq(&parent, &changed)),
-        );
+        let value = value.clone().cast(type_name(ty)?);
+        let new = Some((name.as_str(), &value));
+        let child_source =
+            alter_foreign_key::source_of(&child, new.filter(|_| Arc::ptr_eq(&child, &changed)));
+        let parent_source =
+            alter_foreign_key::source_of(&parent, new.filter(|_| Arc::ptr_eq(&parent, &changed)));
         alter_foreign_key::check_rows(
             session,
             &key,
-            (&child, &child_source),
-            (&parent, &parent_source),
+            (&child, child_source),
+            (&parent, parent_source),
         )
         .await?;
     }
@@ -302,12 +277,12 @@ fn new_value(
     column: &Column,
     ty: SqlType,
     using: Option<&Expr>,
-) -> Result<String, Report> {
+) -> Result<Expr, Report> {
     let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
     let name = &column.name;
     if let Some(using) = using {
-        let text = stored_expression::stored_text(using, context)?;
-        binder::bind_expression(&text, &columns, ty, &context.settings).map_err(|e| {
+        let tree = stored_expression::with_oids(using, context)?;
+        binder::bind_expression(&tree, &columns, ty, &context.settings).map_err(|e| {
             let report = e.report();
             if report.sqlstate != SqlState::DATATYPE_MISMATCH {
                 return report;
@@ -319,9 +294,9 @@ fn new_value(
             Report::new(SqlState::DATATYPE_MISMATCH, message)
                 .with_hint("You might need to add an explicit cast.")
         })?;
-        return Ok(text);
+        return Ok(tree);
     }
-    let own = quote_ident(name);
+    let own = Expr::column([name]);
     binder::bind_expression(&own, &columns, ty, &context.settings).map_err(|_| {
         let message = format!("column \"{name}\" cannot be cast automatically to type {ty}");
         Report::new(SqlState::DATATYPE_MISMATCH, message)

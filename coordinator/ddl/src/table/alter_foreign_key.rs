@@ -17,15 +17,17 @@ use executor::locks::lock_table::lock_table;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use rpc::worker_api::LockMode;
-use schema::names::collate_clause;
-use sqlparser::ast::ConstraintCharacteristics;
-use types::text::quoting::quote_ident;
+use schema::names::collation_name;
+use syntax::ast::{
+    Expr, FromItem, Join, JoinCondition, JoinKind, ObjectName, Query, Select, Source, Test,
+};
+use syntax::table::constraint::Timing;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{
     ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs,
 };
-use crate::definition::foreign_key::{self, ForeignDraft};
+use crate::definition::foreign_key::ForeignDraft;
 use crate::definition::table_builder::{NewTable, TableBuilder};
 use crate::lookup::context::DdlContext;
 use crate::table::alter_table;
@@ -187,9 +189,8 @@ pub(super) async fn alter(
     session: &mut SessionState,
     table: Oid,
     name: &str,
-    characteristics: Option<&ConstraintCharacteristics>,
+    timing: Timing,
 ) -> Result<(), Report> {
-    let (is_deferrable, initially_deferred) = foreign_key::deferral(characteristics)?;
     redefine(session, table, |table, _| {
         let others = table
             .checks
@@ -206,7 +207,7 @@ pub(super) async fn alter(
         }
         let missing = alter_table::missing_constraint(table, name);
         let key = table.foreign_keys.iter_mut().find(|key| key.name == name).ok_or(missing)?;
-        (key.is_deferrable, key.initially_deferred) = (is_deferrable, initially_deferred);
+        (key.is_deferrable, key.initially_deferred) = (timing.is_deferrable, timing.is_deferred);
         Ok(Vec::new())
     })
     .await
@@ -221,75 +222,48 @@ pub(super) async fn validate_rows(
     let state = session.state();
     let child = state.table(table).ok_or_else(gone)?;
     let parent = state.table(key.referenced).ok_or_else(gone)?;
-    check_rows(
-        session,
-        key,
-        (&child, &source_of(session, &child, None)),
-        (&parent, &source_of(session, &parent, None)),
-    )
-    .await
+    check_rows(session, key, (&child, source_of(&child, None)), (&parent, source_of(&parent, None)))
+        .await
 }
 
 /// A table in FROM; one column may have another value there.
-pub(super) fn source_of(
-    session: &SessionState,
-    table: &Table,
-    changed: Option<(&str, &str)>,
-) -> String {
-    let schema = session.state().schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
-    let qualified = format!(
-        "{}{}.{}",
-        if table.is_declaratively_partitioned() { "" } else { "ONLY " },
-        quote_ident(&schema),
-        quote_ident(&table.name)
-    );
-    let Some((column, value)) = changed else { return qualified };
+pub(super) fn source_of(table: &Table, changed: Option<(&str, &Expr)>) -> Source {
+    let name = ObjectName::of_oid(table.oid);
+    let rows =
+        if table.is_declaratively_partitioned() { Source::table(name) } else { Source::only(name) };
+    let Some((column, value)) = changed else { return rows };
     let columns = table.visible_columns().map(|c| {
-        let name = quote_ident(&c.name);
-        if c.name == column { format!("{value} AS {name}") } else { name }
+        if c.name == column { value.clone() } else { Expr::column([&c.name]) }.named(&c.name)
     });
-    format!("(SELECT {} FROM {qualified})", columns.collect::<Vec<_>>().join(", "))
+    Source::query(Select::of(columns).reading(rows))
 }
 
 /// Looks for a row of the referencing table that violates a foreign key.
 pub(super) async fn check_rows(
     session: &mut SessionState,
     key: &ForeignKey,
-    (child, child_source): (&Arc<Table>, &str),
-    (parent, parent_source): (&Arc<Table>, &str),
+    (child, child_source): (&Arc<Table>, Source),
+    (parent, parent_source): (&Arc<Table>, Source),
 ) -> Result<(), Report> {
-    let columns = |table: &Table, attnums: &[i16]| -> Vec<String> {
-        attnums
-            .iter()
-            .filter_map(|attnum| table.column(*attnum))
-            .map(|c| quote_ident(&c.name))
-            .collect()
-    };
-    let (referencing, referenced) =
-        (columns(child, &key.columns), columns(parent, &key.referenced_columns));
     let state = session.state();
-    let collations: Vec<String> = key
-        .referenced_columns
-        .iter()
-        .map(|attnum| collate_clause(&state, parent.column(*attnum).and_then(|c| c.collation)))
-        .collect();
-    let pairs = referencing
-        .iter()
-        .zip(&referenced)
-        .zip(&collations)
-        .map(|((a, b), collate)| format!("fk.{a} = pk.{b}{collate}"));
-    let not_null = referencing.iter().map(|a| format!("fk.{a} IS NOT NULL"));
-    let text = format!(
-        "SELECT {} FROM {child_source} fk LEFT JOIN {parent_source} pk ON {} WHERE pk.{} IS NULL \
-         AND ({}) LIMIT 1",
-        referencing.iter().map(|a| format!("fk.{a}")).collect::<Vec<_>>().join(", "),
-        pairs.collect::<Vec<_>>().join(" AND "),
-        referenced.first().cloned().unwrap_or_default(),
-        not_null.collect::<Vec<_>>().join(if key.is_full { " OR " } else { " AND " }),
-    );
+    let own = key.columns.iter().filter_map(|attnum| child.column(*attnum));
+    let own: Vec<Expr> = own.map(|column| Expr::column(["fk", &column.name])).collect();
+    let referenced = key.referenced_columns.iter().filter_map(|attnum| parent.column(*attnum));
+    let referenced =
+        referenced.map(|column| (Expr::column(["pk", &column.name]), column.collation));
+    let is_missing = Expr::all(referenced.clone().take(1).map(|(column, _)| column.is(Test::Null)));
+    let pairs = own.iter().zip(referenced).map(|(own, (other, collation))| {
+        own.clone().binary("=", other.collated(collation.map(|it| collation_name(&state, it))))
+    });
+    let condition = JoinCondition::On(Expr::all(pairs));
+    let joins = vec![Join { kind: JoinKind::Left, right: parent_source.named("pk"), condition }];
+    let not_null = own.iter().map(|column| column.clone().is_not(Test::Null));
+    let has_key = if key.is_full { Expr::any(not_null) } else { Expr::all(not_null) };
+    let rows = Select::of(own).reading(FromItem { first: child_source.named("fk"), joins });
+    let query = Query::from(rows.filtered(Expr::all([is_missing, has_key]))).limited(1);
     let types: Vec<_> =
         key.columns.iter().filter_map(|attnum| child.column(*attnum)).map(|c| c.ty).collect();
-    let rows = rows_of(&mut *AsOwner::of(session, child.oid)?, &text, &types).await?;
+    let rows = rows_of(&mut *AsOwner::of(session, child.oid)?, query, &types).await?;
     match rows.into_iter().next() {
         Some(values) => Err(violation_of_existing(&session.state(), child, key, &values, session)?),
         None => Ok(()),

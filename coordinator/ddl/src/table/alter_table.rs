@@ -11,11 +11,11 @@ use executor::inner_queries::has_row;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use query::row_expression::RowExpression;
-use schema::names::folded;
 use schema::target_table::{check_domain, guard};
-use sqlparser::ast::{AlterTableOperation, DropBehavior, TableConstraint};
-use syntax::statement::alter_table::TableAction;
-use types::text::quoting::quote_ident;
+use syntax::ast::{ObjectName, Source, TypeName};
+use syntax::table::action::TableAction;
+use syntax::table::constraint::{Constraint, ConstraintKind, Key};
+use syntax::table::create::ColumnDefinition;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{
@@ -47,32 +47,78 @@ pub(crate) async fn action(
     action: &TableAction,
 ) -> Result<(), Report> {
     match action {
-        TableAction::Plain(operation) => plain(session, table, operation).await,
+        TableAction::AddColumn { column, if_not_exists } => {
+            add_column_if_new(session, table, column, *if_not_exists).await
+        }
+        TableAction::AddConstraint(constraint) => add_constraint(session, table, constraint).await,
+        TableAction::ValidateConstraint(name) => {
+            alter_foreign_key::validate(session, table, &name.name).await
+        }
+        TableAction::SetNotNull { column, is_not_null: true } => {
+            alter_column::set_not_null(session, table, &column.name).await
+        }
+        TableAction::SetNotNull { column, .. } => {
+            alter_column::drop_not_null(session, table, &column.name).await
+        }
+        TableAction::SetDefault { column, value } => {
+            alter_column::set_default(session, table, &column.name, value.as_ref()).await
+        }
+        TableAction::DropColumn { column, if_exists, cascade } => {
+            alter_column::drop(session, table, &column.name, *if_exists, *cascade).await
+        }
+        TableAction::DropConstraint { name, if_exists, cascade } => {
+            drop_constraint(session, table, &name.name, *if_exists, *cascade).await
+        }
+        TableAction::RenameColumn { column, to } => {
+            redefine(session, table, |table, context| {
+                rename_column(table, context, &column.name, &to.name)
+            })
+            .await
+        }
+        TableAction::RenameConstraint { name, to } => {
+            redefine(session, table, |table, context| {
+                rename_constraint(table, context, &name.name, to.name.clone())
+            })
+            .await
+        }
+        _ => other_action(session, table, action).await,
+    }
+}
+
+/// The actions that do not add, drop or rename a column or a constraint.
+async fn other_action(
+    session: &mut SessionState,
+    table: Oid,
+    action: &TableAction,
+) -> Result<(), Report> {
+    match action {
         TableAction::SetType { column, ty, collation, using } => {
             let ty = (ty, collation.as_ref());
-            alter_column::set_type(session, table, &folded(column), ty, using.as_ref()).await
+            alter_column::set_type(session, table, &column.name, ty, using.as_ref()).await
         }
-        TableAction::AddIdentity { column, generated_as, options } => {
-            identity::add(session, table, &folded(column), *generated_as, options).await
+        TableAction::AddIdentity { column, is_always, options } => {
+            identity::add(session, table, &column.name, *is_always, options).await
         }
-        TableAction::AlterIdentity { column, generated_as, options } => {
-            identity::alter(session, table, &folded(column), *generated_as, options).await
+        TableAction::AlterIdentity { column, is_always, options } => {
+            identity::alter(session, table, &column.name, *is_always, options).await
         }
         TableAction::DropIdentity { column, if_exists } => {
-            identity::drop_generated(session, table, &folded(column), *if_exists, true).await
+            identity::drop_generated(session, table, &column.name, *if_exists, true).await
         }
         TableAction::DropExpression { column, if_exists } => {
-            identity::drop_generated(session, table, &folded(column), *if_exists, false).await
+            identity::drop_generated(session, table, &column.name, *if_exists, false).await
         }
-        TableAction::AlterConstraint { name, characteristics } => {
-            alter_foreign_key::alter(session, table, &folded(name), characteristics.as_ref()).await
+        TableAction::AlterConstraint { name, timing } => {
+            alter_foreign_key::alter(session, table, &name.name, *timing).await
         }
         TableAction::Inherit { parent, inherits } => {
             inherits::alter(session, table, parent, *inherits).await
         }
-        TableAction::Of(of) => typed_tables::set(session, table, of.as_ref()).await,
+        TableAction::Of(of) => {
+            typed_tables::set(session, table, of.clone().map(TypeName::from).as_ref()).await
+        }
         TableAction::AttachPartition { partition, bound } => {
-            partitions::attach(session, table, partition, bound.as_deref()).await
+            partitions::attach(session, table, partition, bound.as_ref()).await
         }
         TableAction::DetachPartition { partition, finalize } => {
             partitions::detach(session, table, partition, *finalize).await
@@ -96,68 +142,32 @@ pub(crate) async fn action(
             let table =
                 session.state().table(table).map(|table| table.name.clone()).unwrap_or_default();
             let message =
-                format!("rule \"{}\" for relation \"{table}\" does not exist", folded(name));
+                format!("rule \"{}\" for relation \"{table}\" does not exist", name.name.clone());
             Err(Report::new(SqlState::UNDEFINED_OBJECT, message))
         }
-        other @ (TableAction::Rename(_)
-        | TableAction::SetSchema(_)
-        | TableAction::SplitOrMerge { .. }
-        | TableAction::PartitionBy { .. }
-        | TableAction::ForeignOptions(_)) => {
-            Err(Report::internal(format!("{} is no action beside others", other.words())))
-        }
+        other => Err(Report::internal(format!("{} is no action beside others", other.words()))),
     }
 }
 
-/// The same for one that the parser has a tree for.
-pub(super) async fn plain(
+/// ADD COLUMN.
+async fn add_column_if_new(
     session: &mut SessionState,
     table: Oid,
-    operation: &AlterTableOperation,
+    column: &ColumnDefinition,
+    if_not_exists: bool,
 ) -> Result<(), Report> {
-    match operation {
-        AlterTableOperation::AddConstraint { constraint, not_valid } => {
-            add_constraint(session, table, constraint, !not_valid).await
-        }
-        AlterTableOperation::ValidateConstraint { name } => {
-            alter_foreign_key::validate(session, table, &folded(name)).await
-        }
-        AlterTableOperation::AddColumn { column_def, if_not_exists, .. } => {
-            let if_not_exists = *if_not_exists;
-            let name = folded(&column_def.name);
-            let exists =
-                session.state().table(table).is_some_and(|t| t.column_named(&name).is_some());
-            if exists && if_not_exists {
-                let table =
-                    session.state().table(table).map(|t| t.name.clone()).unwrap_or_default();
-                let message =
-                    format!("column \"{name}\" of relation \"{table}\" already exists, skipping");
-                session.notices.push(Report::new(SqlState::DUPLICATE_COLUMN, message));
-                return Ok(());
-            }
-            let mut draft = TableDraft::default();
-            add_column(session, table, column_def, &mut draft).await?;
-            constrain_column(session, table, draft).await
-        }
-        AlterTableOperation::AlterColumn { column_name, op } => {
-            alter_column::alter(session, table, &folded(column_name), op).await
-        }
-        AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
-            let cascade = matches!(drop_behavior, Some(DropBehavior::Cascade));
-            for name in column_names {
-                alter_column::drop(session, table, &folded(name), *if_exists, cascade).await?;
-            }
-            Ok(())
-        }
-        AlterTableOperation::DropConstraint { name, if_exists, drop_behavior } => {
-            let cascade = matches!(drop_behavior, Some(DropBehavior::Cascade));
-            drop_constraint(session, table, &folded(name), *if_exists, cascade).await
-        }
-        other => {
-            let other = other.clone();
-            redefine(session, table, move |table, context| simple(table, context, &other)).await
-        }
+    let name = &column.name.name;
+    if let Some(table) =
+        session.state().table(table).filter(|it| if_not_exists && it.column_named(name).is_some())
+    {
+        let message =
+            format!("column \"{name}\" of relation \"{}\" already exists, skipping", table.name);
+        session.notices.push(Report::new(SqlState::DUPLICATE_COLUMN, message));
+        return Ok(());
     }
+    let mut draft = TableDraft::default();
+    add_column(session, table, column, &mut draft).await?;
+    constrain_column(session, table, draft).await
 }
 
 /// Adds the constraints of a new column, which all descendants of the table have by now.
@@ -178,27 +188,19 @@ pub(super) async fn constrain_column(
     Ok(())
 }
 
-fn simple(
+/// RENAME COLUMN.
+fn rename_column(
     table: &mut Table,
     context: &DdlContext,
-    operation: &AlterTableOperation,
+    old: &str,
+    new: &str,
 ) -> Result<Vec<Change>, Report> {
-    match operation {
-        AlterTableOperation::RenameColumn { old_column_name, new_column_name } => {
-            let (old, new) = (folded(old_column_name), folded(new_column_name));
-            let indexes = match table.column_named(&old) {
-                Some(column) => index_expression::with_new_name(context, table, column, &new)?,
-                None => Vec::new(),
-            };
-            alter_column::rename(table, &old, &new)?;
-            Ok(indexes.into_iter().map(Change::AlterIndex).collect())
-        }
-        AlterTableOperation::RenameConstraint { old_name, new_name } => {
-            let (old, new) = (folded(old_name), folded(new_name));
-            rename_constraint(table, context, &old, new)
-        }
-        other => Err(Report::unsupported(format!("ALTER TABLE … {other}"))),
-    }
+    let indexes = match table.column_named(old) {
+        Some(column) => index_expression::with_new_name(context, table, column, new)?,
+        None => Vec::new(),
+    };
+    alter_column::rename(table, old, new)?;
+    Ok(indexes.into_iter().map(Change::AlterIndex).collect())
 }
 
 /// A unique constraint and its index have one name.
@@ -322,7 +324,7 @@ async fn drop_keys_to(
 pub(super) async fn add_column(
     session: &mut SessionState,
     table: Oid,
-    tree: &sqlparser::ast::ColumnDef,
+    tree: &ColumnDefinition,
     out: &mut TableDraft,
 ) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
@@ -336,7 +338,7 @@ pub(super) async fn add_column(
             Some(ErrorKind::DuplicateColumn) => {
                 let message = format!(
                     "column \"{}\" of relation \"{}\" already exists",
-                    folded(&tree.name),
+                    tree.name.name.clone(),
                     table.name
                 );
                 e.with(|e| e.message = message)
@@ -360,11 +362,11 @@ pub(super) async fn add_column(
             context.refuse_used_rows(&table)?;
         }
         if column.not_null && column.missing.is_null() {
-            refuse_rows(session, &context, &table, &column.name).await?;
+            refuse_rows(session, &table, &column.name).await?;
         }
         if let Some(guard) = guard(column.ty, column.domain, &context.settings)?
             && let Err(violated) = check_domain(&guard, &column.missing)
-            && has_rows(session, &context, &table).await?
+            && has_rows(session, &table).await?
         {
             return Err(violated);
         }
@@ -382,7 +384,7 @@ pub(super) async fn add_column(
 
 fn is_volatile(column: &Column, context: &DdlContext) -> Result<bool, Report> {
     let Some(text) = &column.default else { return Ok(false) };
-    let bound = binder::bind_expression(text, &[], column.ty, &context.settings.for_definition())
+    let bound = binder::bind_stored(text, &[], column.ty, &context.settings.for_definition())
         .map_err(|e| e.report())?;
     Ok(bound.expr.is_volatile())
 }
@@ -404,7 +406,7 @@ async fn add_computed(
         .iter()
         .map(|owned| builder.owned_sequence(&mut new, owned))
         .collect::<Result<Vec<_>, _>>()?;
-    check_generated(&mut new.columns, |column| column.attnum == attnum, &context.settings)?;
+    check_generated(&mut new.columns, |column| column.attnum == attnum, &[], &context.settings)?;
     // The sequence is there before the rows ask it.
     if !made.is_empty() {
         let changes: Vec<Change> = made.iter().cloned().map(Change::PutSequence).collect();
@@ -444,7 +446,7 @@ fn default_now(
     match default {
         None => Ok(Datum::Null),
         Some(text) => {
-            let bound = binder::bind_expression(text, &[], ty, &context.settings.for_definition())
+            let bound = binder::bind_stored(text, &[], ty, &context.settings.for_definition())
                 .map_err(|e| e.report())?;
             if bound.expr.is_volatile() {
                 return Err(Report::unsupported("ADD COLUMN with a volatile default"));
@@ -456,24 +458,16 @@ fn default_now(
     }
 }
 
-pub(super) async fn has_rows(
-    session: &mut SessionState,
-    context: &DdlContext,
-    table: &Table,
-) -> Result<bool, Report> {
-    let schema =
-        context.state.schema(table.schema).map(|s| quote_ident(&s.name)).unwrap_or_default();
-    has_row(session, &format!("SELECT 1 FROM ONLY {schema}.{} LIMIT 1", quote_ident(&table.name)))
-        .await
+pub(super) async fn has_rows(session: &mut SessionState, table: &Table) -> Result<bool, Report> {
+    has_row(session, Source::only(ObjectName::of_oid(table.oid)), true.into()).await
 }
 
 async fn refuse_rows(
     session: &mut SessionState,
-    context: &DdlContext,
     table: &Table,
     column: &str,
 ) -> Result<(), Report> {
-    if has_rows(session, context, table).await? {
+    if has_rows(session, table).await? {
         let message =
             format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
         return Err(Report::new(SqlState::NOT_NULL_VIOLATION, message));
@@ -484,30 +478,12 @@ async fn refuse_rows(
 async fn add_constraint(
     session: &mut SessionState,
     table: Oid,
-    tree: &TableConstraint,
-    is_validated: bool,
+    tree: &Constraint,
 ) -> Result<(), Report> {
-    if let TableConstraint::UniqueUsingIndex(given) | TableConstraint::PrimaryKeyUsingIndex(given) =
-        tree
-    {
-        return using_index::add(
-            session,
-            table,
-            given,
-            matches!(tree, TableConstraint::PrimaryKeyUsingIndex(_)),
-        )
-        .await;
+    if let ConstraintKind::Key(Key { index: Some(index), is_primary, .. }) = &tree.kind {
+        return using_index::add(session, table, tree, index, *is_primary).await;
     }
-    if !is_validated && matches!(tree, TableConstraint::Unique(_) | TableConstraint::PrimaryKey(_))
-    {
-        let kind =
-            if matches!(tree, TableConstraint::Unique(_)) { "UNIQUE" } else { "PRIMARY KEY" };
-        return Err(Report::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            format!("{kind} constraints cannot be marked NOT VALID"),
-        ));
-    }
-    let mut draft = TableDraft::default();
+    let (mut draft, is_validated) = (TableDraft::default(), !tree.attributes.is_not_valid);
     draft.add_constraint(tree)?;
     for unique in std::mem::take(&mut draft.uniques) {
         add_unique(session, table, unique).await?;
@@ -551,14 +527,11 @@ pub(super) async fn validate_check(
     table: &Table,
     check: &Check,
 ) -> Result<(), Report> {
-    let schema =
-        session.state().schema(table.schema).map(|s| quote_ident(&s.name)).unwrap_or_default();
-    let probe = format!(
-        "SELECT 1 FROM ONLY {schema}.{} WHERE NOT ({}) LIMIT 1",
-        quote_ident(&table.name),
-        check.expression
+    let (rows, violates) = (
+        Source::only(ObjectName::of_oid(table.oid)),
+        !syntax::parse::parse_expression(&check.expression)?,
     );
-    if has_row(&mut *AsOwner::of(session, table.oid)?, &probe).await? {
+    if has_row(&mut *AsOwner::of(session, table.oid)?, rows, violates).await? {
         let message = format!(
             "check constraint \"{}\" of relation \"{}\" is violated by some row",
             check.name, table.name

@@ -19,9 +19,11 @@ use executor::execute::Origin;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
-use sqlparser::ast::{CreateTable, ObjectName, Query, Statement};
-use syntax::rewrite::create_table::{LIKE_COLUMN, TYPE_COLUMN, like_of};
-use syntax::statement::partition_clause::PartitionClause;
+use syntax::ast::{ObjectName, Persistence, Query};
+use syntax::statement::Statement;
+use syntax::table::create;
+use syntax::table::create::{CreateTable, TableContents, TableElement, TableSource};
+use syntax::table::partition_clause::PartitionClause;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
@@ -44,13 +46,21 @@ pub(crate) async fn execute(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     create: &CreateTable,
-    clause: Option<&PartitionClause>,
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
-    let resolved = create_as_execute::resolved(session, create)?;
-    let create = resolved.as_ref().unwrap_or(create);
-    refuse_unknown(create)?;
-    match (define(session, prepared, create, clause, None).await?, &create.query) {
+    let resolved;
+    let create = match &create.contents {
+        Some(TableContents { source: TableSource::Execute(named), with_data }) => {
+            let source = TableSource::Query(Box::new(create_as_execute::resolved(session, named)?));
+            resolved = CreateTable {
+                contents: Some(TableContents { source, with_data: *with_data }),
+                ..create.clone()
+            };
+            &resolved
+        }
+        _ => create,
+    };
+    match (define(session, prepared, create, None).await?, create.query()) {
         (Some(_), Some(query)) => {
             let filled = fill(session, prepared, create, query, parameters).await?;
             // The table does not depend on its sources, so their changes matter only to a failure.
@@ -72,11 +82,19 @@ pub(crate) async fn materialized(
     query: &Query,
     options: Vec<(String, String)>,
 ) -> Result<Option<Oid>, Report> {
-    define(session, prepared, create, None, Some((query, options))).await
+    define(session, prepared, create, Some((query, options))).await
 }
 
 fn existing(session: &SessionState, name: &ObjectName) -> Result<Oid, Report> {
     Ok(DdlContext::of(session).table(name)?.ok_or_else(|| missing_relation(name))?.oid)
+}
+
+fn creation(NewTable { table, indexes, maps, sequences }: NewTable) -> Vec<Change> {
+    let mut changes = vec![Change::CreateTable(table)];
+    changes.extend(indexes.into_iter().map(Change::CreateIndex));
+    changes.extend(maps.into_iter().map(Change::PutPartitionMap));
+    changes.extend(sequences.into_iter().map(Change::PutSequence));
+    changes
 }
 
 /// Makes the table; `None` when there is something of the name already, and that is no error.
@@ -84,20 +102,20 @@ async fn define(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     create: &CreateTable,
-    clause: Option<&PartitionClause>,
     materialized: Option<(&Query, Vec<(String, String)>)>,
 ) -> Result<Option<Oid>, Report> {
-    let temporary = prepare_temporary_schema(session, &create.name, create.temporary).await?;
+    let is_asked_for = create.persistence == Persistence::Temporary;
+    let temporary = prepare_temporary_schema(session, &create.name, is_asked_for).await?;
     let on_commit = on_commit(create, temporary)?;
     let options = match &materialized {
         Some((_, options)) => options.clone(),
-        None => table_parameters(&create.table_options)?,
+        None => table_parameters(&create.options)?,
     };
-    let declared = storage_parameters::clause(clause, &options)?;
+    let declared = storage_parameters::clause(create.partitioning.as_ref(), &options)?;
     let clause = declared.as_ref().filter(|clause| !clause.is_declarative());
     for _ in 0..ATTEMPTS_MAX {
         let whole = match &create.partition_of {
-            Some(name) => Some(partitions::prepare(session, existing(session, name)?).await?),
+            Some((name, _)) => Some(partitions::prepare(session, existing(session, name)?).await?),
             None => None,
         };
         let context = DdlContext::of(session);
@@ -131,7 +149,8 @@ async fn define(
         let map = maps.iter().find(|map| map.relation == table.storage);
         switches::settle(&context.state, &mut table, map.map_or(1, |map| map.partitions.len()))?;
         (table.on_commit, table.of_type) = (on_commit, of_type);
-        table.hints.is_unlogged = create.unlogged && context.state.all_speak(6);
+        table.hints.is_unlogged =
+            create.persistence == Persistence::Unlogged && context.state.all_speak(6);
         table.partition_key =
             partition_key(declared.as_ref(), &options, &table, &context.settings)?;
         let of_parent = ancestry.settle(&context, &mut table, &mut ids)?;
@@ -142,11 +161,7 @@ async fn define(
         storage_hints::check_maintenance(&context.state, &mut table)?;
         let unused: Vec<_> = indexes.iter().filter_map(|i| unused_warning(&table, i)).collect();
         let oid = table.oid;
-        let mut changes = vec![Change::CreateTable(table)];
-        changes.extend(indexes.into_iter().map(Change::CreateIndex));
-        changes.extend(maps.into_iter().map(Change::PutPartitionMap));
-        changes.extend(sequences.into_iter().map(Change::PutSequence));
-        changes.extend(of_parent);
+        let changes = [creation(NewTable { table, indexes, maps, sequences }), of_parent].concat();
         if propose(session, context.state.version(), &changes).await?.is_some() {
             session.notices.extend(ancestry.notices.into_iter().chain(unused));
             if on_commit.is_some() {
@@ -211,16 +226,20 @@ impl Ancestry {
     ) -> Result<(TableDraft, Self), Report> {
         if let Some(whole) = whole {
             partitions::refuse_persistence(context, &whole, temporary, "create")?;
-            let bound =
-                partition_bounds::bound(session, &whole, name, create.for_values.as_ref()).await?;
+            let bound = partition_bounds::bound(
+                session,
+                &whole,
+                name,
+                create.partition_of.as_ref().map(|(_, bound)| bound),
+            )
+            .await?;
             let draft = partitions::complete(draft, name, &whole, context)?;
             return Ok((
                 draft,
                 Self { parents: vec![whole], bound: Some(bound), notices: Vec::new() },
             ));
         }
-        let parents =
-            inherits::parents(context, create.inherits.as_deref().unwrap_or_default(), temporary)?;
+        let parents = inherits::parents(context, &create.inherits, temporary)?;
         if parents.is_empty() {
             return Ok((draft, Self { parents, bound: None, notices: Vec::new() }));
         }
@@ -266,22 +285,10 @@ fn on_commit(create: &CreateTable, temporary: bool) -> Result<Option<OnCommit>, 
         ));
     }
     Ok(match create.on_commit {
-        Some(sqlparser::ast::OnCommit::DeleteRows) => Some(OnCommit::DeleteRows),
-        Some(sqlparser::ast::OnCommit::Drop) => Some(OnCommit::Drop),
-        Some(sqlparser::ast::OnCommit::PreserveRows) | None => None,
+        Some(create::OnCommit::DeleteRows) => Some(OnCommit::DeleteRows),
+        Some(create::OnCommit::Drop) => Some(OnCommit::Drop),
+        Some(create::OnCommit::PreserveRows) | None => None,
     })
-}
-
-fn refuse_unknown(create: &CreateTable) -> Result<(), Report> {
-    let refused = [
-        (create.like.is_some(), "CREATE TABLE … LIKE"),
-        (create.or_replace, "CREATE OR REPLACE TABLE"),
-        (create.external, "CREATE EXTERNAL TABLE"),
-    ];
-    match refused.iter().find(|(is_there, _)| *is_there) {
-        Some((_, what)) => Err(Report::unsupported(what)),
-        None => Ok(()),
-    }
 }
 
 /// The table as the statement says it; `whole` is that of PARTITION OF, which has the columns.
@@ -298,8 +305,8 @@ fn draft(
             Column { attnum: attnum(at)?, default: None, generated: None, ..column.clone() };
         draft.columns.push(Column { inheritance: Inheritance::default(), ..plain });
     }
-    if let Some(query) = &create.query {
-        let parsed = prepared.statement.with_statement(Statement::Query(query.clone()));
+    if let Some(query) = create.query() {
+        let parsed = prepared.statement.with_statement(Statement::Query(Box::new(query.clone())));
         let bound = session.prepare(&parsed, parameter_types(prepared))?;
         if let Some(changes) = &session.schema_changes {
             bound.bound.accesses.relations.iter().for_each(|used| changes.note_read(used.relation));
@@ -314,9 +321,9 @@ fn draft(
         };
         for (at, column) in query.columns.iter().enumerate() {
             let shown = create
-                .columns
-                .get(at)
-                .map_or_else(|| column.name.clone(), |c| schema::names::folded(&c.name));
+                .columns()
+                .nth(at)
+                .map_or_else(|| column.name.clone(), |c| c.name.name.clone());
             if draft.columns.iter().any(|c| c.name == shown) {
                 return Err(Report::new(
                     SqlState::DUPLICATE_COLUMN,
@@ -341,26 +348,23 @@ fn draft(
         }
         return Ok(draft);
     }
-    for column in &create.columns {
-        match like_of(&column.data_type).filter(|_| column.name.value == LIKE_COLUMN) {
-            Some(like) => like::expand(&mut draft, &like, context)?,
-            None if column.name.value == TYPE_COLUMN => {
-                draft.add_type(&column.data_type, context)?
-            }
-            None if draft.of_type.is_some() || whole.is_some() => {
+    if let Some(of) = &create.of_type {
+        draft.add_type(&of.clone().into(), context)?;
+    }
+    for element in &create.elements {
+        match element {
+            TableElement::Like(like) => like::expand(&mut draft, like, context)?,
+            TableElement::Column(column) if column.ty.is_none() => {
                 draft.add_options(column, name, context)?
             }
-            None => draft.add_column(column, name, context)?,
+            TableElement::Column(column) => draft.add_column(column, name, context)?,
+            TableElement::Constraint(_) => {}
         }
     }
-    for constraint in &create.constraints {
-        draft.add_constraint(constraint)?;
-    }
+    create.constraints().try_for_each(|constraint| draft.add_constraint(constraint))?;
     if whole.is_some() {
         // The others are as the partitioned table has them.
-        draft.columns.retain(|column| {
-            create.columns.iter().any(|said| schema::names::folded(&said.name) == column.name)
-        });
+        draft.columns.retain(|column| create.columns().any(|said| said.name.name == column.name));
     }
     Ok(draft)
 }
@@ -377,22 +381,14 @@ async fn fill(
     query: &Query,
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
-    if create.with_data.as_ref().is_some_and(|w| w.to_string().contains("NO DATA")) {
+    if create.contents.as_ref().is_some_and(|contents| !contents.with_data) {
         return Ok(StatementResult::Command("CREATE TABLE AS".into()));
     }
     // Changes in WITH stand before the whole statement.
-    let with = query.with.as_ref().filter(|with| with.cte_tables.iter().any(binder::is_change));
-    let text = match with {
-        Some(with) => {
-            format!("{with} INSERT INTO {} {}", create.name, Query { with: None, ..query.clone() })
-        }
-        None => format!("INSERT INTO {} {query}", create.name),
-    };
-    let mut parsed = syntax::parse::parse_generated(&text)?
-        .into_iter()
-        .next()
-        .ok_or_else(|| Report::internal("no statement"))?;
-    parsed.names.clone_from(&prepared.statement.names);
+    let mut source = query.clone();
+    let with = source.with.take_if(|with| with.queries.iter().any(|it| it.query.is_dml()));
+    let insert = Query { with, ..source.inserted(create.name.clone(), Vec::new(), None) };
+    let parsed = prepared.statement.with_statement(Statement::Query(Box::new(insert)));
     let mut insert = Prepared::bind(session, &parsed, parameter_types(prepared))?;
     insert.allow_insert(session);
     let insert = Arc::new(insert);

@@ -6,8 +6,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use sqlparser::ast::GeneratedAs;
-use syntax::sequence_options::SequenceOptions;
+use syntax::clause::sequence::SequenceOptions;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::redefine;
@@ -22,7 +21,7 @@ pub(super) async fn add(
     session: &mut SessionState,
     table: Oid,
     name: &str,
-    generated_as: GeneratedAs,
+    is_always: bool,
     options: &SequenceOptions,
 ) -> Result<(), Report> {
     let mut ids = Ids::take(session, 1).await?;
@@ -42,7 +41,7 @@ pub(super) async fn add(
         if column.default.is_some() {
             return unfit("already has a default value");
         }
-        column.generated = Some(identity_kind(column.ty, generated_as)?);
+        column.generated = Some(identity_kind(column.ty, is_always)?);
         let owned = OwnedSequence {
             column: name.to_owned(),
             ty: column.ty,
@@ -63,7 +62,7 @@ pub(super) async fn alter(
     session: &mut SessionState,
     table: Oid,
     name: &str,
-    generated_as: Option<GeneratedAs>,
+    is_always: Option<bool>,
     options: &SequenceOptions,
 ) -> Result<(), Report> {
     if options.owned_by.is_some() || options.ty.is_some() {
@@ -84,8 +83,8 @@ pub(super) async fn alter(
             );
             return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
-        if let Some(generated_as) = generated_as {
-            column.generated = Some(identity_kind(column.ty, generated_as)?);
+        if let Some(is_always) = is_always {
+            column.generated = Some(identity_kind(column.ty, is_always)?);
         }
         let attnum = column.attnum;
         let is_its =

@@ -8,7 +8,8 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use sqlparser::ast::AlterTableOperation;
+use syntax::ast::Ident;
+use syntax::table::action::TableAction;
 
 use crate::change::proposal::redefine;
 use crate::change::table_locks::locked;
@@ -45,13 +46,8 @@ pub(super) async fn add_check(
             change_check(session, oid, &added.name, |inheritance| inheritance.parents += 1).await?;
             continue;
         }
-        let draft = CheckDraft {
-            name: Some(added.name.clone()),
-            expression: added.expression.clone(),
-            no_inherit: false,
-            not_valid: added.not_valid,
-            inheritance: Inheritance::FROM_PARENT,
-        };
+        let like = CheckDraft::like(&added, Inheritance::FROM_PARENT)?;
+        let draft = CheckDraft { not_valid: added.not_valid, ..like };
         alter_table::add_check(session, oid, draft).await?;
         waiting.extend(children(session, oid));
     }
@@ -80,11 +76,11 @@ pub(super) async fn drop_constraint(
     session: &mut SessionState,
     table: &Arc<Table>,
     name: &str,
-    operation: &AlterTableOperation,
+    action: &TableAction,
     only: bool,
 ) -> Result<(), Report> {
     let Some(check) = table.checks.iter().find(|check| check.name == name) else {
-        return drop_key(session, table, name, operation).await;
+        return drop_key(session, table, name, action).await;
     };
     if check.inheritance.is_inherited() {
         return Err(invalid(format!(
@@ -95,7 +91,7 @@ pub(super) async fn drop_constraint(
     let mut waiting = vec![(table.oid, check.no_inherit)];
     while let Some((oid, stays_here)) = waiting.pop() {
         let children: Vec<Oid> = session.state().children(oid).map(|child| child.oid).collect();
-        alter_table::plain(session, oid, operation).await?;
+        alter_table::action(session, oid, action).await?;
         for child in children.into_iter().filter(|_| !stays_here) {
             let child = locked(session, child).await?;
             let has_it = |check: &&Check| check.name == name && check.inheritance.is_inherited();
@@ -118,7 +114,7 @@ async fn drop_key(
     session: &mut SessionState,
     table: &Table,
     name: &str,
-    operation: &AlterTableOperation,
+    action: &TableAction,
 ) -> Result<(), Report> {
     let state = session.state();
     let whole = table
@@ -132,17 +128,17 @@ async fn drop_key(
             table.name
         )));
     }
-    alter_table::plain(session, table.oid, operation).await?;
+    alter_table::action(session, table.oid, action).await?;
     for partition in
         state.descendants(table.oid).iter().filter(|_| table.is_declaratively_partitioned())
     {
         let Some(own) = same_key(table, name, partition) else { continue };
-        let name = sqlparser::ast::Ident::with_quote('"', own);
+        let name = Ident::new(own);
         locked(session, partition.oid).await?;
-        alter_table::plain(
+        alter_table::action(
             session,
             partition.oid,
-            &AlterTableOperation::DropConstraint { if_exists: false, name, drop_behavior: None },
+            &TableAction::DropConstraint { if_exists: false, name, cascade: false },
         )
         .await?;
     }
@@ -154,14 +150,14 @@ pub(super) async fn of_constraint(
     session: &mut SessionState,
     table: &Arc<Table>,
     name: &str,
-    operation: &AlterTableOperation,
+    action: &TableAction,
     only: bool,
 ) -> Result<(), Report> {
-    let renames = matches!(operation, AlterTableOperation::RenameConstraint { .. });
+    let renames = matches!(action, TableAction::RenameConstraint { .. });
     let check = table.checks.iter().find(|check| check.name == name);
     let Some(check) = check.filter(|check| !check.no_inherit && (renames || check.not_valid))
     else {
-        return alter_table::plain(session, table.oid, operation).await;
+        return alter_table::action(session, table.oid, action).await;
     };
     if renames && check.inheritance.is_inherited() {
         return Err(invalid(format!("cannot rename inherited constraint \"{name}\"")));
@@ -172,7 +168,7 @@ pub(super) async fn of_constraint(
     })?;
     for heir in with_descendants(session, table, only) {
         locked(session, heir.oid).await?;
-        alter_table::plain(session, heir.oid, operation).await?;
+        alter_table::action(session, heir.oid, action).await?;
     }
     Ok(())
 }

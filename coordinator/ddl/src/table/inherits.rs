@@ -5,6 +5,7 @@
 //! is in [`query::access::table_tree`], what a change of a parent does to it in
 //! [`crate::table::alter_children`].
 
+use crate::expression::stored_expression::is_same;
 use std::sync::Arc;
 
 use catalog::objects::{Check, Column, Generated, Inheritance, Table};
@@ -13,7 +14,8 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use schema::names::split_name;
-use sqlparser::ast::ObjectName;
+use syntax::ast::ObjectName;
+use syntax::parse::parse_expression;
 
 use crate::change::proposal::redefine;
 use crate::change::table_locks::locked;
@@ -107,7 +109,10 @@ pub(super) fn merge(
                 column.not_null |= inherited.not_null;
                 if column.default.is_none() {
                     column.default.clone_from(&inherited.default);
-                } else if inherited.default.is_some() && column.default != inherited.default {
+                } else if let Some((own, other)) =
+                    column.default.as_ref().zip(inherited.default.as_ref())
+                    && !is_same(own, other)
+                {
                     conflicting.push(column.name.clone());
                 }
             }
@@ -209,7 +214,7 @@ fn merged_checks(
         parents.iter().flat_map(|parent| &parent.checks).filter(|check| !check.no_inherit)
     {
         match checks.iter_mut().find(|check| check.name.as_ref() == Some(&inherited.name)) {
-            Some(check) if check.expression == inherited.expression => {
+            Some(check) if check.expression == parse_expression(&inherited.expression)? => {
                 check.inheritance.parents += 1
             }
             Some(_) => {
@@ -220,12 +225,7 @@ fn merged_checks(
                 );
                 return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
             }
-            None => checks.push(CheckDraft {
-                name: Some(inherited.name.clone()),
-                expression: inherited.expression.clone(),
-                inheritance: Inheritance::FROM_PARENT,
-                ..CheckDraft::default()
-            }),
+            None => checks.push(CheckDraft::like(inherited, Inheritance::FROM_PARENT)?),
         }
     }
     for check in own {
@@ -374,7 +374,7 @@ pub(super) fn refuse_different_check(
     expression: &str,
 ) -> Result<(), Report> {
     let name = &check.name;
-    if check.expression != expression {
+    if !is_same(&check.expression, expression) {
         let message = format!(
             "child table \"{child}\" has different definition for check constraint \"{name}\""
         );

@@ -2,6 +2,8 @@
 //! that a bound stands for.
 
 use std::sync::Arc;
+use syntax::parse::parse_expression;
+use syntax::table::partition_clause::{BoundValues, PartitionBound as WrittenBound};
 
 use catalog::objects::Table;
 use catalog::objects::declarative_partitions::{
@@ -9,17 +11,15 @@ use catalog::objects::declarative_partitions::{
 };
 use common::collations::Collation;
 use common::datum::Datum;
-use common::error::{ErrorKind, Report, SqlError};
+use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::SqlType;
-use executor::inner_queries::has_row;
+use executor::inner_queries::{has_row, literal};
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use query::row_expression::RowExpression;
-use schema::partition_routing::{ends, part_sql};
-use sqlparser::ast::{Expr, ForValues, PartitionBoundValue};
-use types::format_settings::FormatSettings;
-use types::text::quoting::{quote_ident, quote_literal};
+use schema::partition_routing::ends;
+use syntax::ast::{Expr, ObjectName, Source, Test};
 
 use crate::change::table_locks::locked;
 use crate::definition::partition_key::invalid_partitioning;
@@ -30,14 +30,12 @@ pub(super) async fn bound(
     session: &mut SessionState,
     parent: &Table,
     name: &str,
-    tree: Option<&ForValues>,
+    tree: Option<&WrittenBound>,
 ) -> Result<PartitionBound, Report> {
     let context = DdlContext::of(session);
-    let bound = read(
-        &context,
-        parent,
-        tree.ok_or_else(|| Report::new(SqlState::SYNTAX_ERROR, "syntax error at end of input"))?,
-    )?;
+    let tree =
+        tree.ok_or_else(|| Report::new(SqlState::SYNTAX_ERROR, "syntax error at end of input"))?;
+    let bound = read(&context, parent, tree)?;
     let orders = parent.partition_key.as_ref().map_or(&[][..], |key| &key.orders);
     if let PartitionBound::Range { from, to } = &bound
         && bound.is_empty(orders)
@@ -47,12 +45,15 @@ pub(super) async fn bound(
             ends(parent, from),
             ends(parent, to)
         );
-        return Err(Report::new(
-            SqlState::INVALID_OBJECT_DEFINITION,
-            format!("empty range bound specified for partition \"{name}\""),
-        )
-        .with_kind(ErrorKind::EmptyRangeBound)
-        .with_detail(detail));
+        let message = format!("empty range bound specified for partition \"{name}\"");
+        let at = if let BoundValues::Range { from, .. } = &tree.values {
+            from[0].span
+        } else {
+            tree.span
+        };
+        return Err(at
+            .locate(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message))
+            .with_detail(detail));
     }
     refuse_modulus(&context, parent, &bound)?;
     let mut default = None;
@@ -79,11 +80,8 @@ pub(super) async fn bound(
         {
             locked(session, member).await?;
         }
-        let wanted = condition(parent, &bound).map(|condition| {
-            format!("SELECT 1 FROM {} WHERE {condition} LIMIT 1", qualified(&context, &default))
-        });
-        if let Some(wanted) = wanted
-            && has_row_now(session, &default, &wanted).await?
+        if let Some(wanted) = condition(parent, &bound)?
+            && has_row_now(session, &default, wanted).await?
         {
             let message = format!(
                 "updated partition constraint for default partition \"{}\" would be violated by \
@@ -96,15 +94,15 @@ pub(super) async fn bound(
     Ok(bound)
 }
 
-/// Whether a query of a table has a row in the newest state, whatever the transaction sees.
+/// Whether a condition holds for any of a table's newest rows, whatever the transaction sees.
 pub(super) async fn has_row_now(
     session: &mut SessionState,
     table: &Table,
-    text: &str,
+    condition: Expr,
 ) -> Result<bool, Report> {
     let session = &mut *AsOwner::of(session, table.oid)?;
     let snapshot = session.transaction.exchange_snapshot(None);
-    let found = has_row(session, text).await;
+    let found = has_row(session, Source::table(ObjectName::of_oid(table.oid)), condition).await;
     session.transaction.exchange_snapshot(snapshot);
     found
 }
@@ -135,13 +133,11 @@ fn refuse_modulus(
     Ok(())
 }
 
-pub(super) fn qualified(context: &DdlContext, table: &Table) -> String {
-    let schema =
-        context.state.schema(table.schema).map(|schema| schema.name.clone()).unwrap_or_default();
-    format!("{}.{}", quote_ident(&schema), quote_ident(&table.name))
-}
-
-fn read(context: &DdlContext, parent: &Table, tree: &ForValues) -> Result<PartitionBound, Report> {
+fn read(
+    context: &DdlContext,
+    parent: &Table,
+    tree: &WrittenBound,
+) -> Result<PartitionBound, Report> {
     let key = parent
         .partition_key
         .as_ref()
@@ -152,28 +148,29 @@ fn read(context: &DdlContext, parent: &Table, tree: &ForValues) -> Result<Partit
         return Err(Report::unsupported("a partition of a key in this collation"));
     }
     let constant = |expr: &Expr, ty: SqlType| -> Result<Datum, Report> {
-        let (text, settings) = (expr.to_string(), &context.settings);
-        let bound = binder::bind_expression_in("partition bound", &text, &[], ty, settings)
+        let settings = &context.settings;
+        let bound = binder::bind_expression_in("partition bound", expr, &[], ty, settings)
             .map_err(|e| e.report())?;
         RowExpression::compile(&bound.expr, &[], &[], ty, settings)?.evaluate(&[], &[])
     };
-    let end = |(value, column): (&PartitionBoundValue, &KeyPart<'_>)| match value {
-        PartitionBoundValue::MinValue => Ok(RangeEnd::Min),
-        PartitionBoundValue::MaxValue => Ok(RangeEnd::Max),
-        PartitionBoundValue::Expr(expr) => match constant(expr, column.ty)? {
-            Datum::Null => Err(invalid_partitioning("cannot specify NULL in range bound")),
-            value => Ok(RangeEnd::Value(value)),
-        },
-    };
-    match (key.strategy, tree) {
-        (PartitionStrategy::Hash, ForValues::Default) => {
+    let end =
+        |(value, column): (&Expr, &KeyPart<'_>)| match value.as_name().map(|it| it.name.as_str()) {
+            Some("minvalue") => Ok(RangeEnd::Min),
+            Some("maxvalue") => Ok(RangeEnd::Max),
+            _ => match constant(value, column.ty)? {
+                Datum::Null => Err(invalid_partitioning("cannot specify NULL in range bound")),
+                value => Ok(RangeEnd::Value(value)),
+            },
+        };
+    match (key.strategy, &tree.values) {
+        (PartitionStrategy::Hash, BoundValues::Default) => {
             Err(invalid_partitioning("a hash-partitioned table may not have a default partition"))
         }
-        (_, ForValues::Default) => Ok(PartitionBound::Default),
-        (PartitionStrategy::List, ForValues::In(values)) => Ok(PartitionBound::List(
+        (_, BoundValues::Default) => Ok(PartitionBound::Default),
+        (PartitionStrategy::List, BoundValues::In(values)) => Ok(PartitionBound::List(
             values.iter().map(|value| constant(value, columns[0].ty)).collect::<Result<_, _>>()?,
         )),
-        (PartitionStrategy::Range, ForValues::From { from, to }) => {
+        (PartitionStrategy::Range, BoundValues::Range { from, to }) => {
             for (side, values) in [("FROM", from), ("TO", to)] {
                 if values.len() != columns.len() {
                     return Err(invalid_partitioning(format!(
@@ -181,12 +178,12 @@ fn read(context: &DdlContext, parent: &Table, tree: &ForValues) -> Result<Partit
                     )));
                 }
             }
-            let ends = |values: &[PartitionBoundValue]| {
+            let ends = |values: &[Expr]| {
                 values.iter().zip(&columns).map(end).collect::<Result<Vec<_>, _>>()
             };
             Ok(PartitionBound::Range { from: ends(from)?, to: ends(to)? })
         }
-        (PartitionStrategy::Hash, ForValues::With { modulus, remainder }) => {
+        (PartitionStrategy::Hash, BoundValues::Hash { modulus, remainder }) => {
             if *modulus == 0 {
                 return Err(invalid_partitioning(
                     "modulus for hash partition must be an integer value greater than zero",
@@ -197,62 +194,64 @@ fn read(context: &DdlContext, parent: &Table, tree: &ForValues) -> Result<Partit
                     "remainder for hash partition must be less than modulus",
                 ));
             }
-            Ok(PartitionBound::Hash { modulus: *modulus, remainder: *remainder })
+            Ok(PartitionBound::Hash { modulus: (*modulus).into(), remainder: (*remainder).into() })
         }
-        (strategy, _) => Err(invalid_partitioning(format!(
+        (strategy, _) => Err(tree.span.locate(invalid_partitioning(format!(
             "invalid bound specification for a {} partition",
             strategy.keyword().to_lowercase()
-        ))
-        .with_kind(ErrorKind::WrongBoundStrategy)),
+        )))),
     }
 }
 
-/// SQL that is true for the rows within a bound and for no others; `None` where none can say it.
-pub(super) fn condition(parent: &Table, bound: &PartitionBound) -> Option<String> {
-    let columns = parent.partition_key.as_ref()?.parts(parent);
-    // It is read as a value of what it is compared with.
-    let literal = |value: &Datum, ty: SqlType| {
-        quote_literal(&types::value::text_output::to_text(value, ty, &FormatSettings::default()))
+/// A condition that holds for the rows within a bound and for no others, if there is one.
+pub(super) fn condition(parent: &Table, bound: &PartitionBound) -> Result<Option<Expr>, Report> {
+    let parts = parent.partition_key.as_ref().map(|key| key.parts(parent)).unwrap_or_default();
+    let column = |part: &KeyPart<'_>| {
+        let value = if part.is_expression {
+            parse_expression(part.name)?
+        } else {
+            Expr::column([part.name])
+        };
+        Ok((value, part.ty))
     };
-    match bound {
-        PartitionBound::List(values) => {
-            let name = part_sql(columns.first()?);
-            let one = |value: &Datum| match value {
-                Datum::Null => format!("{name} IS NULL"),
-                value => format!("{name} IS NOT DISTINCT FROM {}", literal(value, columns[0].ty)),
-            };
-            Some(format!("({})", values.iter().map(one).collect::<Vec<_>>().join(" OR ")))
+    let columns = parts.iter().map(column).collect::<Result<Vec<_>, Report>>()?;
+    Ok(match (bound, columns.first()) {
+        (PartitionBound::List(values), Some((column, ty))) => {
+            Some(Expr::any(values.iter().map(|value| match value {
+                Datum::Null => column.clone().is(Test::Null),
+                value => column.clone().is_same(literal(value, *ty)),
+            })))
         }
-        PartitionBound::Range { from, to } => {
-            // An end counts up to its first MINVALUE or MAXVALUE, which says whether the rows at
-            // what is before are in.
-            let side = |ends: &[RangeEnd], (at_min, at_value, at_max): (&str, &str, &str)| {
-                let values: Vec<&Datum> = ends
-                    .iter()
-                    .map_while(
-                        |end| if let RangeEnd::Value(value) = end { Some(value) } else { None },
-                    )
-                    .collect();
-                let operator = match ends.get(values.len()) {
-                    None | Some(RangeEnd::Value(_)) => at_value,
-                    Some(RangeEnd::Min) => at_min,
-                    Some(RangeEnd::Max) => at_max,
-                };
-                if values.is_empty() {
-                    return "true".to_owned();
-                }
-                let names: Vec<String> = columns.iter().take(values.len()).map(part_sql).collect();
-                let values: Vec<String> = values
-                    .iter()
-                    .zip(&columns)
-                    .map(|(value, column)| literal(value, column.ty))
-                    .collect();
-                format!("({}) {operator} ({})", names.join(", "), values.join(", "))
-            };
-            let whole = columns.iter().map(|column| format!("{} IS NOT NULL", part_sql(column)));
-            let sides = [side(from, (">=", ">=", ">")), side(to, ("<", "<", "<="))];
-            Some(format!("({})", whole.chain(sides).collect::<Vec<_>>().join(" AND ")))
+        (PartitionBound::Range { from, to }, _) => {
+            let whole = columns.iter().map(|(column, _)| column.clone().is_not(Test::Null));
+            let sides =
+                [within(&columns, from, (">=", ">=", ">")), within(&columns, to, ("<", "<", "<="))];
+            Some(Expr::all(whole.chain(sides)))
         }
-        PartitionBound::Hash { .. } | PartitionBound::Default => None,
+        _ => None,
+    })
+}
+
+/// The condition for one end of a range. An end counts up to its first MINVALUE or MAXVALUE, which
+/// says whether the rows at what is before are in.
+fn within(
+    columns: &[(Expr, SqlType)],
+    ends: &[RangeEnd],
+    (at_min, at_value, at_max): (&str, &str, &str),
+) -> Expr {
+    let pairs = columns.iter().zip(ends).map_while(|((column, ty), end)| match end {
+        RangeEnd::Value(value) => Some((column.clone(), literal(value, *ty))),
+        _ => None,
+    });
+    let (mut names, mut values): (Vec<Expr>, Vec<Expr>) = pairs.unzip();
+    let operator = match ends.get(values.len()) {
+        None | Some(RangeEnd::Value(_)) => at_value,
+        Some(RangeEnd::Min) => at_min,
+        Some(RangeEnd::Max) => at_max,
+    };
+    match values.len() {
+        0 => true.into(),
+        1 => names.remove(0).binary(operator, values.remove(0)),
+        _ => Expr::row(names).binary(operator, Expr::row(values)),
     }
 }

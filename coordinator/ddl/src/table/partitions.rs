@@ -10,6 +10,8 @@ use crate::lookup::new_names::{constraint_names, generated_name};
 use crate::table::alter_foreign_key;
 use schema::foreign_keys::same_key;
 use std::sync::Arc;
+use syntax::ast::{Expr, ObjectName, Select, Source};
+use syntax::table::partition_clause;
 
 use catalog::objects::declarative_partitions::{PartitionBound, PartitionKey};
 use catalog::objects::{ForeignKey, Table};
@@ -21,7 +23,6 @@ use common::types::SqlType;
 use executor::inner_queries::rows_of;
 use executor::session::SessionState;
 use schema::partition_routing::Membership;
-use sqlparser::ast::{ForValues, ObjectName};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{redefine, with_next_epochs};
@@ -34,7 +35,7 @@ use crate::lookup::relations::missing_relation;
 use crate::table::add_key::add_unique;
 use crate::table::alter_table::has_rows;
 use crate::table::inherits;
-use crate::table::partition_bounds::{bound, condition, has_row_now, qualified};
+use crate::table::partition_bounds::{bound, condition, has_row_now};
 
 /// The partitioned table of a new partition, locked, with nothing in the way of its having one.
 pub(super) async fn prepare(session: &mut SessionState, table: Oid) -> Result<Arc<Table>, Report> {
@@ -64,7 +65,7 @@ pub(super) async fn prepare(session: &mut SessionState, table: Oid) -> Result<Ar
     if context.state.children(table.oid).next().is_some() {
         return Err(Report::unsupported("a partition of a table that others inherit from"));
     }
-    if has_rows(session, &context, &table).await? {
+    if has_rows(session, &table).await? {
         let message = format!(
             "cannot give table \"{}\" a partition because it has rows of its own",
             table.name
@@ -169,7 +170,7 @@ pub(super) async fn attach(
     session: &mut SessionState,
     parent: Oid,
     partition: &ObjectName,
-    tree: Option<&ForValues>,
+    tree: Option<&partition_clause::PartitionBound>,
 ) -> Result<(), Report> {
     let parent = prepare(session, parent).await?;
     let context = DdlContext::of(session);
@@ -245,19 +246,18 @@ async fn has_row_outside(
     bound: &PartitionBound,
 ) -> Result<bool, Report> {
     let context = DdlContext::of(session);
-    let mut outside = vec!["false".to_owned()];
+    let mut outside = Vec::new();
     let mut has_hash = false;
     let (mut whole, mut of_part) = (Arc::clone(parent), Some(bound.clone()));
     while let Some(bound) = of_part {
-        match (&bound, condition(&whole, &bound)) {
-            (_, Some(condition)) => outside.push(format!("NOT {condition}")),
+        match (&bound, condition(&whole, &bound)?) {
+            (_, Some(condition)) => outside.push(!condition),
             (PartitionBound::Default, None) => {
-                outside.extend(
-                    context
-                        .state
-                        .children(whole.oid)
-                        .filter_map(|other| condition(&whole, other.partition_bound.as_ref()?)),
-                );
+                for other in
+                    context.state.children(whole.oid).filter_map(|it| it.partition_bound.as_ref())
+                {
+                    outside.extend(condition(&whole, other)?);
+                }
             }
             (_, None) => has_hash = true,
         }
@@ -271,14 +271,8 @@ async fn has_row_outside(
         };
         (of_part, whole) = (whole.partition_bound.clone(), next);
     }
-    let name = qualified(&context, table);
-    if has_row_now(
-        session,
-        table,
-        &format!("SELECT 1 FROM {name} WHERE {} LIMIT 1", outside.join(" OR ")),
-    )
-    .await?
-    {
+
+    if has_row_now(session, table, Expr::any(outside)).await? {
         return Ok(true);
     }
     if !has_hash {
@@ -290,7 +284,8 @@ async fn has_row_outside(
     let membership = Membership::new(&context.state, &attached);
     let types: Vec<SqlType> = table.visible_columns().map(|column| column.ty).collect();
     let snapshot = session.transaction.exchange_snapshot(None);
-    let rows = rows_of(session, &format!("SELECT * FROM {name}"), &types).await;
+    let all = Select::of([Expr::star(None)]).reading(Source::table(ObjectName::of_oid(table.oid)));
+    let rows = rows_of(session, all.into(), &types).await;
     session.transaction.exchange_snapshot(snapshot);
     for row in rows? {
         if !membership.holds(&row)? {

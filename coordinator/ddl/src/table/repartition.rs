@@ -22,13 +22,11 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use partition::hash::buckets_for;
 use rpc::worker_api::LockMode;
-use schema::names::folded;
 use schema::storage_parameters::{
     COLOCATE_WITH, COLOCATION_GROUP, IndexShape, OF_POLICIES, OF_TABLES, PARTITIONS, POLICY,
     Parameter, SCOPE, SWITCHES, colocation, value,
 };
-use sqlparser::ast::{Expr, Ident};
-use syntax::statement::partition_clause::{Method, PartitionClause};
+use syntax::table::partition_clause::{Method, PartitionClause};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{propose_now, redefine};
@@ -37,7 +35,7 @@ use crate::change::transaction::end_alone;
 use crate::definition::index_builder::IndexDraft;
 use crate::definition::partition_policy::{self, can_be_set};
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
-use crate::definition::storage_parameters::{option_value, partition_options};
+use crate::definition::storage_parameters::partition_options;
 use crate::definition::switches;
 use crate::definition::table_builder::{PartitionOptions, TableBuilder, key_schema, sorted};
 use crate::lookup::context::DdlContext;
@@ -45,14 +43,11 @@ use crate::table::mirror;
 use crate::table::rewrite::{Rewrite, rewrite_into};
 
 /// SET or RESET of parameters as they are parsed.
-pub(crate) type Options = [(Ident, Option<Expr>)];
+pub(crate) type Options = [syntax::table::action::ChangedOption];
 
 /// Those that are set.
 pub(crate) fn parameters(options: &Options) -> Vec<Parameter> {
-    options
-        .iter()
-        .filter_map(|(name, value)| Some((folded(name), option_value(value.as_ref()?))))
-        .collect()
+    options.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect()
 }
 
 /// The parameters of a relation with those of its policy set or reset, and the policy that they
@@ -66,7 +61,7 @@ fn with_policy(
     let is_other = value(&set, POLICY).is_some_and(|policy| Some(policy) != value(before, POLICY));
     let goes = |name: &String| {
         OF_POLICIES.contains(&name.as_str())
-            && (is_other || options.iter().any(|(given, _)| folded(given) == *name))
+            && (is_other || options.iter().any(|(given, _)| given == name))
     };
     let after: Vec<Parameter> =
         before.iter().filter(|(name, _)| !goes(name)).cloned().chain(set).collect();
@@ -83,9 +78,9 @@ pub(crate) fn moves_rows(options: &Options) -> bool {
 /// Sets or resets the switches among some options.
 fn set_switches(table: &mut Table, options: &Options) {
     let is_switch = |name: &String| SWITCHES.contains(&name.as_str());
-    table.options.retain(|(name, _)| {
-        !(is_switch(name) && options.iter().any(|(given, _)| folded(given) == *name))
-    });
+    table
+        .options
+        .retain(|(name, _)| !(is_switch(name) && options.iter().any(|(given, _)| given == name)));
     table.options.extend(parameters(options).into_iter().filter(|(name, _)| is_switch(name)));
 }
 
@@ -101,7 +96,7 @@ pub(crate) async fn set(
     }
     if !options
         .iter()
-        .map(|(name, _)| folded(name))
+        .map(|(name, _)| name)
         .any(|name| OF_POLICIES.contains(&name.as_str()) || SWITCHES.contains(&name.as_str()))
     {
         return Ok(());
@@ -157,8 +152,7 @@ pub async fn hash_table(
     seen: &Table,
     partitions: u32,
 ) -> Result<(), Report> {
-    let option =
-        |name: &str, value: String| (Ident::new(name), Some(Expr::Identifier(Ident::new(value))));
+    let option = |name: &str, value: String| (name.to_owned(), Some(value));
     let options =
         [option(PARTITIONS, partitions.to_string()), option(POLICY, "dynamic".to_owned())];
     let is_alone = session.open_block(true);
@@ -197,12 +191,7 @@ async fn repartition(
         !SWITCHES.contains(&name.as_str()) && (clause.is_some() || can_be_set(name))
     });
     let context = DdlContext::of(session);
-    let hashed = PartitionClause {
-        method: Method::Hash,
-        columns: vec![String::new()],
-        splits: Vec::new(),
-        expressions: Vec::new(),
-    };
+    let hashed = PartitionClause::plain(Method::Hash, vec![String::new()]);
     let wish = partition_options(
         &given,
         clause.or(Some(&hashed).filter(|_| value(&given, COLOCATE_WITH).is_none())),

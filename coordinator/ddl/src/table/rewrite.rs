@@ -8,6 +8,7 @@
 //! others see the old rows until it commits.
 
 use std::sync::Arc;
+use syntax::parse::ParsedStatement;
 
 use bytes::Bytes;
 use catalog::objects::{
@@ -26,8 +27,8 @@ use executor::session::SessionState;
 use executor::session::definer::{AsOwner, prepare_as_server};
 use functions::context::SessionSettings;
 use partition::key::{KeyColumn, KeySchema};
+use syntax::ast::{Expr, Ident, ObjectName, Overriding, Query, Select, Source};
 use types::format_settings::FormatSettings;
-use types::text::quoting::quote_ident;
 use types::value::{text_input, text_output};
 
 use crate::change::ids::Ids;
@@ -40,8 +41,8 @@ use crate::expression::index_expression::bound_again;
 pub(crate) struct Rewrite {
     /// The new definition; its storage and its indexes are still the old ones.
     pub(crate) table: Table,
-    /// SQL over the old row for columns that do not stay as they are, by attnum.
-    pub(crate) values: Vec<(i16, String)>,
+    /// Values over the old row for columns that do not stay as they are, by attnum.
+    pub(crate) values: Vec<(i16, Expr)>,
     /// Columns that take their defaults, by attnum.
     pub(crate) fresh: Vec<i16>,
     /// Indexes that go.
@@ -49,7 +50,7 @@ pub(crate) struct Rewrite {
     /// What else changes with it.
     pub(crate) more: Vec<Change>,
     /// The query whose rows replace the old ones.
-    pub(crate) source: Option<String>,
+    pub(crate) source: Option<Select>,
 }
 
 /// The hidden table and its indexes, each paired with the one that it replaces.
@@ -246,37 +247,30 @@ async fn fill(
     hidden: &Table,
     rewrite: &Rewrite,
 ) -> Result<u64, Report> {
-    let quoted = |oid: Oid| format!("\"{}\"", oid.reference());
     let (mut names, mut values) = (Vec::new(), Vec::new());
     for column in hidden.visible_columns() {
         let is_stored = column.generated == Some(catalog::objects::Generated::Stored);
         if is_stored || rewrite.fresh.contains(&column.attnum) {
             continue;
         }
-        names.push(quote_ident(&column.name));
+        names.push(Ident::new(&column.name));
         let value = rewrite
             .values
             .iter()
             .find(|(attnum, _)| *attnum == column.attnum)
             .map(|(_, value)| value.clone());
-        let own = old.column(column.attnum).map(|c| quote_ident(&c.name)).unwrap_or_default();
-        values.push(value.unwrap_or(own));
+        values.extend(value.or_else(|| Some(Expr::column([&old.column(column.attnum)?.name]))));
     }
     if names.is_empty() {
         return Err(Report::unsupported("rewriting a table without other columns"));
     }
-    let own = || format!("SELECT {} FROM ONLY {}", values.join(", "), quoted(old.oid));
-    let source = rewrite.source.clone().unwrap_or_else(own);
-    let text = format!(
-        "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE {source}",
-        quoted(hidden.oid),
-        names.join(", ")
-    );
-    let parsed = syntax::parse::parse_generated(&text)?
-        .into_iter()
-        .next()
-        .ok_or_else(|| Report::internal("no statement"))?
-        .own();
+    let own = || Select::of(values).reading(Source::only(ObjectName::of_oid(old.oid)));
+    let source = Query::from(rewrite.source.clone().unwrap_or_else(own));
+    let parsed = ParsedStatement::built(source.inserted(
+        ObjectName::of_oid(hidden.oid),
+        names,
+        Some(Overriding::System),
+    ));
     let session = &mut *AsOwner::of(session, old.oid)?;
     // The table's own rows are all there, whatever its owner may see of them.
     let insert = match rewrite.source {

@@ -9,8 +9,8 @@ use common::ids::RelationId;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use schema::names::split_name;
-use syntax::statement::alter_table::AlterTable;
-use syntax::statement::partition_clause::SplitValue;
+use syntax::ast::Expr;
+use syntax::table::action::AlterTable;
 
 use crate::definition::split_points::range_lowers;
 use crate::lookup::context::DdlContext;
@@ -20,7 +20,7 @@ pub(crate) async fn execute(
     session: &SessionState,
     alter: &AlterTable,
     splits: bool,
-    bounds: &[Vec<SplitValue>],
+    bounds: &[Vec<Expr>],
 ) -> Result<(), Report> {
     let coordinator = &session.coordinator;
     let state = coordinator.state_for_plans().await?;
@@ -56,7 +56,7 @@ pub(crate) async fn execute(
     let is_bound =
         |key: &_| map.partitions.binary_search_by(|partition| partition.lower.cmp(key)).is_ok();
     if let Some((values, _)) = bounds.iter().zip(&keys).find(|(_, key)| !splits && !is_bound(key)) {
-        let values: Vec<String> = values.iter().map(|value| value.value.to_string()).collect();
+        let values: Vec<String> = values.iter().map(Expr::to_string).collect();
         return Err(Report::new(
             SqlState::INVALID_PARAMETER_VALUE,
             format!("\"{name}\" is not split at ({})", values.join(", ")),

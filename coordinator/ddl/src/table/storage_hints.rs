@@ -11,18 +11,15 @@ use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use rpc::stream_api::FIRST_PROTOCOL;
 use schema::built_in::objects::indexes_of;
-use schema::names::folded;
 use schema::storage_parameters::Parameter;
 use schema::storage_parameters::{MAINTENANCE, OF_JOBS};
-use sqlparser::ast::{Ident, ObjectName};
-use sqlparser::keywords::Keyword;
-use syntax::statement::alter_table::{StorageHint, TableAction};
+use syntax::ast::{Ident, ObjectName};
+use syntax::table::action::{StorageHint, TableAction};
 
 use crate::change::proposal::{propose_now, redefine};
 use crate::change::table_locks::locked;
 use crate::definition::expiry;
 use crate::definition::ignored_options::{check_table, is_of_indexes, is_of_tables};
-use crate::definition::storage_parameters::option_value;
 use crate::lookup::context::DdlContext;
 use crate::table::repartition::Options;
 
@@ -53,7 +50,7 @@ pub(crate) async fn alter_index(
     name: &ObjectName,
     options: &Options,
 ) -> Result<(), Report> {
-    let has_any = options.iter().any(|(name, _)| is_of_indexes(&folded(name)));
+    let has_any = options.iter().any(|(name, _)| is_of_indexes(name));
     let Some(found) = DdlContext::of(session).index(name)?.filter(|_| has_any) else {
         return Ok(());
     };
@@ -104,7 +101,7 @@ fn record_hints(state: &CatalogState, table: &mut Table, action: &TableAction) {
         // Older nodes would drop the hints from their copies of the catalog.
         _ if !state.all_speak(6) => {}
         TableAction::Storage { column: Some(name), hint, .. } => {
-            if let Some(attnum) = table.column_named(&folded(name)).map(|column| column.attnum) {
+            if let Some(attnum) = table.column_named(&name.name).map(|column| column.attnum) {
                 of_column(table.hints.column_mut(attnum), hint);
             }
         }
@@ -115,7 +112,9 @@ fn record_hints(state: &CatalogState, table: &mut Table, action: &TableAction) {
 
 fn of_table(state: &CatalogState, table: &mut Table, hint: &StorageHint) {
     let index = |table: &Table, name: &Ident| {
-        indexes_of(state, table).find(|index| index.name == folded(name)).map(|index| index.oid)
+        indexes_of(state, table)
+            .find(|index| index.name == name.name.clone())
+            .map(|index| index.oid)
     };
     match hint {
         StorageHint::Unlogged(is_unlogged) if !table.is_declaratively_partitioned() => {
@@ -129,8 +128,8 @@ fn of_table(state: &CatalogState, table: &mut Table, hint: &StorageHint) {
         }
         StorageHint::ReplicaColumns(word) => {
             table.hints.replica_identity = match word {
-                Keyword::FULL => ReplicaIdentity::Full,
-                Keyword::NOTHING => ReplicaIdentity::Nothing,
+                'f' => ReplicaIdentity::Full,
+                'n' => ReplicaIdentity::Nothing,
                 _ => ReplicaIdentity::Default,
             };
         }
@@ -139,7 +138,7 @@ fn of_table(state: &CatalogState, table: &mut Table, hint: &StorageHint) {
 }
 
 fn of_column(hints: &mut ColumnHints, hint: &StorageHint) {
-    let code = |name: &Ident| match name.value.to_ascii_lowercase().as_str() {
+    let code = |name: &Ident| match name.name.to_ascii_lowercase().as_str() {
         "default" => None,
         "extended" => Some('x'),
         other => other.chars().next(),
@@ -158,10 +157,9 @@ fn of_column(hints: &mut ColumnHints, hint: &StorageHint) {
 /// Sets or resets some of the options. One that is set again moves to the end.
 fn set(stored: &mut Vec<Parameter>, options: &Options, is_wanted: fn(&str) -> bool) {
     for (name, value) in options {
-        let name = folded(name);
-        if is_wanted(&name) {
-            stored.retain(|(known, _)| *known != name);
-            stored.extend(value.as_ref().map(|value| (name, option_value(value))));
+        if is_wanted(name) {
+            stored.retain(|(known, _)| known != name);
+            stored.extend(value.clone().map(|value| (name.clone(), value)));
         }
     }
 }

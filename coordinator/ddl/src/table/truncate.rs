@@ -1,6 +1,7 @@
 //! TRUNCATE, and new key spaces for tables that are emptied.
 
 use std::sync::Arc;
+use syntax::parse::ParsedStatement;
 
 use catalog::objects::{Sequence, SequencePosition, Table};
 use catalog::placement;
@@ -17,8 +18,8 @@ use schema::names::split_name;
 use schema::notes::Truncation;
 use schema::target_table::TargetTable;
 use schema::write_set::WriteSet;
-use sqlparser::ast::{CascadeOption, ObjectName, Truncate, TruncateIdentityOption};
-use types::text::quoting::quote_ident;
+use syntax::ast::{ObjectName, Query, RelationName};
+use syntax::table::Truncate;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, propose_now, too_many_attempts};
@@ -74,7 +75,7 @@ async fn renew(session: &mut SessionState, truncate: &Truncate) -> Result<Statem
         let mut changes = Vec::new();
         for table in &tables {
             renewed(&context.state, table, &mut ids, &mut changes)?;
-            if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
+            if truncate.restarts_identity {
                 changes.extend(restarted(&context.state, table));
             }
         }
@@ -106,8 +107,8 @@ fn notes_of(
     targets.retain(|target| is_sent(&target.table));
     let note = |(at, target): (usize, &Arc<TargetTable>)| {
         let truncation = Truncation {
-            cascades: matches!(truncate.cascade, Some(CascadeOption::Cascade)),
-            restarts_identity: matches!(truncate.identity, Some(TruncateIdentityOption::Restart)),
+            cascades: truncate.cascade,
+            restarts_identity: truncate.restarts_identity,
             is_last: at + 1 == targets.len(),
         };
         let (mut writes, group) = (WriteSet::default(), target.map.partitions.first()?.group);
@@ -129,15 +130,15 @@ fn truncated_tables(
     context: &DdlContext,
     truncate: &Truncate,
 ) -> Result<(Vec<Arc<Table>>, Vec<Report>), Report> {
-    let mut tables: Vec<Arc<Table>> = Vec::with_capacity(truncate.table_names.len());
-    for target in &truncate.table_names {
+    let mut tables: Vec<Arc<Table>> = Vec::with_capacity(truncate.tables.len());
+    for target in &truncate.tables {
         let is_materialized =
             context.table(&target.name)?.is_some_and(|table| table.materialized.is_some());
         if is_materialized || context.view(&target.name)?.is_some() {
             return Err(no_table(&target.name)?);
         }
         let table = context.table(&target.name)?.ok_or_else(|| missing_relation(&target.name))?;
-        if target.only && table.is_declaratively_partitioned() {
+        if target.is_only && table.is_declaratively_partitioned() {
             return Err(Report::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 "cannot truncate only a partitioned table",
@@ -146,7 +147,7 @@ fn truncated_tables(
                 "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
             ));
         }
-        let heirs = if target.only { Vec::new() } else { context.state.descendants(table.oid) };
+        let heirs = if target.is_only { Vec::new() } else { context.state.descendants(table.oid) };
         for table in std::iter::once(table).chain(heirs) {
             if !tables.iter().any(|known| known.oid == table.oid) {
                 tables.push(table);
@@ -161,7 +162,7 @@ fn truncated_tables(
             if tables.iter().any(|known| known.oid == child.oid) {
                 continue;
             }
-            if !matches!(truncate.cascade, Some(CascadeOption::Cascade)) {
+            if !truncate.cascade {
                 let message = "cannot truncate a table referenced in a foreign key constraint";
                 return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                     .with_detail(format!("Table \"{}\" references \"{}\".", child.name, table.name))
@@ -249,12 +250,12 @@ async fn delete_all(
     session.statement.ignores_row_events = true;
     // It removes all rows that there are now, whatever the transaction sees.
     let snapshot = session.transaction.exchange_snapshot(None);
-    let done = delete_from(session, &context, &tables).await;
+    let done = delete_from(session, &tables).await;
     session.transaction.exchange_snapshot(snapshot);
     session.statement.ignores_row_events = false;
     done?;
     write_notes(session, &mut notes_of(session, truncate, &tables)?).await?;
-    if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
+    if truncate.restarts_identity {
         session.begin_schema_changes().await?;
         let state = session.state();
         let changes: Vec<Change> =
@@ -265,19 +266,12 @@ async fn delete_all(
     Ok(StatementResult::Command("TRUNCATE TABLE".into()))
 }
 
-async fn delete_from(
-    session: &mut SessionState,
-    context: &DdlContext,
-    tables: &[Arc<Table>],
-) -> Result<(), Report> {
+async fn delete_from(session: &mut SessionState, tables: &[Arc<Table>]) -> Result<(), Report> {
     for table in tables {
-        let schema = context.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
-        let text =
-            format!("DELETE FROM ONLY {}.{}", quote_ident(&schema), quote_ident(&table.name));
-        let parsed = syntax::parse::parse_statements(&text)?
-            .into_iter()
-            .next()
-            .ok_or_else(|| Report::internal("no statement"))?;
+        let parsed = ParsedStatement::built(Query::delete(
+            RelationName::only(ObjectName::of_oid(table.oid)),
+            None,
+        ));
         let session = &mut *definer::AsOwner::of(session, table.oid)?;
         let delete = definer::prepare_as_server(session, &parsed, Vec::new())?;
         executor::execute::execute_inside(session, &delete).await?;

@@ -6,7 +6,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use sqlparser::ast::DataType;
+use syntax::ast::TypeName;
 
 use crate::change::proposal::redefine;
 use crate::definition::of_type::composite_type;
@@ -15,7 +15,7 @@ use crate::definition::of_type::composite_type;
 pub(super) async fn set(
     session: &mut SessionState,
     table: Oid,
-    of: Option<&DataType>,
+    of: Option<&TypeName>,
 ) -> Result<(), Report> {
     redefine(session, table, |table, context| {
         table.of_type = match of {

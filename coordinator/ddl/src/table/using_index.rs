@@ -8,8 +8,8 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use schema::names::folded;
-use sqlparser::ast::ConstraintUsingIndex;
+use syntax::ast::Ident;
+use syntax::table::constraint::Constraint;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::redefine;
@@ -21,10 +21,11 @@ use crate::table::add_key::add_unique;
 pub(super) async fn add(
     session: &mut SessionState,
     table: Oid,
-    given: &ConstraintUsingIndex,
+    given: &Constraint,
+    index: &Ident,
     is_primary: bool,
 ) -> Result<(), Report> {
-    if given.characteristics.as_ref().is_some_and(|given| given.deferrable == Some(true)) {
+    if given.attributes.timing.is_deferrable {
         return Err(Report::unsupported("a deferrable unique constraint"));
     }
     let context = DdlContext::of(session);
@@ -32,9 +33,9 @@ pub(super) async fn add(
         .state
         .table(table)
         .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
-    let old = folded(&given.index_name);
+    let old = index.name.clone();
     let index = fitting(&context, &found, &old)?;
-    let name = given.name.as_ref().map_or_else(|| old.clone(), folded);
+    let name = given.name.as_ref().map_or(&old, |it| &it.name).clone();
     if name != old {
         let message = format!(
             "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{old}\" to \"{name}\""

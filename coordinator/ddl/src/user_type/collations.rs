@@ -7,8 +7,9 @@ use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use schema::names::folded;
-use sqlparser::ast::{CreateCollation, CreateCollationDefinition, Expr, ObjectName, SqlOption};
+use syntax::ast::ObjectName;
+use syntax::clause::options::Parameter;
+use syntax::statement::user_type::CollationDefinition as Written;
 use types::text::collation::Rules;
 use types::text::quoting::quote_ident;
 
@@ -27,15 +28,17 @@ struct Rule {
 
 pub(crate) async fn create(
     session: &mut SessionState,
-    create: &CreateCollation,
+    name: &ObjectName,
+    if_not_exists: bool,
+    definition: &Written,
 ) -> Result<StatementResult, Report> {
     let done = || StatementResult::Command("CREATE COLLATION".into());
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
-        let (schema, name) = context.new_name(&create.name, false)?;
+        let (schema, name) = context.new_name(name, false)?;
         if context.settings.types.collation(&schema.name, &name).is_some() {
             let message = format!("collation \"{name}\" already exists");
-            if create.if_not_exists {
+            if if_not_exists {
                 session
                     .notices
                     .push(Report::new(SqlState::DUPLICATE_OBJECT, format!("{message}, skipping")));
@@ -43,8 +46,8 @@ pub(crate) async fn create(
             }
             return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
         }
-        let Rule { locale, is_deterministic, is_ascii, system_locale } = match &create.definition {
-            CreateCollationDefinition::From(other) => {
+        let Rule { locale, is_deterministic, is_ascii, system_locale } = match definition {
+            Written::From(other) => {
                 let other =
                     named_collation(other, &context.settings).map_err(|e| e.report())?.definition();
                 let own = context.settings.types.default_collation.filter(|_| other.oid == DEFAULT);
@@ -56,7 +59,7 @@ pub(crate) async fn create(
                     system_locale: other.system_locale.clone(),
                 }
             }
-            CreateCollationDefinition::Options(options) => rule(options)?,
+            Written::Options(options) => rule(options)?,
         };
         if system_locale.is_some() {
             context.state.require_protocol(6, "a collation with this locale")?;
@@ -81,22 +84,13 @@ pub(crate) async fn create(
     Err(too_many_attempts())
 }
 
-fn rule(options: &[SqlOption]) -> Result<Rule, Report> {
+fn rule(options: &[Parameter]) -> Result<Rule, Report> {
     let invalid = |message: String| Report::new(SqlState::INVALID_OBJECT_DEFINITION, message);
     let (mut provider, mut locale, mut is_deterministic) = ("libc".to_owned(), None, true);
     let mut ctype = None;
     for option in options {
-        let SqlOption::KeyValue { key, value } = option else {
-            return Err(Report::unsupported(format!("the option {option}")));
-        };
-        let text = match value {
-            Expr::Identifier(word) => folded(word),
-            Expr::Value(value) => {
-                value.value.clone().into_string().unwrap_or_else(|| value.to_string())
-            }
-            other => other.to_string(),
-        };
-        match folded(key).as_str() {
+        let text = option.text();
+        match option.name.as_str() {
             "provider" => provider = text.to_lowercase(),
             "locale" | "lc_collate" => locale = Some(text),
             "lc_ctype" => ctype = Some(text),

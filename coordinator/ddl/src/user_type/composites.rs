@@ -12,20 +12,16 @@ use common::types::SqlType;
 use common::user_types::{UserType, UserTypeKind};
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use schema::names::folded;
-use sqlparser::ast::{
-    AlterTableOperation, ColumnDef, DataType, Ident, ObjectName,
-    UserDefinedTypeCompositeAttributeDef,
-};
-use syntax::statement::alter_table::TableAction;
-use syntax::statement::alter_type::AttributeChange;
+use syntax::ast::{Ident, ObjectName, TypeName, TypedColumn};
+use syntax::statement::user_type::AttributeChange;
+use syntax::table::action::TableAction;
+use syntax::table::create::ColumnDefinition;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::definition::draft;
 use crate::lookup::collation_names::column_collation;
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::plain_name;
 use crate::table::alter_table;
 use crate::user_type::type_statements::display_name;
 
@@ -36,14 +32,14 @@ const ATTRIBUTES_MAX: usize = 1_600;
 pub(super) async fn create(
     session: &mut SessionState,
     name: &ObjectName,
-    columns: &[UserDefinedTypeCompositeAttributeDef],
+    columns: &[TypedColumn],
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
         let (schema, name) = context.new_type_name(name)?;
         let mut attributes: Vec<Attribute> = Vec::with_capacity(columns.len());
         for column in columns {
-            add(&context, &mut attributes, &column.name, &column.data_type, None)?;
+            add(&context, &mut attributes, &column.name, &column.ty, None)?;
             if let (Some(name), Some(added)) = (&column.collation, attributes.last_mut()) {
                 added.collation = column_collation(name, added.ty, &context.settings)?;
             }
@@ -82,14 +78,14 @@ pub(crate) async fn alter(
         if ty.rows().is_none() {
             return Err(Report::new(
                 SqlState::UNDEFINED_TABLE,
-                format!("relation \"{}\" does not exist", plain_name(name)),
+                format!("relation \"{}\" does not exist", name.dotted()),
             ));
         }
         let old =
             ty.rows().filter(|_| context.state.user_type(ty.oid).is_some()).ok_or_else(|| {
                 Report::new(
                     SqlState::WRONG_OBJECT_TYPE,
-                    format!("\"{}\" is not a composite type", plain_name(name)),
+                    format!("\"{}\" is not a composite type", name.dotted()),
                 )
             })?;
         let mut definition = old.definition().clone();
@@ -134,27 +130,19 @@ pub(crate) async fn alter(
 
 /// What ALTER TABLE says for the same.
 fn of_table(change: &AttributeChange) -> TableAction {
-    let operation = match change.clone() {
+    match change.clone() {
         AttributeChange::SetType { name, ty } => {
-            return TableAction::SetType { column: name, ty, collation: None, using: None };
+            TableAction::SetType { column: name, ty, collation: None, using: None }
         }
-        AttributeChange::Add { name, ty } => AlterTableOperation::AddColumn {
-            column_keyword: true,
+        AttributeChange::Add { name, ty } => TableAction::AddColumn {
             if_not_exists: false,
-            column_def: ColumnDef { name, data_type: ty, options: Vec::new() },
-            column_position: None,
+            column: Box::new(ColumnDefinition { ty: Some(ty), ..name.into() }),
         },
-        AttributeChange::Drop { name, .. } => AlterTableOperation::DropColumn {
-            has_column_keyword: true,
-            column_names: vec![name],
-            if_exists: true,
-            drop_behavior: None,
-        },
-        AttributeChange::Rename { name, to } => {
-            AlterTableOperation::RenameColumn { old_column_name: name, new_column_name: to }
+        AttributeChange::Drop { name, .. } => {
+            TableAction::DropColumn { column: name, if_exists: true, cascade: false }
         }
-    };
-    TableAction::Plain(Box::new(operation))
+        AttributeChange::Rename { name, to } => TableAction::RenameColumn { column: name, to },
+    }
 }
 
 fn apply(
@@ -178,16 +166,16 @@ fn apply(
         AttributeChange::Drop { name, if_exists } => match position(definition, name) {
             Some(at) => definition.attributes[at].dropped = true,
             None if *if_exists => {
-                let report = missing(&folded(name));
+                let report = missing(&name.name);
                 session.notices.push(Report::new(
                     SqlState::SUCCESSFUL_COMPLETION,
                     format!("{}, skipping", report.message),
                 ));
             }
-            None => return Err(missing(&folded(name))),
+            None => return Err(missing(&name.name)),
         },
         AttributeChange::SetType { name, ty: data_type } => {
-            let at = position(definition, name).ok_or_else(|| missing(&folded(name)))?;
+            let at = position(definition, name).ok_or_else(|| missing(&name.name))?;
             if let Some((table, column)) = context.first_column_of(ty) {
                 let message = format!(
                     "cannot alter type \"{type_name}\" because column \"{table}.{column}\" uses it"
@@ -202,10 +190,10 @@ fn apply(
             let at = position(definition, name).ok_or_else(|| {
                 Report::new(
                     SqlState::UNDEFINED_COLUMN,
-                    format!("column \"{}\" does not exist", folded(name)),
+                    format!("column \"{}\" does not exist", name.name.clone()),
                 )
             })?;
-            let to = folded(to);
+            let to = to.name.clone();
             if definition.named(&to).is_some() {
                 return Err(taken(&to, type_name));
             }
@@ -216,7 +204,7 @@ fn apply(
 }
 
 fn position(definition: &RowDefinition, name: &Ident) -> Option<usize> {
-    definition.named(&folded(name)).map(|(at, _)| at)
+    definition.named(&name.name).map(|(at, _)| at)
 }
 
 fn taken(name: &str, of: &str) -> Report {
@@ -231,11 +219,11 @@ fn add(
     context: &DdlContext,
     attributes: &mut Vec<Attribute>,
     name: &Ident,
-    data_type: &DataType,
+    data_type: &TypeName,
     to: Option<&UserType>,
 ) -> Result<(), Report> {
     let (ty, domain) = attribute_type(context, name, data_type)?;
-    let name = folded(name);
+    let name = name.name.clone();
     if attributes.iter().any(|other| !other.dropped && other.name == name) {
         return Err(match to {
             Some(of) => taken(&name, &of.name),
@@ -265,10 +253,10 @@ fn add(
 fn attribute_type(
     context: &DdlContext,
     name: &Ident,
-    data_type: &DataType,
+    data_type: &TypeName,
 ) -> Result<(SqlType, Option<Oid>), Report> {
     let named = named_type(data_type, &context.settings).map_err(|error| error.report())?;
-    draft::refuse_pseudo_type(&folded(name), named.ty)?;
+    draft::refuse_pseudo_type(&name.name, named.ty)?;
 
     Ok((named.ty, named.domain_oid()))
 }

@@ -1,8 +1,8 @@
 //! CREATE DOMAIN and ALTER DOMAIN, which come as a column definition and as ALTER TABLE
 //! ([`syntax::rewrite::domain`]).
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
+use syntax::parse::parse_expression;
 
 use binder::expr::type_name::{NamedType, named_type};
 use binder::pinning::pinned_text;
@@ -16,21 +16,16 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use functions::context::SessionSettings;
-use schema::names::folded;
-use sqlparser::ast::{
-    AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, DataType, Expr, ObjectName,
-    TableConstraint, visit_expressions_mut,
-};
-use syntax::rewrite::domain::VALUE;
-use syntax::statement::alter_table::TableAction;
-use types::text::quoting::quote_ident;
+use syntax::ast::{Expr, ObjectName, Select, Source, Test, TypeName};
+use syntax::statement::user_type::{DomainChange, VALUE};
+use syntax::table::constraint::{Constraint, ConstraintKind, Key};
+use syntax::table::create::ColumnDefinition;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::expression::defaults::default_text;
 use crate::lookup::collation_names::column_collation;
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::plain_name;
 use crate::lookup::signatures::PSEUDO_TYPES;
 use crate::user_type::type_statements::{display_name, rename_type};
 
@@ -38,18 +33,19 @@ use crate::user_type::type_statements::{display_name, rename_type};
 pub(crate) async fn create(
     session: &mut SessionState,
     name: &ObjectName,
-    column: &ColumnDef,
+    column: &ColumnDefinition,
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
         let (schema, name) = context.new_type_name(name)?;
-        let mut ids = Ids::take(session, column.options.len() + 2).await?;
+        let mut ids = Ids::take(session, column.constraints.len() + 2).await?;
         let (oid, array_oid) = (ids.oid()?, ids.oid()?);
-        let named = base_type(&column.data_type, &context)?;
+        let named = base_type(
+            column.ty.as_ref().ok_or_else(|| Report::internal("a domain has no type"))?,
+            &context,
+        )?;
         let over = named.domain_oid();
-        let collation = match column.options.iter().find_map(|option| {
-            if let ColumnOption::Collation(name) = &option.option { Some(name) } else { None }
-        }) {
+        let collation = match &column.collation {
             Some(name) => column_collation(name, named.ty, &context.settings)?,
             None => named.ty.domain_collation(),
         };
@@ -91,33 +87,34 @@ fn apply_constraints(
     context: &DdlContext,
     domain: &mut Domain,
     name: &str,
-    column: &ColumnDef,
+    column: &ColumnDefinition,
     ids: &mut Ids,
 ) -> Result<(), Report> {
-    let says = |wanted: &ColumnOption| column.options.iter().any(|option| option.option == *wanted);
-    if says(&ColumnOption::Null) && says(&ColumnOption::NotNull) {
+    let says = |wanted: &ConstraintKind| column.constraints.iter().any(|it| it.kind == *wanted);
+    if says(&ConstraintKind::Null) && says(&ConstraintKind::NotNull) {
         return Err(Report::new(SqlState::SYNTAX_ERROR, "conflicting NULL/NOT NULL constraints"));
     }
-    for option in &column.options {
-        let called = option.name.as_ref().map(folded);
-        match &option.option {
-            ColumnOption::Null | ColumnOption::Collation(_) => {}
-            ColumnOption::NotNull => domain.not_null = true,
-            ColumnOption::Default(_) if domain.default.is_some() => {
+    for option in &column.constraints {
+        let called = option.name.as_ref().map(|it| it.name.clone());
+        match &option.kind {
+            ConstraintKind::Null => {}
+            ConstraintKind::NotNull => domain.not_null = true,
+            ConstraintKind::Default(_) if domain.default.is_some() => {
                 return Err(Report::new(SqlState::SYNTAX_ERROR, "multiple default expressions"));
             }
-            ColumnOption::Default(default) => {
+            ConstraintKind::Default(default) => {
                 domain.default = Some(default_text(default, name, domain.base, context)?)
             }
-            ColumnOption::Check(check) => {
-                let called = called.or_else(|| check.name.as_ref().map(folded));
-                add_check(domain, name, called, &check.expr, ids.oid()?, &context.settings)?;
+            ConstraintKind::Check(check) => {
+                add_check(domain, name, called, check, ids.oid()?, &context.settings)?;
             }
 
-            ColumnOption::Unique(_) => return Err(not_possible("unique")),
-            ColumnOption::PrimaryKey(_) => return Err(not_possible("primary key")),
-            ColumnOption::ForeignKey(_) => return Err(not_possible("foreign key")),
-            other => return Err(Report::unsupported(format!("{other} in CREATE DOMAIN"))),
+            ConstraintKind::Key(Key { is_primary: false, .. }) => {
+                return Err(not_possible("unique"));
+            }
+            ConstraintKind::Key(_) => return Err(not_possible("primary key")),
+            ConstraintKind::ForeignKey(_) => return Err(not_possible("foreign key")),
+            _ => return Err(Report::unsupported("GENERATED in CREATE DOMAIN")),
         }
     }
     Ok(())
@@ -128,7 +125,7 @@ fn not_possible(kind: &str) -> Report {
 }
 
 /// The type that a domain is made over.
-fn base_type(name: &DataType, context: &DdlContext) -> Result<NamedType, Report> {
+fn base_type(name: &TypeName, context: &DdlContext) -> Result<NamedType, Report> {
     let shown = name.to_string().to_lowercase();
     let named = match PSEUDO_TYPES.contains(&shown.as_str()) {
         true => None,
@@ -157,25 +154,12 @@ fn add_check(
     oid: common::ids::Oid,
     settings: &SessionSettings,
 ) -> Result<(), Report> {
-    let mut condition = condition.clone();
-    // As PostgreSQL shows it.
-    let _ = visit_expressions_mut(&mut condition, |part: &mut Expr| {
-        if let Expr::Identifier(ident) = part
-            && folded(ident) == VALUE
-        {
-            *part = Expr::Identifier(VALUE.to_uppercase().as_str().into());
-        }
-        ControlFlow::<()>::Continue(())
-    });
-    let expression = condition.to_string();
-    // Its positions do not refer to the statement.
-    binder::bind_check(&expression, &[(VALUE.to_owned(), domain.base, None)], settings)
-        .map_err(|e| e.report().with(|fields| fields.position = None))?;
     let value = [(VALUE.to_owned(), domain.base, None)];
-    let meaning = |text: &str, settings: &SessionSettings| {
-        binder::bind_check(text, &value, settings).ok().map(|bound| bound.expr)
+    binder::bind_check(condition, &value, settings)?;
+    let meaning = |tree: &Expr, settings: &SessionSettings| {
+        Some(binder::bind_check(tree, &value, settings).ok()?.expr)
     };
-    let expression = pinned_text(&expression, settings, meaning)?;
+    let expression = pinned_text(condition, settings, meaning)?;
     let is_taken = |name: &str| domain.checks.iter().any(|check| check.name == name);
     let name = match called {
         Some(name) if is_taken(&name) => {
@@ -201,32 +185,21 @@ fn add_check(
 pub(crate) async fn alter(
     session: &mut SessionState,
     name: &ObjectName,
-    actions: &[TableAction],
+    action: &DomainChange,
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
         let ty = context.existing_type(name)?;
         let mut new = UserType::clone(&ty);
-        let mut ids = Ids::take(session, actions.len()).await?;
-        for action in actions {
-            let operation = match action {
-                TableAction::Rename(to) => {
-                    rename_type(&context, &mut new, &folded(to))?;
-                    continue;
-                }
-                TableAction::Plain(operation) => operation,
-                other => {
-                    return Err(Report::unsupported(format!("ALTER DOMAIN … {}", other.words())));
-                }
-            };
-            let domain_name = new.name.clone();
-            let UserTypeKind::Domain(domain) = &mut new.kind else {
-                return Err(Report::new(
-                    SqlState::WRONG_OBJECT_TYPE,
-                    format!("{} is not a domain", plain_name(name)),
-                ));
-            };
-            change(session, &context, &ty, domain, &domain_name, operation, ids.oid()?).await?;
+        let UserTypeKind::Domain(domain) = &mut new.kind else {
+            return Err(Report::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("{} is not a domain", name.dotted()),
+            ));
+        };
+        change(session, &context, &ty, domain, action).await?;
+        if let DomainChange::Rename(to) = action {
+            rename_type(&context, &mut new, &to.name)?;
         }
         if propose(session, context.state.version(), &[Change::AlterType(new)]).await?.is_some() {
             return Ok(StatementResult::Command("ALTER DOMAIN".into()));
@@ -240,97 +213,63 @@ async fn change(
     context: &DdlContext,
     ty: &Arc<UserType>,
     domain: &mut Domain,
-    name: &str,
-    operation: &AlterTableOperation,
-    oid: common::ids::Oid,
+    action: &DomainChange,
 ) -> Result<(), Report> {
-    let missing = |constraint: &str| {
-        Report::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!("constraint \"{constraint}\" of domain \"{name}\" does not exist"),
-        )
+    let name = &ty.name;
+    let position = |domain: &Domain, constraint: &str| {
+        domain.checks.iter().position(|check| check.name == constraint).ok_or_else(|| {
+            let message =
+                format!("constraint \"{constraint}\" of domain \"{name}\" does not exist");
+            Report::new(SqlState::UNDEFINED_OBJECT, message)
+        })
     };
-    match operation {
-        AlterTableOperation::AlterColumn { op, .. } => {
-            change_value(session, context, ty, domain, name, op).await?
+    match action {
+        DomainChange::Rename(_) => {}
+        DomainChange::SetNotNull(is_not_null) => {
+            if *is_not_null {
+                check_rows(session, context, ty, Expr::column([VALUE]).is_not(Test::Null), None)
+                    .await?;
+            }
+            domain.not_null = *is_not_null;
         }
-        AlterTableOperation::AddConstraint {
-            constraint: TableConstraint::Check(check),
-            not_valid,
-        } => {
-            add_check(
-                domain,
-                name,
-                check.name.as_ref().map(folded),
-                &check.expr,
-                oid,
-                &context.settings,
-            )?;
-            if let (Some(added), false) = (domain.checks.last(), not_valid) {
-                check_rows(session, context, ty, &added.expression, Some(&added.name)).await?;
+        DomainChange::SetDefault(value) => {
+            domain.default =
+                value.as_ref().map(|it| default_text(it, name, domain.base, context)).transpose()?
+        }
+        DomainChange::AddConstraint(Constraint {
+            name: called,
+            kind: ConstraintKind::Check(check),
+            attributes,
+            ..
+        }) => {
+            let (called, oid) =
+                (called.as_ref().map(|it| it.name.clone()), Ids::take(session, 1).await?.oid()?);
+            add_check(domain, name, called, check, oid, &context.settings)?;
+            if let (Some(added), false) = (domain.checks.last(), attributes.is_not_valid) {
+                let condition = parse_expression(&added.expression)?;
+                check_rows(session, context, ty, condition, Some(&added.name)).await?;
             }
         }
-        AlterTableOperation::AddConstraint { .. } => {
+        DomainChange::AddConstraint(_) => {
             return Err(Report::unsupported("a constraint of a domain that is no CHECK"));
         }
-        AlterTableOperation::DropConstraint { if_exists, name: constraint, .. } => {
-            let wanted = folded(constraint);
-            let before = domain.checks.len();
-            domain.checks.retain(|check| check.name != wanted);
-            if domain.checks.len() == before {
-                if !if_exists {
-                    return Err(missing(&wanted));
-                }
-                let report = missing(&wanted);
-                session.notices.push(Report::new(
-                    SqlState::SUCCESSFUL_COMPLETION,
-                    format!("{}, skipping", report.message),
-                ));
+        DomainChange::DropConstraint { if_exists, name } => match position(domain, &name.name) {
+            Ok(at) => _ = domain.checks.remove(at),
+            Err(report) if *if_exists => {
+                let message = format!("{}, skipping", report.message);
+                session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
             }
+            Err(report) => return Err(report),
+        },
+        DomainChange::RenameConstraint { from: old_name, to: new_name } => {
+            let at = position(domain, &old_name.name)?;
+            domain.checks[at].name = new_name.name.clone();
         }
-        AlterTableOperation::RenameConstraint { old_name, new_name } => {
-            let wanted = folded(old_name);
-            let check = domain
-                .checks
-                .iter_mut()
-                .find(|check| check.name == wanted)
-                .ok_or_else(|| missing(&wanted))?;
-            check.name = folded(new_name);
+        DomainChange::ValidateConstraint(constraint) => {
+            let check = &domain.checks[position(domain, &constraint.name)?];
+            let condition = parse_expression(&check.expression)?;
+            check_rows(session, context, ty, condition, Some(&check.name)).await?;
         }
-        AlterTableOperation::ValidateConstraint { name: constraint } => {
-            let wanted = folded(constraint);
-            let check = domain
-                .checks
-                .iter()
-                .find(|check| check.name == wanted)
-                .ok_or_else(|| missing(&wanted))?;
-            check_rows(session, context, ty, &check.expression, Some(&check.name)).await?;
-        }
-        other => return Err(Report::unsupported(format!("ALTER DOMAIN … {other}"))),
-    }
-    Ok(())
-}
-
-/// SET and DROP of NOT NULL and DEFAULT.
-async fn change_value(
-    session: &mut SessionState,
-    context: &DdlContext,
-    ty: &UserType,
-    domain: &mut Domain,
-    name: &str,
-    op: &AlterColumnOperation,
-) -> Result<(), Report> {
-    match op {
-        AlterColumnOperation::SetNotNull => {
-            check_rows(session, context, ty, "value IS NOT NULL", None).await?;
-            domain.not_null = true;
-        }
-        AlterColumnOperation::DropNotNull => domain.not_null = false,
-        AlterColumnOperation::SetDefault { value } => {
-            domain.default = Some(default_text(value, name, domain.base, context)?)
-        }
-        AlterColumnOperation::DropDefault => domain.default = None,
-        other => return Err(Report::unsupported(format!("ALTER DOMAIN … {other}"))),
     }
     Ok(())
 }
@@ -342,19 +281,21 @@ async fn check_rows(
     session: &mut SessionState,
     context: &DdlContext,
     ty: &UserType,
-    condition: &str,
+    condition: Expr,
     constraint: Option<&str>,
 ) -> Result<(), Report> {
     for (table, attnum) in context.columns_of_domain(ty)? {
-        let schema = context.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
         let name = table.column(attnum).map(|column| column.name.as_str()).unwrap_or_default();
-        let (quoted, relation) =
-            (quote(name), format!("{}.{}", quote(&schema), quote(&table.name)));
-        let text = format!(
-            "SELECT 1 FROM (SELECT {quoted} AS value FROM ONLY {relation}) AS t WHERE NOT \
-             ({condition}) LIMIT 1"
-        );
-        if executor::inner_queries::has_row(&mut *AsOwner::of(session, table.oid)?, &text).await? {
+        let values = Select::of([Expr::column([name]).named(VALUE)])
+            .reading(Source::only(ObjectName::of_oid(table.oid)));
+        let session = &mut *AsOwner::of(session, table.oid)?;
+        if executor::inner_queries::has_row(
+            session,
+            Source::query(values).named("t"),
+            !condition.clone(),
+        )
+        .await?
+        {
             let (code, message) = match constraint {
                 Some(_) => {
                     (SqlState::CHECK_VIOLATION, "contains values that violate the new constraint")
@@ -368,8 +309,4 @@ async fn check_rows(
         }
     }
     Ok(())
-}
-
-fn quote(name: &str) -> String {
-    quote_ident(name)
 }

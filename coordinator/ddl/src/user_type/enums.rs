@@ -8,12 +8,11 @@ use common::sqlstate::SqlState;
 use common::user_types::{UserType, UserTypeKind};
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use sqlparser::ast::{AlterTypeAddValue, AlterTypeAddValuePosition, Ident, ObjectName};
+use syntax::ast::ObjectName;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::plain_name;
 use crate::user_type::type_statements::display_name;
 
 /// The most bytes of a label.
@@ -22,7 +21,7 @@ const LABEL_BYTES_MAX: usize = 63;
 pub(super) async fn create_enum(
     session: &mut SessionState,
     name: &ObjectName,
-    labels: &[Ident],
+    labels: &[String],
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
@@ -63,7 +62,7 @@ pub(super) fn enum_of(ty: &UserType, name: &ObjectName) -> Result<EnumDefinition
         UserTypeKind::Enum(ty) => Ok(ty.definition().clone()),
         _ => Err(Report::new(
             SqlState::WRONG_OBJECT_TYPE,
-            format!("{} is not an enum", plain_name(name)),
+            format!("{} is not an enum", name.dotted()),
         )),
     }
 }
@@ -72,13 +71,14 @@ pub(super) fn enum_of(ty: &UserType, name: &ObjectName) -> Result<EnumDefinition
 pub(super) fn add_label(
     session: &mut SessionState,
     definition: &mut EnumDefinition,
-    add: &AlterTypeAddValue,
+    (label, if_not_exists): (&str, bool),
+    neighbour: Option<&(bool, String)>,
     oid: Oid,
 ) -> Result<bool, Report> {
-    let name = label_name(&add.value)?;
+    let name = label_name(label)?;
     if definition.label_named(&name).is_some() {
         let report = label_exists(&name);
-        if !add.if_not_exists {
+        if !if_not_exists {
             return Err(report);
         }
         session.notices.push(report.with(|report| {
@@ -87,17 +87,12 @@ pub(super) fn add_label(
         }));
         return Ok(false);
     }
-    let position = |neighbor: &Ident| {
-        definition
-            .labels
-            .iter()
-            .position(|l| l.name == neighbor.value)
-            .ok_or_else(|| unknown_label(&neighbor.value))
-    };
-    let at = match &add.position {
+    let at = match neighbour {
         None => definition.labels.len(),
-        Some(AlterTypeAddValuePosition::Before(neighbor)) => position(neighbor)?,
-        Some(AlterTypeAddValuePosition::After(neighbor)) => position(neighbor)? + 1,
+        Some((is_before, other)) => {
+            let at = definition.labels.iter().position(|it| it.name == *other);
+            at.ok_or_else(|| unknown_label(other))? + usize::from(!is_before)
+        }
     };
     let before = at.checked_sub(1).and_then(|at| definition.labels.get(at)).map(|l| l.value);
     let following = definition.labels.get(at).map(|l| l.value);
@@ -134,15 +129,12 @@ pub(super) fn rename_label(
     Ok(())
 }
 
-pub(super) fn label_name(ident: &Ident) -> Result<String, Report> {
-    if ident.value.len() > LABEL_BYTES_MAX {
-        return Err(Report::new(
-            SqlState::INVALID_NAME,
-            format!("invalid enum label \"{}\"", ident.value),
-        )
-        .with_detail(format!("Labels must be {LABEL_BYTES_MAX} bytes or less.")));
+pub(super) fn label_name(label: &str) -> Result<String, Report> {
+    if label.len() > LABEL_BYTES_MAX {
+        return Err(Report::new(SqlState::INVALID_NAME, format!("invalid enum label \"{label}\""))
+            .with_detail(format!("Labels must be {LABEL_BYTES_MAX} bytes or less.")));
     }
-    Ok(ident.value.clone())
+    Ok(label.to_owned())
 }
 
 fn unknown_label(name: &str) -> Report {

@@ -18,7 +18,8 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::split_name;
 use schema::routine_signatures::INTERNAL;
-use sqlparser::ast::{ObjectName, UserDefinedTypeRangeOption};
+use syntax::ast::{Call, Expr, Literal, ObjectName};
+use syntax::clause::options::Parameter;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
@@ -30,7 +31,7 @@ use crate::user_type::type_statements::display_name;
 pub(super) async fn create(
     session: &mut SessionState,
     name: &ObjectName,
-    options: &[UserDefinedTypeRangeOption],
+    options: &[Parameter],
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
@@ -93,13 +94,10 @@ fn multirange_name(
     context: &DdlContext,
     schema: &Schema,
     name: &str,
-    options: &[UserDefinedTypeRangeOption],
+    options: &[Parameter],
 ) -> Result<String, Report> {
-    let given = options.iter().find_map(|option| match option {
-        UserDefinedTypeRangeOption::MultirangeTypeName(name) => Some(split_name(name)),
-        _ => None,
-    });
-    let given = given.transpose()?;
+    let given = options.iter().find(|option| option.name == "multirange_type_name");
+    let given = given.map(|option| split_name(&option.object_name()?)).transpose()?;
     let multirange = match &given {
         Some((_, name)) => name.clone(),
         None if name.contains("range") => name.replacen("range", "multirange", 1),
@@ -120,15 +118,18 @@ fn multirange_name(
 /// The type of the bounds, and their collation.
 fn subtype(
     context: &DdlContext,
-    options: &[UserDefinedTypeRangeOption],
+    options: &[Parameter],
 ) -> Result<(SqlType, Option<Collation>), Report> {
     let (mut subtype, mut collation, mut difference) = (None, None, None);
     for option in options {
-        match option {
-            UserDefinedTypeRangeOption::Subtype(ty) => {
-                subtype = Some(sql_type(ty, &context.settings).map_err(|error| error.report())?)
+        match option.name.as_str() {
+            "subtype" => {
+                subtype = Some(
+                    sql_type(&option.type_name()?, &context.settings)
+                        .map_err(|error| error.report())?,
+                )
             }
-            UserDefinedTypeRangeOption::Canonical(_) => {
+            "canonical" => {
                 let message =
                     "cannot specify a canonical function without a pre-created shell type";
                 let hint = "Create the type as a shell type, then create its canonicalization \
@@ -137,10 +138,10 @@ fn subtype(
                     Report::new(SqlState::INVALID_OBJECT_DEFINITION, message).with_hint(hint)
                 );
             }
-            UserDefinedTypeRangeOption::Collation(name) => collation = Some(name),
-            UserDefinedTypeRangeOption::SubtypeDiff(name) => difference = Some(name),
-            UserDefinedTypeRangeOption::SubtypeOpClass(name) => {
-                let name = split_name(name)?.1;
+            "collation" => collation = Some(option.object_name()?),
+            "subtype_diff" => difference = Some(option.object_name()?),
+            "subtype_opclass" => {
+                let name = split_name(&option.object_name()?)?.1;
                 if schema::operator_classes::named("btree", &name).is_none() {
                     let message = format!(
                         "operator class \"{name}\" does not exist for access method \"btree\""
@@ -148,7 +149,13 @@ fn subtype(
                     return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
                 }
             }
-            UserDefinedTypeRangeOption::MultirangeTypeName(_) => {}
+            "multirange_type_name" => {}
+            other => {
+                return Err(Report::new(
+                    SqlState::SYNTAX_ERROR,
+                    format!("type attribute \"{other}\" not recognized"),
+                ));
+            }
         }
     }
     let subtype = subtype.ok_or_else(|| {
@@ -162,7 +169,7 @@ fn subtype(
                 "range collation specified but subtype does not support collation",
             ));
         }
-        Some(name) => column_collation(name, subtype, &context.settings)?,
+        Some(name) => column_collation(&name, subtype, &context.settings)?,
         None => subtype.domain_collation(),
     };
     if collation.is_some_and(|collation| !collation.definition().compares_bytes()) {
@@ -171,19 +178,11 @@ fn subtype(
     let subtype = if subtype.alias.is_some() { subtype } else { subtype.without_typmod() };
     // It would serve GiST indexes: it is looked for, and not kept.
     if let Some(name) = difference {
-        let null = format!("NULL::{}", binder::pinning::type_name(subtype.without_typmod()));
-        let call = binder::bind_expression(
-            &format!("{name}({null}, {null})"),
-            &[],
-            Scalar::Float8.into(),
-            &context.settings,
-        );
-        call.map_err(|error| {
-            error.report().with(|fields| {
-                fields.position = None;
-                fields.hint = None;
-            })
-        })?;
+        let null =
+            Expr::from(Literal::Null).cast(binder::pinning::type_name(subtype.without_typmod())?);
+        let call = Call::new(name, [null.clone(), null]).into();
+        binder::bind_expression(&call, &[], Scalar::Float8.into(), &context.settings)
+            .map_err(|error| error.report().with(|fields| fields.hint = None))?;
     }
     Ok((subtype, in_effect(collation, subtype, context.settings.types.default_collation)))
 }

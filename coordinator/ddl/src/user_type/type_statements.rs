@@ -1,6 +1,7 @@
 //! The entry point of CREATE TYPE and ALTER TYPE, and renaming, moving and dropping a type of any
 //! kind.
 
+use crate::user_type::{collations, domains};
 use std::sync::Arc;
 
 use catalog::objects::Schema;
@@ -13,8 +14,8 @@ use common::type_aliases::{AliasDefinition, TypeAlias};
 use common::user_types::{UserType, UserTypeKind};
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use schema::names::folded;
-use sqlparser::ast::{AlterTypeOperation, ObjectName, Statement, UserDefinedTypeRepresentation};
+use syntax::ast::ObjectName;
+use syntax::statement::user_type::{TypeAction, TypeStatement};
 use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
@@ -29,24 +30,24 @@ use crate::user_type::{composites, range_types};
 /// CREATE TYPE and ALTER TYPE.
 pub(crate) async fn execute(
     session: &mut SessionState,
-    tree: &Statement,
+    TypeStatement { name, action }: &TypeStatement,
 ) -> Result<StatementResult, Report> {
-    match tree {
-        Statement::CreateType {
-            name,
-            representation: Some(UserDefinedTypeRepresentation::Enum { labels }),
-        } => create_enum(session, name, labels).await,
-        Statement::CreateType {
-            name,
-            representation: Some(UserDefinedTypeRepresentation::Composite { attributes }),
-        } => composites::create(session, name, attributes).await,
-        Statement::CreateType {
-            name,
-            representation: Some(UserDefinedTypeRepresentation::Range { options }),
-        } => range_types::create(session, name, options).await,
-        Statement::CreateType { .. } => Err(Report::unsupported("a base type in CREATE TYPE")),
-        Statement::AlterType(alter) => alter_type(session, &alter.name, &alter.operation).await,
-        other => Err(Report::unsupported(format!("the statement {other}"))),
+    match action {
+        TypeAction::CreateEnum(labels) => create_enum(session, name, labels).await,
+        TypeAction::CreateComposite(attributes) => {
+            composites::create(session, name, attributes).await
+        }
+        TypeAction::CreateRange(options) => range_types::create(session, name, options).await,
+        TypeAction::CreateDomain(column) => domains::create(session, name, column).await,
+        TypeAction::CreateCollation { if_not_exists, definition } => {
+            collations::create(session, name, *if_not_exists, definition).await
+        }
+        TypeAction::AlterDomain(change) => domains::alter(session, name, change).await,
+        TypeAction::AlterAttributes(changes) => composites::alter(session, name, changes).await,
+        TypeAction::SetSchema(schema) => set_schema(session, name, &schema.name).await,
+        TypeAction::Rename(_) | TypeAction::AddLabel { .. } | TypeAction::RenameLabel { .. } => {
+            alter_type(session, name, action).await
+        }
     }
 }
 
@@ -96,31 +97,38 @@ pub(super) fn display_name(schema: &Schema, name: &str) -> String {
 async fn alter_type(
     session: &mut SessionState,
     name: &ObjectName,
-    operation: &AlterTypeOperation,
+    action: &TypeAction,
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
         let ty = context.existing_type(name)?;
         context.refuse_row_type(&ty)?;
         let mut new = UserType::clone(&ty);
-        let changed = match operation {
-            AlterTypeOperation::Rename(rename) => {
-                rename_type(&context, &mut new, &folded(&rename.new_name))?;
+        let changed = match action {
+            TypeAction::Rename(to) => {
+                rename_type(&context, &mut new, &to.name)?;
                 true
             }
-            AlterTypeOperation::AddValue(add) => {
+            TypeAction::AddLabel { if_not_exists, label, neighbour } => {
                 let mut definition = enum_of(&ty, name)?;
                 let mut ids = Ids::take(session, 1).await?;
-                let added = add_label(session, &mut definition, add, ids.oid()?)?;
+                let added = add_label(
+                    session,
+                    &mut definition,
+                    (label, *if_not_exists),
+                    neighbour.as_ref(),
+                    ids.oid()?,
+                )?;
                 new.kind = UserTypeKind::Enum(EnumType::intern(definition));
                 added
             }
-            AlterTypeOperation::RenameValue(rename) => {
+            TypeAction::RenameLabel { from, to } => {
                 let mut definition = enum_of(&ty, name)?;
-                rename_label(&mut definition, &rename.from.value, label_name(&rename.to)?)?;
+                rename_label(&mut definition, from, label_name(to)?)?;
                 new.kind = UserTypeKind::Enum(EnumType::intern(definition));
                 true
             }
+            _ => false,
         };
         if !changed
             || propose(session, context.state.version(), &[Change::AlterType(new)]).await?.is_some()
@@ -195,7 +203,7 @@ pub(crate) fn rename_definition(schema: &Schema, ty: &mut UserType) {
 }
 
 /// ALTER TYPE … SET SCHEMA.
-pub(crate) async fn set_schema(
+async fn set_schema(
     session: &mut SessionState,
     name: &ObjectName,
     schema: &str,

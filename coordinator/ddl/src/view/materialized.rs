@@ -16,10 +16,10 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use schema::names::split_name;
-use sqlparser::ast::helpers::stmt_create_table::CreateTableBuilder;
-use sqlparser::ast::{ColumnDef, CreateView, DataType, ObjectName};
-use syntax::rewrite::create_view::WITHOUT_DATA;
-use syntax::statement::object::ObjectKind;
+use syntax::ast::{Expr, ObjectName, Persistence, Select, Source};
+use syntax::clause::object_kind::ObjectKind;
+use syntax::statement::view::CreateView;
+use syntax::table::create::{CreateTable, TableContents, TableElement, TableSource};
 
 use crate::definition::storage_parameters::table_parameters;
 use crate::lookup::context::DdlContext;
@@ -33,32 +33,34 @@ pub(crate) async fn create(
     prepared: &Arc<Prepared>,
     create: &CreateView,
 ) -> Result<StatementResult, Report> {
-    if create.or_replace {
-        return Err(Report::new(
-            SqlState::SYNTAX_ERROR,
-            "syntax error at or near \"MATERIALIZED\"",
-        ));
-    }
-    let mut options = table_parameters(&create.options)?;
-    let without_data = options.iter().any(|(name, _)| name == WITHOUT_DATA);
-    options.retain(|(name, _)| name != WITHOUT_DATA);
-    let named = create.columns.iter().map(|column| ColumnDef {
-        name: column.name.clone(),
-        data_type: DataType::Text,
+    let options = table_parameters(&create.options)?;
+    let tree = CreateTable {
+        persistence: Persistence::Permanent,
+        if_not_exists: create.if_not_exists,
+        name: create.name.clone(),
+        elements: create
+            .columns
+            .iter()
+            .map(|name| TableElement::Column(name.clone().into()))
+            .collect(),
+        inherits: Vec::new(),
+        of_type: None,
+        partition_of: None,
+        partitioning: None,
         options: Vec::new(),
-    });
-    let tree = CreateTableBuilder::new(create.name.clone())
-        .columns(named.collect())
-        .query(Some(create.query.clone()))
-        .if_not_exists(create.if_not_exists)
-        .build();
+        on_commit: None,
+        contents: Some(TableContents {
+            source: TableSource::Query(create.query.clone()),
+            with_data: create.with_data,
+        }),
+    };
     let Some(oid) =
         create_table::materialized(session, prepared, &tree, &create.query, options).await?
     else {
         return Ok(StatementResult::Command("CREATE MATERIALIZED VIEW".into()));
     };
     views::check(session, oid).await?;
-    if without_data {
+    if !create.with_data {
         return Ok(StatementResult::Command("CREATE MATERIALIZED VIEW".into()));
     }
     let rows = refill(session, oid, true).await?;
@@ -95,8 +97,9 @@ async fn refill(session: &mut SessionState, oid: Oid, with_data: bool) -> Result
     let is_incremental = session.state().table(oid).is_some_and(|view| view.is_incremental());
     let counted =
         if is_incremental && with_data { Some(views::count(session, oid).await?) } else { None };
-    let nothing = if with_data && !is_incremental { "" } else { " WHERE false" };
-    let source = format!("SELECT * FROM \"{}\"{nothing}", defining_query(oid));
+    let filter = (!with_data || is_incremental).then(|| false.into());
+    let source = Select { filter, ..Select::of([Expr::star(None)]) }
+        .reading(Source::table(ObjectName::new([defining_query(oid)])));
     let written = rewrite::rewrite(session, oid, |_, old| {
         let materialized =
             old.materialized.clone().map(|query| Materialized { is_populated: with_data, ..query });

@@ -5,9 +5,11 @@ use catalog::objects::roles::{BOOTSTRAP, ObjectPrivileges};
 use catalog::state::changes::{Change, RoleChange};
 use common::error::Report;
 use common::ids::Oid;
-use executor::inner_queries::run_sql;
+use executor::inner_queries::{drop_table, run};
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use syntax::ast::ObjectName;
+use syntax::parse::parse_table;
 use views::{STATE_COLUMNS, STATE_SCHEMA, state_name};
 
 use crate::change::ids::Ids;
@@ -24,13 +26,13 @@ pub async fn provide_view_state(session: &mut SessionState, view: Oid) -> Result
     if session.state().table_named(STATE_SCHEMA, &state_name(view)).is_some() {
         return Ok(());
     }
-    run_sql(session, &format!("CREATE TABLE {STATE_SCHEMA}.{} {STATE_COLUMNS}", state_name(view)))
+    run(session, parse_table(ObjectName::new([STATE_SCHEMA, &state_name(view)]), STATE_COLUMNS)?)
         .await
 }
 
 /// Drops it.
 pub async fn drop_view_state(session: &mut SessionState, view: Oid) -> Result<(), Report> {
-    run_sql(session, &format!("DROP TABLE IF EXISTS {STATE_SCHEMA}.{}", state_name(view))).await
+    drop_table(session, ObjectName::new([STATE_SCHEMA, &state_name(view)])).await
 }
 
 async fn create_schema(session: &mut SessionState) -> Result<(), Report> {

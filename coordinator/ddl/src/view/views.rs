@@ -11,19 +11,17 @@ use common::types::SqlType;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
-use schema::names::folded;
-use sqlparser::ast::{
-    AlterColumnOperation, AlterTableOperation, CreateView, Expr, Ident, ObjectName, Statement,
-};
-use syntax::rewrite::create_view::CHECK_OPTION;
-use syntax::statement::alter_table::TableAction;
+use syntax::ast::{Expr, Ident, ObjectName};
+use syntax::statement::Statement;
+use syntax::statement::view::{CHECK_OPTION, CreateView};
+use syntax::table::action::TableAction;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::temporary_schema::prepare_temporary_schema;
 use crate::definition::draft::refuse_pseudo_type;
 use crate::definition::ignored_options;
-use crate::definition::storage_parameters::{option_value, table_parameters};
+use crate::definition::storage_parameters::table_parameters;
 use crate::dependency::relation_dependents::views_reading;
 use crate::expression::defaults::default_text;
 use crate::expression::stored_query::stored_query;
@@ -35,7 +33,7 @@ pub(crate) async fn create(
     prepared: &Prepared,
     create: &CreateView,
 ) -> Result<StatementResult, Report> {
-    let temporary = prepare_temporary_schema(session, &create.name, create.temporary).await?;
+    let temporary = prepare_temporary_schema(session, &create.name, create.is_temporary).await?;
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
         let columns = columns(session, prepared, create)?;
@@ -115,45 +113,24 @@ pub(crate) async fn alter(
                 default.map(|default| default_text(default, name, *ty, &context)).transpose()?;
             Ok::<_, Report>(())
         };
-        let operation = if let TableAction::Plain(operation) = action {
-            Some(operation.as_ref())
-        } else {
-            None
-        };
-        match (operation, action) {
-            (
-                Some(AlterTableOperation::AlterColumn {
-                    column_name,
-                    op: AlterColumnOperation::SetDefault { value },
-                }),
-                _,
-            ) => {
-                set_default(&mut view, column_name, Some(value))?;
+        match action {
+            TableAction::SetDefault { column, value } => {
+                set_default(&mut view, column, value.as_ref())?
             }
-            (
-                Some(AlterTableOperation::AlterColumn {
-                    column_name,
-                    op: AlterColumnOperation::DropDefault,
-                }),
-                _,
-            ) => {
-                set_default(&mut view, column_name, None)?;
-            }
-            (Some(AlterTableOperation::RenameColumn { old_column_name, new_column_name }), _) => {
+            TableAction::RenameColumn { column: old_column_name, to: new_column_name } => {
                 let at = column_position(&view, old_column_name)?;
-                let to = folded(new_column_name);
-                if column_position(&view, &Ident::with_quote('"', &to)).is_ok() {
+                let to = new_column_name.name.clone();
+                if column_position(&view, new_column_name).is_ok() {
                     let message =
                         format!("column \"{to}\" of relation \"{}\" already exists", view.name);
                     return Err(Report::new(SqlState::DUPLICATE_COLUMN, message));
                 }
                 view.columns[at].0 = to;
             }
-            (_, TableAction::Options(options)) => {
+            TableAction::Options(options) => {
                 for (name, value) in options {
-                    let name = folded(name);
-                    view.options.retain(|(known, _)| *known != name);
-                    view.options.extend(value.as_ref().map(|value| (name, option_value(value))));
+                    view.options.retain(|(known, _)| known != name);
+                    view.options.extend(value.clone().map(|value| (name.clone(), value)));
                 }
                 let schema = context
                     .state
@@ -172,7 +149,7 @@ pub(crate) async fn alter(
 }
 
 fn column_position(view: &View, column: &Ident) -> Result<usize, Report> {
-    let column = folded(column);
+    let column = column.name.clone();
     let missing = || {
         Report::new(
             SqlState::UNDEFINED_COLUMN,
@@ -233,7 +210,7 @@ fn columns(
     }
     let mut columns: Vec<(String, SqlType)> = Vec::with_capacity(query.columns.len());
     for (at, column) in query.columns.iter().enumerate() {
-        let name = create.columns.get(at).map_or_else(|| column.name.clone(), |c| folded(&c.name));
+        let name = create.columns.get(at).map_or_else(|| column.name.clone(), |c| c.name.clone());
         if columns.iter().any(|(other, _)| *other == name) {
             return Err(Report::new(
                 SqlState::DUPLICATE_COLUMN,

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::parse::parse_expression;
 
 use bytes::Bytes;
 use catalog::objects::{Enforcement, Index, Table, UniqueConstraint};
@@ -22,12 +23,15 @@ use partition::key::{KeyColumn, KeySchema};
 use query::inverted::{is_inverted, searched_columns};
 use query::stored_expression::IndexedValues;
 use rpc::worker_api::LockMode;
-use schema::names::index_expression_text;
 use schema::target_table::TargetTable;
 use schema::write_set::RowEvent;
-use types::text::quoting::quote_ident;
+use syntax::ast::{
+    Alias, Call, Cte, Expr, FromItem, Ident, Join, JoinCondition, JoinKind, ObjectName, Output,
+    Over, Query, Select, SortItem, Source, Test, TypeName, Window, With,
+};
+use syntax::position::Span;
 
-use crate::inner_queries::rows_with;
+use crate::inner_queries::{index_part, rows_with};
 use crate::locks::lock_rows::lock_keys;
 use crate::session::SessionState;
 
@@ -45,21 +49,21 @@ struct Constraint<'a> {
     index: Arc<Index>,
     indexed: IndexedValues,
     elements: Vec<Element<'a>>,
-    /// `FROM … WHERE …`: the rows that it is about.
-    source: String,
+    /// The rows that it is about, without outputs.
+    rows: Select,
 }
 
 struct Element<'a> {
     name: String,
-    sql: String,
+    value: Expr,
     ty: SqlType,
     operator: &'a str,
 }
 
 impl Element<'_> {
     /// Whether it conflicts with a value.
-    fn compared(&self, value: &str) -> String {
-        format!("{} {} {value}", self.sql, self.operator)
+    fn compared(&self, value: Expr) -> Expr {
+        self.value.clone().binary(self.operator, value)
     }
 
     /// Whether a value that conflicts with any value conflicts with itself.
@@ -69,12 +73,12 @@ impl Element<'_> {
 
     /// Whether it is this very value. The type may have no equality, or one that is too coarse, and
     /// its text depends on the session's settings. COALESCE gives both sides the same type.
-    fn is_identical(&self, value: &str) -> String {
-        let sql = &self.sql;
-        format!(
-            "pg_catalog.num_nulls({sql}) = 0 AND pg_catalog.record_image_eq(ROW(coalesce({sql}, \
-             {value})), ROW(coalesce({value}, {sql})))"
-        )
+    fn is_identical(&self, value: Expr) -> Expr {
+        let own = &self.value;
+        let is_there = Expr::call("num_nulls", [own.clone()]).binary("=", Expr::number(0));
+        let rows = [[own.clone(), value.clone()], [value, own.clone()]]
+            .map(|[one, other]| Expr::row([Expr::coalesce(one, other)]));
+        Expr::all([is_there, Expr::call("record_image_eq", rows)])
     }
 }
 
@@ -159,7 +163,7 @@ pub async fn validate(session: &mut SessionState, table: Oid, index: Oid) -> Res
 /// The first row of a query of two texts, in the newest state.
 async fn newest(
     session: &mut SessionState,
-    query: &str,
+    query: Query,
     parameters: Vec<(SqlType, Datum)>,
 ) -> Result<Option<Conflict>, Report> {
     let (snapshot, events) = (
@@ -191,31 +195,34 @@ impl<'a> Constraint<'a> {
                 .ok_or_else(|| Report::internal("the index of an exclusion constraint has gone"))?,
             &target.table,
         );
-        let elements = index.columns.iter().zip(&definition.operators).map(|(column, operator)| {
-            let (name, sql) = match (&column.expression, table.column(column.attnum)) {
-                (Some(expression), _) => {
-                    (index_expression_text(&expression.text), format!("({})", expression.text))
-                }
-                (None, column) => column
-                    .map(|column| (column.name.clone(), quote_ident(&column.name)))
-                    .unwrap_or_default(),
-            };
-            Element { name, sql, ty: column.ty(table), operator }
-        });
-        let predicate = index.predicate.as_ref().map_or("true", |predicate| &predicate.text);
-        let source = format!(
-            "FROM ONLY {}.{} WHERE ({predicate})",
-            quote_ident(&target.schema_name),
-            quote_ident(&table.name)
-        );
+        let element = |(column, operator): (_, &'a String)| {
+            let (name, value) = index_part(table, column)?;
+            Ok(Element { name, value, ty: column.ty(table), operator })
+        };
+        let elements = index.columns.iter().zip(&definition.operators).map(element);
+        let elements = elements.collect::<Result<_, Report>>()?;
+        let filter = index.predicate.as_ref().map(|it| parse_expression(&it.text)).transpose()?;
+        let source = Source::only(ObjectName::new([&target.schema_name, &table.name]));
+        let rows = Select { filter, ..Select::default() }.reading(source);
         Ok(Self {
             target,
             definition,
             indexed: IndexedValues::new(table, &index)?,
-            elements: elements.collect(),
-            source,
+            elements,
+            rows,
             index,
         })
+    }
+
+    /// A query of its rows.
+    fn select(&self, outputs: impl IntoIterator<Item = Output>) -> Select {
+        Select { outputs: outputs.into_iter().collect(), ..self.rows.clone() }
+    }
+
+    /// The values of a row as one text.
+    fn key(&self) -> Expr {
+        let values = self.elements.iter().map(|element| element.value.clone());
+        Expr::call("concat_ws", [Expr::string(", ")].into_iter().chain(values))
     }
 
     /// What is compared of a stored row; `None` for one that conflicts with nothing.
@@ -270,13 +277,9 @@ impl<'a> Constraint<'a> {
     }
 
     /// A condition for each element and the parameter that has its value.
-    fn each(&self, condition: impl Fn(&Element<'a>, &str) -> String) -> String {
-        self.elements
-            .iter()
-            .zip(1..)
-            .map(|(element, number)| condition(element, &format!("${number}")))
-            .collect::<Vec<_>>()
-            .join(" AND ")
+    fn each(&self, condition: impl Fn(&Element<'a>, Expr) -> Expr) -> Expr {
+        let numbered = self.elements.iter().zip(1..);
+        Expr::all(numbered.map(|(element, number)| condition(element, Expr::parameter(number))))
     }
 
     /// Values do not go into a query as text, which the session's settings may round.
@@ -301,9 +304,9 @@ impl<'a> Constraint<'a> {
         if written <= LOOKED_UP_MAX || (is_inverted(&self.index) && self.only_range().is_none()) {
             return Ok(false);
         }
-        let beyond =
-            format!("SELECT '', '' {} LIMIT 1 OFFSET {}", self.source, written * ROWS_PER_LOOKUP);
-        Ok(newest(session, &beyond, Vec::new()).await?.is_none())
+        let offset = Some(Box::new(Expr::number(written * ROWS_PER_LOOKUP)));
+        let beyond = Query { offset, ..self.select(no_keys()).into() }.limited(1);
+        Ok(newest(session, beyond, Vec::new()).await?.is_none())
     }
 
     /// Whether the index finds a row's conflicts. One that the open transaction has added to an
@@ -335,10 +338,10 @@ impl<'a> Constraint<'a> {
         count: usize,
     ) -> Result<bool, Report> {
         // A LIMIT would invite a scan that hopes for an early match, and mostly there is none.
-        let conflicts = self.each(Element::compared);
-        let query =
-            format!("SELECT '', '' {} AND {conflicts} HAVING count(*) > {count}", self.source);
-        Ok(newest(session, &query, self.parameters(values)).await?.is_some())
+        let rows = self.select(no_keys()).filtered(self.each(Element::compared));
+        let having = Some(Expr::from(Call::count()).binary(">", Expr::number(count)));
+        let query = Select { having, ..rows }.into();
+        Ok(newest(session, query, self.parameters(values)).await?.is_some())
     }
 
     /// A conflict of a row with these values, if such a row is still there. That the row conflicts
@@ -355,73 +358,88 @@ impl<'a> Constraint<'a> {
         let near =
             self.each(
                 |element, value| {
-                    if element.is_reflexive() { element.compared(value) } else { "true".into() }
+                    if element.is_reflexive() { element.compared(value) } else { true.into() }
                 },
             );
-        let conflicts = self.each(Element::compared);
-        let same = self.each(Element::is_identical);
-        let key =
-            self.elements.iter().map(|element| element.sql.as_str()).collect::<Vec<_>>().join(", ");
-        let query = format!(
-            "SELECT min(k) FILTER (WHERE s), coalesce(min(k) FILTER (WHERE c AND NOT s), min(k)) \
-             FROM (SELECT concat_ws(', ', {key}) AS k, {same} AS s, {conflicts} AS c {} AND \
-             {near}) r WHERE c OR s HAVING bool_or(s) AND count(*) FILTER (WHERE c) > \
-             coalesce(bool_or(s AND c), false)::int",
-            self.source
-        );
-        newest(session, &query, self.parameters(values)).await
+        let (conflicts, same) = (self.each(Element::compared), self.each(Element::is_identical));
+        let rows = self.select([
+            self.key().named("key"),
+            same.named("same"),
+            conflicts.named("conflicts"),
+        ]);
+        let [key, same, conflicts] = ["key", "same", "conflicts"].map(|name| Expr::column([name]));
+        let least = |filter| Expr::from(Call { filter, ..Call::built_in("min", [key.clone()]) });
+        let other = least(Some(Expr::all([conflicts.clone(), !same.clone()])));
+        let outputs = [least(Some(same.clone())), Expr::coalesce(other, least(None))];
+        let count = Expr::from(Call { filter: Some(conflicts.clone()), ..Call::count() });
+        let itself = Expr::call("bool_or", [Expr::all([same.clone(), conflicts.clone()])]);
+        let itself = Expr::coalesce(itself, false.into()).cast(TypeName::built_in("int4"));
+        let having =
+            Some(Expr::all([Expr::call("bool_or", [same.clone()]), count.binary(">", itself)]));
+        let rows = Select::of(outputs).reading(Source::query(rows.filtered(near)).named("r"));
+        let query = Select { having, ..rows.filtered(Expr::any([conflicts, same])) }.into();
+        newest(session, query, self.parameters(values)).await
     }
 
     /// Any conflict in the table.
     async fn any_conflict(&self, session: &mut SessionState) -> Result<Option<Conflict>, Report> {
-        let listed = |each: &dyn Fn(usize, &Element<'_>) -> Option<String>, between: &str| {
-            self.elements
-                .iter()
-                .enumerate()
-                .filter_map(|(at, element)| each(at, element))
-                .collect::<Vec<_>>()
-                .join(between)
-        };
-        let (columns, key) = (
-            listed(&|at, e| Some(format!("{} AS c{at}", e.sql)), ", "),
-            listed(&|_, e| Some(e.sql.clone()), ", "),
-        );
-        let whole = listed(&|_, element| Some(format!("{} IS NOT NULL", element.sql)), " AND ");
-        let rows = format!(
-            "SELECT row_number() OVER () AS n, concat_ws(', ', {key}) AS k, {columns} {} AND \
-             {whole}",
-            self.source
-        );
+        let values = self.elements.iter().map(|element| element.value.clone());
+        let whole = Expr::all(values.clone().map(|value| value.is_not(Test::Null)));
+        let number = over(Call::built_in("row_number", []), Vec::new(), Vec::new()).named("n");
+        let values = values.enumerate().map(|(at, value)| value.named(format!("c{at}")));
+        let rows =
+            self.select([number, self.key().named("k")].into_iter().chain(values)).filtered(whole);
         let query = match self.only_range() {
-            // Among ranges in order, some overlap only if two neighbours do.
-            Some(at) => {
-                let equal = listed(
-                    &|at, element| (element.operator == "=").then(|| format!("c{at}")),
-                    ", ",
-                );
-                let window = if equal.is_empty() {
-                    format!("ORDER BY c{at}")
-                } else {
-                    format!("PARTITION BY {equal} ORDER BY c{at}")
-                };
-                format!(
-                    "SELECT k, other FROM (SELECT k, lag(k) OVER w AS other, c{at} && lag(c{at}) \
-                     OVER w AS c FROM ({rows}) r WHERE NOT isempty(c{at}) WINDOW w AS ({window})) \
-                     p WHERE c LIMIT 1"
-                )
-            }
-            None => {
-                let conflicts = listed(
-                    &|at, element| Some(format!("a.c{at} {} b.c{at}", element.operator)),
-                    " AND ",
-                );
-                format!(
-                    "WITH r AS MATERIALIZED ({rows}) SELECT a.k, b.k FROM r a JOIN r b ON a.n > \
-                     b.n AND {conflicts} LIMIT 1"
-                )
-            }
+            Some(at) => self.overlapping_neighbours(rows, at),
+            None => self.conflicting_pairs(rows),
         };
-        newest(session, &query, Vec::new()).await
+        newest(session, query.limited(1), Vec::new()).await
+    }
+
+    /// Among ranges in order, some overlap only if two neighbours do.
+    fn overlapping_neighbours(&self, rows: Select, range: usize) -> Query {
+        let column = |at: usize| Expr::column([format!("c{at}")]);
+        let equal = self.elements.iter().enumerate().filter(|(_, element)| element.operator == "=");
+        let equal: Vec<Expr> = equal.map(|(at, _)| column(at)).collect();
+        let before =
+            |value| over(Call::built_in("lag", [value]), equal.clone(), vec![column(range).into()]);
+        let [key, other, overlaps] = ["k", "other", "overlaps"].map(|name| Expr::column([name]));
+        let outputs = [
+            key.clone().into(),
+            before(key.clone()).named("other"),
+            column(range).binary("&&", before(column(range))).named("overlaps"),
+        ];
+        let pairs = Select::of(outputs).reading(Source::query(rows).named("r"));
+        let pairs = pairs.filtered(!Expr::call("isempty", [column(range)]));
+        Select::of([key, other]).reading(Source::query(pairs).named("p")).filtered(overlaps).into()
+    }
+
+    /// Compares each row with all earlier ones.
+    fn conflicting_pairs(&self, rows: Select) -> Query {
+        let compared = |name: &str, operator| {
+            Expr::column(["a", name]).binary(operator, Expr::column(["b", name]))
+        };
+        let conflicts = self
+            .elements
+            .iter()
+            .enumerate()
+            .map(|(at, it)| compared(&format!("c{at}"), it.operator));
+        let condition =
+            JoinCondition::On(Expr::all([compared("n", ">")].into_iter().chain(conflicts)));
+        let [first, right] =
+            ["a", "b"].map(|alias| Source::table(ObjectName::new(["r"])).named(alias));
+        let joins = vec![Join { kind: JoinKind::Inner, right, condition }];
+        let pairs = Select::of(["a", "b"].map(|side| Expr::column([side, "k"])))
+            .reading(FromItem { first, joins });
+        let alias = Alias { name: Ident::new("r"), columns: Vec::new() };
+        let rows = Cte {
+            alias,
+            is_materialized: Some(true),
+            query: Box::new(rows.into()),
+            search: None,
+            cycle: None,
+        };
+        Query { with: Some(With { is_recursive: false, queries: vec![rows] }), ..pairs.into() }
     }
 
     fn violation(&self, message: String, (values, other): Conflict, is_existing: bool) -> Report {
@@ -433,4 +451,14 @@ impl<'a> Constraint<'a> {
             Some(&self.definition.name),
         )
     }
+}
+
+/// The outputs of a query that is asked only whether it has a row.
+fn no_keys() -> [Output; 2] {
+    ["", ""].map(|text| Expr::string(text).into())
+}
+
+fn over(call: Call, partition_by: Vec<Expr>, order_by: Vec<SortItem>) -> Expr {
+    let window = Window { base: None, partition_by, order_by, frame: None, span: Span::NONE };
+    Call { over: Some(Over::Window(Box::new(window))), ..call }.into()
 }

@@ -118,12 +118,7 @@ pub fn concerns(
         }
         BoundStatement::Query { .. }
         | BoundStatement::Cursor(_)
-        | BoundStatement::Maintenance(_)
-        | BoundStatement::Object(_)
-        | BoundStatement::Routine(_)
         | BoundStatement::Call(_)
-        | BoundStatement::Database(_)
-        | BoundStatement::TwoPhase(_)
         | BoundStatement::Utility(_)
         | BoundStatement::Empty => Ok(false),
     }

@@ -6,7 +6,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::names;
-use syntax::statement::object::ConstraintNames;
+use syntax::ast::ObjectName;
 
 use super::foreign_keys::check;
 use crate::result::StatementResult;
@@ -15,7 +15,7 @@ use crate::session::SessionState;
 /// Runs SET CONSTRAINTS.
 pub async fn set_constraints(
     session: &mut SessionState,
-    names: &ConstraintNames,
+    names: &[ObjectName],
     deferred: bool,
 ) -> Result<StatementResult, Report> {
     let done = || Ok(StatementResult::Command("SET CONSTRAINTS".to_owned()));
@@ -24,8 +24,8 @@ pub async fn set_constraints(
         session.notices.push(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
     }
     let constraints = match names {
-        ConstraintNames::All => None,
-        ConstraintNames::These(names) => {
+        [] => None,
+        names => {
             let mut oids = Vec::new();
             for name in names {
                 oids.extend(named(session, name, deferred)?);
@@ -42,11 +42,7 @@ pub async fn set_constraints(
 
 /// The deferrable constraints of a name, in the first schema that has one; another kind is refused
 /// when it is to be deferred.
-fn named(
-    session: &SessionState,
-    name: &sqlparser::ast::ObjectName,
-    deferred: bool,
-) -> Result<Vec<Oid>, Report> {
+fn named(session: &SessionState, name: &ObjectName, deferred: bool) -> Result<Vec<Oid>, Report> {
     let (schema, bare) = names::split_name(name)?;
     let (state, settings) = (session.state(), session.expression_settings());
     if let Some(schema) = schema.as_ref().filter(|schema| state.schema_named(schema).is_none()) {

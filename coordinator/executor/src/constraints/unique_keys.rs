@@ -12,18 +12,17 @@ use common::datum::Datum;
 use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use common::types::SqlType;
 use query::stored_expression::{IndexedValues, entry_key};
 use rpc::worker_api::{LockMode, LockWait};
 use schema::names;
 use schema::sync_index::{SyncIndex, table_key};
 use schema::target_table::{TargetTable, position};
 use schema::write_set::RowEvent;
+use syntax::ast::{Call, Expr, ObjectName, Query, Select, Source, Test, TypeName};
+use syntax::parse::parse_expression;
 use txn::transaction::Transaction;
-use types::format_settings::FormatSettings;
-use types::text::quoting::{quote_ident, quote_literal};
 
-use crate::inner_queries::first_text;
+use crate::inner_queries::{first_text, index_part, literal};
 use crate::locks::lock_rows::{lock_at, lock_keys, lock_rows};
 use crate::session::SessionState;
 
@@ -192,32 +191,19 @@ pub async fn check(
         .ok_or_else(|| Report::internal("a deferrable key is checked outside of a transaction"))?;
     lock_slots(transaction, &target, &index, &written, wait).await?;
     let columns = unique.columns.iter().filter_map(|attnum| target.table.column(*attnum));
-    let (names, types): (Vec<String>, Vec<SqlType>) =
-        columns.map(|column| (quote_ident(&column.name), column.ty)).unzip();
     let is_it = |(_, values): &(Bytes, Vec<Datum>)| {
-        // It is read as a value of what it is compared with.
-        let literal = |value: &Datum, ty: SqlType| {
-            quote_literal(&types::value::text_output::to_text(
-                value,
-                ty,
-                &FormatSettings::default(),
-            ))
-        };
-        let equal = names
-            .iter()
-            .zip(values)
-            .zip(&types)
-            .map(|((name, value), ty)| format!("{name} = {}", literal(value, *ty)));
-        format!("({})", equal.collect::<Vec<_>>().join(" AND "))
+        Expr::all(columns.clone().zip(values).map(|(column, value)| {
+            Expr::column([&column.name]).binary("=", literal(value, column.ty))
+        }))
     };
     let among = match written.len() {
         0 => return Ok(()),
         // What waits to be checked is checked now: all others have keys of their own.
-        many if many > NAMED_MAX => "true".to_owned(),
-        _ => format!("({})", written.iter().map(is_it).collect::<Vec<_>>().join(" OR ")),
+        many if many > NAMED_MAX => true.into(),
+        _ => Expr::any(written.iter().map(is_it)),
     };
     let snapshot = session.transaction.exchange_snapshot(None);
-    let found = duplicated(session, &state, &target.table, &index, &among).await;
+    let found = duplicated(session, &state, &target.table, &index, among).await;
     session.transaction.exchange_snapshot(snapshot);
     let Some(key) = found? else { return Ok(()) };
     let message = format!("duplicate key value violates unique constraint \"{}\"", unique.name);
@@ -268,37 +254,32 @@ pub async fn duplicated(
     state: &CatalogState,
     table: &Table,
     index: &Index,
-    among: &str,
+    among: Expr,
 ) -> Result<Option<ShownKey>, Report> {
-    // How each column is reported, and how it is queried.
-    let parts = index.columns.iter().filter_map(|column| match &column.expression {
-        Some(expression) => {
-            Some((names::index_expression_text(&expression.text), format!("({})", expression.text)))
-        }
-        None => table.column(column.attnum).map(|c| (c.name.clone(), quote_ident(&c.name))),
-    });
-    let (names, quoted): (Vec<String>, Vec<String>) = parts.unzip();
-    let collated = quoted
-        .iter()
-        .zip(&index.columns)
-        .map(|(sql, column)| format!("({sql}{})", names::collate_clause(state, column.collation)));
-    let quoted: Vec<String> = collated.collect();
-    let schema = state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
-    let (list, schema, name) = (quoted.join(", "), quote_ident(&schema), quote_ident(&table.name));
+    let (mut names, mut keys) = (Vec::new(), Vec::new());
+    for column in &index.columns {
+        let (name, value) = index_part(table, column)?;
+        names.push(name);
+        keys.push(value.collated(column.collation.map(|it| names::collation_name(state, it))));
+    }
     let not_null =
-        quoted.iter().filter(|_| !index.nulls_not_distinct).map(|n| format!("{n} IS NOT NULL"));
-    let predicate = index.predicate.iter().map(|predicate| format!("({})", predicate.text));
-    let conditions: Vec<String> =
-        std::iter::once(among.to_owned()).chain(not_null).chain(predicate).collect();
-    let condition = conditions.join(" AND ");
-    let shown: Vec<String> =
-        quoted.iter().map(|n| format!("coalesce({n}::text, 'null')")).collect();
-    let query = format!(
-        "SELECT {} FROM ONLY {schema}.{name} WHERE {condition} GROUP BY {list} HAVING count(*) > \
-         1 ORDER BY {list} LIMIT 1",
-        shown.join(" || ', ' || ")
-    );
-    Ok(first_text(session, &query).await?.map(|values| ShownKey { columns: names, values }))
+        keys.iter().filter(|_| !index.nulls_not_distinct).map(|key| key.clone().is_not(Test::Null));
+    let predicate = index.predicate.as_ref().map(|it| parse_expression(&it.text)).transpose()?;
+    let condition = Expr::all([among].into_iter().chain(not_null).chain(predicate));
+    let shown = keys.iter().map(|key| {
+        let text = key.clone().cast(TypeName::built_in("text"));
+        Expr::coalesce(text, Expr::string("null"))
+    });
+    let shown = Expr::call("concat_ws", [Expr::string(", ")].into_iter().chain(shown));
+    let rows = Select::of([shown])
+        .reading(Source::only(ObjectName::of_oid(table.oid)))
+        .filtered(condition);
+    let having = Some(Expr::from(Call::count()).binary(">", Expr::number(1)));
+    let order_by = keys.iter().cloned().map(Into::into).collect();
+    let query = Query { order_by, ..Select { having, ..rows.grouped(keys) }.into() };
+    Ok(first_text(session, query.limited(1))
+        .await?
+        .map(|values| ShownKey { columns: names, values }))
 }
 
 /// ON CONFLICT cannot go by keys that may be there twice for a while: 55000.

@@ -14,8 +14,8 @@ use functions::routines::has_call;
 use query::row_expression::RowExpression;
 use schema::target_table::TargetTable;
 use schema::target_tree::Member;
-use sqlparser::ast::{CopySource, Statement};
-use syntax::statement::copy::CopyCondition;
+use syntax::ast;
+use syntax::statement::copy::{Copy, CopyRows};
 use types::copy::{CopyFormat, CopyReader, CopyRow};
 use types::error::ValueError;
 use types::format_settings::FormatSettings;
@@ -26,7 +26,6 @@ use crate::copy::options::{CopyShape, copy_options};
 use crate::copy::serial_batch::{SerialBatch, WaitingRow};
 use crate::copy::target::CopyTable;
 use crate::execute::end_statement;
-use crate::prepared::Prepared;
 use crate::redaction::redact;
 use crate::routine_calls::expression::Expression;
 use crate::session::SessionState;
@@ -113,22 +112,13 @@ struct RowDecoder {
 }
 
 /// Checks the statement and makes ready for the data.
-pub fn begin(
-    session: &mut SessionState,
-    outer: &Prepared,
-    tree: &Statement,
-) -> Result<CopyIn, Report> {
-    let Statement::Copy { source, target, values, .. } = tree else {
-        return Err(Report::internal("COPY FROM without its statement"));
-    };
-    let CopySource::Table { table_name, columns } = source else {
+pub fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> {
+    let CopyRows::Table { name, columns } = &copy.rows else {
         return Err(Report::new(SqlState::SYNTAX_ERROR, "COPY query must not be used with FROM"));
     };
-    let file = files::named(session, target, true)?;
-    if !values.is_empty() {
-        return Err(Report::unsupported("COPY data inside of a statement's text"));
-    }
-    let table = CopyTable::find(session, table_name, columns, true)?;
+    let file = files::named(session, &copy.file, true)?;
+
+    let table = CopyTable::find(session, name, columns, true)?;
     let settings = session.expression_settings();
     let lookup: Arc<dyn CatalogLookup> = session.catalog_lookup(&session.view());
     let fields = fields(&table);
@@ -143,11 +133,12 @@ pub fn begin(
         is_from: true,
         client_encoding,
     };
-    let clauses = outer.statement.copy.as_deref().cloned().unwrap_or_default();
-    let mut options = copy_options(&clauses.options, &shape)?;
-    let condition = clauses
+
+    let mut options = copy_options(&copy.options, &shape)?;
+    let condition = copy
         .condition
-        .map(|wanted| condition(&wanted, &table, &settings, Arc::clone(&lookup)))
+        .as_ref()
+        .map(|wanted| condition(wanted, &table, &settings, Arc::clone(&lookup)))
         .transpose()?;
     let format = options.format;
     // A header that is looked at comes as a row.
@@ -220,8 +211,8 @@ fn sources(
             (Some(field), _) => Source::Field(field),
             (None, None) => Source::Default(None),
             (None, Some(text)) => {
-                let bound = binder::bind_expression(text, &[], column.ty, &reader)
-                    .map_err(|e| e.report())?;
+                let bound =
+                    binder::bind_stored(text, &[], column.ty, &reader).map_err(|e| e.report())?;
                 if has_call(&bound.expr)
                     && let Some(called) = Expression::new(&bound.expr, column.ty, &[], settings)?
                 {
@@ -277,7 +268,7 @@ fn has_more(member: &Member) -> bool {
 
 /// The condition of WHERE over visible rows.
 fn condition(
-    wanted: &CopyCondition,
+    wanted: &ast::Expr,
     table: &CopyTable,
     settings: &SessionSettings,
     lookup: Arc<dyn CatalogLookup>,
@@ -289,10 +280,7 @@ fn condition(
         .map(|column| (column.name.clone(), column.ty, column.collation))
         .collect();
     let types: Vec<SqlType> = columns.iter().map(|(_, ty, _)| *ty).collect();
-    let bound = binder::bind_copy_condition(&wanted.text, &columns, settings).map_err(|error| {
-        let report = error.report();
-        report.with(|report| report.position = report.position.map(|at| at + wanted.position - 1))
-    })?;
+    let bound = binder::bind_copy_condition(wanted, &columns, settings)?;
     RowExpression::compile_here(
         &bound.expr,
         &[("t", &types)],

@@ -7,10 +7,11 @@ use binder::bound::{BoundStatement, OutputColumn};
 use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::privileges;
-use sqlparser::ast::{CopySource, Statement};
-use syntax::parse::parse_statements;
+use syntax::ast::{Expr, ObjectName, Select, Source};
+use syntax::parse::ParsedStatement;
+use syntax::statement::Statement;
+use syntax::statement::copy::{Copy, CopyRows};
 use types::copy::CopyOptions;
-use types::text::quoting::quote_ident;
 
 use crate::copy::files;
 use crate::copy::options::{CopyShape, copy_options};
@@ -36,26 +37,17 @@ pub struct CopyOut {
 pub async fn begin(
     session: &mut SessionState,
     outer: &Prepared,
-    tree: &Statement,
+    copy: &Copy,
 ) -> Result<CopyOut, Report> {
-    let Statement::Copy { source, target, .. } = tree else {
-        return Err(Report::internal("COPY TO without its statement"));
-    };
-    let clauses = outer.statement.copy.as_deref().cloned().unwrap_or_default();
-    if let Some(condition) = &clauses.condition {
-        return Err(Report::new(SqlState::SYNTAX_ERROR, "WHERE clause not allowed with COPY TO")
-            .at(condition.clause_position));
-    }
-    let file = files::named(session, target, false)?;
+    let file = files::named(session, &copy.file, false)?;
     let mut relation = None;
-    let statement = match source {
-        CopySource::Query(query) => outer.statement.with_statement(Statement::Query(query.clone())),
-        CopySource::Table { table_name, columns } => {
-            let table = CopyTable::find(session, table_name, columns, false)?;
-            let text = table_query(session, &table)?;
+    let statement = match &copy.rows {
+        CopyRows::Query(query) => outer.statement.with_statement(Statement::Query(query.clone())),
+        CopyRows::Table { name, columns } => {
+            let table = CopyTable::find(session, name, columns, false)?;
+            let query = table_query(session, &table)?;
             relation = Some(table.relation);
-            let parsed = parse_statements(&text)?.pop();
-            parsed.ok_or_else(|| Report::internal("the query of a COPY is empty"))?
+            ParsedStatement::built(query)
         }
     };
     let prepared = session.prepare(&statement, Vec::new())?;
@@ -82,7 +74,7 @@ pub async fn begin(
         is_from: false,
         client_encoding: session.settings.client_encoding(),
     };
-    let options = copy_options(&clauses.options, &shape)?;
+    let options = copy_options(&copy.options, &shape)?;
     let result = match &prepared.bound.statement {
         BoundStatement::Query { query: bound, .. } => {
             select::execute(session, &prepared, bound, &[], Wanted::Batches).await?
@@ -107,7 +99,7 @@ pub async fn begin(
 }
 
 /// The query that reads the copied columns of a table.
-fn table_query(session: &SessionState, table: &CopyTable) -> Result<String, Report> {
+fn table_query(session: &SessionState, table: &CopyTable) -> Result<Select, Report> {
     // Where rows may be left out it is a query of this table alone, which has none.
     let role = session.role();
     let is_secured = privileges::row_security(
@@ -122,12 +114,7 @@ fn table_query(session: &SessionState, table: &CopyTable) -> Result<String, Repo
         return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message)
             .with_hint("Try the COPY (SELECT ...) TO variant."));
     }
-    let names: Vec<String> =
-        table.columns.iter().map(|at| quote_ident(&table.relation.columns[*at].name)).collect();
-    Ok(format!(
-        "SELECT {} FROM ONLY {}.{}",
-        names.join(", "),
-        quote_ident(&table.relation.schema),
-        quote_ident(&table.relation.name)
-    ))
+    let columns = table.columns.iter().map(|at| Expr::column([&table.relation.columns[*at].name]));
+    Ok(Select::of(columns)
+        .reading(Source::only(ObjectName::new([&table.relation.schema, &table.relation.name]))))
 }

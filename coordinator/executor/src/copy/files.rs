@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use catalog::objects::roles::{READ_SERVER_FILES, WRITE_SERVER_FILES};
 use common::error::Report;
 use common::sqlstate::SqlState;
-use sqlparser::ast::CopyTarget;
+use syntax::statement::copy::CopyFile;
 use tokio::fs::File;
 
 use crate::session::SessionState;
@@ -17,16 +17,15 @@ use crate::session::SessionState;
 /// The file that a COPY names; `None` for the client's own data.
 pub fn named(
     session: &SessionState,
-    target: &CopyTarget,
+    target: &CopyFile,
     is_from: bool,
 ) -> Result<Option<PathBuf>, Report> {
     let filename = match target {
-        // PostgreSQL does not mind which of the two is written.
-        CopyTarget::Stdin | CopyTarget::Stdout => return Ok(None),
-        CopyTarget::Program { .. } => {
+        CopyFile::Client => return Ok(None),
+        CopyFile::Program(_) => {
             return Err(Report::unsupported("COPY from or to a program on the server"));
         }
-        CopyTarget::File { filename } => filename,
+        CopyFile::File(filename) => filename,
     };
     let (role, direction) =
         if is_from { (READ_SERVER_FILES, "from") } else { (WRITE_SERVER_FILES, "to") };

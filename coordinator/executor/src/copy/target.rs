@@ -7,7 +7,7 @@ use binder::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use schema::privileges;
-use sqlparser::ast::{Ident, ObjectName};
+use syntax::ast::{Ident, ObjectName};
 
 use crate::session::SessionState;
 
@@ -47,7 +47,7 @@ impl CopyTable {
         }
         let mut positions = Vec::with_capacity(columns.len());
         for ident in columns {
-            let column = syntax::ident::ident_name(ident);
+            let column = ident.name.clone();
             let at = relation.columns.iter().position(|c| c.name == column).ok_or_else(|| {
                 let message =
                     format!("column \"{column}\" of relation \"{}\" does not exist", relation.name);

@@ -18,9 +18,7 @@ use std::sync::Arc;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Field, Schema};
 use binder::LockedRows;
-use binder::bound::{
-    BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowCount,
-};
+use binder::bound::{BoundLocking, BoundRowLock, BoundStatement, ROW_IDENTITY, RowCount};
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -36,7 +34,7 @@ use query::row_expression::RowExpression;
 use rpc::worker_api::{LockMode, LockedRow, WaitLimit};
 use schema::isolation::concurrent_change;
 use schema::target_tree::TargetTree;
-use syntax::rewrite::row_lock::RowLockStrength;
+use syntax::ast::{LockPolicy, RowLockStrength};
 
 use crate::execute::{self, Origin};
 use crate::locks::called_locking::CalledLocking;

@@ -14,7 +14,7 @@ use common::sqlstate::SqlState;
 use rpc::worker_api::{LockMode, LockTableRequest, LockWait, WaitLimit};
 use schema::privileges;
 use schema::schema_view::has_option;
-use sqlparser::ast::{Lock, LockTableMode};
+use syntax::statement::session::{Lock, TableLockMode};
 
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
@@ -33,7 +33,7 @@ pub async fn execute(
             "LOCK TABLE can only be used in transaction blocks",
         ));
     }
-    let mode = mode_of(lock.lock_mode.as_ref());
+    let mode = mode_of(lock.mode);
     let wait = session.lock_wait();
     let wait = if lock.nowait { wait.with_limit(WaitLimit::No) } else { wait };
     let settings = session.expression_settings();
@@ -49,7 +49,7 @@ pub async fn execute(
             )
             .with_detail(format!("This operation is not supported for {kind}s.")));
         }
-        for table in tables_of(state, session.role(), info.oid, target.only, mode)? {
+        for table in tables_of(state, session.role(), info.oid, target.is_only, mode)? {
             lock_at_owners(
                 session,
                 state,
@@ -261,15 +261,15 @@ async fn ask(
     Ok(())
 }
 
-fn mode_of(mode: Option<&LockTableMode>) -> LockMode {
+fn mode_of(mode: TableLockMode) -> LockMode {
     match mode {
-        None | Some(LockTableMode::AccessExclusive) => LockMode::AccessExclusive,
-        Some(LockTableMode::AccessShare) => LockMode::AccessShare,
-        Some(LockTableMode::RowShare) => LockMode::RowShare,
-        Some(LockTableMode::RowExclusive) => LockMode::RowExclusive,
-        Some(LockTableMode::ShareUpdateExclusive) => LockMode::ShareUpdateExclusive,
-        Some(LockTableMode::Share) => LockMode::Share,
-        Some(LockTableMode::ShareRowExclusive) => LockMode::ShareRowExclusive,
-        Some(LockTableMode::Exclusive) => LockMode::Exclusive,
+        TableLockMode::AccessExclusive => LockMode::AccessExclusive,
+        TableLockMode::AccessShare => LockMode::AccessShare,
+        TableLockMode::RowShare => LockMode::RowShare,
+        TableLockMode::RowExclusive => LockMode::RowExclusive,
+        TableLockMode::ShareUpdateExclusive => LockMode::ShareUpdateExclusive,
+        TableLockMode::Share => LockMode::Share,
+        TableLockMode::ShareRowExclusive => LockMode::ShareRowExclusive,
+        TableLockMode::Exclusive => LockMode::Exclusive,
     }
 }

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use binder::bound::{BoundLocking, BoundRowLock, LockPolicy};
+use binder::bound::{BoundLocking, BoundRowLock};
 use common::datum::Datum;
 use common::error::Report;
 use rpc::worker_api::LockMode;
+use syntax::ast::LockPolicy;
 
 use crate::locks::for_update::mode_of;
 use crate::point::PointPlan;

@@ -10,9 +10,8 @@ use common::sqlstate::SqlState;
 use functions::resolve;
 use parking_lot::Mutex;
 use query::row_expression::RowExpression;
-use schema::names::folded;
 use schema::target_table::check_parameters;
-use sqlparser::ast::{Expr, ObjectName};
+use syntax::clause::execute::Execute;
 
 use crate::prepared::Prepared;
 use crate::session::SessionState;
@@ -101,25 +100,18 @@ impl PreparedStatements {
     }
 }
 
-/// The folded name of a prepared statement.
-pub fn prepared_name(name: &ObjectName) -> String {
-    name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default()
-}
-
 /// What EXECUTE names, and the values of its parameters.
 pub fn prepared_with_values(
     session: &SessionState,
-    name: &ObjectName,
-    arguments: &[Expr],
+    Execute { name, arguments }: &Execute,
 ) -> Result<(Arc<Prepared>, Vec<Datum>), Report> {
-    let name = prepared_name(name);
     let missing = || {
         Report::new(
             SqlState::INVALID_SQL_STATEMENT_NAME,
             format!("prepared statement \"{name}\" does not exist"),
         )
     };
-    let prepared = session.prepared.get(&name).ok_or_else(missing)?;
+    let prepared = session.prepared.get(name).ok_or_else(missing)?;
     let types = session.current_types(&prepared.bound.parameters);
     if types.len() != arguments.len() && !types.is_empty() {
         return Err(Report::new(
@@ -135,8 +127,8 @@ pub fn prepared_with_values(
     let settings = session.expression_settings();
     let mut values = Vec::with_capacity(types.len());
     for (number, (tree, ty)) in (1..).zip(arguments.iter().zip(types.iter())) {
-        let bound = binder::bind_parameter_value(&tree.to_string(), number, *ty, &settings)
-            .map_err(|e| e.report())?;
+        let bound =
+            binder::bind_parameter_value(tree, number, *ty, &settings).map_err(|e| e.report())?;
         values.push(match resolve::constant(&bound.expr, *ty) {
             Some(value) => value,
             None => {

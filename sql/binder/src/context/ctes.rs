@@ -3,10 +3,10 @@
 
 use std::ops::ControlFlow;
 use std::rc::Rc;
+use syntax::ast::visit::reading::{Node, Visitor, walk_query, walk_source};
 
 use datafusion::arrow::datatypes::SchemaRef;
-use sqlparser::ast::{Cte as CteTree, Ident, ObjectName, Query, TableAlias, Visit, Visitor, With};
-use syntax::ident::ident_name;
+use syntax::ast::{self, Alias, Ident, Query, With};
 
 use crate::context::environment::Environment;
 use crate::context::relation::Output;
@@ -14,14 +14,16 @@ use crate::context::relation::Output;
 /// One WITH query.
 pub(crate) struct Cte<'a> {
     pub(crate) name: String,
-    pub(crate) alias: &'a TableAlias,
+    pub(crate) alias: &'a Alias,
     pub(crate) body: CteBody<'a>,
+    /// How many of its last columns `*` leaves out.
+    pub(crate) hidden: usize,
 }
 
 /// What a WITH query's name stands for.
 pub(crate) enum CteBody<'a> {
     /// A query that may name itself when `recursive`.
-    Query { query: &'a Query, recursive: bool },
+    Query { tree: &'a ast::Cte, recursive: bool },
     /// A query that is carried out by itself: its rows, under this name.
     Part { rows: String, columns: Vec<Output> },
     /// A query whose rows are kept in this array.
@@ -48,8 +50,8 @@ impl<'a> Ctes<'a> {
         around: Option<&'a Environment<'a>>,
     ) -> Self {
         let queries = in_order_of_need(with).into_iter().map(|cte| {
-            let body = CteBody::Query { query: &cte.query, recursive: with.recursive };
-            Rc::new(Cte { name: ident_name(&cte.alias.name), alias: &cte.alias, body })
+            let body = CteBody::Query { tree: cte, recursive: with.is_recursive };
+            Rc::new(Cte { name: cte.alias.name.name.clone(), alias: &cte.alias, body, hidden: 0 })
         });
         Self { outer, around, queries: queries.collect() }
     }
@@ -75,16 +77,16 @@ impl<'a> Ctes<'a> {
 
 /// The queries of a WITH clause, each after those that it names; as they are written when they
 /// name each other in a circle.
-pub(crate) fn in_order_of_need(with: &With) -> Vec<&CteTree> {
-    let mut rest: Vec<&CteTree> = with.cte_tables.iter().collect();
-    if !with.recursive {
+pub(crate) fn in_order_of_need(with: &With) -> Vec<&ast::Cte> {
+    let mut rest: Vec<&ast::Cte> = with.queries.iter().collect();
+    if !with.is_recursive {
         return rest;
     }
     let mut ordered = Vec::with_capacity(rest.len());
     while !rest.is_empty() {
-        let needs_none = |cte: &&CteTree| {
+        let needs_none = |cte: &&ast::Cte| {
             !rest.iter().any(|other| {
-                !std::ptr::eq(*other, *cte) && names(&cte.query, &ident_name(&other.alias.name))
+                !std::ptr::eq(*other, *cte) && names(&cte.query, &other.alias.name.name)
             })
         };
         let next = rest.iter().position(needs_none).unwrap_or(0);
@@ -94,56 +96,45 @@ pub(crate) fn in_order_of_need(with: &With) -> Vec<&CteTree> {
 }
 
 /// Whether a query names a relation of that name anywhere.
-pub(crate) fn names(part: &impl Visit, name: &str) -> bool {
-    reference(part, name).is_some()
+pub(crate) fn names(query: &Query, name: &str) -> bool {
+    reference(query, name).is_some()
 }
 
-pub(crate) fn reference(part: &impl Visit, name: &str) -> Option<Ident> {
-    part.visit(&mut FirstReference { name, hidden: 0 }).break_value()
+/// The first relation of a name, but not where an inner WITH gives the name another meaning.
+pub(crate) fn reference(part: &impl Node, name: &str) -> Option<Ident> {
+    part.accept(&mut FirstReference { name }).break_value()
 }
 
-/// Stops at a relation of a name, but not where an inner WITH gives the name another meaning.
-pub(crate) struct FirstReference<'n> {
+/// The search for it.
+struct FirstReference<'n> {
     name: &'n str,
-    /// How many of the queries around this point do so.
-    hidden: usize,
 }
 
 impl Visitor for FirstReference<'_> {
     type Break = Ident;
 
-    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Ident> {
-        if let Some((with, at)) = definition(query, self.name) {
-            if !with.recursive {
-                with.cte_tables[..=at].iter().try_for_each(|cte| cte.query.visit(self))?;
-            }
-            self.hidden += 1;
+    fn query(&mut self, query: &Query) -> ControlFlow<Ident> {
+        match definition(query, self.name) {
+            Some((with, _)) if with.is_recursive => ControlFlow::Continue(()),
+            Some((with, at)) => with.queries[..=at].iter().try_for_each(|it| self.query(&it.query)),
+            None => walk_query(self, query),
         }
-        ControlFlow::Continue(())
     }
 
-    fn post_visit_query(&mut self, query: &Query) -> ControlFlow<Ident> {
-        self.hidden -= usize::from(definition(query, self.name).is_some());
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_relation(&mut self, relation: &ObjectName) -> ControlFlow<Ident> {
-        named(relation, self.name)
-            .filter(|_| self.hidden == 0)
+    fn source(&mut self, source: &ast::Source) -> ControlFlow<Ident> {
+        named(source, self.name)
             .cloned()
-            .map_or(ControlFlow::Continue(()), ControlFlow::Break)
+            .map_or_else(|| walk_source(self, source), ControlFlow::Break)
     }
 }
 
 /// The WITH clause of a query and the index in it, if it defines the name.
 pub(crate) fn definition<'q>(query: &'q Query, name: &str) -> Option<(&'q With, usize)> {
     let with = query.with.as_ref()?;
-    Some((with, with.cte_tables.iter().position(|cte| ident_name(&cte.alias.name) == name)?))
+    Some((with, with.queries.iter().position(|cte| cte.alias.name.name == name)?))
 }
 
-pub(crate) fn named<'r>(relation: &'r ObjectName, name: &str) -> Option<&'r Ident> {
-    match relation.0.as_slice() {
-        [part] => part.as_ident().filter(|ident| ident_name(ident) == name),
-        _ => None,
-    }
+/// The name of a source, if it is a relation of this name without a schema.
+pub(crate) fn named<'s>(source: &'s ast::Source, name: &str) -> Option<&'s Ident> {
+    source.relation()?.single().filter(|ident| ident.name == name)
 }

@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell};
 
 use datafusion::common::Column;
 use datafusion::logical_expr::Expr;
-use functions::resolve::{Exclusion, SetReturning, SortKey};
+use functions::resolve::{SetReturning, SortKey};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Expr as Tree, WindowSpec};
+use syntax::ast::{Expr as Tree, Ident, Window};
 
 use crate::context::ctes::Ctes;
 use crate::context::scope::Scope;
@@ -29,15 +29,6 @@ pub(crate) struct Collected {
     pub(crate) has_groups: bool,
     /// The order in which FROM gives the rows, for the aggregates that depend on it.
     pub(crate) row_order: Option<SortKey>,
-}
-
-/// A window of the WINDOW clause.
-#[derive(Clone)]
-pub(crate) struct NamedWindow {
-    pub(crate) name: String,
-    pub(crate) spec: WindowSpec,
-    /// What its frame leaves out.
-    pub(crate) exclusion: Option<Exclusion>,
 }
 
 /// What becomes of a boolean expression.
@@ -66,7 +57,7 @@ pub(crate) struct Environment<'e> {
     /// What becomes of the expression that is being bound.
     pub(crate) truth: Cell<Truth>,
     /// Named windows of the SELECT, each with what it takes from those before it.
-    pub(crate) named_windows: &'e [NamedWindow],
+    pub(crate) named_windows: &'e [(Ident, Window)],
 }
 
 impl<'e> Environment<'e> {

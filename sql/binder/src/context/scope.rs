@@ -3,6 +3,7 @@
 use crate::context::system_columns;
 use common::composites::RowType;
 use common::datum::Datum;
+use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -11,10 +12,9 @@ use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::TableAlias;
-use syntax::ident::ident_name;
+use syntax::ast::Alias;
 
-use crate::error::{BindError, Result};
+use crate::error::{BindError, Result, Unresolved};
 use crate::schema::{ROW_KEY, ROW_VERSION, RelationInfo, RelationKind, TABLE_OID};
 
 /// What a column is called that its relation got after the view that reads it was created: only the
@@ -175,9 +175,10 @@ impl Scope {
 }
 
 pub(crate) fn missing_from(table: &str) -> BindError {
-    BindError::new(
-        SqlState::UNDEFINED_TABLE,
-        format!("missing FROM-clause entry for table \"{table}\""),
+    let message = format!("missing FROM-clause entry for table \"{table}\"");
+    BindError::Unresolved(
+        Report::new(SqlState::UNDEFINED_TABLE, message),
+        Unresolved::Item(table.to_owned()),
     )
 }
 
@@ -187,20 +188,20 @@ pub(crate) struct Source {
     pub(crate) scope: Scope,
 }
 
-pub(crate) fn rename_scope(table: &mut ScopeTable, alias: &TableAlias) -> Result<()> {
+pub(crate) fn rename_scope(table: &mut ScopeTable, alias: &Alias) -> Result<()> {
     if alias.columns.len() > table.columns.len() {
         return Err(too_many_aliases(alias, table.columns.len()));
     }
     for (column, new) in table.columns.iter_mut().zip(&alias.columns) {
-        column.name = ident_name(&new.name);
+        column.name.clone_from(&new.name);
     }
     Ok(())
 }
 
-fn too_many_aliases(alias: &TableAlias, available: usize) -> BindError {
+fn too_many_aliases(alias: &Alias, available: usize) -> BindError {
     let message = format!(
         "table \"{}\" has {available} columns available but {} columns specified",
-        ident_name(&alias.name),
+        alias.name.name.clone(),
         alias.columns.len()
     );
     BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message)

@@ -5,40 +5,34 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use functions::collation::Derivation;
 use functions::typed_expr::TypedExpr;
+use syntax::ast::{Direction, SortItem};
 
 use crate::error::Result;
 
 /// Descending, and NULLs first: PostgreSQL's NULLs are larger than everything.
-pub(crate) fn direction(item: &sqlparser::ast::OrderByExpr) -> Result<(bool, bool)> {
-    let descending = match &item.options.sort {
-        None | Some(sqlparser::ast::OrderBySort::Asc) => false,
-        Some(sqlparser::ast::OrderBySort::Desc) => true,
-        Some(sqlparser::ast::OrderBySort::Using(operator)) => {
-            match operator.to_string().rsplit('.').next() {
-                Some("<" | "~<~") => false,
-                Some(">" | "~>~") => true,
-                _ => {
-                    let report = Report::new(
-                        SqlState::WRONG_OBJECT_TYPE,
-                        format!("operator {operator} is not a valid ordering operator"),
-                    );
-                    return Err(report
-                        .with_hint(
-                            "Ordering operators must be \"<\" or \">\" members of btree operator \
-                             families.",
-                        )
-                        .into());
-                }
+pub(crate) fn direction(item: &SortItem) -> Result<(bool, bool)> {
+    let descending = match &item.direction {
+        Direction::Ascending => false,
+        Direction::Descending => true,
+        Direction::Using(operator) => match operator.symbol.as_str() {
+            "<" | "~<~" => false,
+            ">" | "~>~" => true,
+            symbol => {
+                let message = format!("operator {symbol} is not a valid ordering operator");
+                let hint = "Ordering operators must be \"<\" or \">\" members of btree operator \
+                            families.";
+                let report = Report::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint(hint);
+                return Err(operator.span.locate(report).into());
             }
-        }
+        },
     };
-    Ok((descending, item.options.nulls_first.unwrap_or(descending)))
+    Ok((descending, item.nulls_first.unwrap_or(descending)))
 }
 
 /// A value as an item sorts it: `USING ~<~` and `~>~` go by code points.
-pub(crate) fn sorted_by(value: TypedExpr, item: &sqlparser::ast::OrderByExpr) -> TypedExpr {
-    let is_pattern_order = matches!(&item.options.sort, Some(sqlparser::ast::OrderBySort::Using(by))
-        if by.to_string().ends_with('~'));
+pub(crate) fn sorted_by(value: TypedExpr, item: &SortItem) -> TypedExpr {
+    let is_pattern_order =
+        matches!(&item.direction, Direction::Using(by) if by.symbol.ends_with('~'));
     if is_pattern_order { value.collated(Derivation::Implicit(of_names())) } else { value }
 }
 

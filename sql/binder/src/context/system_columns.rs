@@ -9,6 +9,7 @@ use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, lit, when};
 use functions::typed_expr::TypedExpr;
 use functions::{resolve, tid};
+use syntax::ast::{self, Expr as Tree, Kind, Step, visit};
 
 use crate::context::scope::ScopeColumn;
 use crate::error::Result;
@@ -83,11 +84,14 @@ pub(crate) fn constant(name: &str, value: u32) -> ScopeColumn {
 }
 
 /// Whether a RETURNING list may name a system column. The others are not computed for it.
-pub(crate) fn is_returned(name: &str, items: Option<&[sqlparser::ast::SelectItem]>) -> bool {
+pub(crate) fn is_returned(name: &str, items: &[ast::Output]) -> bool {
     let is_costly = COLUMNS[1..].iter().any(|column| column.0 == name);
-    !is_costly
-        || items
-            .unwrap_or_default()
-            .iter()
-            .any(|item| item.to_string().to_lowercase().contains(name))
+    let names_it = |tree: &Tree| match &tree.kind {
+        Kind::Column(column) => column.last() == name,
+        Kind::Indirection(_, steps) => {
+            matches!(steps.first(), Some(Step::Field(field)) if field.name == name)
+        }
+        _ => false,
+    };
+    !is_costly || items.iter().any(|item| visit::any(&item.value, names_it))
 }

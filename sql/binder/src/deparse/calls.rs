@@ -5,25 +5,18 @@ use std::sync::Arc;
 use common::types::{Scalar, SqlType};
 use functions::resolve;
 use functions::routines::{Routine, RoutineType};
-use sqlparser::ast::{
-    BinaryOperator, CastKind, DataType, DuplicateTreatment, Expr as Tree, Function, FunctionArg,
-    FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList, FunctionArguments, ObjectName,
-    OrderByExpr, Value, WindowFrameUnits, WindowSpec, WindowType,
+use syntax::ast::{
+    Argument, Call, Expr as Tree, FrameBound, FrameUnits, Ident, ObjectName, Over, SortItem,
+    TypeName, Window,
 };
-use syntax::dialect::VARIADIC;
-use syntax::ident::{ident_name, is_bare_function};
-use syntax::rewrite::{EXCLUSION, ROW_VALUE};
 use types::text::quoting::quote_ident;
 
 use super::operators::{texts, unknown};
-use super::terms::unwritten;
+
 use super::{Form, Level, Writer, Written};
 use crate::context::sort_keys::direction;
 use crate::error::Result;
 use crate::expr::call::{extensions_needed, function_name};
-use crate::expr::literal::string;
-use crate::expr::operators::spread_row;
-use crate::expr::unnested;
 
 /// The arguments of a call.
 struct Given {
@@ -62,78 +55,36 @@ impl Writer<'_, '_> {
 
     pub(super) fn function(
         &self,
-        function: &Function,
+        function: &Call,
         tree: &Tree,
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Written> {
-        if let FunctionArguments::Subquery(query) = &function.args {
-            let ty = self.binder.expression(tree, level.env)?.ty;
-            return Ok(Written {
-                has_columns: true,
-                ..Written::new(
-                    format!("ARRAY{}", self.subquery(query, level, indent)?),
-                    ty,
-                    Form::Subquery,
-                )
-            });
-        }
-        if let Some(entries) = spread_row(tree) {
-            return self.row_constructor(&entries, level, indent);
-        }
-        let no_arguments = FunctionArgumentList {
-            duplicate_treatment: None,
-            args: Vec::new(),
-            clauses: Vec::new(),
-        };
-        let list =
-            if let FunctionArguments::List(list) = &function.args { list } else { &no_arguments };
-        if let Some(call) = self.users_call(function, list, level, indent)? {
+        if let Some(call) = self.users_call(function, level, indent)? {
             return Ok(call);
         }
         if let Some(aggregate) = self.users_aggregate(&function.name)? {
-            return self.aggregate_call(&aggregate, function, list, tree, level, indent);
+            return self.aggregate_call(&aggregate, function, tree, level, indent);
         }
         let name = function_name(&function.name, self.settings)?;
-        if matches!(function.args, FunctionArguments::None) && is_bare_function(&name) {
-            let ty = self.binder.expression(tree, level.env)?.ty;
-            return Ok(Written::new(name.to_ascii_uppercase(), ty, Form::Plain));
-        }
-        if let (
-            [value, FunctionArg::Unnamed(FunctionArgExpr::Expr(Tree::Identifier(form)))],
-            "normalize",
-        ) = (&list.args[..], name.as_str())
-            && form.quote_style.is_none()
-            && function.name.0.len() == 1
-        {
-            let value =
-                self.taken_as(self.argument(value, level, indent)?.1, Some(Scalar::Text.into()))?;
-            return Ok(Written::new(
-                format!("NORMALIZE({}, {})", value.text, form.value.to_uppercase()),
-                Scalar::Text,
-                Form::Call,
-            )
-            .of([&value]));
-        }
-        self.built_in_call(&name, function, list, tree, level, indent)
+        self.built_in_call(&name, function, level, indent)
     }
 
     /// A call of a user-defined aggregate.
     fn aggregate_call(
         &self,
         aggregate: &Routine,
-        function: &Function,
-        list: &FunctionArgumentList,
+        function: &Call,
         tree: &Tree,
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Written> {
-        let given = self.given(list, level, indent)?;
+        let given = self.given(function, level, indent)?;
         let ty = self.binder.expression(tree, level.env)?.ty;
         let call = format!(
             "{}({})",
             self.routine_name(aggregate),
-            self.inside_call(&given, list, level, indent)?
+            self.inside_call(&given, function, level, indent)?
         );
         Ok(Written {
             has_columns: true,
@@ -145,23 +96,19 @@ impl Writer<'_, '_> {
     fn built_in_call(
         &self,
         name: &str,
-        function: &Function,
-        list: &FunctionArgumentList,
-        tree: &Tree,
+        function: &Call,
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Written> {
-        let mut given = self.given(list, level, indent)?;
-        if name == ROW_VALUE {
-            return given.values.pop().ok_or_else(|| unwritten(tree));
-        }
+        let mut given = self.given(function, level, indent)?;
+
         if let Some(written) = self.conditional(name, &given.values)? {
             return Ok(written);
         }
         let within = function
             .within_group
             .iter()
-            .map(|item| self.expression(&item.expr, level, indent))
+            .map(|item| self.expression(&item.value, level, indent))
             .collect::<Result<Vec<_>>>()?;
         let direct = given.values.len();
         let all: Vec<Written> =
@@ -178,18 +125,14 @@ impl Writer<'_, '_> {
         given.values = args;
         let shown = match name {
             "grouping" => "GROUPING".to_owned(),
-            "normalize" | "current_timestamp" | "current_time" | "localtime" | "localtimestamp"
-                if function.name.0.len() == 1 =>
-            {
-                name.to_ascii_uppercase()
-            }
+
             _ if name.starts_with("partita.") => name.to_owned(),
             _ if name.starts_with("_pg_") => format!("information_schema.{name}"),
             _ => self.extension_name(extensions_needed(name), quote_ident(name)),
         };
         let text = format!(
             "{shown}({}){}",
-            self.inside_call(&given, list, level, indent)?,
+            self.inside_call(&given, function, level, indent)?,
             self.after_call(function, level, indent)?
         );
         let has_columns = function.over.is_some() || resolve::is_aggregate(name);
@@ -204,12 +147,11 @@ impl Writer<'_, '_> {
         &self,
         name: &str,
         args: Vec<Written>,
-        call: &Function,
+        call: &Call,
         level: &Level<'_>,
     ) -> Result<(Vec<Written>, SqlType)> {
-        let type_of = |call: Function| {
-            self.binder.expression(&Tree::Function(call), level.env).ok().map(|bound| bound.ty)
-        };
+        let type_of =
+            |call: Call| self.binder.expression(&call.into(), level.env).ok().map(|bound| bound.ty);
         let result = type_of(call.clone());
         let open = match name {
             "json_to_record" | "json_to_recordset" => Some(Scalar::Json),
@@ -229,7 +171,7 @@ impl Writer<'_, '_> {
     fn inside_call(
         &self,
         given: &Given,
-        list: &FunctionArgumentList,
+        function: &Call,
         level: &Level<'_>,
         indent: usize,
     ) -> Result<String> {
@@ -249,22 +191,20 @@ impl Writer<'_, '_> {
             .map(argument)
             .collect::<Vec<_>>()
             .join(", ");
-        if is_star(list) {
+        if function.is_star {
             text.push('*');
         }
-        if matches!(list.duplicate_treatment, Some(DuplicateTreatment::Distinct)) {
+        if function.is_distinct {
             text.insert_str(0, "DISTINCT ");
         }
-        for clause in &list.clauses {
-            if let FunctionArgumentClause::OrderBy(items) = clause {
-                text.push_str(&format!(" ORDER BY {}", self.order(items, level, indent)?));
-            }
+        if !function.order_by.is_empty() {
+            text.push_str(&format!(" ORDER BY {}", self.order(&function.order_by, level, indent)?));
         }
         Ok(text)
     }
 
     /// WITHIN GROUP, FILTER and OVER.
-    fn after_call(&self, function: &Function, level: &Level<'_>, indent: usize) -> Result<String> {
+    fn after_call(&self, function: &Call, level: &Level<'_>, indent: usize) -> Result<String> {
         let mut text = String::new();
         if !function.within_group.is_empty() {
             text.push_str(&format!(
@@ -279,10 +219,8 @@ impl Writer<'_, '_> {
             ));
         }
         match &function.over {
-            Some(WindowType::NamedWindow(name)) => {
-                text.push_str(&format!(" OVER {}", quote_ident(&ident_name(name))))
-            }
-            Some(WindowType::WindowSpec(spec)) => {
+            Some(Over::Named(name)) => text.push_str(&format!(" OVER {}", quote_ident(&name.name))),
+            Some(Over::Window(spec)) => {
                 text.push_str(&format!(" OVER ({})", self.window(spec, level, indent)?))
             }
             None => {}
@@ -290,56 +228,14 @@ impl Writer<'_, '_> {
         Ok(text)
     }
 
-    fn given(
-        &self,
-        list: &FunctionArgumentList,
-        level: &Level<'_>,
-        indent: usize,
-    ) -> Result<Given> {
-        let args = if is_star(list) { &[][..] } else { &list.args[..] };
-        let (names, values) =
-            args.iter().map(|arg| self.argument(arg, level, indent)).collect::<Result<_>>()?;
-        let variadic = args.last().is_some_and(|last| match last {
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(tree))
-            | FunctionArg::ExprNamed { name: tree, .. } => is_variadic(tree),
-            _ => false,
-        });
-        Ok(Given { values, names, variadic })
-    }
-
-    /// An argument, with its name if it is given by name.
-    fn argument(
-        &self,
-        arg: &FunctionArg,
-        level: &Level<'_>,
-        indent: usize,
-    ) -> Result<(Option<String>, Written)> {
-        let name_of = |tree: &Tree| {
-            if let Tree::Identifier(name) = without_variadic(tree) {
-                Some(ident_name(name))
-            } else {
-                None
-            }
-        };
-        let (name, tree) = match arg {
-            FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => {
-                return Ok((None, self.row_of(name, level, indent)?));
-            }
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(Tree::BinaryOp {
-                left,
-                op: BinaryOperator::Assignment,
-                right,
-            })) => (name_of(left), right.as_ref()),
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => (None, without_variadic(tree)),
-            FunctionArg::Named { name, arg: FunctionArgExpr::Expr(tree), .. } => {
-                (Some(ident_name(name)), tree)
-            }
-            FunctionArg::ExprNamed { name, arg: FunctionArgExpr::Expr(tree), .. } => {
-                (name_of(name), tree)
-            }
-            other => return Err(unknown(&other.to_string())),
-        };
-        Ok((name, self.expression(tree, level, indent)?))
+    fn given(&self, function: &Call, level: &Level<'_>, indent: usize) -> Result<Given> {
+        let values = function.values().map(|tree| self.expression(tree, level, indent));
+        let names = function.arguments.iter().map(|it| Some(it.name.as_ref()?.name.clone()));
+        Ok(Given {
+            values: values.collect::<Result<_>>()?,
+            names: names.collect(),
+            variadic: function.is_variadic,
+        })
     }
 
     /// The user-defined aggregate that a definition names.
@@ -350,8 +246,7 @@ impl Writer<'_, '_> {
     /// A call of a user-defined function.
     fn users_call(
         &self,
-        function: &Function,
-        list: &FunctionArgumentList,
+        function: &Call,
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Option<Written>> {
@@ -363,7 +258,7 @@ impl Writer<'_, '_> {
         let Some(call) = self.binder.routine_call(&routines, &function.name, &given, None)? else {
             return Ok(None);
         };
-        let mut given = self.given(list, level, indent)?;
+        let mut given = self.given(function, level, indent)?;
         let (parameters, variadic) = (&call.routine.parameters, given.variadic);
         for (at, (value, name)) in given.values.iter_mut().zip(&given.names).enumerate() {
             let position = if name.is_some() {
@@ -387,7 +282,7 @@ impl Writer<'_, '_> {
         let text = format!(
             "{}({})",
             self.routine_name(&call.routine),
-            self.inside_call(&given, list, level, indent)?
+            self.inside_call(&given, function, level, indent)?
         );
         Ok(Some(Written::new(text, call.value.ty, Form::Call).of(&given.values)))
     }
@@ -432,12 +327,12 @@ impl Writer<'_, '_> {
     /// Items of an ORDER BY in a call or a window.
     pub(super) fn order(
         &self,
-        items: &[OrderByExpr],
+        items: &[SortItem],
         level: &Level<'_>,
         indent: usize,
     ) -> Result<String> {
-        let item = |item: &OrderByExpr| {
-            let value = self.settled(self.expression(&item.expr, level, indent)?)?;
+        let item = |item: &SortItem| {
+            let value = self.settled(self.expression(&item.value, level, indent)?)?;
             Ok(format!("{}{}", self.key(&value), direction_words(item)?))
         };
         Ok(items.iter().map(item).collect::<Result<Vec<_>>>()?.join(", "))
@@ -460,24 +355,8 @@ impl Writer<'_, '_> {
         }
     }
 
-    pub(super) fn window(
-        &self,
-        spec: &WindowSpec,
-        level: &Level<'_>,
-        indent: usize,
-    ) -> Result<String> {
-        let mut parts = Vec::new();
-        let named = spec.window_name.as_ref().map(|name| name.value.clone());
-        let (exclusion, base) = match named
-            .as_deref()
-            .and_then(|name| name.strip_prefix(EXCLUSION)?.split_once(EXCLUSION))
-        {
-            Some((words, base)) => {
-                (Some(words.to_uppercase()), Some(base.to_owned()).filter(|base| !base.is_empty()))
-            }
-            None => (None, spec.window_name.as_ref().map(ident_name)),
-        };
-        parts.extend(base.map(|name| quote_ident(&name)));
+    pub(super) fn window(&self, spec: &Window, level: &Level<'_>, indent: usize) -> Result<String> {
+        let mut parts: Vec<String> = spec.base.iter().map(Ident::to_string).collect();
         if !spec.partition_by.is_empty() {
             let key =
                 |tree: &Tree| Ok(self.key(&self.settled(self.expression(tree, level, indent)?)?));
@@ -489,20 +368,18 @@ impl Writer<'_, '_> {
         if !spec.order_by.is_empty() {
             parts.push(format!("ORDER BY {}", self.order(&spec.order_by, level, indent)?));
         }
-        if let Some(frame) = &spec.window_frame {
-            let exclusion = exclusion.map(|words| format!(" EXCLUDE {words}")).unwrap_or_default();
-            let between = if frame.end_bound.is_some() { "BETWEEN " } else { "" };
+        if let Some(frame) = &spec.frame {
+            let exclusion =
+                frame.exclusion.map(|words| format!(" EXCLUDE {words}")).unwrap_or_default();
+            let between = if frame.end.is_some() { "BETWEEN " } else { "" };
             let ty = self.distance_type(spec, level, indent)?;
-            let end = frame
-                .end_bound
-                .as_ref()
-                .map(|end| self.bound(end, ty, level, indent))
-                .transpose()?;
+            let end =
+                frame.end.as_ref().map(|end| self.bound(end, ty, level, indent)).transpose()?;
             let end = end.map(|end| format!(" AND {end}")).unwrap_or_default();
             parts.push(format!(
                 "{} {between}{}{end}{exclusion}",
                 frame.units,
-                self.bound(&frame.start_bound, ty, level, indent)?
+                self.bound(&frame.start, ty, level, indent)?
             ));
         }
         Ok(parts.join(" "))
@@ -510,17 +387,12 @@ impl Writer<'_, '_> {
 
     /// What a constant without a type is read as in the frame of a window; unknown where the order
     /// is another window's.
-    fn distance_type(
-        &self,
-        spec: &WindowSpec,
-        level: &Level<'_>,
-        indent: usize,
-    ) -> Result<SqlType> {
-        if spec.window_frame.as_ref().is_some_and(|frame| frame.units != WindowFrameUnits::Range) {
+    fn distance_type(&self, spec: &Window, level: &Level<'_>, indent: usize) -> Result<SqlType> {
+        if spec.frame.as_ref().is_some_and(|frame| frame.units != FrameUnits::Range) {
             return Ok(Scalar::Int8.into());
         }
         let Some(first) = spec.order_by.first() else { return Ok(Scalar::Unknown.into()) };
-        let ordered = self.expression(&first.expr, level, indent)?.ty.scalar;
+        let ordered = self.expression(&first.value, level, indent)?.ty.scalar;
         Ok(match ordered {
             Scalar::Date
             | Scalar::Time
@@ -535,67 +407,39 @@ impl Writer<'_, '_> {
 
     fn bound(
         &self,
-        bound: &sqlparser::ast::WindowFrameBound,
+        bound: &FrameBound,
         ty: SqlType,
         level: &Level<'_>,
         indent: usize,
     ) -> Result<String> {
-        use sqlparser::ast::WindowFrameBound as Bound;
         let offset = |tree: &Tree| {
             Ok::<_, crate::error::BindError>(
                 self.decided(self.expression(tree, level, indent)?, ty)?.text,
             )
         };
         Ok(match bound {
-            Bound::CurrentRow => "CURRENT ROW".to_owned(),
-            Bound::Preceding(None) => "UNBOUNDED PRECEDING".to_owned(),
-            Bound::Following(None) => "UNBOUNDED FOLLOWING".to_owned(),
-            Bound::Preceding(Some(tree)) => format!("{} PRECEDING", offset(tree)?),
-            Bound::Following(Some(tree)) => format!("{} FOLLOWING", offset(tree)?),
+            FrameBound::CurrentRow => "CURRENT ROW".to_owned(),
+            FrameBound::Preceding(None) => "UNBOUNDED PRECEDING".to_owned(),
+            FrameBound::Following(None) => "UNBOUNDED FOLLOWING".to_owned(),
+            FrameBound::Preceding(Some(tree)) => format!("{} PRECEDING", offset(tree)?),
+            FrameBound::Following(Some(tree)) => format!("{} FOLLOWING", offset(tree)?),
         })
     }
 }
 
-fn is_star(list: &FunctionArgumentList) -> bool {
-    matches!(list.args.as_slice(), [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)])
-}
-
-fn is_variadic(tree: &Tree) -> bool {
-    matches!(tree, Tree::Prefixed { prefix, .. } if prefix.value == VARIADIC)
-}
-
-fn without_variadic(tree: &Tree) -> &Tree {
-    match tree {
-        Tree::Prefixed { value, .. } if is_variadic(tree) => value,
-        other => other,
-    }
-}
-
 /// The call with each argument that is a string or NULL cast to text.
-fn with_text_constants(call: &Function) -> Function {
+fn with_text_constants(call: &Call) -> Call {
     let mut call = call.clone();
-    let FunctionArguments::List(list) = &mut call.args else { return call };
-    for arg in &mut list.args {
-        let (FunctionArg::Unnamed(given)
-        | FunctionArg::Named { arg: given, .. }
-        | FunctionArg::ExprNamed { arg: given, .. }) = arg;
-        if let FunctionArgExpr::Expr(tree) = given
-            && matches!(unnested(tree), Tree::Value(value)
-                if value.value == Value::Null || string(&value.value).is_some())
-        {
-            *tree = Tree::Cast {
-                kind: CastKind::DoubleColon,
-                expr: Box::new(tree.clone()),
-                data_type: DataType::Text,
-                format: None,
-            };
+    for Argument { value, .. } in &mut call.arguments {
+        if value.is_null() || value.as_string().is_some() {
+            *value = value.clone().cast(TypeName::built_in("text"));
         }
     }
     call
 }
 
 /// ` DESC NULLS LAST`: what is not the usual.
-pub(super) fn direction_words(item: &OrderByExpr) -> Result<&'static str> {
+pub(super) fn direction_words(item: &SortItem) -> Result<&'static str> {
     Ok(match direction(item)? {
         (false, false) => "",
         (false, true) => " NULLS FIRST",

@@ -6,8 +6,7 @@ use common::user_types::extensions::Extension;
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Ident, ObjectName};
-use syntax::ident::name_parts;
+use syntax::ast::ObjectName;
 use types::text::quoting::quote_ident;
 
 use super::{Form, Writer, Written};
@@ -168,11 +167,11 @@ impl Writer<'_, '_> {
     pub(super) fn collation_name(&self, name: &ObjectName) -> Result<String> {
         let collation = named_collation(name, &self.binder.settings)?;
         let own = &collation.definition().name;
-        let bare = ObjectName::from(vec![Ident::with_quote('"', own)]);
+        let bare = ObjectName::new([own]);
         if named_collation(&bare, self.settings).is_ok_and(|found| found == collation) {
             return Ok(quote_ident(own));
         }
-        Ok(name_parts(name)?.iter().map(|part| quote_ident(part)).collect::<Vec<_>>().join("."))
+        Ok(name.parts().iter().map(|part| quote_ident(part)).collect::<Vec<_>>().join("."))
     }
 }
 

@@ -4,50 +4,31 @@ use common::types::{Scalar, SqlType};
 use functions::resolve;
 use functions::resolve::routines::{choose_operator, concrete};
 use functions::routines::RoutineType;
-use sqlparser::ast::{BinaryOperator, Expr as Tree, UnaryOperator};
-use syntax::operator::OperatorName;
+use syntax::ast::{Expr as Tree, Kind, OperatorName};
 use types::text::quoting::quote_ident;
 
 use super::{Form, Level, Writer, Written};
 use crate::error::{BindError, Result};
-use crate::expr::operators::spread_row as row;
-use crate::expr::unnested;
 
 impl Writer<'_, '_> {
     pub(super) fn binary(
         &self,
         left: &Tree,
-        op: &BinaryOperator,
+        op: &OperatorName,
         right: &Tree,
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Written> {
-        match op {
-            BinaryOperator::And | BinaryOperator::Or => {
-                return self.logical(left, op, right, level, indent);
-            }
-            BinaryOperator::Overlaps => {
-                let (left, right) =
-                    (self.entries(left, level, indent)?, self.entries(right, level, indent)?);
-                let text = format!("(({}) OVERLAPS ({}))", texts(&left), texts(&right));
-                return Ok(
-                    Written::new(text, Scalar::Bool, Form::Call).of(left.iter().chain(&right))
-                );
-            }
-            _ => {}
-        }
-        if let Some(written) =
-            self.users_operator(left, &OperatorName::of_binary(op), right, level, indent)?
-        {
+        if let Some(written) = self.users_operator(left, op, right, level, indent)? {
             return Ok(written);
         }
         let symbol = symbol(op)?;
-        if let (Some(_), Some(_)) = (row(left), row(right)) {
+        if let (Some(_), Some(_)) = (left.as_row(), right.as_row()) {
             let (left, right) =
                 (self.entries(left, level, indent)?, self.entries(right, level, indent)?);
-            return self.row_comparison(left, &symbol, right);
+            return self.row_comparison(left, symbol, right);
         }
-        if let (Some(_), Tree::Subquery(query)) = (row(left), right) {
+        if let (Some(_), Kind::Subquery(query)) = (left.as_row(), &right.kind) {
             let left = self.entries(left, level, indent)?;
             let query = self.subquery(query, level, indent)?;
             return Ok(Written::new(
@@ -59,7 +40,7 @@ impl Writer<'_, '_> {
         }
         let (left, right) =
             (self.expression(left, level, indent)?, self.expression(right, level, indent)?);
-        self.operator(&symbol, left, right)
+        self.operator(symbol, left, right)
     }
 
     /// A user-defined operator, with its schema where the symbol alone means another one or
@@ -110,7 +91,6 @@ impl Writer<'_, '_> {
 
     /// `left op right`, both cast to what the operator takes.
     pub(super) fn operator(&self, symbol: &str, left: Written, right: Written) -> Result<Written> {
-        let symbol = if symbol == "!=" { "<>" } else { symbol };
         let signature =
             resolve::operator_signature(&self.binder.cx(), symbol, &[left.ty, right.ty])
                 .ok_or_else(|| unknown(symbol))?;
@@ -147,31 +127,12 @@ impl Writer<'_, '_> {
 
     pub(super) fn unary(
         &self,
-        op: UnaryOperator,
+        op: &OperatorName,
         operand: &Tree,
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Written> {
-        let symbol = match op {
-            UnaryOperator::Not => {
-                let part = self.expression(operand, level, indent)?;
-                return Ok(self.not(part));
-            }
-            UnaryOperator::Plus => "+",
-            UnaryOperator::Minus => "-",
-            UnaryOperator::BitwiseNot => "~",
-            UnaryOperator::PGAbs => "@",
-            UnaryOperator::PGSquareRoot => "|/",
-            UnaryOperator::PGCubeRoot => "||/",
-            other => return Err(BindError::unsupported(format!("the operator {other}"))),
-        };
-        if let (UnaryOperator::Minus, Tree::Value(_)) = (op, unnested(operand)) {
-            let tree = Tree::UnaryOp { op, expr: Box::new(unnested(operand).clone()) };
-            if let Some(constant) = self.bound_constant(&self.binder.expression(&tree, level.env)?)
-            {
-                return Ok(constant);
-            }
-        }
+        let symbol = symbol(op)?;
         let part = self.expression(operand, level, indent)?;
         let signature = resolve::operator_signature(&self.binder.cx(), symbol, &[part.ty])
             .ok_or_else(|| unknown(symbol))?;
@@ -191,34 +152,16 @@ impl Writer<'_, '_> {
         self.enclosed(format!("NOT {text}"), Scalar::Bool, Form::Not).of([&part])
     }
 
-    fn logical(
+    /// AND or OR.
+    pub(super) fn logical(
         &self,
-        left: &Tree,
-        op: &BinaryOperator,
-        right: &Tree,
+        form: Form,
+        operands: &[Tree],
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Written> {
-        let mut operands = vec![right];
-        let mut first = left;
-        while let Tree::BinaryOp { left, op: next, right } = unnested(first)
-            && next == op
-            && !is_written_group(first)
-        {
-            operands.push(right);
-            first = left;
-        }
-        operands.push(first);
-        let parts = operands
-            .into_iter()
-            .rev()
-            .map(|tree| self.expression(tree, level, indent))
-            .collect::<Result<Vec<_>>>()?;
-        let parts = parts
-            .into_iter()
-            .map(|part| self.decided(part, Scalar::Bool.into()))
-            .collect::<Result<Vec<_>>>()?;
-        Ok(self.all_or_any(if *op == BinaryOperator::And { Form::And } else { Form::Or }, parts))
+        let part = |tree| self.decided(self.expression(tree, level, indent)?, Scalar::Bool.into());
+        Ok(self.all_or_any(form, operands.iter().map(part).collect::<Result<_>>()?))
     }
 
     /// Conditions that must all hold, or one of them.
@@ -251,7 +194,7 @@ impl Writer<'_, '_> {
         symbol: &str,
         right: Vec<Written>,
     ) -> Result<Written> {
-        if matches!(symbol, "=" | "<>" | "!=") {
+        if matches!(symbol, "=" | "<>") {
             let parts = left
                 .into_iter()
                 .zip(right)
@@ -278,8 +221,8 @@ impl Writer<'_, '_> {
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Vec<Written>> {
-        match row(tree) {
-            Some(entries) => self.spread(&entries, level, indent),
+        match tree.as_row() {
+            Some(entries) => self.spread(entries, level, indent),
             None => Ok(vec![self.expression(tree, level, indent)?]),
         }
     }
@@ -308,7 +251,7 @@ impl Writer<'_, '_> {
         indent: usize,
     ) -> Result<Written> {
         let (symbol, form) = if negated { ("<>", Form::And) } else { ("=", Form::Or) };
-        if row(value).is_some() {
+        if value.as_row().is_some() {
             let left = self.entries(value, level, indent)?;
             let compared = list.iter().map(|item| {
                 self.row_comparison(left.clone(), symbol, self.entries(item, level, indent)?)
@@ -418,21 +361,6 @@ impl Writer<'_, '_> {
     }
 }
 
-/// Whether conditions stand in parentheses as they are written here for BETWEEN or IN, each in its
-/// own. They stay a group, so that a definition restored from a dump is written as it was.
-fn is_written_group(tree: &Tree) -> bool {
-    let Tree::Nested(inner) = tree else { return false };
-    let Tree::BinaryOp { op, .. } = inner.as_ref() else { return false };
-    let mut rest = inner.as_ref();
-    while let Tree::BinaryOp { left, op: next, right } = rest
-        && next == op
-        && matches!(right.as_ref(), Tree::Nested(_))
-    {
-        rest = left;
-    }
-    matches!(rest, Tree::Nested(_))
-}
-
 pub(super) fn unknown(name: &str) -> BindError {
     BindError::unsupported(format!("writing {name}"))
 }
@@ -443,10 +371,9 @@ pub(super) fn texts(parts: &[Written]) -> String {
 }
 
 /// The symbol of a built-in operator.
-pub(super) fn symbol(op: &BinaryOperator) -> Result<String> {
-    let name = OperatorName::of_binary(op);
+pub(super) fn symbol(name: &OperatorName) -> Result<&str> {
     match name.schema.as_deref() {
-        None | Some("pg_catalog") => Ok(name.symbol),
+        None | Some("pg_catalog") => Ok(&name.symbol),
         Some(_) => Err(unknown(&name.symbol)),
     }
 }

@@ -1,14 +1,11 @@
 //! Queries: each clause on a line of its own, the columns below each other.
 
 use common::types::SqlType;
-use sqlparser::ast::{
-    CteAsMaterialized, Distinct, Expr as Tree, GroupByExpr, LimitClause, NamedWindowExpr, NonBlock,
-    OrderBy, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator,
-    SetQuantifier, Values, With,
+use syntax::ast::{
+    self, Body, Cte, Cycle, Expr as Tree, GroupItem, Ident, Kind, Literal, LockPolicy, Query,
+    Search, Select, SortItem, With,
 };
-use syntax::ident::ident_name;
 use syntax::output_name;
-use syntax::rewrite::NO_COLUMN;
 use types::text::quoting::quote_ident;
 
 use super::calls::direction_words;
@@ -16,20 +13,9 @@ use super::operators::unknown;
 use super::rows::Output;
 use super::terms::QUERY_INDENT;
 use super::{Form, LINE, Level, Naming, QueryContext, Writer, Written};
-use crate::context::ctes::Ctes;
+use crate::context::ctes::{CteBody, Ctes};
 use crate::context::environment::{Collected, Environment};
 use crate::error::Result;
-use crate::expr::unnested;
-use crate::query::grouping::{nested_sets, without_distinct};
-use crate::query::{constant, order_expressions, with_outer_clauses};
-
-/// The clauses after a query's body.
-#[derive(Clone, Copy)]
-struct Clauses<'q> {
-    with: Option<&'q With>,
-    order: Option<&'q OrderBy>,
-    query: Option<&'q Query>,
-}
 
 impl Writer<'_, '_> {
     /// A query whose lines begin that far from the left; its text begins with a space.
@@ -40,9 +26,6 @@ impl Writer<'_, '_> {
         naming: &Naming<'_>,
         base: usize,
     ) -> Result<String> {
-        if let SetExpr::Query(inner) = query.body.as_ref() {
-            return self.query(&with_outer_clauses(inner, query)?, around, naming, base);
-        }
         let own;
         let ctes = match &query.with {
             Some(with) => {
@@ -52,53 +35,33 @@ impl Writer<'_, '_> {
             None => around.ctes,
         };
         let around = QueryContext { level: around.level, ctes, taken: around.taken.clone() };
-        let clauses = Clauses {
-            with: query.with.as_ref(),
-            order: query.order_by.as_ref(),
-            query: Some(query),
-        };
-        if let SetExpr::Select(select) = query.body.as_ref() {
-            return self.select(select, clauses, &around, naming, &[], base);
+        if let Body::Select(select) = &query.body {
+            return self.select(select, query, &around, naming, &[], base);
         }
-        let bound =
-            self.binder.set_expression(&query.body, around.level.map(|level| level.env), ctes)?;
+        let bound = self.binder.query_body(query, around.level.map(|level| level.env), ctes)?;
         let types: Vec<SqlType> = bound.columns.iter().map(|column| column.value.ty).collect();
-        let mut text = self.with(clauses.with, &around, &around.taken, base)?;
-        text.push_str(&self.set_expression(&query.body, &around, naming, &types, base)?);
-        if let Some(order) = clauses.order {
-            let position = |tree: &Tree| match (constant(unnested(tree)), unnested(tree)) {
-                (Some(number), _) if matches!(query.body.as_ref(), SetExpr::Values(_)) => {
+        let mut text = self.with(query.with.as_ref(), &around, &around.taken, base)?;
+        text.push_str(&self.body(query, &around, naming, &types, base)?);
+        if !query.order_by.is_empty() {
+            let is_values = matches!(query.body, Body::Values(_));
+            let position = |tree: &Tree| match &tree.kind {
+                Kind::Literal(Literal::Number(number)) if is_values => {
                     Ok(format!("\"*VALUES*\".column{number}"))
                 }
-                (Some(number), _) => Ok(number),
-                (None, Tree::Identifier(ident)) => {
-                    let name = ident_name(ident);
-                    let at = bound
-                        .columns
-                        .iter()
-                        .position(|column| column.name == name)
-                        .ok_or_else(|| unknown(&name))?;
-                    Ok(if matches!(query.body.as_ref(), SetExpr::Values(_)) {
-                        format!("\"*VALUES*\".{name}")
-                    } else {
-                        (at + 1).to_string()
-                    })
+                Kind::Literal(Literal::Number(number)) => Ok(number.clone()),
+                Kind::Column(name) if is_values => Ok(format!("\"*VALUES*\".{}", name.last())),
+                Kind::Column(name) => {
+                    let at = bound.columns.iter().position(|column| column.name == name.last());
+                    at.map(|at| (at + 1).to_string()).ok_or_else(|| unknown(name.last()))
                 }
-                (None, Tree::CompoundIdentifier(parts))
-                    if matches!(query.body.as_ref(), SetExpr::Values(_)) =>
-                {
-                    Ok(format!("\"*VALUES*\".{}", parts.last().map(ident_name).unwrap_or_default()))
-                }
-                // Of VALUES alone, whose columns no rename reaches.
-                (None, other) if matches!(query.body.as_ref(), SetExpr::Values(_)) => {
-                    Ok(other.to_string())
-                }
+                // No rename reaches the columns of VALUES.
+                _ if is_values => Ok(tree.to_string()),
                 _ => Err(unknown("ORDER BY")),
             };
-            let item = |item: &sqlparser::ast::OrderByExpr| {
-                Ok(format!("{}{}", position(&item.expr)?, direction_words(item)?))
+            let item = |item: &SortItem| {
+                Ok(format!("{}{}", position(&item.value)?, direction_words(item)?))
             };
-            let items = order_expressions(order)?.iter().map(item).collect::<Result<Vec<_>>>()?;
+            let items = query.order_by.iter().map(item).collect::<Result<Vec<_>>>()?;
             text.push_str(&format!("{}  ORDER BY {}", Self::line(base), items.join(", ")));
         }
         let scope = crate::context::scope::Scope::default();
@@ -121,109 +84,117 @@ impl Writer<'_, '_> {
         base: usize,
     ) -> Result<String> {
         let Some(with) = with else { return Ok(String::new()) };
-        let inside = QueryContext { level: around.level, ctes: around.ctes, taken: taken.to_vec() };
+
         let (inner, mut queries) = (base + QUERY_INDENT, Vec::new());
-        for cte in &with.cte_tables {
-            let columns: Vec<String> = cte
-                .alias
-                .columns
-                .iter()
-                .map(|column| quote_ident(&ident_name(&column.name)))
-                .collect();
+        for cte in &with.queries {
+            let columns: Vec<String> =
+                cte.alias.columns.iter().map(|column| quote_ident(&column.name)).collect();
             let columns = if columns.is_empty() {
                 String::new()
             } else {
                 format!("({})", columns.join(", "))
             };
-            let materialized = match cte.materialized {
-                Some(CteAsMaterialized::Materialized) => "MATERIALIZED ",
-                Some(CteAsMaterialized::NotMaterialized) => "NOT MATERIALIZED ",
+            let materialized = match cte.is_materialized {
+                Some(true) => "MATERIALIZED ",
+                Some(false) => "NOT MATERIALIZED ",
                 None => "",
             };
+            // Inside of itself, `*` leaves out the columns that its clauses add.
+            let own = around.ctes.filter(|_| cte.added_columns() > 0).map(|ctes| {
+                let body = CteBody::Query { tree: cte, recursive: true };
+                let (name, alias) = (cte.alias.name.name.clone(), &cte.alias);
+                ctes.with(crate::context::ctes::Cte {
+                    name,
+                    alias,
+                    body,
+                    hidden: cte.added_columns(),
+                })
+            });
+            let ctes = own.as_ref().or(around.ctes);
+            let inside = QueryContext { level: around.level, ctes, taken: taken.to_vec() };
             let body =
                 self.query(&cte.query, &inside, &Naming { names: None, is_visible: true }, inner)?;
-            let (name, line) = (quote_ident(&ident_name(&cte.alias.name)), Self::line(inner));
-            queries.push(format!("{name}{columns} AS {materialized}({line}{body}{line})"));
+            let (name, line) = (quote_ident(&cte.alias.name.name), Self::line(inner));
+            let clauses = self.search_and_cycle(cte)?;
+            queries.push(format!("{name}{columns} AS {materialized}({line}{body}{line}){clauses}"));
         }
-        let recursive = if with.recursive { "RECURSIVE " } else { "" };
+        let recursive = if with.is_recursive { "RECURSIVE " } else { "" };
         Ok(format!(" WITH {recursive}{}{}", queries.join(", "), Self::line(base)))
     }
 
-    /// Set operations and VALUES; `types` are those of the columns.
-    fn set_expression(
+    /// The SEARCH and CYCLE clauses of a WITH query.
+    fn search_and_cycle(&self, cte: &Cte) -> Result<String> {
+        let names =
+            |names: &[Ident]| names.iter().map(Ident::to_string).collect::<Vec<_>>().join(", ");
+        let mut text = String::new();
+        if let Some(Search { is_depth_first, columns, sequence, .. }) = &cte.search {
+            let order = if *is_depth_first { "DEPTH" } else { "BREADTH" };
+            text.push_str(&format!(" SEARCH {order} FIRST BY {} SET {sequence}", names(columns)));
+        }
+        if let Some(Cycle { columns, mark, found, otherwise, path, .. }) = cte.cycle.as_deref() {
+            // The grammar takes constants there, and no casts.
+            let constant = |tree: &Tree| match &tree.kind {
+                Kind::Cast(value, ty) => {
+                    let ty = crate::expr::type_name::sql_type(ty, &self.binder.settings)?;
+                    Ok::<_, crate::error::BindError>(format!("{} {value}", self.type_name(ty)))
+                }
+                _ => Ok(tree.to_string()),
+            };
+            text.push_str(&format!(" CYCLE {} SET {mark}", names(columns)));
+            if (found, otherwise) != (&true.into(), &false.into()) {
+                text.push_str(&format!(
+                    " TO {} DEFAULT {}",
+                    constant(found)?,
+                    constant(otherwise)?
+                ));
+            }
+            text.push_str(&format!(" USING {path}"));
+        }
+        Ok(text)
+    }
+
+    /// A query without the clauses around it; `types` are those of the columns.
+    fn body(
         &self,
-        body: &SetExpr,
+        query: &Query,
         around: &QueryContext<'_>,
         naming: &Naming<'_>,
         types: &[SqlType],
         base: usize,
     ) -> Result<String> {
-        match body {
-            SetExpr::Select(select) => self.select(
-                select,
-                Clauses { with: None, order: None, query: None },
-                around,
-                naming,
-                types,
-                base,
-            ),
-            SetExpr::Query(query) => {
-                let is_plain = query.with.is_none()
-                    && query.order_by.is_none()
-                    && query.limit_clause.is_none()
-                    && query.fetch.is_none();
-                match is_plain {
-                    true => self.set_expression(&query.body, around, naming, types, base),
-                    false => Ok(format!("({})", self.query(query, around, naming, base)?)),
-                }
-            }
-            SetExpr::Values(values) => self.values(values, around, types, base),
-            SetExpr::SetOperation { left, op, set_quantifier, right } => {
-                let line = Self::line(base);
-                let inner = base + QUERY_INDENT;
-                let inside = |side: &SetExpr, naming: &Naming<'_>| {
-                    Ok::<_, crate::error::BindError>(format!(
-                        "({}{}{line})",
-                        Self::line(inner),
-                        self.set_expression(side, around, naming, types, inner)?
-                    ))
-                };
-                let hidden = Naming { names: naming.names, is_visible: false };
-                let is_same = matches!(
-                    plain(left),
-                    SetExpr::SetOperation { op: other, set_quantifier: all, .. }
-                        if other == op && is_all(*all) == is_all(*set_quantifier)
-                );
-                let is_operation =
-                    |side: &SetExpr| matches!(plain(side), SetExpr::SetOperation { .. });
-                let word = match op {
-                    SetOperator::Union => "UNION",
-                    SetOperator::Intersect => "INTERSECT",
-                    _ => "EXCEPT",
-                };
-                let words =
-                    if is_all(*set_quantifier) { format!("{word} ALL") } else { word.to_owned() };
-                let first = match is_operation(left) && !is_same {
-                    true => format!("{} ", inside(left, naming)?),
-                    false => {
-                        format!("{}{line}", self.set_expression(left, around, naming, types, base)?)
-                    }
-                };
-                Ok(match is_operation(right) {
-                    true => format!("{first}{words} {}", inside(right, &hidden)?),
-                    false => format!(
-                        "{first}{words}{line}{}",
-                        self.set_expression(right, around, &hidden, types, base)?
-                    ),
-                })
-            }
-            other => Err(unknown(&other.to_string())),
-        }
+        let (operator, all, left, right) = match &query.body {
+            Body::Select(select) => return self.select(select, query, around, naming, types, base),
+            Body::Values(rows) => return self.values(rows, around, types, base),
+            Body::SetOperation { operator, all, left, right } => (*operator, *all, left, right),
+            _ => return Err(unknown(&query.to_string())),
+        };
+        let (line, inner) = (Self::line(base), base + QUERY_INDENT);
+        let side = |side: &Query, naming: &Naming<'_>, base: usize| match side.is_bare() {
+            true => self.body(side, around, naming, types, base),
+            false => Ok(format!("({})", self.query(side, around, naming, base)?)),
+        };
+        let inside = |query: &Query, naming: &Naming<'_>| {
+            side(query, naming, inner).map(|text| format!("({}{text}{line})", Self::line(inner)))
+        };
+        let operation = |side: &Query| match side.body {
+            Body::SetOperation { operator, all, .. } if side.is_bare() => Some((operator, all)),
+            _ => None,
+        };
+        let hidden = Naming { names: naming.names, is_visible: false };
+        let words = format!("{}{}", operator.keyword(), if all { " ALL" } else { "" });
+        let first = match operation(left).is_some_and(|own| own != (operator, all)) {
+            true => format!("{} ", inside(left, naming)?),
+            false => format!("{}{line}", side(left, naming, base)?),
+        };
+        Ok(match operation(right) {
+            Some(_) => format!("{first}{words} {}", inside(right, &hidden)?),
+            None => format!("{first}{words}{line}{}", side(right, &hidden, base)?),
+        })
     }
 
     fn values(
         &self,
-        values: &Values,
+        values: &[Vec<Tree>],
         around: &QueryContext<'_>,
         types: &[SqlType],
         base: usize,
@@ -237,11 +208,11 @@ impl Writer<'_, '_> {
             outer: around.level,
             taken: around.taken.clone(),
         };
-        let mut rows = Vec::with_capacity(values.rows.len());
-        for row in &values.rows {
+        let mut rows = Vec::with_capacity(values.len());
+        for row in values {
             let value =
                 |(value, ty): (Written, &SqlType)| Ok(self.taken_as(value, Some(*ty))?.text);
-            let values = self.spread(&row.content, &level, base)?.into_iter().zip(types).map(value);
+            let values = self.spread(row, &level, base)?.into_iter().zip(types).map(value);
             rows.push(format!("({})", values.collect::<Result<Vec<_>>>()?.join(",")));
         }
         Ok(format!(" VALUES {}", rows.join(", ")))
@@ -250,7 +221,7 @@ impl Writer<'_, '_> {
     fn select(
         &self,
         select: &Select,
-        clauses: Clauses<'_>,
+        query: &Query,
         around: &QueryContext<'_>,
         naming: &Naming<'_>,
         types: &[SqlType],
@@ -258,7 +229,7 @@ impl Writer<'_, '_> {
     ) -> Result<String> {
         let outer = around.level.map(|level| level.env);
         let source = self.binder.sources(&select.from, outer, around.ctes)?;
-        let named_windows = self.binder.named_windows(&select.named_window)?;
+        let named_windows = crate::expr::windows::named_windows(&select.windows)?;
         let collected = Collected::default();
         let env = Environment {
             collected: Some(&collected),
@@ -270,12 +241,12 @@ impl Writer<'_, '_> {
         };
         let items = self.items(&select.from, &source.scope, around)?;
         let level = Level { env: &env, items, outer: around.level, taken: around.taken.clone() };
-        let outputs = self.outputs(&select.projection, &level, types, base)?;
-        let mut text = self.with(clauses.with, around, &level.names(), base)?;
+        let outputs = self.outputs(&select.outputs, &level, types, base)?;
+        let mut text = self.with(query.with.as_ref(), around, &level.names(), base)?;
         text.push_str(" SELECT");
-        match &select.distinct {
-            Some(Distinct::Distinct) => text.push_str(" DISTINCT"),
-            Some(Distinct::On(trees)) => {
+        match select.distinct.as_deref() {
+            Some([]) => text.push_str(" DISTINCT"),
+            Some(trees) => {
                 let key = |tree| self.sorted_by(tree, &outputs, &level, base);
                 text.push_str(&format!(
                     " DISTINCT ON ({})",
@@ -295,7 +266,7 @@ impl Writer<'_, '_> {
         let condition = |tree: &Tree| {
             self.decided(self.expression(tree, &level, base)?, common::types::Scalar::Bool.into())
         };
-        if let Some(tree) = &select.selection {
+        if let Some(tree) = &select.filter {
             text.push_str(&format!("{line}  WHERE {}", condition(tree)?.text));
         }
         text.push_str(&self.group_by_clause(select, &outputs, &level, base)?);
@@ -303,21 +274,19 @@ impl Writer<'_, '_> {
             text.push_str(&format!("{line} HAVING {}", condition(tree)?.text));
         }
         text.push_str(&self.window_clause(select, &level, base)?);
-        if let Some(order) = clauses.order {
-            let key = |item: &sqlparser::ast::OrderByExpr| {
+        if !query.order_by.is_empty() {
+            let key = |item: &SortItem| {
                 Ok(format!(
                     "{}{}",
-                    self.sorted_by(&item.expr, &outputs, &level, base)?,
+                    self.sorted_by(&item.value, &outputs, &level, base)?,
                     direction_words(item)?
                 ))
             };
-            let keys = order_expressions(order)?.iter().map(key).collect::<Result<Vec<_>>>()?;
+            let keys = query.order_by.iter().map(key).collect::<Result<Vec<_>>>()?;
             text.push_str(&format!("{line}  ORDER BY {}", keys.join(", ")));
         }
-        if let Some(query) = clauses.query {
-            text.push_str(&self.limit(query, &level, base)?);
-            text.push_str(&locks(query, &level, &line));
-        }
+        text.push_str(&self.limit(query, &level, base)?);
+        text.push_str(&locks(query, &level, &line));
         Ok(text)
     }
 
@@ -329,31 +298,24 @@ impl Writer<'_, '_> {
         level: &Level<'_>,
         base: usize,
     ) -> Result<String> {
-        let trees = match &select.group_by {
-            GroupByExpr::Expressions(trees, _) if !trees.is_empty() => trees,
-            _ => return Ok(String::new()),
-        };
-        let (is_distinct, trees) = without_distinct(trees);
-        let groups = trees
+        if select.group_by.is_empty() {
+            return Ok(String::new());
+        }
+        let groups = select
+            .group_by
             .iter()
             .map(|tree| self.group(tree, outputs, level, base))
             .collect::<Result<Vec<_>>>()?;
-        let distinct = if is_distinct { "DISTINCT " } else { "" };
+        let distinct = if select.has_distinct_groups { "DISTINCT " } else { "" };
         Ok(format!("{}  GROUP BY {distinct}{}", Self::line(base), groups.join(", ")))
     }
 
     /// The WINDOW clause on its own line, or an empty string.
     fn window_clause(&self, select: &Select, level: &Level<'_>, base: usize) -> Result<String> {
-        let windows = select.named_window.iter().map(|definition| {
-            let NamedWindowExpr::WindowSpec(spec) = &definition.1 else {
-                return Err(unknown("WINDOW"));
-            };
-            Ok(format!(
-                "{} AS ({})",
-                quote_ident(&ident_name(&definition.0)),
-                self.window(spec, level, base)?
-            ))
-        });
+        let windows = select
+            .windows
+            .iter()
+            .map(|(name, window)| Ok(format!("{name} AS ({})", self.window(window, level, base)?)));
         let windows = windows.collect::<Result<Vec<_>>>()?;
         if windows.is_empty() {
             return Ok(String::new());
@@ -364,66 +326,23 @@ impl Writer<'_, '_> {
     /// The columns of a select list.
     fn outputs(
         &self,
-        list: &[SelectItem],
+        list: &[ast::Output],
         level: &Level<'_>,
         types: &[SqlType],
         base: usize,
     ) -> Result<Vec<Output>> {
-        let scope = level.env.scope;
-        let column = Output::column;
         let mut outputs: Vec<Output> = Vec::new();
         for item in list {
-            match item {
-                SelectItem::Wildcard(_) => {
-                    for (at, table) in scope.tables.iter().enumerate() {
-                        outputs.extend(
-                            table.joined.iter().map(|merged| column(level.merged(merged), merged)),
-                        );
-                        let own =
-                            table.columns.iter().enumerate().filter(|(_, column)| !column.merged);
-                        outputs.extend(
-                            own.map(|(position, found)| column(level.at(at, position), found)),
-                        );
-                    }
-                }
-                SelectItem::QualifiedWildcard(
-                    SelectItemQualifiedWildcardKind::ObjectName(name),
-                    options,
-                ) => {
-                    // What a CYCLE or SEARCH clause leaves out.
-                    let excepted = options.opt_except.iter().flat_map(|e| {
-                        std::iter::once(&e.first_element).chain(&e.additional_elements)
-                    });
-                    let excepted: Vec<String> = excepted.map(ident_name).collect();
-                    outputs.extend(
-                        self.columns_of(name, level, base)?
-                            .into_iter()
-                            .filter(|column| !excepted.contains(&column.name)),
-                    );
-                }
-                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(row), _) => {
-                    outputs.extend(self.fields_of(row, level, base)?);
-                }
-                SelectItem::UnnamedExpr(tree)
-                    if let Some(columns) = self.expanded(unnested(tree), level, base)? =>
-                {
-                    outputs.extend(columns)
-                }
-                SelectItem::UnnamedExpr(Tree::Identifier(ident)) if ident.value == NO_COLUMN => {}
-                SelectItem::UnnamedExpr(tree) | SelectItem::ExprWithAlias { expr: tree, .. } => {
-                    let value = self.expression(tree, level, base)?;
-                    let value = match types.get(outputs.len()) {
-                        Some(ty) => self.decided(value, *ty)?,
-                        None => self.settled(value)?,
-                    };
-                    let name = match item {
-                        SelectItem::ExprWithAlias { alias, .. } => ident_name(alias),
-                        _ => output_name::of(tree),
-                    };
-                    outputs.push(Output { value, name });
-                }
-                other => return Err(unknown(&other.to_string())),
+            if let Some(columns) = self.expanded(&item.value, level, base)? {
+                outputs.extend(columns);
+                continue;
             }
+            let value = self.expression(&item.value, level, base)?;
+            let value = match types.get(outputs.len()) {
+                Some(ty) => self.decided(value, *ty)?,
+                None => self.settled(value)?,
+            };
+            outputs.push(Output { value, name: output_name::of_output(item).to_owned() });
         }
         Ok(outputs)
     }
@@ -436,14 +355,11 @@ impl Writer<'_, '_> {
         level: &Level<'_>,
         base: usize,
     ) -> Result<String> {
-        let by_number = constant(unnested(tree))
+        let by_number = tree
+            .as_number()
             .and_then(|number| outputs.get(number.parse::<usize>().ok()?.checked_sub(1)?));
-        let by_name = || match unnested(tree) {
-            Tree::Identifier(ident) => {
-                outputs.iter().find(|output| output.name == ident_name(ident))
-            }
-            _ => None,
-        };
+        let by_name =
+            || tree.as_name().and_then(|name| outputs.iter().find(|it| it.name == name.name));
         match by_number.or_else(by_name) {
             Some(output) => Ok(self.key(&output.value)),
             None => Ok(self.key(&self.settled(self.expression(tree, level, base)?)?)),
@@ -453,42 +369,51 @@ impl Writer<'_, '_> {
     /// An item of GROUP BY.
     fn group(
         &self,
-        tree: &Tree,
+        item: &GroupItem,
         outputs: &[Output],
         level: &Level<'_>,
         base: usize,
     ) -> Result<String> {
-        let one = |tree: &Tree| {
-            let is_column = matches!(tree, Tree::Identifier(ident)
-                if level.env.scope.column(&ident_name(ident)).ok().flatten().is_some());
-            match is_column {
-                true => Ok(self.expression(tree, level, base)?.text),
-                false => self.sorted_by(tree, outputs, level, base),
-            }
+        let list = |trees: &[Tree]| {
+            let keys = trees.iter().map(|tree| self.group_key(tree, outputs, level, base));
+            let keys = keys.map(|key| {
+                key.map(|(text, count)| if count == 1 { text } else { format!("({text})") })
+            });
+            keys.collect::<Result<Vec<_>>>().map(|keys| keys.join(", "))
         };
-        let all = |trees: &[Tree]| {
-            Ok::<_, crate::error::BindError>(
-                trees.iter().map(one).collect::<Result<Vec<_>>>()?.join(", "),
-            )
+        let set = |item: &GroupItem| {
+            let text = self.group(item, outputs, level, base)?;
+            Ok(if matches!(item, GroupItem::Value(_)) { format!("({text})") } else { text })
         };
-        let sets = |sets: &[Vec<Tree>], parenthesises_single: bool| {
-            let set = |set: &Vec<Tree>| match nested_sets(set).filter(|_| parenthesises_single) {
-                Some(nested) => self.group(&nested, outputs, level, base),
-                None if set.len() == 1 && !parenthesises_single => all(set),
-                None => Ok(format!("({})", all(set)?)),
-            };
-            Ok::<_, crate::error::BindError>(
-                sets.iter().map(set).collect::<Result<Vec<_>>>()?.join(", "),
-            )
-        };
-        Ok(match tree {
-            Tree::Rollup(parts) => format!("ROLLUP({})", sets(parts, false)?),
-            Tree::Cube(parts) => format!("CUBE({})", sets(parts, false)?),
-            Tree::GroupingSets(parts) => format!("GROUPING SETS ({})", sets(parts, true)?),
-            Tree::Tuple(parts) if parts.is_empty() => "()".to_owned(),
-            Tree::Tuple(parts) => all(parts)?,
-            tree => one(tree)?,
+        Ok(match item {
+            GroupItem::Value(tree) => self.group_key(tree, outputs, level, base)?.0,
+            GroupItem::Empty => "()".to_owned(),
+            GroupItem::Rollup(trees) => format!("ROLLUP({})", list(trees)?),
+            GroupItem::Cube(trees) => format!("CUBE({})", list(trees)?),
+            GroupItem::Sets(items) => format!(
+                "GROUPING SETS ({})",
+                items.iter().map(set).collect::<Result<Vec<_>>>()?.join(", ")
+            ),
         })
+    }
+
+    /// A key or a list of keys, and their number.
+    fn group_key(
+        &self,
+        tree: &Tree,
+        outputs: &[Output],
+        level: &Level<'_>,
+        base: usize,
+    ) -> Result<(String, usize)> {
+        if let Kind::Row { entries, has_keyword: false } = &tree.kind {
+            let keys = entries.iter().map(|tree| Ok(self.group_key(tree, outputs, level, base)?.0));
+            return Ok((keys.collect::<Result<Vec<_>>>()?.join(", "), entries.len()));
+        }
+        let text = match tree.as_name().and_then(|it| level.env.scope.column(&it.name).ok()?) {
+            Some(_) => self.expression(tree, level, base)?.text,
+            None => self.sorted_by(tree, outputs, level, base)?,
+        };
+        Ok((text, 1))
     }
 
     fn limit(&self, query: &Query, level: &Level<'_>, base: usize) -> Result<String> {
@@ -502,45 +427,18 @@ impl Writer<'_, '_> {
                 count.text
             })
         };
-        let (limit, offset) = match &query.limit_clause {
-            Some(LimitClause::LimitOffset { limit, offset, .. }) => {
-                (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
-            }
-            _ => (None, None),
-        };
-        let mut text = offset
-            .map(|tree| Ok::<_, crate::error::BindError>(format!("{line} OFFSET {}", count(tree)?)))
-            .transpose()?
-            .unwrap_or_default();
-        let fetched = match &query.fetch {
-            Some(fetch) => Some(count(syntax::embedded::quantity(fetch)?.as_ref())?),
-            None => None,
-        };
-        match (limit, fetched) {
-            (Some(tree), _) => text.push_str(&format!("{line} LIMIT {}", count(tree)?)),
-            (None, Some(number)) if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties) => {
-                text.push_str(&format!("{line} FETCH FIRST ({number}) ROWS WITH TIES"));
-            }
-            (None, Some(number)) => text.push_str(&format!("{line} LIMIT {number}")),
-            (None, None) => {}
+        let mut text = String::new();
+        if let Some(tree) = &query.offset {
+            text.push_str(&format!("{line} OFFSET {}", count(tree)?));
+        }
+        if let Some(tree) = &query.limit {
+            text.push_str(&match query.with_ties {
+                true => format!("{line} FETCH FIRST ({}) ROWS WITH TIES", count(tree)?),
+                false if tree.is_null() => format!("{line} LIMIT ALL"),
+                false => format!("{line} LIMIT {}", count(tree)?),
+            });
         }
         Ok(text)
-    }
-}
-
-fn is_all(quantifier: SetQuantifier) -> bool {
-    quantifier == SetQuantifier::All
-}
-
-/// What stands in parentheses that say nothing.
-fn plain(body: &SetExpr) -> &SetExpr {
-    match body {
-        SetExpr::Query(query)
-            if query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() =>
-        {
-            plain(&query.body)
-        }
-        other => other,
     }
 }
 
@@ -580,12 +478,12 @@ fn shown_columns(outputs: &[Output], naming: &Naming<'_>, base: usize) -> String
 /// FOR UPDATE and its relatives, each with its tables.
 fn locks(query: &Query, level: &Level<'_>, line: &str) -> String {
     let mut text = String::new();
-    for lock in query.locks.iter().map(syntax::rewrite::row_lock::read) {
+    for lock in &query.locks {
         let strength = lock.strength.clause();
-        let policy = match lock.nonblock {
-            Some(NonBlock::Nowait) => " NOWAIT",
-            Some(NonBlock::SkipLocked) => " SKIP LOCKED",
-            None => "",
+        let policy = match lock.policy {
+            LockPolicy::NoWait => " NOWAIT",
+            LockPolicy::SkipLocked => " SKIP LOCKED",
+            LockPolicy::Wait => "",
         };
         let tables = &level.env.scope.tables;
         // OF cannot name functions, joins and WITH queries.
@@ -596,9 +494,7 @@ fn locks(query: &Query, level: &Level<'_>, line: &str) -> String {
             continue;
         }
         for (item, table) in level.items.iter().zip(tables) {
-            if lock.tables.is_empty()
-                || lock.tables.iter().any(|name| ident_name(name) == table.name)
-            {
+            if lock.tables.is_empty() || lock.tables.iter().any(|name| name.last() == table.name) {
                 text.push_str(&format!(
                     "{line} FOR {strength} OF {}{policy}",
                     quote_ident(&item.name)

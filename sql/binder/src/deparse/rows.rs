@@ -1,14 +1,13 @@
 //! Rows: a FROM item as one value, and the columns that `t.*` and `(row).*` stand for.
 
 use common::types::{Scalar, SqlType};
-use sqlparser::ast::{Expr as Tree, Ident, ObjectName};
-use syntax::ident::name_parts;
+use syntax::ast::{Expr as Tree, Kind, ObjectName, Step};
 use types::text::quoting::quote_ident;
 
 use super::operators::{texts, unknown};
 use super::{Form, Level, Writer, Written};
 use crate::error::Result;
-use crate::expr::rows::{fields, starred};
+use crate::expr::rows::fields;
 
 /// Between a FROM item's name and the type of its row.
 const WHOLE_ROW: &str = ".*::";
@@ -85,9 +84,24 @@ impl Writer<'_, '_> {
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Option<Vec<Output>>> {
-        match tree {
-            Tree::QualifiedWildcard(name, _) => self.columns_of(name, level, indent).map(Some),
-            tree => starred(tree).map(|row| self.fields_of(&row, level, indent)).transpose(),
+        match &tree.kind {
+            Kind::Star(name) if name.0.is_empty() => Ok(Some(level.all_columns())),
+            Kind::Star(name) => self.columns_of(name, level, indent).map(Some),
+            Kind::Indirection(root, steps) if let [steps @ .., Step::Star] = steps.as_slice() => {
+                let columns = match (root.as_name(), steps) {
+                    (Some(name), []) if self.binder.item_of(root, level.env)?.is_some() => {
+                        self.columns_of(&name.clone().into(), level, indent)
+                    }
+                    (_, []) => self.fields_of(root, level, indent),
+                    _ => self.fields_of(
+                        &Kind::Indirection(root.clone(), steps.to_vec()).into(),
+                        level,
+                        indent,
+                    ),
+                };
+                columns.map(Some)
+            }
+            _ => Ok(None),
         }
     }
 
@@ -156,9 +170,20 @@ impl Written {
 }
 
 impl<'e> Level<'e> {
+    /// The columns of `*`.
+    fn all_columns(&self) -> Vec<Output> {
+        let mut outputs = Vec::new();
+        for (at, table) in self.env.scope.tables.iter().enumerate() {
+            outputs.extend(table.joined.iter().map(|it| Output::column(self.merged(it), it)));
+            let own = table.columns.iter().enumerate().filter(|(_, column)| !column.merged);
+            outputs.extend(own.map(|(position, it)| Output::column(self.at(at, position), it)));
+        }
+        outputs
+    }
+
     /// The FROM item of a name, in this query or in one around it.
     fn item_named(&self, name: &ObjectName) -> Result<Option<(&Level<'e>, usize)>> {
-        let mut parts = name_parts(name)?;
+        let mut parts = name.parts();
         let (table, schema) = (parts.pop().unwrap_or_default(), parts.pop());
         let is_it = |found: &crate::context::scope::ScopeTable| {
             found.name == table && (schema.is_none() || found.schema == schema)
@@ -168,10 +193,10 @@ impl<'e> Level<'e> {
     }
 }
 
-/// `(c).*` of a column is parsed as `c.*` is.
+/// Earlier releases stored `(c).*` of a column as `c.*`.
 fn column_of(name: &ObjectName) -> Result<Tree> {
-    match name_parts(name)?.as_slice() {
-        [column] => Ok(Tree::Identifier(Ident::with_quote('"', column))),
+    match name.parts().as_slice() {
+        [column] => Ok(Tree::column([column])),
         _ => Err(unknown(&name.to_string())),
     }
 }

@@ -2,10 +2,7 @@
 
 use common::types::{Scalar, SqlType};
 use functions::resolve;
-use sqlparser::ast::{
-    AccessExpr, CaseWhen, CastKind, Expr as Tree, Ident, Query, Subscript, UnaryOperator, Value,
-};
-use syntax::ident::{ident_name, is_bare_function};
+use syntax::ast::{Case, Expr as Tree, Kind, Literal, ObjectName, Pattern, Query, Step};
 use types::text::quoting::quote_ident;
 
 use super::operators::{symbol, texts};
@@ -13,7 +10,6 @@ use super::{BY_ITSELF, Form, Level, Naming, QueryContext, Writer, Written};
 use crate::context::scope::ScopeTable;
 use crate::error::{BindError, Result};
 use crate::expr::type_name::{NamedType, named_type};
-use crate::expr::unnested;
 
 /// How much further the parts of a subquery, and those of CASE, begin.
 pub(super) const QUERY_INDENT: usize = 8;
@@ -27,77 +23,63 @@ impl Writer<'_, '_> {
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Written> {
-        self.by_rule(tree, level, indent).or_else(|error| match tree {
+        self.by_rule(tree, level, indent).or_else(|error| match tree.kind {
             // Their parts are not all operands.
-            Tree::Identifier(_)
-            | Tree::CompoundIdentifier(_)
-            | Tree::CompoundFieldAccess { .. }
-            | Tree::Nested(_) => Err(error),
+            Kind::Column(_) | Kind::Indirection(..) => Err(error),
             _ => self.verbatim(tree, level, indent),
         })
     }
 
     fn by_rule(&self, tree: &Tree, level: &Level<'_>, indent: usize) -> Result<Written> {
         let part = |tree: &Tree| self.expression(tree, level, indent);
-        match tree {
-            Tree::QualifiedWildcard(name, _) => self.row_of(name, level, indent),
-            Tree::Value(value) => self.value(&value.value, tree, level),
-            Tree::TypedString(_) | Tree::Interval(_) => {
-                let bound = self.binder.expression(tree, level.env)?;
-                self.bound_constant(&bound).ok_or_else(|| unwritten(tree))
+        let bound = || self.binder.expression(tree, level.env);
+        let subquery = |prefix: &str, query: &Query| {
+            let text = format!("{prefix}{}", self.subquery(query, level, indent)?);
+            Ok(Written { has_columns: true, ..Written::new(text, bound()?.ty, Form::Subquery) })
+        };
+        match &tree.kind {
+            Kind::Star(name) => self.row_of(name, level, indent),
+            Kind::Literal(Literal::Null) => Ok(self.open(None)),
+            Kind::Literal(Literal::String(text)) => Ok(self.open(Some(text.clone()))),
+            Kind::Literal(_) => self.bound_constant(&bound()?).ok_or_else(|| unwritten(tree)),
+            Kind::SessionValue(..) => Ok(Written::new(tree.to_string(), bound()?.ty, Form::Plain)),
+            Kind::Column(name) => self.column(name, level),
+            Kind::Binary(left, operator, right) => {
+                self.binary(left, operator, right, level, indent)
             }
-            Tree::Identifier(_) | Tree::CompoundIdentifier(_) => self.column(tree, level),
-            Tree::Nested(inner) => part(inner),
-            Tree::BinaryOp { left, op, right } => self.binary(left, op, right, level, indent),
-            Tree::UnaryOp { op: UnaryOperator::Not, expr } => {
-                Ok(self.not(self.decided(part(expr)?, Scalar::Bool.into())?))
+            Kind::And(operands) => self.logical(Form::And, operands, level, indent),
+            Kind::Or(operands) => self.logical(Form::Or, operands, level, indent),
+            Kind::Not(operand) => Ok(self.not(self.decided(part(operand)?, Scalar::Bool.into())?)),
+            Kind::Prefix(operator, operand) => self.unary(operator, operand, level, indent),
+            Kind::Call(call) => self.function(call, tree, level, indent),
+            Kind::Special(special, arguments) => {
+                self.special_call(*special, arguments, level, indent)
             }
-            Tree::UnaryOp { op, expr } => self.unary(*op, expr, level, indent),
-            Tree::Function(function) => self.function(function, tree, level, indent),
-            Tree::Cast {
-                kind: CastKind::Cast | CastKind::DoubleColon,
-                expr,
-                data_type,
-                format: None,
-            } => {
-                let named = named_type(data_type, &self.binder.settings)?;
-                // As in binding, an array in parentheses is cast as a whole.
-                match expr.as_ref() {
-                    Tree::Array(array) if array.named && named.ty.is_array => {
-                        self.array(&array.elem, Some(named.ty), level, indent)
+            Kind::Cast(value, ty) => {
+                let named = named_type(ty, &self.binder.settings)?;
+                match &value.kind {
+                    Kind::Array(elements) if named.ty.is_array => {
+                        self.array(elements, Some(named.ty), level, indent)
                     }
-                    expr => self.cast(part(expr)?, &named),
+                    _ => self.cast(part(value)?, &named),
                 }
             }
-            Tree::Case { operand, conditions, else_result, .. } => {
-                self.case(operand.as_deref(), conditions, else_result.as_deref(), level, indent)
+            Kind::Case(case) => self.case(case, level, indent),
+            Kind::Subquery(query) => subquery("", query),
+            Kind::ArrayQuery(query) => subquery("ARRAY", query),
+            Kind::Exists(query) => {
+                let text = format!("(EXISTS {})", self.subquery(query, level, indent)?);
+                Ok(Written::new(text, Scalar::Bool, Form::Subquery))
             }
-            Tree::Subquery(query) => {
-                let ty = self.binder.expression(tree, level.env)?.ty;
-                Ok(Written {
-                    has_columns: true,
-                    ..Written::new(self.subquery(query, level, indent)?, ty, Form::Subquery)
-                })
-            }
-            Tree::Exists { subquery, negated } => {
-                let exists = Written::new(
-                    format!("(EXISTS {})", self.subquery(subquery, level, indent)?),
-                    Scalar::Bool,
-                    Form::Subquery,
-                );
-                Ok(if *negated { self.not(exists) } else { exists })
-            }
-            Tree::InSubquery { expr, subquery, negated } => {
-                let found = self.quantified(expr, "IN", subquery, level, indent)?;
+            Kind::InQuery { value, query, negated } => {
+                let found = self.quantified(value, "IN", query, level, indent)?;
                 Ok(if *negated { self.not(found) } else { found })
             }
-            Tree::Array(array) => self.array(&array.elem, None, level, indent),
-            Tree::Tuple(entries) => self.row_constructor(entries, level, indent),
-            Tree::CompoundFieldAccess { root, access_chain } => {
-                self.access(root, access_chain, tree, level, indent)
-            }
-            Tree::Collate { expr, collation } => {
-                let value = self.settled(part(expr)?)?;
+            Kind::Array(elements) => self.array(elements, None, level, indent),
+            Kind::Row { entries, .. } => self.row_constructor(entries, level, indent),
+            Kind::Indirection(root, steps) => self.access(root, steps, bound()?.ty, level, indent),
+            Kind::Collate(value, collation) => {
+                let value = self.settled(part(value)?)?;
                 let text =
                     format!("{} COLLATE {}", self.operand(&value), self.collation_name(collation)?);
                 Ok(self.enclosed(text, value.ty, Form::Operator).of([&value]))
@@ -108,82 +90,46 @@ impl Writer<'_, '_> {
 
     fn predicate(&self, tree: &Tree, level: &Level<'_>, indent: usize) -> Result<Written> {
         let part = |tree: &Tree| self.expression(tree, level, indent);
-        let test = |tree: &Tree, words: &str| {
-            Ok(self.test(&self.settled(self.expression(tree, level, indent)?)?, words))
-        };
-        match tree {
-            Tree::IsNull(inner) => test(inner, "IS NULL"),
-            Tree::IsNotNull(inner) => test(inner, "IS NOT NULL"),
-            Tree::IsTrue(inner) => test(inner, "IS TRUE"),
-            Tree::IsNotTrue(inner) => test(inner, "IS NOT TRUE"),
-            Tree::IsFalse(inner) => test(inner, "IS FALSE"),
-            Tree::IsNotFalse(inner) => test(inner, "IS NOT FALSE"),
-            Tree::IsUnknown(inner) => test(inner, "IS UNKNOWN"),
-            Tree::IsNotUnknown(inner) => test(inner, "IS NOT UNKNOWN"),
-            Tree::IsDistinctFrom(left, right) => {
-                self.is_distinct(left, right, false, level, indent)
+        match &tree.kind {
+            Kind::Is { value, test, negated } => {
+                let words = format!("IS {}{}", if *negated { "NOT " } else { "" }, test.keyword());
+                Ok(self.test(&self.settled(part(value)?)?, &words))
             }
-            Tree::IsNotDistinctFrom(left, right) => {
-                self.is_distinct(left, right, true, level, indent)
+            Kind::IsDistinct { left, right, negated } => {
+                self.is_distinct(left, right, *negated, level, indent)
             }
-            Tree::InList { expr, list, negated } => {
-                self.in_list(expr, list, *negated, level, indent)
+            Kind::InList { value, list, negated } => {
+                self.in_list(value, list, *negated, level, indent)
             }
-            Tree::Between { expr, negated, low, high } => {
-                self.between(part(expr)?, part(low)?, part(high)?, *negated)
+            Kind::Between { value, low, high, negated, is_symmetric } => {
+                let between =
+                    |low, high| self.between(part(value)?, part(low)?, part(high)?, *negated);
+                let mut parts = vec![between(low, high)?];
+                parts.extend(is_symmetric.then(|| between(high, low)).transpose()?);
+                Ok(self.all_or_any(if *negated { Form::And } else { Form::Or }, parts))
             }
-            Tree::Like { negated, any, expr, pattern, escape_char } => {
-                let symbol = if *negated { "!~~" } else { "~~" };
-                self.like(
-                    symbol,
-                    part(expr)?,
-                    part(pattern)?,
-                    escape_char.as_deref().map(part).transpose()?,
-                    *any,
+            Kind::Like { syntax, value, pattern, escape, negated } => {
+                let (symbol, function) = match syntax {
+                    Pattern::Like => ("~~", "like_escape"),
+                    Pattern::ILike => ("~~*", "like_escape"),
+                    Pattern::Similar => ("~", "similar_to_escape"),
+                };
+                let pattern = match (part(pattern)?, escape.as_deref().map(part).transpose()?) {
+                    (pattern, None) if *syntax != Pattern::Similar => pattern,
+                    (pattern, escape) => {
+                        self.call(function, [pattern].into_iter().chain(escape).collect())?
+                    }
+                };
+                self.operator(
+                    &format!("{}{symbol}", if *negated { "!" } else { "" }),
+                    part(value)?,
+                    pattern,
                 )
             }
-            Tree::ILike { negated, any, expr, pattern, escape_char } => {
-                let symbol = if *negated { "!~~*" } else { "~~*" };
-                self.like(
-                    symbol,
-                    part(expr)?,
-                    part(pattern)?,
-                    escape_char.as_deref().map(part).transpose()?,
-                    *any,
-                )
+            Kind::Quantified { left, operator, right, all } => {
+                self.any_or_all(left, symbol(operator)?, right, *all, level, indent)
             }
-            Tree::SimilarTo { negated, expr, pattern, escape_char } => {
-                let given = std::iter::once(pattern.as_ref())
-                    .chain(escape_char.as_deref())
-                    .map(part)
-                    .collect::<Result<Vec<_>>>()?;
-                let pattern = self.call("similar_to_escape", given)?;
-                self.operator(if *negated { "!~" } else { "~" }, part(expr)?, pattern)
-            }
-            Tree::AnyOp { left, compare_op, right, .. } => {
-                self.any_or_all(left, &symbol(compare_op)?, right, false, level, indent)
-            }
-            Tree::AllOp { left, compare_op, right } => {
-                self.any_or_all(left, &symbol(compare_op)?, right, true, level, indent)
-            }
-            _ => self.special_call(tree, level, indent),
-        }
-    }
-
-    fn like(
-        &self,
-        symbol: &str,
-        value: Written,
-        pattern: Written,
-        escape: Option<Written>,
-        any: bool,
-    ) -> Result<Written> {
-        match escape {
-            _ if any => self.any_all(value, symbol, pattern, false),
-            Some(escape) => {
-                self.operator(symbol, value, self.call("like_escape", vec![pattern, escape])?)
-            }
-            None => self.operator(symbol, value, pattern),
+            _ => Err(unwritten(tree)),
         }
     }
 
@@ -196,21 +142,21 @@ impl Writer<'_, '_> {
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Written> {
-        match (unnested(right), symbol) {
-            (Tree::Subquery(query), "=") if !all => {
+        match (&right.kind, symbol) {
+            (Kind::Subquery(query), "=") if !all => {
                 self.quantified(left, "IN", query, level, indent)
             }
-            (Tree::Subquery(query), _) => self.quantified(
+            (Kind::Subquery(query), _) => self.quantified(
                 left,
                 &format!("{symbol} {}", if all { "ALL" } else { "ANY" }),
                 query,
                 level,
                 indent,
             ),
-            (array, _) => self.any_all(
+            _ => self.any_all(
                 self.expression(left, level, indent)?,
                 symbol,
-                self.expression(array, level, indent)?,
+                self.expression(right, level, indent)?,
                 all,
             ),
         }
@@ -261,28 +207,12 @@ impl Writer<'_, '_> {
         ))
     }
 
-    fn value(&self, value: &Value, tree: &Tree, level: &Level<'_>) -> Result<Written> {
-        match (value, crate::expr::literal::string(value)) {
-            (Value::Null, _) => Ok(self.open(None)),
-            (_, Some(text)) => Ok(self.open(Some(text))),
-            _ => self
-                .bound_constant(&self.binder.expression(tree, level.env)?)
-                .ok_or_else(|| unwritten(tree)),
-        }
-    }
-
-    fn column(&self, tree: &Tree, level: &Level<'_>) -> Result<Written> {
+    fn column(&self, name: &ObjectName, level: &Level<'_>) -> Result<Written> {
+        let tree = &Kind::Column(name.clone()).into();
         let bound = self.binder.expression(tree, level.env)?;
-        let parts = match tree {
-            Tree::CompoundIdentifier(parts) => parts.as_slice(),
-            Tree::Identifier(ident) => std::slice::from_ref(ident),
-            _ => &[],
-        };
-        let (Some(last), before) = (parts.last(), &parts[..parts.len().saturating_sub(1)]) else {
-            return Err(unwritten(tree));
-        };
-        let (table, name) = (before.last().map(ident_name), ident_name(last));
-        let schema = before.iter().rev().nth(1).map(ident_name);
+        let (last, before) = name.0.split_last().ok_or_else(|| unwritten(tree))?;
+        let (table, name) = (before.last().map(|it| it.name.clone()), last.name.clone());
+        let schema = before.iter().rev().nth(1).map(|it| it.name.clone());
         let mut around = Some(level);
         while let Some(inside) = around {
             if let Some(text) = inside.column(schema.as_deref(), table.as_deref(), &name) {
@@ -298,12 +228,7 @@ impl Writer<'_, '_> {
             }
             around = inside.outer;
         }
-        match table {
-            None if last.quote_style.is_none() && is_bare_function(&name) => {
-                Ok(Written::new(name.to_ascii_uppercase(), bound.ty, Form::Plain))
-            }
-            _ => Err(unwritten(tree)),
-        }
+        Err(unwritten(tree))
     }
 
     /// What an operator or a function makes of an argument.
@@ -394,17 +319,12 @@ impl Writer<'_, '_> {
         Written::new(format!("{text}::{name}"), ty, form).of([value])
     }
 
-    fn case(
-        &self,
-        operand: Option<&Tree>,
-        conditions: &[CaseWhen],
-        otherwise: Option<&Tree>,
-        level: &Level<'_>,
-        indent: usize,
-    ) -> Result<Written> {
+    fn case(&self, case: &Case, level: &Level<'_>, indent: usize) -> Result<Written> {
         let inner = indent + CASE_INDENT;
+        let (operand, conditions, otherwise) =
+            (case.operand.as_ref(), &case.branches, case.otherwise.as_ref());
         let operand = operand.map(|tree| self.expression(tree, level, inner)).transpose()?;
-        let results = conditions.iter().map(|when| &when.result).chain(otherwise);
+        let results = conditions.iter().map(|(_, result)| result).chain(otherwise);
         let results =
             results.map(|tree| self.expression(tree, level, inner)).collect::<Result<Vec<_>>>()?;
         // PostgreSQL looks at ELSE first when it chooses the type.
@@ -423,8 +343,8 @@ impl Writer<'_, '_> {
         if let Some(operand) = &operand {
             text.push_str(&format!(" {}", operand.text));
         }
-        for (when, result) in conditions.iter().zip(&results) {
-            let condition = self.expression(&when.condition, level, inner)?;
+        for ((when, _), result) in conditions.iter().zip(&results) {
+            let condition = self.expression(when, level, inner)?;
             let condition = match &operand {
                 Some(operand) => {
                     let signature = resolve::operator_signature(
@@ -455,9 +375,9 @@ impl Writer<'_, '_> {
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Written> {
-        let element = |tree: &Tree| match tree {
-            Tree::Array(inner) => self.array(&inner.elem, cast, level, indent),
-            tree => self.expression(tree, level, indent),
+        let element = |tree: &Tree| match &tree.kind {
+            Kind::Array(inner) => self.array(inner, cast, level, indent),
+            _ => self.expression(tree, level, indent),
         };
         let written = elements.iter().map(element).collect::<Result<Vec<_>>>()?;
         let is_nested = written.iter().any(|element| element.ty.is_array);
@@ -485,65 +405,47 @@ impl Writer<'_, '_> {
     fn access(
         &self,
         root: &Tree,
-        chain: &[AccessExpr],
-        tree: &Tree,
+        steps: &[Step],
+        ty: SqlType,
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Written> {
-        let ty = self.binder.expression(tree, level.env)?.ty;
-        let mut names: Vec<Ident> = match (root, unnested(root)) {
-            (Tree::Identifier(ident), _) => vec![ident.clone()],
+        let (value, steps) = match (root.as_name(), steps) {
             // `(t).column` of a FROM item.
-            (_, Tree::Identifier(ident)) if self.binder.item_of(root, level.env)?.is_some() => {
-                vec![ident.clone()]
+            (Some(item), [Step::Field(column), rest @ ..])
+                if self.binder.item_of(root, level.env)?.is_some() =>
+            {
+                (self.column(&ObjectName(vec![item.clone(), column.clone()]), level)?, rest)
             }
-            _ => Vec::new(),
+            _ => (self.expression(root, level, indent)?, steps),
         };
-        if !names.is_empty() {
-            names.extend(chain.iter().map_while(|access| match access {
-                AccessExpr::Dot(Tree::Identifier(ident)) => Some(ident.clone()),
-                _ => None,
-            }));
-        }
-        let value = match names.len() {
-            0 | 1 => self.expression(root, level, indent)?,
-            _ => self.column(&Tree::CompoundIdentifier(names.clone()), level)?,
+        let index = if value.ty == Scalar::Jsonb.into() { Scalar::Text } else { Scalar::Int4 };
+        let bound = |tree: &Tree| {
+            Ok(self.decided(self.expression(tree, level, indent)?, index.into())?.text)
+        };
+        let optional = |tree: &Option<Box<Tree>>| -> Result<String> {
+            tree.as_deref().map_or(Ok(String::new()), bound)
         };
         let (mut text, mut is_column) = (value.text.clone(), value.form == Form::Column);
-        for access in chain.iter().skip(names.len().saturating_sub(1)) {
-            match access {
-                AccessExpr::Dot(field) => text = format!("({text}).{field}"),
-                AccessExpr::Subscript(subscript) => {
-                    let base = if is_column { text } else { format!("({text})") };
-                    text =
-                        format!("{base}[{}]", self.subscript(subscript, value.ty, level, indent)?);
-                    is_column = true;
+        for step in steps {
+            let subscript = match step {
+                Step::Star => continue,
+                Step::Field(field) => {
+                    text = format!("({text}).{field}");
+                    continue;
                 }
-            }
+                Step::Index(index) => bound(index)?,
+                Step::Slice(low, high) => format!("{}:{}", optional(low)?, optional(high)?),
+            };
+            text = if is_column {
+                format!("{text}[{subscript}]")
+            } else {
+                format!("({text})[{subscript}]")
+            };
+            is_column = true;
         }
-        let form = if chain.len() < names.len() { Form::Column } else { Form::Plain };
+        let form = if steps.is_empty() { Form::Column } else { Form::Plain };
         Ok(Written::new(text, ty, form).of([&value]))
-    }
-
-    fn subscript(
-        &self,
-        subscript: &Subscript,
-        of: SqlType,
-        level: &Level<'_>,
-        indent: usize,
-    ) -> Result<String> {
-        let ty = if of == Scalar::Jsonb.into() { Scalar::Text } else { Scalar::Int4 };
-        let bound =
-            |tree: &Tree| Ok(self.decided(self.expression(tree, level, indent)?, ty.into())?.text);
-        let optional = |tree: &Option<Tree>| {
-            tree.as_ref().map(bound).transpose().map(Option::unwrap_or_default)
-        };
-        match subscript {
-            Subscript::Index { index } => bound(index),
-            Subscript::Slice { lower_bound, upper_bound, .. } => {
-                Ok(format!("{}:{}", optional(lower_bound)?, optional(upper_bound)?))
-            }
-        }
     }
 }
 

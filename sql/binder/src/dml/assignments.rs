@@ -6,14 +6,13 @@ use common::sqlstate::SqlState;
 use datafusion::logical_expr::Expr;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Assignment, AssignmentTarget, Expr as Tree, ObjectName};
-use syntax::embedded::{self, Step};
+use syntax::ast::{Assignment, Expr as Tree, Kind, Step, TargetColumn};
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
 use crate::context::scope::Scope;
 use crate::error::{BindError, Result};
-use crate::expr::unnested;
+use crate::expr::positions::at_beginning;
 use crate::schema::{ColumnInfo, Generated, RelationInfo};
 use crate::view::updatable::assigned_twice;
 
@@ -30,49 +29,40 @@ impl Binder<'_> {
     ) -> Result<Vec<(usize, Expr)>> {
         let mut assigned = Assigned::default();
         for assignment in list {
-            match (&assignment.target, &assignment.value) {
-                (AssignmentTarget::ColumnName(name), tree) => {
-                    self.assign_one(info, name, tree, env, &mut assigned)?
+            let (targets, tree) = match assignment {
+                Assignment::Column(target, tree) => {
+                    self.assign_one(info, target, tree, env, &mut assigned)?;
+                    continue;
                 }
-                (AssignmentTarget::Tuple(names), tree)
-                    if crate::expr::operators::has_stars(tree) =>
-                {
+                Assignment::Row(targets, tree) => (targets, tree),
+            };
+            let check_count = |count: usize| {
+                let message = "number of columns does not match number of values";
+                let error = || BindError::new(SqlState::SYNTAX_ERROR, message).at(tree.span);
+                if count == targets.len() { Ok(()) } else { Err(error()) }
+            };
+            match &tree.kind {
+                Kind::Row { entries, .. } if entries.iter().any(Tree::is_star) => {
                     let values = self.row_entries(tree, env)?;
-                    if names.len() != values.len() {
-                        return Err(BindError::new(
-                            SqlState::SYNTAX_ERROR,
-                            "number of columns does not match number of values",
-                        ));
-                    }
-                    self.assign_values(info, names, values, env, &mut assigned)?;
+                    check_count(values.len())?;
+                    self.assign_values(info, targets, values, env, &mut assigned)?;
                 }
-                (AssignmentTarget::Tuple(names), tree)
-                    if crate::expr::operators::row(tree).is_some() =>
-                {
-                    let trees = crate::expr::operators::row(tree).unwrap_or_default();
-                    if names.len() != trees.len() {
-                        return Err(BindError::new(
-                            SqlState::SYNTAX_ERROR,
-                            "number of columns does not match number of values",
-                        ));
-                    }
-                    for (name, tree) in names.iter().zip(&trees) {
-                        self.assign_one(info, name, tree, env, &mut assigned)?;
+                Kind::Row { entries, .. } => {
+                    check_count(entries.len())?;
+                    for (target, tree) in targets.iter().zip(entries) {
+                        self.assign_one(info, target, tree, env, &mut assigned)?;
                     }
                 }
-                (AssignmentTarget::Tuple(names), tree)
-                    if let Tree::Subquery(query) = unnested(tree) =>
-                {
-                    let values = self.assigned_subquery(query, names.len(), env)?;
-                    self.assign_values(info, names, values, env, &mut assigned)?;
+                Kind::Subquery(query) => {
+                    let values = self.assigned_subquery(query, targets.len(), env)?;
+                    self.assign_values(info, targets, values, env, &mut assigned)?;
                 }
-                (AssignmentTarget::Tuple(_), other) => {
+                _ => {
                     let message = "source for a multiple-column UPDATE item must be a sub-SELECT \
                                    or ROW() expression";
-                    return Err(self.at_beginning(
-                        other,
-                        BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message),
-                    ));
+                    return Err(
+                        BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(tree.span)
+                    );
                 }
             }
         }
@@ -83,14 +73,13 @@ impl Binder<'_> {
     fn assign_values(
         &self,
         info: &RelationInfo,
-        names: &[ObjectName],
+        targets: &[TargetColumn],
         values: Vec<TypedExpr>,
         env: &Environment<'_>,
         assigned: &mut Assigned,
     ) -> Result<()> {
-        for (name, value) in names.iter().zip(values) {
-            let (name, steps) = embedded::assignment_target(name)?;
-            let at = self.column_index(info, &name)?;
+        for (TargetColumn { name, steps }, value) in targets.iter().zip(values) {
+            let at = self.column_index(info, name)?;
             let column = &info.columns[at];
             refuse_generated(column, |name| {
                 format!("column \"{name}\" can only be updated to DEFAULT")
@@ -102,7 +91,7 @@ impl Binder<'_> {
                     resolve::assignment_cast(&self.cx(), value, column.ty, &column.name)?.expr,
                 )?;
             } else {
-                self.assign_part(column, (at, &steps), value, env, assigned)?;
+                self.assign_part(column, (at, steps), value, env, assigned)?;
             }
         }
         Ok(())
@@ -112,17 +101,15 @@ impl Binder<'_> {
     fn assign_one(
         &self,
         info: &RelationInfo,
-        name: &ObjectName,
+        TargetColumn { name, steps }: &TargetColumn,
         tree: &Tree,
         env: &Environment<'_>,
         assigned: &mut Assigned,
     ) -> Result<()> {
-        let target = name.0.first().and_then(|part| part.as_ident());
-        let (name, steps) = embedded::assignment_target(name)?;
-        let at = self.column_index(info, &name)?;
+        let at = self.column_index(info, name)?;
         let column = &info.columns[at];
-        if is_default(tree) {
-            refuse_default(&steps)?;
+        if tree.kind == Kind::Default {
+            refuse_default(steps)?;
             return assigned.whole(column, at, self.default_value(info, at)?);
         }
         refuse_generated(column, |name| {
@@ -130,11 +117,9 @@ impl Binder<'_> {
         })?;
         if !steps.is_empty() {
             return self
-                .assign_part(column, (at, &steps), self.expression(tree, env)?, env, assigned)
+                .assign_part(column, (at, steps), self.expression(tree, env)?, env, assigned)
                 .map_err(|error| match error.report().sqlstate {
-                    SqlState::DATATYPE_MISMATCH => {
-                        target.iter().fold(error, |error, ident| self.error_at(ident, error))
-                    }
+                    SqlState::DATATYPE_MISMATCH => error.at(name.span),
                     _ => error,
                 });
         }
@@ -178,8 +163,7 @@ impl Binder<'_> {
                     .ok_or_else(missing)?
             }
         };
-        let changed = self.with_part(whole, column, steps, env, &mut || Ok(value.clone()));
-        let changed = changed?;
+        let changed = self.with_part(whole, column, steps, env, &mut || Ok(value.clone()))?;
         let changed = resolve::assignment_cast(&self.cx(), changed, column.ty, &column.name)?.expr;
         assigned.parts.push(at);
         match before {
@@ -221,11 +205,11 @@ impl Binder<'_> {
         let is_constant = value.is_unknown();
         match (resolve::assignment_cast(&self.cx(), value, column.ty, &column.name), tree) {
             (Ok(value), Some(tree)) if is_constant => {
-                self.check_parts(&value).map_err(|error| self.at_constant(tree, error))?;
+                self.check_parts(&value).map_err(|error| error.at(tree.span))?;
                 Ok(value.expr)
             }
             (Ok(value), _) => Ok(value.expr),
-            (Err(error), Some(tree)) => Err(self.at_beginning(tree, error.into())),
+            (Err(error), Some(tree)) => Err(at_beginning(tree, error.into())),
             (Err(error), None) => Err(error.into()),
         }
     }
@@ -254,8 +238,8 @@ impl Assigned {
 pub(super) fn refuse_default(steps: &[Step]) -> Result<()> {
     let what = match steps.last() {
         None => return Ok(()),
-        Some(Step::Elements(_)) => "an array element",
-        Some(Step::Field(_)) => "a subfield",
+        Some(Step::Index(_) | Step::Slice(..)) => "an array element",
+        Some(Step::Field(_) | Step::Star) => "a subfield",
     };
     Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot set {what} to DEFAULT")))
 }
@@ -272,9 +256,4 @@ pub(super) fn refuse_generated(
     };
     let report = Report::new(SqlState::GENERATED_ALWAYS, message(&column.name));
     Err(report.with_detail(format!("Column \"{}\" is {what}.", column.name)).into())
-}
-
-pub(super) fn is_default(tree: &Tree) -> bool {
-    matches!(unnested(tree), Tree::Identifier(ident)
-        if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
 }

@@ -3,9 +3,8 @@
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use datafusion::logical_expr::{Expr, lit};
-use sqlparser::ast::{ConflictTarget, Expr as Tree};
-use syntax::embedded;
-use syntax::ident::ident_name;
+
+use syntax::ast::{Arbiter, Expr as Tree, Ident, IndexElement};
 use syntax::parse::parse_expression;
 
 use crate::context::Binder;
@@ -28,16 +27,15 @@ impl Binder<'_> {
     pub(crate) fn arbiter(
         &self,
         info: &RelationInfo,
-        target: &ConflictTarget,
+        target: &Arbiter,
         table: &Scope,
     ) -> Result<Oid> {
-        let names = match target {
-            ConflictTarget::OnConstraint(name) => {
-                let wanted = syntax::ident::name_parts(name)?.pop().unwrap_or_default();
+        let (elements, condition) = match target {
+            Arbiter::Constraint(Ident { name: wanted, .. }) => {
                 return info
                     .unique_keys
                     .iter()
-                    .find(|k| k.name == wanted)
+                    .find(|k| k.name == *wanted)
                     .map(|k| k.oid)
                     .ok_or_else(|| {
                         let message = format!(
@@ -47,13 +45,9 @@ impl Binder<'_> {
                         BindError::new(SqlState::UNDEFINED_OBJECT, message)
                     });
             }
-            ConflictTarget::Columns(names) => names,
+            Arbiter::Inferred { elements, predicate, .. } => (elements, predicate.as_deref()),
         };
-        let (elements, condition) = match embedded::inferred(names)? {
-            Some(inferred) => (inferred.elements, inferred.condition),
-            None => (names.iter().cloned().map(Tree::Identifier).collect(), None),
-        };
-        let wanted = self.wanted(info, &elements, condition.as_ref(), table)?;
+        let wanted = self.wanted(info, elements, condition, table)?;
         // Of several keys, the one that covers the rows of the others finds all their conflicts.
         let mut widest: Option<(Oid, Expr)> = None;
         for key in &info.unique_keys {
@@ -79,15 +73,21 @@ impl Binder<'_> {
     fn wanted(
         &self,
         info: &RelationInfo,
-        elements: &[Tree],
+        elements: &[IndexElement],
         condition: Option<&Tree>,
         table: &Scope,
     ) -> Result<KeyRequirement> {
         let (mut attnums, mut expressions) = (Vec::new(), Vec::new());
         for element in elements {
-            match crate::expr::unnested(element) {
-                Tree::Identifier(ident) => {
-                    let name = ident_name(ident);
+            let ordering =
+                [(element.is_descending, "ASC/DESC"), (element.nulls_first, "NULLS FIRST/LAST")];
+            if let Some((_, what)) = ordering.iter().find(|(given, _)| given.is_some()) {
+                let message = format!("{what} is not allowed in ON CONFLICT clause");
+                return Err(BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+            }
+            match element.value.as_name() {
+                Some(ident) => {
+                    let name = ident.name.clone();
                     let missing = || {
                         BindError::new(
                             SqlState::UNDEFINED_COLUMN,
@@ -98,7 +98,7 @@ impl Binder<'_> {
                         info.columns.iter().find(|c| c.name == name).ok_or_else(missing)?.attnum,
                     );
                 }
-                expression => expressions.push(self.of_row(expression, table)?),
+                None => expressions.push(self.of_row(&element.value, table)?),
             }
         }
         attnums.sort_unstable();

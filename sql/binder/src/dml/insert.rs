@@ -1,6 +1,7 @@
 //! INSERT.
 
 use crate::context::system_columns;
+use crate::expr::positions::{at_beginning, at_column, column_tree};
 use common::datum::Datum;
 use common::error::SqlError;
 use common::sqlstate::SqlState;
@@ -9,10 +10,10 @@ use common::user_types::extensions::Extensions;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Expr as Tree, Insert, ObjectName, SelectItem, SetExpr, TableObject, Values};
-use syntax::embedded::{self, Step};
-use syntax::ident::ident_name;
-use syntax::rewrite::insert::{self, Overriding};
+use syntax::ast::{
+    Body, Call, Expr as Tree, Insert, Kind, Overriding, Query, Select, Step, TargetColumn,
+};
+use syntax::position::Span;
 
 use crate::accesses::AccessKind;
 use crate::bound::{BoundInsert, ConflictAction, RowCheckKind};
@@ -21,10 +22,9 @@ use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::{Output, Relation};
 use crate::context::scope::{Scope, row_scope};
-use crate::dml::assignments::{is_default, refuse_default, refuse_generated};
+use crate::dml::assignments::{refuse_default, refuse_generated};
 use crate::dml::returning::given_columns;
 use crate::error::{BindError, Result};
-use crate::expr::operators::is_star;
 use crate::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
 use crate::view::updatable::{InsertTarget, ViewChange, ViewTarget};
 
@@ -33,30 +33,25 @@ type InsertSource = (LogicalPlan, Option<Vec<Vec<Expr>>>);
 
 impl Binder<'_> {
     pub(crate) fn insert(&self, insert: &Insert, ctes: Option<&Ctes<'_>>) -> Result<BoundInsert> {
-        let TableObject::TableName(name) = &insert.table else {
-            return Err(BindError::unsupported("INSERT into something that is no table"));
-        };
-        let (info, view) = self.written(name, ViewChange::Insert)?;
+        let (info, view) = self.written(&insert.target.relation, ViewChange::Insert)?;
         let shape = view.as_ref().map_or(&info, |view| &view.shape);
-        let columns = insert::columns(insert);
-        let named = self.insert_columns(shape, columns)?;
+        let named = self.insert_columns(shape, &insert.columns)?;
         let positions = |width| {
             view.as_ref().map_or_else(|| Ok(named.clone()), |view| view.positions(&named, width))
         };
-        let overriding = Overriding::of(insert)?;
+
         self.note_inserted(insert, shape, view.as_ref(), &named);
-        let (source, rows) = self.insert_source(insert, &info, positions, overriding, ctes)?;
-        let alias = insert.table_alias.as_ref().map(|a| ident_name(&a.alias));
-        let shown = alias.unwrap_or_else(|| shape.name.clone());
-        let mut scope = row_scope("t", &shown, shape);
+        let (source, rows) = self.insert_source(insert, &info, positions, ctes)?;
+        let shown = insert.target.alias.as_ref().map_or(&shape.name, |alias| &alias.name);
+        let mut scope = row_scope("t", shown, shape);
         scope.tables[0].row_type =
             Some(view.as_ref().map_or_else(|| self.row_type(shape), |view| view.row_type));
-        let mut on_conflict = self.on_conflict(insert.on.as_ref(), shape, &scope, ctes)?;
+        let mut on_conflict = self.on_conflict(insert.on_conflict.as_ref(), shape, &scope, ctes)?;
         let is_upsert = on_conflict.is_some()
-            && system_columns::is_returned(system_columns::XMAX, insert.returning.as_deref());
+            && system_columns::is_returned(system_columns::XMAX, &insert.returning);
         let given = given_columns(&mut scope, info.is_declaratively_partitioned, is_upsert);
-        self.stamp_rows(&mut scope, insert.returning.as_deref());
-        let mut returning = self.returning(insert.returning.as_deref(), &scope, &given, ctes)?;
+        self.stamp_rows(&mut scope, &insert.returning);
+        let mut returning = self.returning(&insert.returning, &scope, &given, ctes)?;
         let reads = returning.is_some() || on_conflict.is_some();
         let checked = self.beneath(view.as_ref(), || self.checked_insert(&source, &info, reads))?;
         let rows = rows.filter(|_| checked.is_none());
@@ -91,25 +86,19 @@ impl Binder<'_> {
         insert: &Insert,
         info: &RelationInfo,
         positions: impl Fn(usize) -> Result<Vec<InsertTarget>>,
-        overriding: Option<Overriding>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<InsertSource> {
-        let columns = insert::columns(insert);
+        let (columns, overriding) = (insert.columns.as_slice(), insert.overriding);
         let types: Vec<SqlType> = info.columns.iter().map(|c| c.ty).collect();
-        let written = insert.source.as_deref().map(without_parentheses);
-        let selected = written.map(selected).transpose()?.flatten();
+        let written = insert.source.as_deref();
+        let selected = written.and_then(selected);
         Ok(match selected.as_ref().or(written) {
             None => {
                 let row = self.completed(info, &[], Vec::new(), overriding)?;
                 (self.rows_plan(vec![row.clone()], &types)?, Some(vec![row]))
             }
-            Some(query) => match query.body.as_ref() {
-                SetExpr::Values(values)
-                    if query.with.is_none()
-                        && query.order_by.is_none()
-                        && query.limit_clause.is_none()
-                        && query.fetch.is_none() =>
-                {
+            Some(query) => match &query.body {
+                Body::Values(values) if query.is_bare() => {
                     let rows =
                         self.insert_values(info, positions, values, columns, overriding, ctes)?;
                     let plain = !rows.iter().flatten().any(crate::context::needs_plan);
@@ -141,12 +130,10 @@ impl Binder<'_> {
         view: Option<&ViewTarget>,
         named: &[InsertTarget],
     ) {
-        let width = match insert.source.as_ref().map(|query| query.body.as_ref()) {
+        let width = match insert.source.as_ref().map(|query| &query.body) {
             None => 0,
-            Some(SetExpr::Values(values))
-                if !values.rows.iter().flat_map(|row| &row.content).any(is_star) =>
-            {
-                values.rows.first().map_or(0, |row| row.content.len())
+            Some(Body::Values(rows)) if !rows.iter().flatten().any(Tree::is_star) => {
+                rows.first().map_or(0, Vec::len)
             }
             Some(_) => named.len(),
         };
@@ -158,37 +145,29 @@ impl Binder<'_> {
     pub(crate) fn insert_columns(
         &self,
         info: &RelationInfo,
-        names: &[ObjectName],
+        names: &[TargetColumn],
     ) -> Result<Vec<InsertTarget>> {
         if names.is_empty() {
             return Ok((0..info.columns.len())
-                .map(|at| InsertTarget { at, steps: Vec::new(), position: None })
+                .map(|at| InsertTarget { at, steps: Vec::new(), span: Span::NONE })
                 .collect());
         }
         let mut positions: Vec<InsertTarget> = Vec::with_capacity(names.len());
-        for name in names {
-            let (column, steps) = embedded::assignment_target(name)?;
-            let at = self.column_index(info, &column)?;
-            let has_elements = steps.iter().any(|step| matches!(step, Step::Elements(_)));
+        for TargetColumn { name, steps } in names {
+            let at = self.column_index(info, name)?;
+            let has_elements = steps.iter().any(|step| !matches!(step, Step::Field(_)));
             let is_whole = |other: &InsertTarget| other.steps.is_empty() || steps.is_empty();
             let is_same = |other: &InsertTarget| {
-                !has_elements
-                    && (other.steps.starts_with(&steps) || steps.starts_with(&other.steps))
+                !has_elements && (other.steps.starts_with(steps) || steps.starts_with(&other.steps))
             };
             let is_taken =
                 |other: &InsertTarget| other.at == at && (is_whole(other) || is_same(other));
             if positions.iter().any(is_taken) {
                 let message =
                     format!("column \"{}\" specified more than once", info.columns[at].name);
-                let error = BindError::new(SqlState::DUPLICATE_COLUMN, message);
-                return Err(self.at_name(&column, error));
+                return Err(BindError::new(SqlState::DUPLICATE_COLUMN, message).at(name.span));
             }
-            let ident = name.0.first().and_then(|part| part.as_ident());
-            positions.push(InsertTarget {
-                at,
-                steps,
-                position: ident.and_then(|ident| self.position(ident)),
-            });
+            positions.push(InsertTarget { at, steps: steps.clone(), span: name.span });
         }
         Ok(positions)
     }
@@ -217,7 +196,7 @@ impl Binder<'_> {
         let mut row: Vec<Option<Expr>> = vec![None; info.columns.len()];
         let scope = Scope::default();
         let env = Environment::new(&scope, None, None, "INSERT");
-        for (value, InsertTarget { at, steps, position }) in given.into_iter().zip(positions) {
+        for (value, InsertTarget { at, steps, span }) in given.into_iter().zip(positions) {
             let at = *at;
             if value.is_none() {
                 refuse_default(steps)?;
@@ -233,7 +212,7 @@ impl Binder<'_> {
                         before.unwrap_or_else(|| resolve::literal(&Datum::Null, column.ty));
                     let mut value = || Ok(value.clone());
                     let changed = self.with_part(before, column, steps, &env, &mut value);
-                    row[at] = Some(changed.map_err(|error| error.at(*position))?.expr);
+                    row[at] = Some(changed.map_err(|error| error.at(*span))?.expr);
                     continue;
                 }
                 row[at] = Some(self.assigned(value, column, tree)?);
@@ -262,32 +241,28 @@ impl Binder<'_> {
         &self,
         info: &RelationInfo,
         positions: impl Fn(usize) -> Result<Vec<InsertTarget>>,
-        values: &Values,
-        named: &[ObjectName],
+        values: &[Vec<Tree>],
+        named: &[TargetColumn],
         overriding: Option<Overriding>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Vec<Vec<Expr>>> {
         let scope = Scope::default();
         let env = Environment::new(&scope, None, ctes, "VALUES");
-        let given = values
-            .rows
-            .iter()
-            .map(|row| self.given_row(&row.content, &env))
-            .collect::<Result<Vec<_>>>()?;
+        let given =
+            values.iter().map(|row| self.given_row(row, &env)).collect::<Result<Vec<_>>>()?;
         let width = given.first().map_or(0, Vec::len);
         let positions = positions(width)?;
         let mut rows = Vec::with_capacity(given.len());
         let mut defaults = vec![None; info.columns.len()];
-        for (row, given) in values.rows.iter().zip(given) {
+        for (row, given) in values.iter().zip(given) {
             if given.len() != width {
                 return Err(self.of_other_length(row));
             }
             if let Err(error) = self.check_columns(width, positions.len(), named) {
                 return Err(row
-                    .content
                     .get(positions.len())
                     .into_iter()
-                    .fold(error, |error, tree| self.at_beginning(tree, error)));
+                    .fold(error, |error, tree| at_beginning(tree, error)));
             }
             let placed =
                 self.given_columns(info, &positions, given, overriding)?.into_iter().enumerate();
@@ -307,14 +282,14 @@ impl Binder<'_> {
     ) -> Result<Vec<Option<Given<'t>>>> {
         let mut given = Vec::with_capacity(row.len());
         for tree in row {
-            if is_star(tree) {
+            if tree.is_star() {
                 given.extend(
                     self.entries(std::slice::from_ref(tree), env)?
                         .into_iter()
                         .map(|value| Some(Given { value, tree: None })),
                 );
             } else {
-                given.push(if is_default(tree) {
+                given.push(if tree.kind == Kind::Default {
                     None
                 } else {
                     Some(Given { value: self.expression(tree, env)?, tree: Some(tree) })
@@ -325,9 +300,9 @@ impl Binder<'_> {
     }
 
     /// [`check_width`] for columns that the statement names.
-    fn check_columns(&self, values: usize, columns: usize, named: &[ObjectName]) -> Result<()> {
+    fn check_columns(&self, values: usize, columns: usize, named: &[TargetColumn]) -> Result<()> {
         check_width(values, columns, !named.is_empty()).map_err(|error| match named.get(values) {
-            Some(first) => self.at_name(first, error),
+            Some(first) => error.at(first.name.span),
             None => error,
         })
     }
@@ -337,13 +312,13 @@ impl Binder<'_> {
         info: &RelationInfo,
         positions: &[InsertTarget],
         relation: Relation,
-        (query, named): (&sqlparser::ast::Query, &[ObjectName]),
+        (query, named): (&Query, &[TargetColumn]),
         overriding: Option<Overriding>,
     ) -> Result<Relation> {
         self.check_columns(relation.columns.len(), positions.len(), named)
-            .map_err(|error| self.at_column(&query.body, positions.len(), error))?;
+            .map_err(|error| at_column(query, positions.len(), error))?;
         let relation = self.with_open_literals(relation);
-        let tree = |at| crate::expr::positions::column_tree(&query.body, at);
+        let tree = |at| column_tree(query, at);
         let given = relation
             .columns
             .iter()
@@ -361,47 +336,15 @@ impl Binder<'_> {
     }
 }
 
-/// Whether the only row of VALUES calls a function that gives several: then it stands for what
-/// SELECT makes of it.
-fn makes_rows(values: &Values) -> bool {
-    let [row] = values.rows.as_slice() else { return false };
-    let is_set = |tree: &Tree| match tree {
-        Tree::Function(function) => syntax::ident::name_parts(&function.name).is_ok_and(|parts| {
-            parts.last().is_some_and(|name| resolve::is_set_returning(name, Extensions::ALL))
-        }),
-        _ => false,
-    };
-    row.content.iter().any(is_set) && !row.content.iter().any(is_default)
-}
-
-/// The query inside any enclosing parentheses.
-fn without_parentheses(query: &sqlparser::ast::Query) -> &sqlparser::ast::Query {
-    let is_bare = query.with.is_none()
-        && query.order_by.is_none()
-        && query.limit_clause.is_none()
-        && query.fetch.is_none();
-    match query.body.as_ref() {
-        SetExpr::Query(inner) if is_bare && query.locks.is_empty() => without_parentheses(inner),
-        _ => query,
-    }
-}
-
-/// `VALUES (a, b)` as `SELECT a, b`, where it gives several rows.
-fn selected(query: &sqlparser::ast::Query) -> Result<Option<sqlparser::ast::Query>> {
-    let SetExpr::Values(values) = query.body.as_ref() else { return Ok(None) };
-    if !makes_rows(values) {
-        return Ok(None);
-    }
-    let mut selected = syntax::parse::parse_query("SELECT 1")?;
-    if let SetExpr::Select(select) = selected.body.as_mut() {
-        select.projection = values
-            .rows
-            .iter()
-            .flat_map(|row| row.content.iter().cloned())
-            .map(SelectItem::UnnamedExpr)
-            .collect();
-    }
-    Ok(Some(sqlparser::ast::Query { body: selected.body, ..query.clone() }))
+/// `VALUES (a, b)` as `SELECT a, b`, if it calls a set-returning function.
+fn selected(query: &Query) -> Option<Query> {
+    let Body::Values(rows) = &query.body else { return None };
+    let [row] = rows.as_slice() else { return None };
+    let is_set = |call: &Call| resolve::is_set_returning(call.name.last(), Extensions::ALL);
+    let makes_rows = row.iter().filter_map(Tree::as_call).any(is_set)
+        && row.iter().all(|tree| tree.kind != Kind::Default);
+    makes_rows
+        .then(|| Query { body: Body::Select(Box::new(Select::of(row.clone()))), ..query.clone() })
 }
 
 /// A value for a column, and how it is written if it is an expression.

@@ -10,11 +10,9 @@ use common::types::Scalar;
 use datafusion::logical_expr::{Case, Expr, JoinType, LogicalPlan, lit};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    JoinConstraint, Merge, MergeAction as ActionTree, MergeClause, MergeClauseKind,
-    MergeInsertExpr, MergeInsertKind, MergeUpdateKind, TableFactor, TableWithJoins,
+use syntax::ast::{
+    self, Expr as Tree, JoinCondition, Merge, MergeClause, MergeMatch, Overriding, TargetColumn,
 };
-use syntax::rewrite::insert::Overriding;
 
 use crate::accesses::AccessKind;
 use crate::bound::{BoundMerge, MergeAction, RowCheckKind};
@@ -44,37 +42,20 @@ struct Scopes {
 
 impl Binder<'_> {
     pub(crate) fn merge(&self, merge: &Merge, ctes: Option<&Ctes<'_>>) -> Result<BoundMerge> {
-        let TableFactor::Table { name, alias, .. } = &merge.table else {
-            return Err(BindError::new(
-                SqlState::SYNTAX_ERROR,
-                format!("syntax error at or near \"{}\"", merge.table),
-            ));
-        };
         check_reachable(&merge.clauses)?;
-        let info = self.target(name)?;
+        let info = self.target(&merge.target.relation)?;
         self.note_use(info.oid, AccessKind::Select, []);
-        let (plan, own, identity) = self.target_scan(&info, alias.as_ref())?;
+        let (plan, own, identity) = self.target_scan(&info, merge.target.alias.as_ref())?;
         let plan = self.secured(plan, &own, &info, &['r'])?;
         let old = own.columns.clone();
         let target = Source { plan, scope: Scope { tables: vec![own] } };
-        let source = self.sources(
-            &[TableWithJoins { relation: merge.source.clone(), joins: Vec::new() }],
-            None,
-            ctes,
-        )?;
+        let source = self.sources(std::slice::from_ref(&merge.source), None, ctes)?;
         check_distinct_names(&target.scope, &source.scope)?;
         let source_scope = source.scope.clone();
-        let inserts =
-            merge.clauses.iter().any(|clause| clause.clause_kind != MergeClauseKind::Matched);
+        let inserts = merge.clauses.iter().any(|clause| clause.when != MergeMatch::Matched);
         let kind = if inserts { JoinType::Left } else { JoinType::Inner };
-        let joined = self.join(
-            source,
-            target,
-            kind,
-            &JoinConstraint::On(merge.on.as_ref().clone()),
-            None,
-            ctes,
-        )?;
+        let joined =
+            self.join(source, target, kind, &JoinCondition::On(merge.on.clone()), None, ctes)?;
         // As in UPDATE, the target comes first.
         let mut both = joined.scope;
         both.tables.rotate_right(1);
@@ -142,17 +123,11 @@ impl Binder<'_> {
         key: &Expr,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Branch> {
-        let (is_matched, scope) = match clause.clause_kind {
-            MergeClauseKind::Matched => (key.clone().is_not_null(), &scopes.both),
-            MergeClauseKind::NotMatched => (key.clone().is_null(), &scopes.source),
-            MergeClauseKind::NotMatchedByTarget | MergeClauseKind::NotMatchedBySource => {
-                return Err(BindError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "syntax error at or near \"BY\"",
-                ));
-            }
+        let (is_matched, scope) = match clause.when {
+            MergeMatch::Matched => (key.clone().is_not_null(), &scopes.both),
+            MergeMatch::NotMatched => (key.clone().is_null(), &scopes.source),
         };
-        let condition = match &clause.predicate {
+        let condition = match &clause.condition {
             None => is_matched,
             Some(tree) => is_matched.and(self.condition(
                 tree,
@@ -165,18 +140,12 @@ impl Binder<'_> {
         let own = || columns.iter().map(|column| column.value.clone());
         let mut positions = Vec::new();
         let (action, values) = match &clause.action {
-            ActionTree::DoNothing { .. } => (MergeAction::Nothing, None),
-            ActionTree::Delete { .. } => {
+            ast::MergeAction::Nothing => (MergeAction::Nothing, None),
+            ast::MergeAction::Delete => {
                 self.note_use(info.oid, AccessKind::Delete, []);
                 (MergeAction::Delete, None)
             }
-            ActionTree::Update(update) => {
-                let MergeUpdateKind::Set(assignments) = &update.kind else {
-                    return Err(BindError::new(
-                        SqlState::SYNTAX_ERROR,
-                        "syntax error at or near \"*\"",
-                    ));
-                };
+            ast::MergeAction::Update(assignments) => {
                 let assigned = self.assignments(info, assignments, &env)?;
                 let attnums = assigned.iter().map(|(at, _)| info.columns[*at].attnum);
                 self.note_use(info.oid, AccessKind::Update, attnums);
@@ -187,9 +156,10 @@ impl Binder<'_> {
                 }
                 (MergeAction::Update, Some(values))
             }
-            ActionTree::Insert(insert) => {
-                (MergeAction::Insert, Some(self.inserted_values(insert, info, &env)?))
-            }
+            ast::MergeAction::Insert { columns, overriding, values } => (
+                MergeAction::Insert,
+                Some(self.inserted_values(columns, *overriding, values, info, &env)?),
+            ),
         };
         let old: Vec<TypedExpr> = own().collect();
         let new = values.as_deref();
@@ -209,22 +179,19 @@ impl Binder<'_> {
     /// The values of all visible columns for the INSERT action of a WHEN clause.
     fn inserted_values(
         &self,
-        insert: &MergeInsertExpr,
+        columns: &[TargetColumn],
+        overriding: Option<Overriding>,
+        row: &[Tree],
         info: &RelationInfo,
         env: &Environment<'_>,
     ) -> Result<Vec<Expr>> {
-        let MergeInsertKind::Values(rows) = &insert.kind else {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"ROW\""));
-        };
-        let overriding = Overriding::of_action(&insert.columns);
-        let columns = &insert.columns[usize::from(overriding.is_some())..];
         let positions = self.insert_columns(info, columns)?;
         self.note_use(
             info.oid,
             AccessKind::Insert,
             positions.iter().map(|position| info.columns[position.at].attnum),
         );
-        let row = rows.rows.first().map(|row| row.content.as_slice()).unwrap_or_default();
+
         let given = self.given_row(row, env)?;
         check_width(given.len(), positions.len(), !columns.is_empty())?;
         self.completed(info, &positions, given, overriding)
@@ -243,10 +210,10 @@ pub(crate) fn case(branches: impl Iterator<Item = (Expr, Expr)>, otherwise: Expr
 
 /// A clause after one of its kind that always holds is never reached.
 fn check_reachable(clauses: &[MergeClause]) -> Result<()> {
-    for kind in [MergeClauseKind::Matched, MergeClauseKind::NotMatched] {
+    for kind in [MergeMatch::Matched, MergeMatch::NotMatched] {
         let of_kind: Vec<&MergeClause> =
-            clauses.iter().filter(|clause| clause.clause_kind == kind).collect();
-        let always = of_kind.iter().position(|clause| clause.predicate.is_none());
+            clauses.iter().filter(|clause| clause.when == kind).collect();
+        let always = of_kind.iter().position(|clause| clause.condition.is_none());
         if always.is_some_and(|at| at + 1 < of_kind.len()) {
             let message = "unreachable WHEN clause specified after unconditional WHEN clause";
             return Err(BindError::new(SqlState::SYNTAX_ERROR, message));

@@ -5,7 +5,7 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use datafusion::logical_expr::Expr;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{OnConflictAction, OnInsert};
+use syntax::ast;
 
 use crate::accesses::AccessKind;
 use crate::bound::{ConflictAction, OnConflict};
@@ -14,24 +14,20 @@ use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::Output;
 use crate::context::scope::{Scope, row_scope};
-use crate::error::{BindError, Result};
+use crate::error::Result;
 use crate::schema::RelationInfo;
 
 impl Binder<'_> {
     pub(super) fn on_conflict(
         &self,
-        on: Option<&OnInsert>,
+        on: Option<&ast::OnConflict>,
         info: &RelationInfo,
         table: &Scope,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Option<OnConflict>> {
-        let conflict = match on {
-            None => return Ok(None),
-            Some(OnInsert::OnConflict(conflict)) => conflict,
-            Some(_) => return Err(BindError::unsupported("ON DUPLICATE KEY UPDATE")),
-        };
+        let Some(conflict) = on else { return Ok(None) };
         let arbiter = conflict
-            .conflict_target
+            .arbiter
             .as_ref()
             .map(|target| self.arbiter(info, target, table))
             .transpose()?;
@@ -40,9 +36,9 @@ impl Binder<'_> {
         {
             self.note_use(info.oid, AccessKind::Select, key.attnums.iter().copied());
         }
-        let action = match &conflict.action {
-            OnConflictAction::DoNothing => ConflictAction::Nothing,
-            OnConflictAction::DoUpdate(update) => {
+        let action = match conflict.assignments.as_slice() {
+            [] => ConflictAction::Nothing,
+            assignments => {
                 if arbiter.is_none() {
                     return Err(Report::new(
                         SqlState::SYNTAX_ERROR,
@@ -54,14 +50,14 @@ impl Binder<'_> {
                 let mut scope = table.clone();
                 scope.append(row_scope("excluded", "excluded", info))?;
                 let env = Environment::new(&scope, None, ctes, "ON CONFLICT DO UPDATE");
-                let assignments = self.assignments(info, &update.assignments, &env)?;
+                let assignments = self.assignments(info, assignments, &env)?;
                 self.note_use(
                     info.oid,
                     AccessKind::Update,
                     assignments.iter().map(|(at, _)| info.columns[*at].attnum),
                 );
-                let filter = update
-                    .selection
+                let filter = conflict
+                    .filter
                     .as_ref()
                     .map(|tree| self.condition(tree, &env, "WHERE"))
                     .transpose()?;

@@ -8,7 +8,7 @@ use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::SelectItem;
+use syntax::ast;
 
 use crate::bound::{BoundReturning, OutputColumn, WRITTEN_ROWS};
 use crate::context::Binder;
@@ -59,7 +59,7 @@ pub(crate) fn given_columns(
 impl Binder<'_> {
     /// Gives the rows that an INSERT or UPDATE writes their `xmin`, if its RETURNING list may name
     /// that.
-    pub(crate) fn stamp_rows(&self, scope: &mut Scope, items: Option<&[SelectItem]>) {
+    pub(crate) fn stamp_rows(&self, scope: &mut Scope, items: &[ast::Output]) {
         let target = scope.tables.first_mut().filter(|target| !target.system.is_empty());
         if let Some(target) = target.filter(|_| system_columns::is_returned(XMIN, items)) {
             target.system.push(system_columns::named(
@@ -73,12 +73,14 @@ impl Binder<'_> {
     /// `scope` is the table's columns, and then those of `from`.
     pub(crate) fn returning(
         &self,
-        items: Option<&[SelectItem]>,
+        items: &[ast::Output],
         scope: &Scope,
         from: &[ScopeTable],
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Option<BoundReturning>> {
-        let Some(items) = items else { return Ok(None) };
+        if items.is_empty() {
+            return Ok(None);
+        }
         let env = Environment::new(scope, None, ctes, "RETURNING");
         let outputs = self.select_list(items, &env)?;
         if outputs.is_empty() {

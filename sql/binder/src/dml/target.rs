@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use sqlparser::ast::ObjectName;
-use syntax::ident::ident_name;
+use syntax::ast::{Ident, RelationName};
 
 use crate::context::Binder;
 use crate::error::{BindError, Result};
@@ -16,7 +15,7 @@ impl Binder<'_> {
     /// The table that is written to, be it through a view.
     pub(crate) fn written(
         &self,
-        name: &ObjectName,
+        name: &RelationName,
         change: ViewChange,
     ) -> Result<(Arc<RelationInfo>, Option<ViewTarget>)> {
         let info = self.relation(name)?;
@@ -51,7 +50,7 @@ impl Binder<'_> {
     }
 
     /// A table that MERGE writes to.
-    pub(crate) fn target(&self, name: &ObjectName) -> Result<Arc<RelationInfo>> {
+    pub(crate) fn target(&self, name: &RelationName) -> Result<Arc<RelationInfo>> {
         let info = self.relation(name)?;
         match info.kind {
             RelationKind::Table => Ok(info),
@@ -76,18 +75,12 @@ impl Binder<'_> {
         }
     }
 
-    pub(crate) fn column_index(&self, info: &RelationInfo, name: &ObjectName) -> Result<usize> {
-        let [part] = name.0.as_slice() else {
-            return Err(BindError::unsupported("an assignment to a part of a column"));
-        };
-        let Some(ident) = part.as_ident() else {
-            return Err(BindError::unsupported(format!("the column name {name}")));
-        };
-        let wanted = ident_name(ident);
-        info.columns.iter().position(|c| c.name == wanted).ok_or_else(|| {
+    pub(crate) fn column_index(&self, info: &RelationInfo, name: &Ident) -> Result<usize> {
+        let wanted = &name.name;
+        info.columns.iter().position(|c| c.name == *wanted).ok_or_else(|| {
             let message =
                 format!("column \"{wanted}\" of relation \"{}\" does not exist", info.name);
-            self.error_at(ident, BindError::new(SqlState::UNDEFINED_COLUMN, message))
+            BindError::new(SqlState::UNDEFINED_COLUMN, message).at(name.span)
         })
     }
 }

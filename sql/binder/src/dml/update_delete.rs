@@ -2,18 +2,13 @@
 
 use crate::context::system_columns;
 use common::datum::Datum;
-use common::sqlstate::SqlState;
 use common::types::Scalar;
 use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Delete, Expr as Tree, FromTable, SelectItem, TableFactor, TableWithJoins, Update,
-    UpdateTableFromKind,
-};
-use syntax::ident::ident_name;
+use syntax::ast::{self, Alias, Delete, Expr as Tree, FromItem, Ident, SourceKind, Update};
 
 use crate::accesses::AccessKind;
 use crate::bound::{BoundDelete, BoundReturning, BoundUpdate, RowCheckKind};
@@ -69,15 +64,8 @@ impl Target {
 
 impl Binder<'_> {
     pub(crate) fn update(&self, update: &Update, ctes: Option<&Ctes<'_>>) -> Result<BoundUpdate> {
-        let from = match &update.from {
-            None => &[][..],
-            Some(UpdateTableFromKind::AfterSet(items)) => items.as_slice(),
-            Some(UpdateTableFromKind::BeforeSet(_)) => {
-                return Err(BindError::unsupported("FROM before SET"));
-            }
-        };
-        let target = self.change_target(&update.table, from, ctes, ViewChange::Update)?;
-        let plan = self.restricted(&target, update.selection.as_ref(), ctes)?;
+        let target = self.change_target(&update.target, &update.from, ctes, ViewChange::Update)?;
+        let plan = self.restricted(&target, update.filter.as_ref(), ctes)?;
         let env = Environment::new(&target.scope, None, ctes, "UPDATE");
         let mut assigned = self.assignments(target.shape(), &update.assignments, &env)?;
         let positions: Vec<usize> = assigned.iter().map(|(at, _)| *at).collect();
@@ -112,7 +100,7 @@ impl Binder<'_> {
             outputs,
             &target.scope,
             target.shape(),
-            (update.returning.as_deref(), true),
+            (&update.returning, true),
             ctes,
         )?;
         let assigned = assigned.into_iter().map(|(at, _)| at).collect();
@@ -129,13 +117,8 @@ impl Binder<'_> {
     }
 
     pub(crate) fn delete(&self, delete: &Delete, ctes: Option<&Ctes<'_>>) -> Result<BoundDelete> {
-        let (FromTable::WithFromKeyword(items) | FromTable::WithoutKeyword(items)) = &delete.from;
-        let [table] = items.as_slice() else {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \",\""));
-        };
-        let using = delete.using.as_deref().unwrap_or_default();
-        let target = self.change_target(table, using, ctes, ViewChange::Delete)?;
-        let plan = self.restricted(&target, delete.selection.as_ref(), ctes)?;
+        let target = self.change_target(&delete.target, &delete.using, ctes, ViewChange::Delete)?;
+        let plan = self.restricted(&target, delete.filter.as_ref(), ctes)?;
         let mut outputs = outputs_of(&target.identity);
         outputs.extend(target.own_outputs());
         let (returning, source) = self.change_source(
@@ -143,7 +126,7 @@ impl Binder<'_> {
             outputs,
             &target.scope,
             target.shape(),
-            (delete.returning.as_deref(), false),
+            (&delete.returning, false),
             ctes,
         )?;
         let returning = target.returning(self, returning)?;
@@ -152,21 +135,12 @@ impl Binder<'_> {
 
     fn change_target(
         &self,
-        item: &TableWithJoins,
-        others: &[TableWithJoins],
+        ast::Target { relation, alias }: &ast::Target,
+        others: &[FromItem],
         ctes: Option<&Ctes<'_>>,
         change: ViewChange,
     ) -> Result<Target> {
-        if !item.joins.is_empty() {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"JOIN\""));
-        }
-        let TableFactor::Table { name, alias, .. } = &item.relation else {
-            return Err(BindError::new(
-                SqlState::SYNTAX_ERROR,
-                format!("syntax error at or near \"{}\"", item.relation),
-            ));
-        };
-        let (info, view) = self.written(name, change)?;
+        let (info, view) = self.written(relation, change)?;
         let (mut plan, mut table, identity) = self.target_scan(&info, alias.as_ref())?;
         let commands = if change == ViewChange::Delete { ['d', 'r'] } else { ['w', 'r'] };
         plan = self.beneath(view.as_ref(), || self.secured(plan, &table, &info, &commands))?;
@@ -178,9 +152,12 @@ impl Binder<'_> {
         let mut target =
             Target { info, plan, own, view, scope: Scope { tables: vec![table] }, identity };
         if !others.is_empty() {
-            let source = self
-                .sources(others, None, ctes)
-                .map_err(|error| self.out_of_reach(std::slice::from_ref(item), error))?;
+            let source = self.sources(others, None, ctes).map_err(|error| {
+                let alias = alias.clone().map(|name| Alias { name, columns: Vec::new() });
+                let own =
+                    ast::Source { alias, ..SourceKind::Relation(relation.clone(), None).into() };
+                self.out_of_reach(&[own.into()], error)
+            })?;
             target.scope.append(source.scope)?;
             let joined = datafusion::logical_expr::LogicalPlanBuilder::from(target.plan);
             target.plan = joined
@@ -195,15 +172,15 @@ impl Binder<'_> {
     pub(crate) fn target_scan(
         &self,
         info: &RelationInfo,
-        alias: Option<&sqlparser::ast::TableAlias>,
+        alias: Option<&Ident>,
     ) -> Result<(LogicalPlan, ScopeTable, RowIdentity)> {
         let (plan, mut own) = self.scan(info)?;
+        if let Some(alias) = alias {
+            own.name.clone_from(&alias.name);
+            own.schema = None;
+        }
         if info.kind == RelationKind::View {
             // Its rows have no keys.
-            if let Some(alias) = alias {
-                own.name = ident_name(&alias.name);
-                own.schema = None;
-            }
             let key = resolve::literal(&Datum::Bytea(Default::default()), Scalar::Bytea.into());
             let table = resolve::literal(&Datum::Oid(info.oid.0), Scalar::Oid.into());
             return Ok((
@@ -212,10 +189,7 @@ impl Binder<'_> {
                 [key, resolve::literal(&Datum::Int8(0), Scalar::Int8.into()), table],
             ));
         }
-        if let Some(alias) = alias {
-            own.name = ident_name(&alias.name);
-            own.schema = None;
-        }
+
         let row = own.row.as_ref().ok_or_else(|| BindError::unsupported("this target"))?;
         let identity = row.identity();
         Ok((plan, own, identity))
@@ -249,7 +223,7 @@ impl Binder<'_> {
         mut outputs: Vec<Output>,
         scope: &Scope,
         info: &RelationInfo,
-        (returning, is_update): (Option<&[SelectItem]>, bool),
+        (returning, is_update): (&[ast::Output], bool),
         ctes: Option<&Ctes<'_>>,
     ) -> Result<(Option<BoundReturning>, Relation)> {
         // The columns that USING has made are given to RETURNING like those of any table.
@@ -275,7 +249,7 @@ impl Binder<'_> {
         let of_row = scope.tables[0]
             .system
             .first()
-            .filter(|_| has_own_table(&scope.tables[0]) && returning.is_some());
+            .filter(|_| has_own_table(&scope.tables[0]) && !returning.is_empty());
         others.extend(
             of_row.map(|column| ScopeTable {
                 columns: vec![column.clone()],
@@ -291,7 +265,7 @@ impl Binder<'_> {
         ) {
             target.system.splice(..1, table.columns.clone());
         }
-        self.stamp_rows(&mut shown, returning.filter(|_| is_update));
+        self.stamp_rows(&mut shown, if is_update { returning } else { &[] });
         shown.tables.extend(from[..named].iter().cloned());
         let bound = self.returning(returning, &shown, &from, ctes)?;
         if bound.is_some() {

@@ -9,10 +9,7 @@ use datafusion::logical_expr::{Expr, when};
 use functions::effects::{has_subquery, needs_guard};
 use functions::resolve::{self, AggregateCall, SortKey};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    DuplicateTreatment, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArguments, OrderByExpr,
-};
+use syntax::ast::{Call, SortItem};
 
 use crate::context::Binder;
 use crate::context::environment::{Collected, Environment};
@@ -20,6 +17,7 @@ use crate::context::outer_references::refers_to;
 use crate::context::relation::result_column;
 use crate::context::sort_keys::{depends_on_order, direction, sorted_by};
 use crate::error::{BindError, Result};
+use crate::expr::positions::at_beginning;
 
 /// The clause of an ordered-set aggregate's arguments that are the same for all rows of a group.
 pub(crate) const DIRECT_ARGUMENTS: &str = "direct arguments";
@@ -28,7 +26,7 @@ impl Binder<'_> {
     pub(crate) fn aggregate(
         &self,
         name: &str,
-        function: &Function,
+        function: &Call,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
         let mut call =
@@ -64,7 +62,7 @@ impl Binder<'_> {
     /// `GROUPING(…)`: which of the arguments the row's grouping set leaves out.
     pub(crate) fn grouping_call(
         &self,
-        function: &Function,
+        function: &Call,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
         let (args, _) =
@@ -84,54 +82,26 @@ impl Binder<'_> {
     pub(crate) fn aggregate_call(
         &self,
         name: &str,
-        function: &Function,
+        function: &Call,
         env: &Environment<'_>,
     ) -> Result<AggregateCall> {
+        let within_group = !function.within_group.is_empty();
+        let direct = within_group.then(|| env.inside(DIRECT_ARGUMENTS, false, false));
+        if let Some(name) = function.arguments.iter().find_map(|argument| argument.name.as_ref()) {
+            let message = "aggregates cannot use named arguments";
+            return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(name.span));
+        }
+        let args = function.values().map(|it| self.expression(it, direct.as_ref().unwrap_or(env)));
         let mut call = AggregateCall {
             name: name.to_owned(),
-            args: Vec::new(),
-            star: false,
-            distinct: false,
-            order_by: Vec::new(),
+            args: args.collect::<Result<_>>()?,
+            star: function.is_star,
+            distinct: function.is_distinct,
+            order_by: self.sort_keys(&function.order_by, env)?,
             filter: None,
-            within_group: !function.within_group.is_empty(),
+            within_group,
         };
-        if let FunctionArguments::List(list) = &function.args {
-            call.distinct = matches!(list.duplicate_treatment, Some(DuplicateTreatment::Distinct));
-            if let [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)] = list.args.as_slice() {
-                if list.duplicate_treatment.is_some() {
-                    return Err(BindError::new(
-                        SqlState::SYNTAX_ERROR,
-                        "syntax error at or near \"*\"",
-                    ));
-                }
-                call.star = true;
-            } else {
-                call.args = if call.within_group {
-                    let direct = env.inside(DIRECT_ARGUMENTS, false, false);
-                    self.function_arguments(&list.args, &direct)?
-                } else {
-                    self.function_arguments(&list.args, env)?
-                };
-            }
-            for clause in &list.clauses {
-                match clause {
-                    FunctionArgumentClause::OrderBy(_) if call.within_group => {
-                        return Err(BindError::new(
-                            SqlState::SYNTAX_ERROR,
-                            "cannot use multiple ORDER BY clauses with WITHIN GROUP",
-                        ));
-                    }
-                    FunctionArgumentClause::OrderBy(items) => {
-                        call.order_by = self.sort_keys(items, env)?;
-                        self.check_distinct_order(&call, items)?;
-                    }
-                    other => {
-                        return Err(BindError::unsupported(format!("{other} in an aggregate")));
-                    }
-                }
-            }
-        }
+        self.check_distinct_order(&call, &function.order_by)?;
         if name == "count" && call.args.is_empty() && !call.star {
             let message = "count(*) must be used to call a parameterless aggregate function";
             return Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message));
@@ -159,8 +129,8 @@ impl Binder<'_> {
     }
 
     /// An aggregate of DISTINCT values has an order of these alone.
-    fn check_distinct_order(&self, call: &AggregateCall, items: &[OrderByExpr]) -> Result<()> {
-        if !call.distinct {
+    fn check_distinct_order(&self, call: &AggregateCall, items: &[SortItem]) -> Result<()> {
+        if !call.distinct || items.is_empty() {
             return Ok(());
         }
         let keys = call
@@ -176,8 +146,8 @@ impl Binder<'_> {
             Some(at) => {
                 let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in \
                                argument list";
-                Err(self.at_beginning(
-                    &items[at].expr,
+                Err(at_beginning(
+                    &items[at].value,
                     BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message),
                 ))
             }
@@ -187,12 +157,12 @@ impl Binder<'_> {
 
     pub(crate) fn sort_keys(
         &self,
-        items: &[OrderByExpr],
+        items: &[SortItem],
         env: &Environment<'_>,
     ) -> Result<Vec<SortKey>> {
-        let key = |item: &OrderByExpr| {
+        let key = |item: &SortItem| {
             let (descending, nulls_first) = direction(item)?;
-            let value = resolve::settle_unknown(&self.cx(), self.expression(&item.expr, env)?)?;
+            let value = resolve::settle_unknown(&self.cx(), self.expression(&item.value, env)?)?;
             Ok(SortKey {
                 expr: resolve::sort_key_expr(&self.cx(), sorted_by(value, item))?,
                 descending,

@@ -1,4 +1,4 @@
-//! Function calls: scalar functions, aggregates, window functions, set-returning functions, and
+//! Call calls: scalar functions, aggregates, window functions, set-returning functions, and
 //! calls with a syntax of their own.
 
 use common::error::ErrorKind;
@@ -15,14 +15,7 @@ use functions::error::FunctionError;
 use functions::resolve;
 use functions::routines::Routine;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    BinaryOperator, DataType, DateTimeField, DuplicateTreatment, Expr as Tree, Function,
-    FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArgumentClause, FunctionArguments,
-    ObjectName, TrimWhereField,
-};
-use syntax::dialect::VARIADIC;
-use syntax::ident::ident_name;
-use syntax::rewrite::ROW_VALUE;
+use syntax::ast::{Argument, Call, Expr as Tree, Ident, ObjectName, Special};
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
@@ -30,22 +23,10 @@ use crate::context::placeholders::{SET, placeholder};
 use crate::error::{BindError, Result};
 use crate::expr::routines::GivenArguments;
 
-/// What the keyword VARIADIC stands before.
-fn variadic(arg: &FunctionArg) -> Option<&Tree> {
-    match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(Tree::Prefixed { prefix, value }))
-            if prefix.value == VARIADIC =>
-        {
-            Some(value)
-        }
-        _ => None,
-    }
-}
-
 /// The name of a function, without `pg_catalog` or the schema of its extension. Those of the schema
 /// `partita` keep it.
 pub(crate) fn function_name(name: &ObjectName, settings: &SessionSettings) -> Result<String> {
-    let mut parts = syntax::ident::name_parts(name)?;
+    let mut parts = name.parts();
     if parts.len() == 3 && *parts[0] == *settings.database {
         parts.remove(0);
     }
@@ -89,7 +70,7 @@ fn is_built_in(name: &str, extensions: Extensions) -> bool {
     resolve::function_exists(name, extensions)
         || resolve::is_aggregate(name)
         || resolve::is_window(name)
-        || matches!(name, "array" | "row" | "grouping" | ROW_VALUE)
+        || name == "grouping"
         || is_type()
 }
 
@@ -113,7 +94,7 @@ impl Binder<'_> {
         }
     }
 
-    pub(crate) fn function(&self, function: &Function, env: &Environment<'_>) -> Result<TypedExpr> {
+    pub(crate) fn function(&self, function: &Call, env: &Environment<'_>) -> Result<TypedExpr> {
         let routines = self.routines(&function.name)?;
         let (aggregates, routines): (Vec<_>, Vec<_>) =
             routines.into_iter().partition(|routine| routine.is_aggregate);
@@ -127,12 +108,6 @@ impl Binder<'_> {
                 _ => return self.call_of_no_function(function, env),
             },
         };
-        if let FunctionArguments::Subquery(query) = &function.args {
-            return match name.as_str() {
-                "array" => self.array_subquery(query, env),
-                _ => Err(BindError::unsupported(format!("a subquery as the arguments of {name}"))),
-            };
-        }
         if let Some(over) = &function.over {
             return self.window_function(&name, function, over, env);
         }
@@ -157,13 +132,7 @@ impl Binder<'_> {
             let message = format!("window function {name} requires an OVER clause");
             return Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
-        if let (ROW_VALUE, FunctionArguments::List(list)) = (name.as_str(), &function.args) {
-            return Ok(self.function_arguments(&list.args, env)?.swap_remove(0));
-        }
         refuse_aggregate_clauses(&name, function)?;
-        if let ("row", FunctionArguments::List(list)) = (name.as_str(), &function.args) {
-            return Ok(super::rows::constructor(self.row_arguments(&list.args, env)?));
-        }
         let given = self.given_arguments(function, env)?;
         if name == "coalesce"
             && given.positional.iter().any(|arg| crate::context::placeholders::has_set(&arg.expr))
@@ -189,7 +158,7 @@ impl Binder<'_> {
     fn built_in_call(
         &self,
         name: &str,
-        function: &Function,
+        function: &Call,
         (args, variadic): (Vec<TypedExpr>, bool),
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
@@ -222,24 +191,19 @@ impl Binder<'_> {
         &self,
         routines: &[Arc<Routine>],
         name: &str,
-        function: &Function,
+        function: &Call,
         env: &Environment<'_>,
     ) -> Result<bool> {
-        let FunctionArguments::List(list) = &function.args else { return Ok(false) };
-        let is_plain = list.duplicate_treatment.is_none()
-            && list.clauses.is_empty()
+        let is_plain = !function.is_distinct
+            && function.order_by.is_empty()
             && function.within_group.is_empty();
-        let is_star =
-            matches!(list.args.as_slice(), [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
-        if routines.is_empty() || !is_plain || is_star {
+        if routines.is_empty() || !is_plain || function.is_star {
             return Ok(false);
         }
-        let types: Vec<SqlType> = self
-            .function_arguments(&list.args, &env.inside("aggregate", false, false))?
-            .iter()
-            .map(|arg| arg.ty)
-            .collect();
-        Ok(resolve::aggregate_takes(&self.cx(), name, &types).is_none())
+        let inside = env.inside("aggregate", false, false);
+        let types = function.values().map(|tree| Ok(self.expression(tree, &inside)?.ty));
+        Ok(resolve::aggregate_takes(&self.cx(), name, &types.collect::<Result<Vec<SqlType>>>()?)
+            .is_none())
     }
 
     /// For functions that take values of one type: the error of the first argument that has
@@ -247,7 +211,7 @@ impl Binder<'_> {
     fn mismatched_argument(
         &self,
         name: &str,
-        function: &Function,
+        function: &Call,
         args: &[TypedExpr],
     ) -> Option<BindError> {
         let what = match name {
@@ -256,18 +220,13 @@ impl Binder<'_> {
             "least" => "LEAST",
             _ => return None,
         };
-        let FunctionArguments::List(list) = &function.args else { return None };
-        let trees = list.args.iter().map(|arg| match arg {
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => Some(tree),
-            _ => None,
-        });
-        self.common_type(&trees.collect::<Option<Vec<_>>>()?, args, what).err()
+        self.common_type(&function.values().collect::<Vec<_>>(), args, what).err()
     }
 
     /// A call under a name that no function has: a column of its argument, a cast to a
     /// user-defined type, or an error.
-    fn call_of_no_function(&self, function: &Function, env: &Environment<'_>) -> Result<TypedExpr> {
-        let parts = syntax::ident::name_parts(&function.name)?;
+    fn call_of_no_function(&self, function: &Call, env: &Environment<'_>) -> Result<TypedExpr> {
+        let parts = function.name.parts();
         self.check_schema(&parts)?;
         if let Some(name) = function_name(&function.name, &self.settings)
             .ok()
@@ -275,26 +234,18 @@ impl Binder<'_> {
         {
             return Err(BindError::unsupported(format!("the function {name}")));
         }
-        let given = match &function.args {
-            FunctionArguments::List(list)
-                if list.args != [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)] =>
-            {
-                self.given(&list.args, env)?
-            }
-            _ => GivenArguments::positional(Vec::new()),
-        };
+        let given = self.given_arguments(function, env)?;
         if let ([only], [], None) =
             (given.positional.as_slice(), given.named.as_slice(), &function.over)
         {
             if let Some(field) = self.field_by_call(&parts.join("."), only)? {
                 return Ok(field);
             }
-            if let Ok(named) = super::type_name::named_type(
-                &DataType::Custom(function.name.clone(), Vec::new()),
-                &self.settings,
-            ) && (only.is_unknown()
-                || only.ty.scalar.category() == 'S'
-                || only.ty.without_typmod() == named.ty.without_typmod())
+            if let Ok(named) =
+                super::type_name::named_type(&function.name.clone().into(), &self.settings)
+                && (only.is_unknown()
+                    || only.ty.scalar.category() == 'S'
+                    || only.ty.without_typmod() == named.ty.without_typmod())
                 && named.ty.row_definition().is_none()
             {
                 return self.in_domain(
@@ -327,7 +278,7 @@ impl Binder<'_> {
     pub(crate) fn arguments(
         &self,
         name: &str,
-        function: &Function,
+        function: &Call,
         env: &Environment<'_>,
     ) -> Result<(Vec<TypedExpr>, bool)> {
         self.given_arguments(function, env)?.arranged(name)
@@ -336,163 +287,38 @@ impl Binder<'_> {
     /// Arguments as they are given.
     pub(crate) fn given_arguments(
         &self,
-        function: &Function,
+        function: &Call,
         env: &Environment<'_>,
     ) -> Result<GivenArguments> {
-        let FunctionArguments::List(list) = &function.args else {
-            return Ok(GivenArguments::positional(Vec::new()));
+        let mut given = GivenArguments {
+            variadic: function.is_variadic,
+            ..GivenArguments::positional(Vec::new())
         };
-        if let Some(clause) = list.clauses.first() {
-            return Err(BindError::unsupported(format!(
-                "{clause} in the arguments of {}",
-                function.name
-            )));
-        }
-        if let (
-            [value, FunctionArg::Unnamed(FunctionArgExpr::Expr(Tree::Identifier(form)))],
-            "NORMALIZE",
-        ) = (list.args.as_slice(), function.name.to_string().to_ascii_uppercase().as_str())
-            && form.quote_style.is_none()
-        {
-            // The form is a keyword.
-            let mut args = self.function_arguments(std::slice::from_ref(value), env)?;
-            args.push(resolve::literal(&Datum::Text(form.value.clone()), Scalar::Text.into()));
-            return Ok(GivenArguments::positional(args));
-        }
-        self.given(&list.args, env)
-    }
-
-    pub(crate) fn given(
-        &self,
-        args: &[FunctionArg],
-        env: &Environment<'_>,
-    ) -> Result<GivenArguments> {
-        if let [
-            before @ ..,
-            FunctionArg::ExprNamed { name: Tree::Prefixed { prefix, value: name }, arg, operator },
-        ] = args
-            && prefix.value == VARIADIC
-        {
-            let last = FunctionArg::ExprNamed {
-                name: Tree::clone(name),
-                arg: arg.clone(),
-                operator: operator.clone(),
-            };
-            return Ok(GivenArguments {
-                variadic: true,
-                ..self.given(&[before, &[last]].concat(), env)?
-            });
-        }
-        let first_named = args.iter().position(is_named).unwrap_or(args.len());
-        let (positional, named) = args.split_at(first_named);
-        if let Some(array) = positional.last().and_then(variadic) {
-            let mut args = self.function_arguments(&positional[..positional.len() - 1], env)?;
-            args.push(self.expression(array, env)?);
-            return Ok(GivenArguments { variadic: true, ..GivenArguments::positional(args) });
-        }
-        let mut positional = self.function_arguments(positional, env)?;
-        // JDBC passes a parameter of type void in place of an OUT argument.
-        positional.retain(|arg| {
-            env.clause == "CALL arguments"
-                || arg.ty.scalar != Scalar::Void
-                || !matches!(arg.expr, Expr::Placeholder(_))
-        });
-        let named = self.named_arguments(named, env)?;
-        Ok(GivenArguments { positional, named, variadic: false })
-    }
-
-    /// `name => value`, also written `name := value`, which the parser takes for an assignment.
-    fn named_argument(
-        &self,
-        arg: &FunctionArg,
-        env: &Environment<'_>,
-    ) -> Result<(String, TypedExpr)> {
-        let (name, tree) = match arg {
-            FunctionArg::Named {
-                name,
-                arg: FunctionArgExpr::Expr(tree),
-                operator: FunctionArgOperator::RightArrow,
-            } => (name, tree),
-            FunctionArg::ExprNamed {
-                name: Tree::Identifier(name),
-                arg: FunctionArgExpr::Expr(tree),
-                operator: FunctionArgOperator::RightArrow,
-            } => (name, tree),
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(Tree::BinaryOp {
-                left,
-                op: BinaryOperator::Assignment,
-                right,
-            })) => match left.as_ref() {
-                Tree::Identifier(name) => (name, right.as_ref()),
-                _ => {
-                    return Err(BindError::new(
-                        SqlState::SYNTAX_ERROR,
-                        "syntax error at or near \":=\"",
-                    ));
+        for Argument { name, value: tree } in &function.arguments {
+            let value = self.expression(tree, env)?;
+            let refused =
+                |message: String, at| Err(BindError::new(SqlState::SYNTAX_ERROR, message).at(at));
+            match name {
+                Some(Ident { name, span })
+                    if given.named.iter().any(|(known, _)| known == name) =>
+                {
+                    return refused(format!("argument name \"{name}\" used more than once"), *span);
                 }
-            },
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => {
-                let error = BindError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "positional argument cannot follow named argument",
-                );
-                return Err(self.at_beginning(tree, error));
+                Some(name) => given.named.push((name.name.clone(), value)),
+                None if !given.named.is_empty() => {
+                    return refused(
+                        "positional argument cannot follow named argument".to_owned(),
+                        tree.span,
+                    );
+                }
+                // JDBC passes a parameter of type void in place of an OUT argument.
+                None if value.ty.scalar == Scalar::Void
+                    && matches!(value.expr, Expr::Placeholder(_))
+                    && env.clause != "CALL arguments" => {}
+                None => given.positional.push(value),
             }
-            other => {
-                return Err(BindError::new(
-                    SqlState::SYNTAX_ERROR,
-                    format!("syntax error at or near \"{other}\""),
-                ));
-            }
-        };
-        Ok((ident_name(name), self.expression(tree, env)?))
-    }
-
-    /// The named arguments of a call, each once.
-    fn named_arguments(
-        &self,
-        args: &[FunctionArg],
-        env: &Environment<'_>,
-    ) -> Result<Vec<(String, TypedExpr)>> {
-        let mut named: Vec<(String, TypedExpr)> = Vec::with_capacity(args.len());
-        for arg in args {
-            let (name, value) = self.named_argument(arg, env)?;
-            if named.iter().any(|(known, _)| *known == name) {
-                let error = BindError::new(
-                    SqlState::SYNTAX_ERROR,
-                    format!("argument name \"{name}\" used more than once"),
-                );
-                return Err(match arg {
-                    FunctionArg::Named { name, .. }
-                    | FunctionArg::ExprNamed { name: Tree::Identifier(name), .. } => {
-                        self.error_at(name, error)
-                    }
-                    _ => error,
-                });
-            }
-            named.push((name, value));
         }
-        Ok(named)
-    }
-
-    pub(crate) fn function_arguments(
-        &self,
-        args: &[FunctionArg],
-        env: &Environment<'_>,
-    ) -> Result<Vec<TypedExpr>> {
-        let bind = |arg: &FunctionArg| match arg {
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => self.expression(tree, env),
-            FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => {
-                self.row_of_item(name, env)
-            }
-            FunctionArg::Unnamed(_) => {
-                Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"*\""))
-            }
-            FunctionArg::Named { .. } | FunctionArg::ExprNamed { .. } => {
-                Err(BindError::unsupported("named argument notation"))
-            }
-        };
-        args.iter().map(bind).collect()
+        Ok(given)
     }
 
     /// A set-returning function in the select list.
@@ -532,71 +358,21 @@ impl Binder<'_> {
         Ok(TypedExpr::new(placeholder(SET, at), ty).collated(collation))
     }
 
-    /// EXTRACT, POSITION, SUBSTRING, TRIM, OVERLAY, IS NORMALIZED.
-    pub(crate) fn special_call(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
-        let bind = |tree: &Tree| self.expression(tree, env);
-        let (name, args) = match tree {
-            Tree::Extract { field, expr, .. } => {
-                let field = match field {
-                    DateTimeField::Custom(name) => name.value.clone(),
-                    field => field.to_string().to_lowercase(),
-                };
-                ("extract", vec![resolve::unknown_literal(field), bind(expr)?])
-            }
-            Tree::Position { expr, r#in } => ("position", vec![bind(r#in)?, bind(expr)?]),
-            Tree::Substring { expr, substring_from, substring_for, .. } => {
-                let mut args = vec![bind(expr)?];
-                match (substring_from, substring_for) {
-                    (Some(from), length) => {
-                        args.push(bind(from)?);
-                        args.extend(length.as_ref().map(|l| bind(l)).transpose()?);
-                    }
-                    (None, Some(length)) => {
-                        args.push(resolve::literal(&Datum::Int4(1), Scalar::Int4.into()));
-                        args.push(bind(length)?);
-                    }
-                    (None, None) => {}
-                }
-                ("substring", args)
-            }
-            Tree::Trim { trim_where, trim_what, expr, trim_characters } => {
-                let name = match trim_where {
-                    Some(TrimWhereField::Leading) => "ltrim",
-                    Some(TrimWhereField::Trailing) => "rtrim",
-                    Some(TrimWhereField::Both) | None => "btrim",
-                };
-                let mut args = vec![bind(expr)?];
-                args.extend(trim_what.as_ref().map(|w| bind(w)).transpose()?);
-                for characters in trim_characters.iter().flatten() {
-                    args.push(bind(characters)?);
-                }
-                (name, args)
-            }
-            Tree::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
-                let mut args = vec![bind(expr)?, bind(overlay_what)?, bind(overlay_from)?];
-                args.extend(overlay_for.as_ref().map(|l| bind(l)).transpose()?);
-                ("overlay", args)
-            }
-            Tree::IsNormalized { expr, form, negated } => {
-                let form = form.map_or("NFC".to_owned(), |form| form.to_string());
-                let args =
-                    vec![bind(expr)?, resolve::literal(&Datum::Text(form), Scalar::Text.into())];
-                let normalized = resolve::call(&self.cx(), "is_normalized", args, false)?;
-                return Ok(if *negated {
-                    TypedExpr::new(Expr::Not(Box::new(normalized.expr)), Scalar::Bool)
-                } else {
-                    normalized
-                });
-            }
-            other => return Err(BindError::unsupported(format!("the expression {other}"))),
-        };
-        let call = match tree {
-            Tree::Substring { special: true, .. } => {
-                resolve::call(&self.cx(), name, args, false).map_err(BindError::from)
-            }
-            _ => self.call_of_grammar(name, args),
-        };
-        call.map_err(|error| self.at_beginning(tree, error))
+    /// EXTRACT, TRIM, AT TIME ZONE and their like.
+    pub(crate) fn special_call(
+        &self,
+        special: Special,
+        arguments: &[Tree],
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        let mut args = self.all(arguments, env)?;
+        if let (Special::IsNormalized, [_]) = (special, arguments) {
+            args.push(resolve::literal(&Datum::Text("NFC".to_owned()), Scalar::Text.into()));
+        }
+        let args = self.in_domains_of_call(args, |types| {
+            resolve::call_signature(&self.cx(), special.function(), types, false)
+        })?;
+        self.call_of_grammar(special.function(), args)
     }
 
     /// A call that has a syntax of its own: it means the server's function, and errors say so.
@@ -614,22 +390,13 @@ impl Binder<'_> {
 }
 
 /// Refuses what only aggregates have in the call of another function.
-fn refuse_aggregate_clauses(name: &str, function: &Function) -> Result<()> {
-    let list = if let FunctionArguments::List(list) = &function.args { Some(list) } else { None };
-    let is_distinct = list
-        .is_some_and(|list| matches!(list.duplicate_treatment, Some(DuplicateTreatment::Distinct)));
-    let is_ordered = list.is_some_and(|list| {
-        list.clauses.iter().any(|clause| matches!(clause, FunctionArgumentClause::OrderBy(_)))
-    });
+fn refuse_aggregate_clauses(name: &str, function: &Call) -> Result<()> {
     let star = format!("{name}(*)");
     let clauses = [
-        (
-            list.is_some_and(|list| list.args == [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]),
-            star.as_str(),
-        ),
-        (is_distinct, "DISTINCT"),
+        (function.is_star, star.as_str()),
+        (function.is_distinct, "DISTINCT"),
         (!function.within_group.is_empty(), "WITHIN GROUP"),
-        (is_ordered, "ORDER BY"),
+        (!function.order_by.is_empty(), "ORDER BY"),
         (function.filter.is_some(), "FILTER"),
     ];
     match clauses.iter().find(|(is_there, _)| *is_there) {
@@ -638,16 +405,5 @@ fn refuse_aggregate_clauses(name: &str, function: &Function) -> Result<()> {
             Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message))
         }
         None => Ok(()),
-    }
-}
-
-/// Whether the argument has a name.
-fn is_named(arg: &FunctionArg) -> bool {
-    match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(Tree::BinaryOp { op, .. })) => {
-            *op == BinaryOperator::Assignment
-        }
-        FunctionArg::Unnamed(_) => false,
-        FunctionArg::Named { .. } | FunctionArg::ExprNamed { .. } => true,
     }
 }

@@ -6,38 +6,33 @@ use functions::collation::common_collation;
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{CaseWhen, Expr as Tree};
+use syntax::ast::{self, Expr as Tree};
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
 use crate::error::Result;
+use crate::expr::positions::at_beginning;
 use crate::expr::sets_not_allowed;
 
 impl Binder<'_> {
-    pub(super) fn case(
-        &self,
-        operand: Option<&Tree>,
-        conditions: &[CaseWhen],
-        otherwise: Option<&Tree>,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let cx = self.cx();
-        let operand = operand.map(|tree| self.expression(tree, env)).transpose()?;
+    pub(super) fn case(&self, tree: &ast::Case, env: &Environment<'_>) -> Result<TypedExpr> {
+        let (cx, conditions, otherwise) = (self.cx(), &tree.branches, tree.otherwise.as_ref());
+        let operand = tree.operand.as_ref().map(|tree| self.expression(tree, env)).transpose()?;
         let operand = operand.map(|value| resolve::settle_unknown(&cx, value)).transpose()?;
         let mut compared: Vec<TypedExpr> = operand.iter().cloned().collect();
         let mut whens = Vec::with_capacity(conditions.len());
         let mut results = Vec::with_capacity(conditions.len() + 1);
-        for when in conditions {
+        for (when, then) in conditions {
             whens.push(match &operand {
                 Some(operand) => {
-                    let value = self.expression(&when.condition, env)?;
+                    let value = self.expression(when, env)?;
                     compared.push(value.clone());
                     let equal = self.operator("=", operand.clone(), value);
-                    equal.map_err(|error| self.at_beginning(&when.condition, error))?.expr
+                    equal.map_err(|error| at_beginning(when, error))?.expr
                 }
-                None => self.condition(&when.condition, env, "CASE/WHEN")?,
+                None => self.condition(when, env, "CASE/WHEN")?,
             });
-            results.push(self.expression(&when.result, env)?);
+            results.push(self.expression(then, env)?);
         }
         if let Some(otherwise) = otherwise {
             results.push(self.expression(otherwise, env)?);
@@ -48,7 +43,7 @@ impl Binder<'_> {
         }
         // PostgreSQL looks at ELSE first when it chooses the type.
         let mut trees: Vec<&Tree> =
-            conditions.iter().map(|when| &when.result).chain(otherwise).collect();
+            conditions.iter().map(|(_, then)| then).chain(otherwise).collect();
         let what = if otherwise.is_some() { resolve::CASE_WITH_ELSE } else { "CASE" };
         if otherwise.is_some() {
             results.rotate_right(1);

@@ -7,7 +7,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use functions::effects::has_subquery;
 use functions::evaluation::live_settings::{self, Readers};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::Expr as Tree;
+use syntax::ast::Expr as Tree;
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
@@ -60,7 +60,7 @@ impl Binder<'_> {
         value: TypedExpr,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        if matches!(tree, Tree::Function(_)) {
+        if tree.as_call().is_some() {
             self.note_changed_settings(&value);
         }
         let is_output = || env.collected.is_some() && self.securing.borrow().is_empty();

@@ -1,17 +1,16 @@
 //! Names of collations.
 
 use common::collations::{Collation, built_in_named, unqualified};
-use common::error::ErrorKind;
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
-use sqlparser::ast::ObjectName;
+use syntax::ast::ObjectName;
 
 use crate::error::{BindError, Result};
 
 /// The collation that a name means, among those that the server is born with and those that users
 /// made.
 pub fn named_collation(name: &ObjectName, settings: &SessionSettings) -> Result<Collation> {
-    let parts = syntax::ident::name_parts(name)?;
+    let parts = name.parts();
     let has_database = parts.len() == 3 && *parts[0] == *settings.database;
     let found = match &parts[usize::from(has_database)..] {
         [single] => unqualified(
@@ -28,6 +27,6 @@ pub fn named_collation(name: &ObjectName, settings: &SessionSettings) -> Result<
     found.ok_or_else(|| {
         let message =
             format!("collation \"{}\" for encoding \"UTF8\" does not exist", parts.join("."));
-        BindError::new(SqlState::UNDEFINED_OBJECT, message).with_kind(ErrorKind::UndefinedCollation)
+        BindError::new(SqlState::UNDEFINED_OBJECT, message)
     })
 }

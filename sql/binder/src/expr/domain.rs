@@ -11,7 +11,7 @@ use functions::context::SessionSettings;
 use functions::domains::{Check, Conditions, DomainConditions};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use syntax::rewrite::domain::VALUE;
+use syntax::statement::user_type::VALUE;
 
 use crate::context::Binder;
 use crate::error::Result;
@@ -133,7 +133,7 @@ fn of_domain(ty: &UserType, settings: &SessionSettings) -> Result<Option<Conditi
         sorted.sort_by(|a, b| a.name.cmp(&b.name));
         for check in sorted {
             let condition = super::standalone::bind_check(
-                &check.expression,
+                &syntax::parse::parse_expression(&check.expression)?,
                 &[(VALUE.to_owned(), base, domain.base.domain_collation())],
                 &reader,
             )?;

@@ -1,15 +1,14 @@
 //! PostgreSQL's hints for a name that does not exist.
 
-use common::error::{ErrorKind, Report, SqlError};
+use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use sqlparser::ast::{DataType, Ident, ObjectName, TableFactor, TableWithJoins};
-use syntax::ident::ident_name;
+use syntax::ast::{FromItem, ObjectName, SourceKind};
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
 use crate::context::scope::ScopeTable;
-use crate::error::BindError;
+use crate::error::{BindError, Unresolved};
 
 /// Names that differ by more are not alike.
 const DISTANCE_MAX: usize = 3;
@@ -54,8 +53,7 @@ impl Binder<'_> {
         }
         let shown = table.map_or_else(|| format!("\"{name}\""), |table| format!("{table}.{name}"));
         let report =
-            Report::new(SqlState::UNDEFINED_COLUMN, format!("column {shown} does not exist"))
-                .with_kind(ErrorKind::UndefinedColumn { name: name.to_owned() });
+            Report::new(SqlState::UNDEFINED_COLUMN, format!("column {shown} does not exist"));
         let mut nearest = NearestColumns { distance: DISTANCE_MAX + 1, found: Vec::new() };
         let mut level = Some(env);
         while let Some(around) = level {
@@ -74,34 +72,24 @@ impl Binder<'_> {
             }
             level = around.outer;
         }
-        match nearest.found.as_slice() {
-            [one] => report
-                .with_hint(format!("Perhaps you meant to reference the column \"{one}\"."))
-                .into(),
-            [one, other] => report
-                .with_hint(format!(
-                    "Perhaps you meant to reference the column \"{one}\" or the column \
-                     \"{other}\"."
-                ))
-                .into(),
-            _ => report.into(),
+        let hint = match nearest.found.as_slice() {
+            [one] => Some(format!("Perhaps you meant to reference the column \"{one}\".")),
+            [one, other] => Some(format!(
+                "Perhaps you meant to reference the column \"{one}\" or the column \"{other}\"."
+            )),
+            _ => None,
+        };
+        let report = report.with(|report| report.hint = hint);
+        match table {
+            Some(_) => report.into(),
+            None => BindError::Unresolved(report, Unresolved::Column(name.to_owned())),
         }
-    }
-
-    /// The error of a type's name, or 3F000 when its schema is not there either.
-    pub(crate) fn missing_type(&self, ty: &DataType, error: BindError) -> BindError {
-        let DataType::Custom(name, _) = ty else { return error };
-        syntax::ident::name_parts(name)
-            .map_err(BindError::from)
-            .and_then(|parts| self.check_schema(&parts))
-            .err()
-            .unwrap_or(error)
     }
 
     /// 42P01 for a table that no FROM item is called by; one that has another name here is
     /// mentioned.
     pub(crate) fn missing_item(&self, table: &str, env: &Environment<'_>) -> BindError {
-        let named = self.relation(&ObjectName::from(vec![Ident::with_quote('"', table)])).ok();
+        let named = self.relation(&ObjectName::new([table]).into()).ok();
         let is_it = |item: &&ScopeTable, oid: Oid| {
             item.columns.iter().any(|column| column.origin.is_some_and(|(of, _)| of == oid))
         };
@@ -126,48 +114,32 @@ impl Binder<'_> {
 
     /// A name that an item of a FROM clause did not find: another item may have it, which it cannot
     /// see.
-    pub(crate) fn out_of_reach(&self, items: &[TableWithJoins], error: BindError) -> BindError {
-        let report = error.report();
-        if !matches!(report.sqlstate, SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN) {
-            return error;
-        }
+    pub(crate) fn out_of_reach(&self, items: &[FromItem], error: BindError) -> BindError {
         const REACH: &str = "but it cannot be referenced from this part of the query.";
-        let factors = items.iter().flat_map(|item| {
-            std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation))
-        });
-        for factor in factors {
-            let TableFactor::Table { name, alias, .. } = factor else { continue };
-            let Some(table) = alias
-                .as_ref()
-                .map(|alias| &alias.name)
-                .or_else(|| name.0.last()?.as_ident())
-                .map(ident_name)
+        let BindError::Unresolved(report, missing) = &error else { return error };
+        for source in items.iter().flat_map(FromItem::sources) {
+            let (SourceKind::Relation(relation, _), Some(table)) = (&source.kind, source.name())
             else {
                 continue;
             };
-            if report.message == crate::context::scope::missing_from(&table).report().message {
-                let message =
-                    format!("invalid reference to FROM-clause entry for table \"{table}\"");
-                return report
-                    .with(|report| report.message = message)
-                    .with_hint(format!("There is an entry for table \"{table}\", {REACH}"))
-                    .into();
-            }
-            let Some(info) =
-                self.relation(name).ok().filter(|_| report.sqlstate == SqlState::UNDEFINED_COLUMN)
-            else {
-                continue;
+            let (report, table) = (Report::clone(report), &table.name);
+            let has = |name: &String| {
+                self.relation(relation)
+                    .is_ok_and(|info| info.columns.iter().any(|it| it.name == *name))
             };
-            if let Some(column) = info
-                .columns
-                .iter()
-                .find(|c| report.message == format!("column \"{}\" does not exist", c.name))
-            {
-                let hint = format!(
-                    "There is a column named \"{}\" in table \"{table}\", {REACH}",
-                    column.name
-                );
-                return report.with_hint(hint).into();
+            match missing {
+                Unresolved::Item(name) if name == table => {
+                    let message =
+                        format!("invalid reference to FROM-clause entry for table \"{table}\"");
+                    let hint = format!("There is an entry for table \"{table}\", {REACH}");
+                    return report.with(|report| report.message = message).with_hint(hint).into();
+                }
+                Unresolved::Column(name) if has(name) => {
+                    let hint =
+                        format!("There is a column named \"{name}\" in table \"{table}\", {REACH}");
+                    return report.with_hint(hint).into();
+                }
+                _ => {}
             }
         }
         error

@@ -1,14 +1,10 @@
 //! Hypothetical-set aggregates: the rank that a row would have among the rows of a group. They are
 //! said by counting the rows that stand before it.
 
-use std::ops::ControlFlow;
-
 use common::error::ErrorKind;
 use common::sqlstate::SqlState;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Expr as Tree, Function, FunctionArg, FunctionArgExpr, FunctionArguments, visit_expressions_mut,
-};
+use syntax::ast::{Call, Expr as Tree, Test, TypeName};
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
@@ -25,75 +21,53 @@ impl Binder<'_> {
     pub(crate) fn hypothetical(
         &self,
         name: &str,
-        function: &Function,
+        function: &Call,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        let arguments = match &function.args {
-            FunctionArguments::List(list) => list.args.as_slice(),
-            FunctionArguments::None | FunctionArguments::Subquery(_) => &[],
-        };
-        let keys = &function.within_group;
+        let (arguments, keys) = (function.values(), &function.within_group);
         if arguments.len() != keys.len() {
-            let mut values = self.function_arguments(arguments, env)?;
+            let mut values = self.given_arguments(function, env)?.positional;
             values
                 .extend(self.sort_keys(keys, env)?.iter().map(functions::resolve::SortKey::value));
             return Err(argument_count_mismatch(name, &values, arguments.len(), keys.len()));
         }
         // Whether a row stands before the hypothetical one: it does by the first key in which they
         // differ.
-        let (mut before, mut same) = (String::from("false"), String::from("true"));
-        let mut parts = Parts::default();
-        for (argument, item) in arguments.iter().zip(keys).rev() {
-            let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument else {
-                return Err(BindError::new(
-                    SqlState::SYNTAX_ERROR,
-                    format!("syntax error at or near \"{argument}\""),
-                ));
-            };
-            self.check_direct_argument(value, &item.expr, env)?;
+        let (mut earlier, mut equal) = (Vec::new(), Vec::new());
+        for (value, item) in arguments.zip(keys) {
+            self.check_direct_argument(value, &item.value, env)?;
             let (descending, nulls_first) = direction(item)?;
-            let (key, value, op) =
-                (&parts.named(&item.expr), &parts.named(value), if descending { ">" } else { "<" });
+            let (key, symbol) = (&item.value, if descending { ">" } else { "<" });
             let (null, other) = if nulls_first { (key, value) } else { (value, key) };
-            let equal = format!("(({key}) IS NOT DISTINCT FROM ({value}))");
-            before = format!(
-                "(coalesce(({key}) {op} ({value}), false) OR (({null}) IS NULL AND ({other}) IS \
-                 NOT NULL) OR ({equal} AND {before}))"
-            );
-            same = format!("({equal} AND {same})");
+            let precedes = Tree::any([
+                key.clone().binary(symbol, value.clone()).is(Test::True),
+                Tree::all([null.clone().is(Test::Null), other.clone().is_not(Test::Null)]),
+            ]);
+            earlier.push(Tree::all(equal.iter().cloned().chain([precedes])));
+            equal.push(key.clone().is_same(value.clone()));
         }
-        let filter = function.filter.as_deref().map(|filter| parts.named(filter));
-        let counted = |condition: &str| match &filter {
-            Some(filter) => format!("count(*) FILTER (WHERE ({filter}) AND {condition})"),
-            None => format!("count(*) FILTER (WHERE {condition})"),
+        let (before, same) = (Tree::any(earlier), Tree::all(equal));
+        let counted = |call: Call, condition: Tree| {
+            let filter = Some(Tree::all(function.filter.iter().cloned().chain([condition])));
+            Tree::from(Call { filter, ..call })
         };
-        let text = match (name, keys.as_slice()) {
-            ("rank", _) => format!("{} + 1", counted(&before)),
-            ("percent_rank", _) => format!(
-                "coalesce({}::float8 / nullif({}, 0), 0)",
-                counted(&before),
-                counted("true")
-            ),
-            ("cume_dist", _) => {
-                format!(
-                    "({} + 1)::float8 / ({} + 1)",
-                    counted(&format!("({before} OR {same})")),
-                    counted("true")
-                )
+        let count = |condition| counted(Call::count(), condition);
+        let next = |count: Tree| count.binary("+", Tree::number(1));
+        let real = |count: Tree| count.cast(TypeName::built_in("float8"));
+        let tree = match name {
+            "rank" => next(count(before)),
+            "percent_rank" => {
+                let all = Tree::call("nullif", [count(true.into()), Tree::number(0)]);
+                Tree::call("coalesce", [real(count(before)).binary("/", all), Tree::number(0)])
             }
-            (_, keys) => {
-                let row: Vec<String> = keys.iter().map(|item| parts.named(&item.expr)).collect();
-                format!(
-                    "{} + 1",
-                    counted(&before).replacen(
-                        "count(*)",
-                        &format!("count(DISTINCT ROW({}))", row.join(", ")),
-                        1
-                    )
-                )
+            "cume_dist" => {
+                real(next(count(Tree::any([before, same])))).binary("/", next(count(true.into())))
+            }
+            _ => {
+                let row = Tree::row(keys.iter().map(|item| item.value.clone()));
+                next(counted(Call { is_distinct: true, ..Call::built_in("count", [row]) }, before))
             }
         };
-        let tree = parts.put_into(syntax::parse::parse_expression(&text)?);
         self.expression(&tree, env)
     }
 
@@ -113,34 +87,6 @@ impl Binder<'_> {
             collected.direct_arguments.borrow_mut().push(argument.expr);
         }
         Ok(())
-    }
-}
-
-/// Expressions that stand in a text by names of their own, so that they keep their positions in the
-/// statement.
-#[derive(Default)]
-struct Parts<'a>(Vec<&'a Tree>);
-
-impl<'a> Parts<'a> {
-    fn named(&mut self, tree: &'a Tree) -> String {
-        self.0.push(tree);
-        format!("\"\u{1}{}\"", self.0.len() - 1)
-    }
-
-    fn put_into(&self, mut text: Tree) -> Tree {
-        let _ = visit_expressions_mut(&mut text, |part: &mut Tree| {
-            let at = match part {
-                Tree::Identifier(ident) => {
-                    ident.value.strip_prefix('\u{1}').and_then(|at| at.parse::<usize>().ok())
-                }
-                _ => None,
-            };
-            if let Some(meant) = at.and_then(|at| self.0.get(at)) {
-                *part = Tree::Nested(Box::new(Tree::clone(meant)));
-            }
-            ControlFlow::<()>::Continue(())
-        });
-        text
     }
 }
 

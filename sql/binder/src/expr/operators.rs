@@ -7,17 +7,11 @@ use datafusion::logical_expr::{Expr, lit};
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::helpers::attached_token::AttachedToken;
-use sqlparser::ast::{
-    BinaryOperator, Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
-    UnaryOperator, Value,
-};
-use syntax::operator::OperatorName;
+use syntax::ast::{Expr as Tree, Kind, OperatorName, Pattern};
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
 use crate::error::{BindError, Result};
-use crate::expr::unnested;
 
 /// From this many constants on, IN is a list and no chain of comparisons.
 const LIST_MIN: usize = 3;
@@ -26,109 +20,45 @@ impl Binder<'_> {
     pub(crate) fn binary(
         &self,
         left: &Tree,
-        op: &BinaryOperator,
+        name: &OperatorName,
         right: &Tree,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        match op {
-            BinaryOperator::And | BinaryOperator::Or => return self.logical(left, op, right, env),
-            BinaryOperator::Overlaps => return self.overlaps(left, right, env),
+        match (left.as_row(), &right.kind) {
+            (Some(left), Kind::Row { entries, .. }) => {
+                return self.row_comparison(left, &name.symbol, entries, env);
+            }
+            (Some(left), Kind::Subquery(query)) => {
+                let left = self.entries(left, env)?;
+                let right = self.row_subquery(query, left.len(), env)?;
+                return self.compare_rows(&left, &name.symbol, &right);
+            }
             _ => {}
         }
-        let name = OperatorName::of_binary(op);
-        if let (Some(left), Some(right)) = (spread_row(left), spread_row(right)) {
-            return self.row_comparison(&left, &name.symbol, &right, env);
-        }
-        if let (Some(left), Tree::Subquery(query)) = (spread_row(left), right) {
-            let left = self.entries(&left, env)?;
-            let right = self.row_subquery(query, left.len(), env)?;
-            return self.compare_rows(&left, &name.symbol, &right);
-        }
-        if self.settings.null_equals && *op == BinaryOperator::Eq {
-            match (is_null(left), is_null(right)) {
+        if self.settings.null_equals && name.is("=") {
+            match (left.is_null(), right.is_null()) {
                 (true, _) => return self.is_null(right, false, env),
                 (false, true) => return self.is_null(left, false, env),
                 (false, false) => {}
             }
         }
-        let left = self.expression(left, env)?;
-        let right = self.expression(right, env)?;
-        self.named_operator(&name, vec![left, right])
+        self.named_operator(name, vec![self.expression(left, env)?, self.expression(right, env)?])
     }
 
-    /// An operator before its operand for which the parser has no word of its own.
-    pub(crate) fn prefixed(
+    /// The operands of AND or OR.
+    pub(crate) fn logical(
         &self,
-        prefix: &Ident,
-        operand: &Tree,
+        operands: &[Tree],
+        name: &str,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        let name = OperatorName::of_prefix(prefix)
-            .ok_or_else(|| BindError::unsupported(format!("the expression {prefix} …")))?;
-        let operand = self.expression(operand, env)?;
-        self.named_operator(&name, vec![operand])
-    }
-
-    fn logical(
-        &self,
-        left: &Tree,
-        op: &BinaryOperator,
-        right: &Tree,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        // A long chain leans to the left: go down it without recursion.
-        let mut operands = vec![right];
-        let mut first = left;
-        while let Tree::BinaryOp { left, op: next, right } = first
-            && next == op
-        {
-            operands.push(right);
-            first = left;
-        }
-        operands.push(first);
-        let name = if matches!(op, BinaryOperator::And) { "AND" } else { "OR" };
-        let conditions = operands
-            .into_iter()
-            .rev()
-            .map(|operand| self.condition(operand, env, name))
-            .collect::<Result<Vec<_>>>()?;
+        let conditions = operands.iter().map(|operand| self.condition(operand, env, name));
         let both = if name == "AND" { Expr::and } else { Expr::or };
-        Ok(TypedExpr::new(balanced(conditions, both).unwrap_or_else(|| lit(true)), Scalar::Bool))
+        let all = balanced(conditions.collect::<Result<_>>()?, both);
+        Ok(TypedExpr::new(all.unwrap_or_else(|| lit(true)), Scalar::Bool))
     }
 
-    pub(crate) fn unary(
-        &self,
-        op: UnaryOperator,
-        operand: &Tree,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        // Signs before a number are a part of it.
-        let (mut inner, mut negative) = (unnested(operand), true);
-        while let Tree::UnaryOp { op: UnaryOperator::Minus, expr } = inner {
-            (inner, negative) = (unnested(expr), !negative);
-        }
-        if let (UnaryOperator::Minus, Tree::Value(value)) = (op, inner)
-            && let Value::Number(digits, _) = &value.value
-        {
-            return super::literal::number(digits, negative);
-        }
-        let symbol = match op {
-            UnaryOperator::Not => {
-                let condition = self.condition(operand, env, "NOT")?;
-                return Ok(TypedExpr::new(Expr::Not(Box::new(condition)), Scalar::Bool));
-            }
-            UnaryOperator::Plus => "+",
-            UnaryOperator::Minus => "-",
-            UnaryOperator::BitwiseNot => "~",
-            UnaryOperator::PGAbs => "@",
-            UnaryOperator::PGSquareRoot => "|/",
-            UnaryOperator::PGCubeRoot => "||/",
-            other => return Err(BindError::unsupported(format!("the operator {other}"))),
-        };
-        self.named_operator(&OperatorName::bare(symbol), vec![self.expression(operand, env)?])
-    }
-
-    fn all(&self, trees: &[Tree], env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
+    pub(crate) fn all(&self, trees: &[Tree], env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
         trees.iter().map(|tree| self.expression(tree, env)).collect()
     }
 
@@ -136,18 +66,9 @@ impl Binder<'_> {
     pub(crate) fn entries(&self, trees: &[Tree], env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
         let mut entries = Vec::with_capacity(trees.len());
         for tree in trees {
-            match tree {
-                Tree::QualifiedWildcard(name, _) => {
-                    entries.extend(self.columns_of_item(name, env)?)
-                }
-                tree => match super::rows::starred(tree) {
-                    Some(row) => entries.extend(
-                        super::rows::fields(&self.expanded_row(&row, env)?)?
-                            .into_iter()
-                            .map(|(_, value)| value),
-                    ),
-                    None => entries.push(self.expression(tree, env)?),
-                },
+            match self.expanded(tree, env)? {
+                Some(columns) => entries.extend(columns.into_iter().map(|column| column.value)),
+                None => entries.push(self.expression(tree, env)?),
             }
         }
         Ok(entries)
@@ -227,20 +148,6 @@ impl Binder<'_> {
         Ok(TypedExpr::new(expr, Scalar::Bool))
     }
 
-    fn overlaps(&self, left: &Tree, right: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
-        let pair = |tree, side: &str| {
-            let message =
-                format!("wrong number of parameters on {side} side of OVERLAPS expression");
-            row(tree)
-                .filter(|ends| ends.len() == 2)
-                .ok_or_else(|| BindError::new(SqlState::SYNTAX_ERROR, message))
-        };
-        let (left, right) = (pair(left, "left")?, pair(right, "right")?);
-        let mut args = self.all(&left, env)?;
-        args.extend(self.all(&right, env)?);
-        self.call_of_grammar("overlaps", args)
-    }
-
     pub(crate) fn is_distinct(
         &self,
         left: &Tree,
@@ -249,12 +156,12 @@ impl Binder<'_> {
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
         let op = if negated { "IS NOT DISTINCT FROM" } else { "IS DISTINCT FROM" };
-        if let (Some(left), Some(right)) = (spread_row(left), spread_row(right)) {
-            return self.distinct_entries(&left, &right, negated, env);
+        if let (Some(left), Some(right)) = (left.as_row(), right.as_row()) {
+            return self.distinct_entries(left, right, negated, env);
         }
         // Beside NULL no equality is needed.
         if let Some((value, _)) =
-            [(left, right), (right, left)].into_iter().find(|(_, other)| is_null(other))
+            [(left, right), (right, left)].into_iter().find(|(_, other)| other.is_null())
         {
             let value = resolve::leave_open(&self.cx(), self.expression(value, env)?)?.expr;
             return Ok(TypedExpr::new(
@@ -305,11 +212,11 @@ impl Binder<'_> {
         negated: bool,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        if spread_row(value).is_some() {
+        if value.as_row().is_some() {
             let within = self
-                .binary(value, &BinaryOperator::GtEq, low, env)?
+                .binary(value, &OperatorName::bare(">="), low, env)?
                 .expr
-                .and(self.binary(value, &BinaryOperator::LtEq, high, env)?.expr);
+                .and(self.binary(value, &OperatorName::bare("<="), high, env)?.expr);
             return Ok(TypedExpr::new(if negated { !within } else { within }, Scalar::Bool));
         }
         let cx = self.cx();
@@ -329,11 +236,11 @@ impl Binder<'_> {
         negated: bool,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        let expr = match spread_row(value) {
+        let expr = match value.as_row() {
             Some(_) => {
                 let equal = list
                     .iter()
-                    .map(|item| Ok(self.binary(value, &BinaryOperator::Eq, item, env)?.expr));
+                    .map(|item| Ok(self.binary(value, &OperatorName::bare("="), item, env)?.expr));
                 balanced(equal.collect::<Result<_>>()?, Expr::or).unwrap_or_else(|| lit(false))
             }
             None => {
@@ -428,39 +335,27 @@ impl Binder<'_> {
         Ok((decided(resolve::refreshed(&cx, value))?, items))
     }
 
-    /// LIKE and ILIKE under their operators' names.
+    /// LIKE, ILIKE and SIMILAR TO, which are operators.
     pub(crate) fn like(
         &self,
-        op: &str,
+        (syntax, negated): (Pattern, bool),
         value: &Tree,
         pattern: &Tree,
         escape: Option<&Tree>,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        let value = self.expression(value, env)?;
-        let mut pattern = self.expression(pattern, env)?;
-        if let Some(escape) = escape {
-            let escape = self.expression(escape, env)?;
-            pattern = self.call_of_grammar("like_escape", vec![pattern, escape])?;
+        let (value, mut pattern) = (self.expression(value, env)?, self.expression(pattern, env)?);
+        let escape = escape.map(|escape| self.expression(escape, env)).transpose()?;
+        let (symbol, function) = match syntax {
+            Pattern::Like => ("~~", "like_escape"),
+            Pattern::ILike => ("~~*", "like_escape"),
+            Pattern::Similar => ("~", "similar_to_escape"),
+        };
+        if escape.is_some() || syntax == Pattern::Similar {
+            pattern =
+                self.call_of_grammar(function, [pattern].into_iter().chain(escape).collect())?;
         }
-        self.operator(op, value, pattern)
-    }
-
-    pub(crate) fn similar(
-        &self,
-        value: &Tree,
-        pattern: &Tree,
-        escape: Option<&Tree>,
-        negated: bool,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let value = self.expression(value, env)?;
-        let mut args = vec![self.expression(pattern, env)?];
-        if let Some(escape) = escape {
-            args.push(self.expression(escape, env)?);
-        }
-        let pattern = self.call_of_grammar("similar_to_escape", args)?;
-        self.operator(if negated { "!~" } else { "~" }, value, pattern)
+        self.operator(&format!("{}{symbol}", if negated { "!" } else { "" }), value, pattern)
     }
 
     /// `x op ANY (array or query)`, `x op ALL (…)`.
@@ -472,8 +367,7 @@ impl Binder<'_> {
         all: bool,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        let right = unnested(right);
-        if let Tree::Subquery(query) = right {
+        if let Kind::Subquery(query) = &right.kind {
             let left = self.row_entries(left, env)?;
             return self.quantified(left, &name.symbol, query, all, env);
         }
@@ -486,16 +380,6 @@ impl Binder<'_> {
             }
         }
         self.over_elements(value, &name.symbol, array, all, env)
-    }
-
-    pub(crate) fn at_time_zone(
-        &self,
-        value: &Tree,
-        zone: &Tree,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let (value, zone) = (self.expression(value, env)?, self.expression(zone, env)?);
-        self.call_of_grammar("timezone", vec![zone, value])
     }
 
     pub(crate) fn cast_to(
@@ -528,8 +412,8 @@ impl Binder<'_> {
         if text.parse::<u32>().is_ok() || text == "-" {
             return Ok(None);
         }
-        let name = syntax::ident::parse_name(&text)?;
-        let parts = syntax::ident::name_parts(&name)?;
+        let name = syntax::parse::parse_name(&text)?;
+        let parts = name.parts();
         let found = match parts.as_slice() {
             [relation] => self
                 .settings
@@ -554,47 +438,6 @@ impl Binder<'_> {
                 format!("relation \"{text}\" does not exist"),
             )),
         }
-    }
-}
-
-fn is_null(tree: &Tree) -> bool {
-    matches!(unnested(tree), Tree::Value(value) if value.value == Value::Null)
-}
-
-/// `t.*`, `(row).*`.
-pub(crate) fn is_star(tree: &Tree) -> bool {
-    matches!(tree, Tree::QualifiedWildcard(..)) || super::rows::starred(tree).is_some()
-}
-
-/// Whether it is a row expression with `t.*` in it.
-pub(crate) fn has_stars(tree: &Tree) -> bool {
-    spread_row(tree).is_some_and(|entries| entries.iter().any(is_star))
-}
-
-/// The entries of a row expression that has no `t.*` in it.
-pub(crate) fn row(tree: &Tree) -> Option<Vec<Tree>> {
-    spread_row(tree).filter(|entries| !entries.iter().any(is_star))
-}
-
-/// The entries of a row expression, with or without the word ROW; one in parentheses is no row.
-pub(crate) fn spread_row(tree: &Tree) -> Option<Vec<Tree>> {
-    match tree {
-        Tree::Tuple(entries) => Some(entries.clone()),
-        Tree::Nested(inner) if matches!(inner.as_ref(), Tree::Tuple(_)) => spread_row(inner),
-        Tree::Function(function)
-            if function.name.to_string().eq_ignore_ascii_case("row") && function.over.is_none() =>
-        {
-            let FunctionArguments::List(list) = &function.args else { return None };
-            let entry = |arg: &FunctionArg| match arg {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => Some(tree.clone()),
-                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => {
-                    Some(Tree::QualifiedWildcard(name.clone(), AttachedToken::empty()))
-                }
-                _ => None,
-            };
-            list.args.iter().map(entry).collect()
-        }
-        _ => None,
     }
 }
 

@@ -13,12 +13,8 @@ use functions::resolve::routines::Chosen;
 use functions::resolve::{self, SetReturning};
 use functions::routines::{self, Routine, RoutineType};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Expr as Tree, Function, Ident, ObjectName, SelectItem, SetExpr, Statement, TableAlias, Value,
-    visit_expressions_mut,
-};
-use syntax::ident::ident_name;
-use syntax::parse::Syntax;
+use syntax::ast::{Call, Expr as Tree, Ident, Kind, ObjectName, Select, TypedColumn, visit};
+use syntax::statement::Statement;
 
 use crate::bound::{BoundCall, BoundStatement, OutputColumn};
 use crate::context::Binder;
@@ -81,7 +77,7 @@ impl BoundRoutine {
 impl Binder<'_> {
     /// The user-defined functions under a name.
     pub(crate) fn routines(&self, name: &ObjectName) -> Result<Vec<Arc<Routine>>> {
-        let parts = syntax::ident::name_parts(name)?;
+        let parts = name.parts();
         if let [.., schema, _] = parts.as_slice() {
             self.refuse_barred(self.settings.schema_meant(schema))?;
         }
@@ -94,11 +90,9 @@ impl Binder<'_> {
             [_, _, _] => {
                 let message =
                     format!("cross-database references are not implemented: {}", parts.join("."));
-                let error = BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
-                return Err(match name.0.first().and_then(|part| part.as_ident()) {
-                    Some(ident) => self.error_at(ident, error),
-                    None => error,
-                });
+                return Err(
+                    BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(name.span())
+                );
             }
             _ => return Ok(Vec::new()),
         };
@@ -120,7 +114,7 @@ impl Binder<'_> {
             .map(|arg| arg.ty)
             .collect();
         let names: Vec<&str> = given.named.iter().map(|(name, _)| name.as_str()).collect();
-        let parts = syntax::ident::name_parts(name)?;
+        let parts = name.parts();
         let own = self.built_in_candidate(&parts, &types);
         let shown = || format!("function {}", given.shown(&parts));
         let (routine, positions, spreads) = match resolve::routines::choose(
@@ -247,7 +241,7 @@ impl Binder<'_> {
         name: &Ident,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        let field = ident_name(name);
+        let field = name.name.clone();
         match super::rows::field(&self.with_fields_read(row.clone(), Some(&field)), &field) {
             Ok(value) => Ok(value),
             Err(error) => self.function_of_row(row, name, env)?.ok_or(error),
@@ -274,7 +268,7 @@ impl Binder<'_> {
         name: &Ident,
         env: &Environment<'_>,
     ) -> Result<Option<TypedExpr>> {
-        let (function, name) = (ident_name(name), ObjectName::from(vec![name.clone()]));
+        let (function, name) = (name.name.clone(), ObjectName::from(name.clone()));
         let routines = self.routines(&name)?;
         if let Ok(Some(call)) = self.routine_call(
             &routines,
@@ -316,11 +310,11 @@ impl Binder<'_> {
     }
 
     /// CALL.
-    pub(crate) fn procedure_call(&self, function: &Function) -> Result<BoundStatement> {
-        self.procedure(function).map_err(|error| self.at_name(&function.name, error))
+    pub(crate) fn procedure_call(&self, function: &Call) -> Result<BoundStatement> {
+        self.procedure(function).map_err(|error| error.at(function.name.span()))
     }
 
-    fn procedure(&self, function: &Function) -> Result<BoundStatement> {
+    fn procedure(&self, function: &Call) -> Result<BoundStatement> {
         let scope = Scope::default();
         let env = Environment::new(&scope, None, None, "CALL arguments");
         let given = self.given_arguments(function, &env)?;
@@ -339,7 +333,7 @@ impl Binder<'_> {
         let Some(call) = call else {
             let types: Vec<String> =
                 given.positional.iter().map(|arg| arg.ty.plain_name()).collect();
-            let name = syntax::ident::name_parts(&function.name)?.join(".");
+            let name = function.name.parts().join(".");
             let message = format!("procedure {name}({}) does not exist", types.join(", "));
             let hint = "No procedure matches the given name and argument types. You might need to \
                         add explicit type casts.";
@@ -435,7 +429,7 @@ impl Binder<'_> {
         inlining.push(routine.oid);
         let inside = Binder {
             inlining,
-            ..Binder::new(self.view, self.settings.of_session(), self.parameters, "")
+            ..Binder::new(self.view, self.settings.of_session(), self.parameters, 0)
         };
         let bound =
             inside.expression(&tree, &Environment::new(&scope, None, None, "a function's body"));
@@ -468,15 +462,13 @@ impl Binder<'_> {
 
 /// The types of a column definition list after a call: `AS t (a int, b text)`.
 pub(crate) fn defined_row(
-    alias: Option<&TableAlias>,
+    definitions: &[TypedColumn],
     settings: &functions::context::SessionSettings,
 ) -> Result<Option<SqlType>> {
-    let definitions = alias.map(|alias| alias.columns.as_slice()).unwrap_or_default();
-    let mut columns = Vec::with_capacity(definitions.len());
-    for column in definitions {
-        let Some(ty) = &column.data_type else { return Ok(None) };
-        columns.push((ident_name(&column.name), super::type_name::sql_type(ty, settings)?));
-    }
+    let column = |it: &TypedColumn| {
+        Ok((it.name.name.clone(), super::type_name::sql_type(&it.ty, settings)?))
+    };
+    let columns = definitions.iter().map(column).collect::<Result<Vec<_>>>()?;
     Ok((!columns.is_empty())
         .then(|| Scalar::Row(RowType::intern(RowDefinition::anonymous(columns))).into()))
 }
@@ -498,40 +490,21 @@ fn signature_of(routine: &Routine) -> String {
 fn only_expression(text: &str) -> Option<Tree> {
     let parsed = syntax::parse::parse_statements(text).ok()?;
     let [statement] = parsed.as_slice() else { return None };
-    let Syntax::Statement(statement) = &statement.syntax else { return None };
-    let Statement::Query(query) = statement.as_ref() else { return None };
-    let SetExpr::Select(select) = query.body.as_ref() else { return None };
-    let plain = format!("SELECT {}", select.projection.first()?);
-    // Any other clause would show.
-    if query.to_string() != plain {
+    let Statement::Query(query) = statement.tree.as_ref() else { return None };
+    let [output] = query.as_select()?.outputs.as_slice() else { return None };
+    if **query != Select::of([output.clone()]).into()
+        || output.value.is_star()
+        || visit::has_query(&output.value)
+    {
         return None;
     }
-    let mut tree = match select.projection.as_slice() {
-        [SelectItem::UnnamedExpr(tree) | SelectItem::ExprWithAlias { expr: tree, .. }] => {
-            tree.clone()
+    let mut tree = output.value.clone();
+    visit::change(&mut tree, |part| {
+        if let Kind::Parameter(number) = part.kind {
+            *part = Tree::column([format!("${number}")]);
         }
-        _ => return None,
-    };
-    let mut has_query = false;
-    let _ = visit_expressions_mut(&mut tree, |part: &mut Tree| {
-        has_query |= matches!(
-            part,
-            Tree::Subquery(_)
-                | Tree::Exists { .. }
-                | Tree::InSubquery { .. }
-                | Tree::Function(Function {
-                    args: sqlparser::ast::FunctionArguments::Subquery(_),
-                    ..
-                })
-        );
-        if let Tree::Value(value) = part
-            && let Value::Placeholder(name) = &value.value
-        {
-            *part = Tree::Identifier(Ident::with_quote('"', name.clone()));
-        }
-        std::ops::ControlFlow::<()>::Continue(())
     });
-    (!has_query).then_some(tree)
+    Some(tree)
 }
 
 /// `value`, or NULL where `is_null` holds.

@@ -10,14 +10,12 @@ use datafusion::logical_expr::{Expr, LogicalPlan, lit, when};
 use functions::error::FunctionError;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{AccessExpr, Expr as Tree, FunctionArg, FunctionArgExpr, Ident, ObjectName};
-use syntax::embedded::Step;
-use syntax::rewrite::ROW_STAR;
+use syntax::ast::{Expr as Tree, Kind, ObjectName, Step};
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
 use crate::context::outer_references::{as_subquery, outer_reference};
-use crate::context::relation::with_column;
+use crate::context::relation::{Output, with_column};
 use crate::context::scope::{MissingRows, ScopeColumn, Source};
 use crate::error::{BindError, Result};
 use crate::schema::ColumnInfo;
@@ -57,23 +55,9 @@ impl Binder<'_> {
 
     /// The row of a FROM item, or the value of a function there that answers one.
     pub(crate) fn whole_row(&self, name: &str, env: &Environment<'_>) -> Result<Option<TypedExpr>> {
-        self.item_row(name, env, true)
-    }
-
-    /// The same; where an outer join has none it is NULL if it `may_miss`, and else a row of NULLs.
-    fn item_row(
-        &self,
-        name: &str,
-        env: &Environment<'_>,
-        may_miss: bool,
-    ) -> Result<Option<TypedExpr>> {
         for (depth, level) in std::iter::successors(Some(env), |level| level.outer).enumerate() {
             let Some(item) = level.scope.table(None, name)? else { continue };
-            if may_miss {
-                self.note_row_read(item);
-            } else {
-                item.columns.iter().for_each(|column| self.note_read(column));
-            }
+            self.note_row_read(item);
             let value = |column: &ScopeColumn| match depth {
                 0 => column.value.clone(),
                 _ => {
@@ -83,23 +67,11 @@ impl Binder<'_> {
             let row = match item.columns.as_slice() {
                 [only] if item.is_value => return Ok(Some(value(only))),
                 _ => {
-                    let columns: Vec<&ScopeColumn> = if may_miss {
-                        item.row_columns().collect()
-                    } else {
-                        item.columns.iter().collect()
-                    };
-                    let ty = item.row_type.filter(|_| columns.len() == item.row_columns().count());
-                    resolve::row_value(
-                        columns
-                            .into_iter()
-                            .map(|column| (column.name.clone(), value(column)))
-                            .collect(),
-                        ty,
-                        false,
-                    )
+                    let columns = item.row_columns().map(|it| (it.name.clone(), value(it)));
+                    resolve::row_value(columns.collect(), item.row_type, false)
                 }
             };
-            if item.optional && may_miss {
+            if item.optional {
                 if let Some(marker) =
                     item.primary_key.first().map(|at| &item.columns[*at]).or(item.column(PRESENT)?)
                 {
@@ -117,9 +89,26 @@ impl Binder<'_> {
         Ok(None)
     }
 
-    /// The value before `.*`.
-    pub(crate) fn expanded_row(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
-        self.expression(tree, env).map(|row| self.with_fields_read(row, None))
+    /// The columns that `*`, `t.*` or `(row).*` stands for; `None` for any other expression.
+    pub(crate) fn expanded(
+        &self,
+        tree: &Tree,
+        env: &Environment<'_>,
+    ) -> Result<Option<Vec<Output>>> {
+        let columns = match &tree.kind {
+            Kind::Star(name) => self.star(name, tree.span, env),
+            Kind::Indirection(root, steps) if tree.is_star() => match (root.as_name(), steps.len())
+            {
+                (Some(name), 1) if self.item_of(root, env)?.is_some() => {
+                    self.star(&name.clone().into(), tree.span, env)
+                }
+                _ => self
+                    .access(root, steps, env)
+                    .and_then(|row| row_outputs(&self.with_fields_read(row, None))),
+            },
+            _ => return Ok(None),
+        };
+        columns.map(Some).map_err(|error| error.at(tree.span))
     }
 
     /// The row that a field is selected from, or without a name all.
@@ -128,59 +117,15 @@ impl Binder<'_> {
         self.row_as_in_view(&row).unwrap_or(row)
     }
 
-    /// The entries of `ROW(…)`, in which `t.*` stands for the columns of a FROM item.
-    pub(crate) fn row_arguments(
-        &self,
-        args: &[FunctionArg],
-        env: &Environment<'_>,
-    ) -> Result<Vec<TypedExpr>> {
-        let mut entries = Vec::with_capacity(args.len());
-        for arg in args {
-            match arg {
-                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => {
-                    entries.extend(self.columns_of_item(name, env)?)
-                }
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => {
-                    entries.extend(self.entries(std::slice::from_ref(tree), env)?)
-                }
-                other => entries.extend(self.function_arguments(std::slice::from_ref(other), env)?),
-            }
-        }
-        Ok(entries)
-    }
-
-    /// `t.*` in a row.
-    pub(crate) fn columns_of_item(
-        &self,
-        name: &ObjectName,
-        env: &Environment<'_>,
-    ) -> Result<Vec<TypedExpr>> {
-        let row = self.with_fields_read(self.starred_item(name, env, false)?, None);
-        Ok(match resolve::row_fields(&row) {
-            Some(fields) => fields.into_iter().map(|(_, value)| value).collect(),
-            // The one value of a function's rows.
-            None => vec![row],
-        })
-    }
-
     /// `t.*` as an argument.
     pub(crate) fn row_of_item(
         &self,
         name: &ObjectName,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        self.starred_item(name, env, true)
-    }
-
-    fn starred_item(
-        &self,
-        name: &ObjectName,
-        env: &Environment<'_>,
-        may_miss: bool,
-    ) -> Result<TypedExpr> {
-        let parts = syntax::ident::name_parts(name)?;
+        let parts = name.parts();
         let table = parts.last().map_or("", String::as_str);
-        match self.item_row(table, env, may_miss)? {
+        match self.whole_row(table, env)? {
             Some(row) => Ok(row),
             None => self
                 .starred_value(&parts, env)?
@@ -188,8 +133,8 @@ impl Binder<'_> {
         }
     }
 
-    /// What stands before `.*` if it is no FROM item: `(c).*` of a column is parsed as `c.*` is; or
-    /// a variable.
+    /// What stands before `.*` if it is no FROM item: a column, for which earlier releases
+    /// stored `(c).*` as `c.*`, or a variable.
     pub(crate) fn starred_value(
         &self,
         name: &[String],
@@ -200,7 +145,7 @@ impl Binder<'_> {
             [column]
                 if levels.any(|level| level.scope.star().any(|found| found.name == *column)) =>
             {
-                self.expression(&Tree::Identifier(Ident::with_quote('"', column)), env).map(Some)
+                self.expression(&Tree::column([column]), env).map(Some)
             }
             _ => self.or_variable(None, name),
         }
@@ -216,16 +161,23 @@ impl Binder<'_> {
         env: &Environment<'_>,
         value: &mut dyn FnMut() -> Result<TypedExpr>,
     ) -> Result<TypedExpr> {
-        match steps.split_first() {
-            None => Ok(resolve::assignment_cast(&self.cx(), value()?, whole.ty, &column.name)?),
-            Some((Step::Field(field), inner)) => {
-                self.with_field(whole, column, (field, inner), env, value)
+        let count = steps
+            .iter()
+            .take_while(|step| matches!(step, Step::Index(_) | Step::Slice(..)))
+            .count();
+        match steps.split_at(count) {
+            ([], []) => Ok(resolve::assignment_cast(&self.cx(), value()?, whole.ty, &column.name)?),
+            ([], [Step::Field(field), inner @ ..]) => {
+                self.with_field(whole, column, (&field.name, inner), env, value)
             }
-            Some((Step::Elements(subscripts), inner)) => {
-                let subscripts = subscripts
-                    .iter()
-                    .map(|s| self.subscript(s, env))
-                    .collect::<Result<Vec<_>>>()?;
+            ([], _) => {
+                let message = "row expansion via \"*\" is not supported here";
+                Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+            }
+            (subscripts, inner) => {
+                let subscripts =
+                    subscripts.iter().filter_map(|step| self.subscript(step, env).transpose());
+                let subscripts = subscripts.collect::<Result<Vec<_>>>()?;
                 let changed = if inner.is_empty() {
                     value()?
                 } else {
@@ -329,18 +281,7 @@ pub(crate) fn fields(row: &TypedExpr) -> Result<Vec<(String, TypedExpr)>> {
     })
 }
 
-/// The row of `(row).*`.
-pub(crate) fn starred(tree: &Tree) -> Option<Tree> {
-    let Tree::CompoundFieldAccess { root, access_chain } = tree else { return None };
-    Some(match access_chain.split_last().filter(|_| is_star(access_chain))? {
-        (_, []) => root.as_ref().clone(),
-        (_, before) => {
-            Tree::CompoundFieldAccess { root: root.clone(), access_chain: before.to_vec() }
-        }
-    })
-}
-
-/// Whether an access ends in `.*`.
-pub(crate) fn is_star(chain: &[AccessExpr]) -> bool {
-    matches!(chain.last(), Some(AccessExpr::Dot(Tree::Identifier(name))) if name.value == ROW_STAR)
+/// The columns of a row as output columns.
+pub(crate) fn row_outputs(row: &TypedExpr) -> Result<Vec<Output>> {
+    Ok(fields(row)?.into_iter().map(|(name, value)| Output { name, value, origin: None }).collect())
 }

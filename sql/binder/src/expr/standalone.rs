@@ -9,45 +9,56 @@ use functions::effects::has_subquery;
 use functions::error::FunctionError;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use syntax::parse;
+use syntax::ast::Expr as Tree;
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
 use crate::context::scope::{NamedColumn, Scope, ScopeTable};
 use crate::error::{BindError, Result};
+use crate::expr::positions::at_beginning;
 
 /// Binds one expression over named columns, which become `t.<i>`, and casts it to `ty` as an
 /// assignment does: defaults, checks, partition bounds.
 pub fn bind_expression(
+    tree: &Tree,
+    columns: &[NamedColumn],
+    ty: SqlType,
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
+    bind_expression_in("this expression", tree, columns, ty, settings)
+}
+
+/// The same for the text of a stored expression.
+pub fn bind_stored(
     text: &str,
     columns: &[NamedColumn],
     ty: SqlType,
     settings: &SessionSettings,
 ) -> Result<TypedExpr> {
-    bind_expression_in("this expression", text, columns, ty, settings)
+    bind_expression(&syntax::parse::parse_expression(text)?, columns, ty, settings)
 }
 
 /// The same, with the name that errors give the `clause`.
 pub fn bind_expression_in(
     clause: &'static str,
-    text: &str,
+    tree: &Tree,
     columns: &[NamedColumn],
     ty: SqlType,
     settings: &SessionSettings,
 ) -> Result<TypedExpr> {
-    bind_alone(text, columns, settings, clause, |binder, bound| {
+    bind_alone(tree, columns, settings, clause, |binder, bound| {
         Ok(resolve::assignment_cast(&binder.cx(), bound, ty, "?column?")?)
     })
 }
 
 /// Binds what EXECUTE gives for the parameter `$number`, which is of type `ty`.
 pub fn bind_parameter_value(
-    text: &str,
+    tree: &Tree,
     number: usize,
     ty: SqlType,
     settings: &SessionSettings,
 ) -> Result<TypedExpr> {
-    bind_alone(text, &[], settings, "EXECUTE parameters", |binder, bound| {
+    bind_alone(tree, &[], settings, "EXECUTE parameters", |binder, bound| {
         if has_subquery(&bound.expr) {
             return Err(BindError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
@@ -70,11 +81,11 @@ pub fn bind_parameter_value(
 
 /// Binds the condition of a CHECK constraint.
 pub fn bind_check(
-    text: &str,
+    tree: &Tree,
     columns: &[NamedColumn],
     settings: &SessionSettings,
 ) -> Result<TypedExpr> {
-    let bound = bind_alone(text, columns, settings, "check constraints", |binder, bound| {
+    let bound = bind_alone(tree, columns, settings, "check constraints", |binder, bound| {
         if has_subquery(&bound.expr) {
             return Err(BindError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
@@ -88,11 +99,11 @@ pub fn bind_check(
 
 /// Binds the condition of a COPY … FROM.
 pub fn bind_copy_condition(
-    text: &str,
+    tree: &Tree,
     columns: &[NamedColumn],
     settings: &SessionSettings,
 ) -> Result<TypedExpr> {
-    bind_alone(text, columns, settings, "COPY FROM WHERE conditions", |binder, bound| {
+    bind_alone(tree, columns, settings, "COPY FROM WHERE conditions", |binder, bound| {
         if has_subquery(&bound.expr) {
             return Err(BindError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
@@ -133,12 +144,12 @@ impl IndexPart {
 
 /// Binds an expression or the condition of an index.
 pub fn bind_index_part(
-    text: &str,
+    tree: &Tree,
     columns: &[NamedColumn],
     part: IndexPart,
     settings: &SessionSettings,
 ) -> Result<TypedExpr> {
-    bind_alone(text, columns, settings, part.plural(), |binder, bound| {
+    bind_alone(tree, columns, settings, part.plural(), |binder, bound| {
         if has_subquery(&bound.expr) {
             return Err(BindError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
@@ -163,13 +174,12 @@ pub fn bind_index_part(
 
 /// Binds the condition of a trigger, over the old and the new row.
 pub fn bind_trigger_condition(
-    text: &str,
+    tree: &Tree,
     columns: &[NamedColumn],
     settings: &SessionSettings,
 ) -> Result<TypedExpr> {
-    let tree = parse::parse_expression(text)?;
     let parameters = ParameterTypes::default();
-    let binder = Binder::new(&crate::schema::NoCatalog, settings, &parameters, text);
+    let binder = Binder::new(&crate::schema::NoCatalog, settings, &parameters, 0);
     let of_row = |row| {
         Scope::of_row(row, columns)
             .tables
@@ -179,21 +189,20 @@ pub fn bind_trigger_condition(
     let tables = ["old", "new"].into_iter().flat_map(of_row).collect();
     let scope = Scope { tables };
     let bound = binder
-        .expression(&tree, &Environment::new(&scope, None, None, "trigger WHEN conditions"))?;
+        .expression(tree, &Environment::new(&scope, None, None, "trigger WHEN conditions"))?;
     Ok(resolve::to_boolean(&binder.cx(), bound, "WHEN")?)
 }
 
 fn bind_alone(
-    text: &str,
+    tree: &Tree,
     columns: &[NamedColumn],
     settings: &SessionSettings,
     clause: &'static str,
     finish: impl FnOnce(&Binder<'_>, TypedExpr) -> Result<TypedExpr>,
 ) -> Result<TypedExpr> {
-    let tree = parse::parse_expression(text)?;
     let parameters = ParameterTypes::default();
-    let binder = Binder::new(&crate::schema::NoCatalog, settings, &parameters, text);
+    let binder = Binder::new(&crate::schema::NoCatalog, settings, &parameters, 0);
     let scope = Scope::of_row("t", columns);
-    let bound = binder.expression(&tree, &Environment::new(&scope, None, None, clause))?;
-    finish(&binder, bound)
+    let bound = binder.expression(tree, &Environment::new(&scope, None, None, clause))?;
+    finish(&binder, bound).map_err(|error| at_beginning(tree, error))
 }

@@ -15,7 +15,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, lit, when};
 use functions::resolve::{self, AggregateCall};
 use functions::tid;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::Query;
+use syntax::ast::{OperatorName, Query};
 
 use crate::context::Binder;
 use crate::context::environment::{Environment, Truth};
@@ -98,7 +98,7 @@ impl Binder<'_> {
                 SqlState::SYNTAX_ERROR,
                 "number of columns does not match number of values",
             );
-            return Err(self.at_parenthesis(query, error));
+            return Err(error);
         }
         self.row_values(relation)
     }
@@ -160,11 +160,7 @@ impl Binder<'_> {
             && let Expr::BinaryExpr(equal) =
                 self.operator("=", value.clone(), Self::one_column(&relation)?)?.expr
             && equal.op == datafusion::logical_expr::Operator::Eq
-            && !self.is_made(
-                &syntax::operator::OperatorName::bare("="),
-                value.ty,
-                relation.columns[0].value.ty,
-            )
+            && !self.is_made(&OperatorName::bare("="), value.ty, relation.columns[0].value.ty)
         {
             // Both sides in the form in which they are compared.
             let keys =

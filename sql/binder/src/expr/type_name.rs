@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use common::error::{Report, SqlError};
+use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{SCALARS, Scalar, SqlType};
 use common::user_types::UserType;
 use common::user_types::extensions::Extension;
 use functions::context::SessionSettings;
-use sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName};
-use syntax::built_in_types::{built_in, custom, unknown};
+use syntax::ast::{ObjectName, TypeName};
+use syntax::built_in_types::{built_in, no_modifier, scalar_named, unknown};
 
 use crate::error::Result;
 
@@ -40,78 +40,39 @@ impl From<SqlType> for NamedType {
 
 /// The type that a type name means, among those that the server is born with and those that users
 /// made.
-pub fn named_type(name: &DataType, settings: &SessionSettings) -> Result<NamedType> {
-    match name {
-        DataType::Custom(name, modifiers) if name.0.len() == 3 => {
-            let parts = syntax::ident::name_parts(name)?;
-            if *parts[0] != *settings.database {
-                let message =
-                    format!("cross-database references are not implemented: {}", parts.join("."));
-                return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message).into());
-            }
-            let local = ObjectName(name.0[1..].to_vec());
-            named_type(&DataType::Custom(local, modifiers.clone()), settings)
+pub fn named_type(name: &TypeName, settings: &SessionSettings) -> Result<NamedType> {
+    let parts = name.name.parts();
+    if parts.len() == 3 {
+        if *parts[0] != *settings.database {
+            let message =
+                format!("cross-database references are not implemented: {}", parts.join("."));
+            return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message).into());
         }
-        DataType::Custom(name, modifiers) if modifiers.is_empty() => {
-            let parts = syntax::ident::name_parts(name)?;
-            match found(&parts, settings) {
-                Some((found, false)) => Ok(NamedType {
-                    ty: found.value_type(),
-                    domain: found.domain().map(|_| Arc::clone(found)),
-                    of_elements: false,
-                }),
-                Some((element, true)) => array_of(NamedType {
-                    ty: element.value_type(),
-                    domain: element.domain().map(|_| Arc::clone(element)),
-                    of_elements: false,
-                }),
-                None => Ok(of_extension(&parts, settings)
-                    .or_else(|| of_information_schema(&parts))
-                    .map_or_else(|| custom(name, modifiers), Ok)?
-                    .into()),
-            }
-        }
-        DataType::Array(
-            ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::Qualified(element, _),
-        ) => array_of(named_type(element, settings).map_err(|error| {
-            match error.report() {
-                report
-                    if report.sqlstate == SqlState::UNDEFINED_OBJECT
-                        && !report.message.contains("[]") =>
-                {
-                    report
-                        .with(|report| {
-                            report.message = report.message.replace("\" does not", "[]\" does not")
-                        })
-                        .into()
-                }
-                _ => error,
-            }
-        })?),
-        // What the parser knows as a type of another database, as `string` or `datetime`, may be
-        // a user-defined one.
-        other => built_in(other).map(NamedType::from).or_else(|error| {
-            let word = other.to_string().to_ascii_lowercase();
-            match found(std::slice::from_ref(&word), settings) {
-                Some(_) => named_type(
-                    &DataType::Custom(sqlparser::ast::Ident::new(word).into(), Vec::new()),
-                    settings,
-                ),
-                None => Err(error.into()),
-            }
-        }),
+        let local = ObjectName(name.name.0[1..].to_vec());
+        return named_type(&TypeName { name: local, ..name.clone() }, settings);
     }
+    let defined = |(ty, is_array): (&Arc<UserType>, bool)| {
+        let domain = ty.domain().map(|_| Arc::clone(ty));
+        let named = NamedType { ty: ty.value_type(), domain, of_elements: false };
+        if is_array { array_of(named) } else { Ok(named) }
+    };
+    let other = || of_extension(&parts, settings).or_else(|| of_information_schema(&parts));
+    let named = match found(&parts, settings)
+        .map(defined)
+        .or_else(|| other().map(|ty| Ok(ty.into())))
+    {
+        Some(_) if !name.modifiers.is_empty() => return Err(no_modifier(&parts.join(".")).into()),
+        Some(named) => named?,
+        None => built_in(name)?.into(),
+    };
+    if name.is_array { array_of(named) } else { Ok(named) }
 }
 
 /// The user-defined type that a name means; whether it is that of its arrays. A reference in the
 /// place of the schema means its object.
 fn found<'s>(name: &[String], settings: &'s SessionSettings) -> Option<(&'s Arc<UserType>, bool)> {
     match name {
-        [single]
-            if SCALARS.iter().any(|row| row.3 == single && Extension::of_type(row.0).is_none()) =>
-        {
-            None
-        }
+        [single] if scalar_named(single).is_some() => None,
         [single] => settings.types.found_or_array(&settings.search_path, single),
         [schema, single] => match Oid::of_reference(schema) {
             Some(oid) => settings.types.by_either_oid(oid),
@@ -123,11 +84,9 @@ fn found<'s>(name: &[String], settings: &'s SessionSettings) -> Option<(&'s Arc<
 }
 
 /// For `anyarray` and `anyelement`, a cast to which changes nothing: whether it is `anyarray`.
-pub(crate) fn polymorphic(name: &DataType) -> Option<bool> {
-    let DataType::Custom(name, _) = name else { return None };
-    let parts = syntax::ident::name_parts(name).ok()?;
-    let ([name] | [_, name]) = parts.as_slice() else { return None };
-    matches!(name.as_str(), "anyarray" | "anyelement").then(|| name == "anyarray")
+pub(crate) fn polymorphic(name: &TypeName) -> Option<bool> {
+    let name = name.built_in_name()?;
+    matches!(name, "anyarray" | "anyelement").then(|| name == "anyarray")
 }
 
 /// The domains of the information schema: name, oid, base type and its modifier. The oid of a
@@ -163,7 +122,7 @@ fn of_extension(name: &[String], settings: &SessionSettings) -> Option<SqlType> 
 
 /// The oid of the type that a name means, if it is user-defined.
 pub(crate) fn made_type(name: &ObjectName, settings: &SessionSettings) -> Option<Oid> {
-    let (ty, is_array) = found(&syntax::ident::name_parts(name).ok()?, settings)?;
+    let (ty, is_array) = found(&name.parts(), settings)?;
     Some(if is_array { ty.array_oid } else { ty.oid })
 }
 
@@ -180,6 +139,6 @@ fn array_of(element: NamedType) -> Result<NamedType> {
 }
 
 /// The type of the values that a type name means.
-pub fn sql_type(name: &DataType, settings: &SessionSettings) -> Result<SqlType> {
+pub fn sql_type(name: &TypeName, settings: &SessionSettings) -> Result<SqlType> {
     named_type(name, settings).map(|named| named.ty)
 }

@@ -11,12 +11,7 @@ use functions::resolve;
 use functions::resolve::routines::{Chosen, call_aggregate, choose};
 use functions::routines::{Routine, RoutineType};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    CastKind, DuplicateTreatment, Expr as Tree, Function, FunctionArg, FunctionArgExpr,
-    FunctionArgumentClause, FunctionArgumentList, FunctionArguments, Ident, ObjectName,
-    OrderByExpr, Value,
-};
-use syntax::dialect::VARIADIC;
+use syntax::ast::{Call, Expr as Tree, ObjectName, SortItem};
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
@@ -28,14 +23,18 @@ impl Binder<'_> {
         &self,
         aggregates: &[Arc<Routine>],
         others: &[Arc<Routine>],
-        function: &Function,
+        function: &Call,
         env: &Environment<'_>,
     ) -> Result<Option<TypedExpr>> {
-        let FunctionArguments::List(list) = &function.args else { return Ok(None) };
         if aggregates.is_empty() {
             return Ok(None);
         }
-        let (trees, variadic) = given_trees(list, function)?;
+        if function.arguments.iter().any(|argument| argument.name.is_some()) {
+            return Ok(None);
+        }
+        let ordered = function.within_group.iter().map(|item| &item.value);
+        let (trees, variadic): (Vec<&Tree>, _) =
+            (function.values().chain(ordered).collect(), function.is_variadic);
         let inside = if function.over.is_some() {
             env.inside("window", true, false)
         } else {
@@ -54,14 +53,14 @@ impl Binder<'_> {
         let has_namesake = !others.is_empty() || own.as_ref().is_some_and(is_own);
         // Built-in aggregates take precedence where they take the same arguments.
         let mut meant = aggregates.to_vec();
-        match self.taken_by_others(own.as_deref(), others, &types, is_star(list)) {
+        match self.taken_by_others(own.as_deref(), others, &types, function.is_star) {
             Some(true) => return Ok(None),
             Some(false) => meant.retain(|routine| takes_exactly(routine, &types)),
             None => {}
         }
         let shown = || {
             let list: Vec<String> = types.iter().map(|ty| ty.plain_name()).collect();
-            format!("{}({})", function.name, list.join(", "))
+            format!("{}({})", function.name.dotted(), list.join(", "))
         };
         let (routine, spreads) = match choose(&self.cx(), &meant, None, &types, &[], variadic) {
             Chosen::Routine { routine, spreads, .. } => (routine, spreads),
@@ -73,18 +72,15 @@ impl Binder<'_> {
         };
         self.accesses.borrow_mut().call(routine.oid);
         if let Some(same) = &routine.same_as {
-            let name = ObjectName::from(vec![
-                Ident::new("pg_catalog"),
-                Ident::with_quote('"', same.clone()),
-            ]);
-            return self.function(&Function { name, ..function.clone() }, env).map(Some);
+            let name = ObjectName::new(["pg_catalog", same]);
+            return self.function(&Call { name, ..function.clone() }, env).map(Some);
         }
         let taken = taken_types(&routine, &types, spreads);
         let trees = trees
             .iter()
             .zip(types.iter().zip(&taken))
             .map(|(tree, (given, taken))| cast(tree, *given, *taken));
-        let collected = collected(function, list, trees.collect::<Result<Vec<Tree>>>()?, &taken)?;
+        let collected = collected(function, trees.collect::<Result<Vec<Tree>>>()?, &taken)?;
         let rows = self.function(&collected, env)?;
         self.calls_routines.set(true);
         Ok(Some(call_aggregate(&routine, rows, &taken)?))
@@ -112,39 +108,6 @@ impl Binder<'_> {
             _ => Some(false),
         })
     }
-}
-
-fn is_star(list: &FunctionArgumentList) -> bool {
-    matches!(list.args.as_slice(), [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)])
-}
-
-/// The arguments, those of WITHIN GROUP after the others; whether the last one is an array with
-/// the keyword VARIADIC.
-fn given_trees<'t>(
-    list: &'t FunctionArgumentList,
-    function: &'t Function,
-) -> Result<(Vec<&'t Tree>, bool)> {
-    let mut trees = Vec::with_capacity(list.args.len());
-    let mut variadic = false;
-    for arg in list.args.iter().filter(|_| !is_star(list)) {
-        match arg {
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(Tree::Prefixed { prefix, value }))
-                if prefix.value == VARIADIC =>
-            {
-                variadic = true;
-                trees.push(value.as_ref());
-            }
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => trees.push(tree),
-            other => {
-                return Err(BindError::unsupported(format!(
-                    "{other} as an argument of the aggregate {}",
-                    function.name
-                )));
-            }
-        }
-    }
-    trees.extend(function.within_group.iter().map(|item| &item.expr));
-    Ok((trees, variadic))
 }
 
 /// Whether an aggregate is made for values of just these types.
@@ -179,62 +142,44 @@ fn cast(tree: &Tree, given: SqlType, taken: SqlType) -> Result<Tree> {
     if given == taken {
         return Ok(tree.clone());
     }
-    let data_type = syntax::parse::parse_type(&taken.to_string())?;
-    Ok(Tree::Cast { kind: CastKind::Cast, expr: Box::new(tree.clone()), data_type, format: None })
+    Ok(tree.clone().cast(syntax::parse::parse_type(&taken.to_string())?))
 }
 
 /// The call that collects the values of the arguments with all clauses of the aggregate's own call.
-fn collected(
-    function: &Function,
-    list: &FunctionArgumentList,
-    mut trees: Vec<Tree>,
-    types: &[SqlType],
-) -> Result<Function> {
+fn collected(function: &Call, mut trees: Vec<Tree>, types: &[SqlType]) -> Result<Call> {
     let is_plain = |ty: &SqlType| {
         !ty.is_array
             && ty.row_definition().is_none_or(|row| !row.is_anonymous())
             && ty.scalar != Scalar::Record
     };
-    let value = match (trees.len(), types.first()) {
-        (0, _) => Tree::Value(Value::Number("1".into(), false).with_empty_span()),
-        (1, Some(ty)) if is_plain(ty) => trees.remove(0),
-        _ => Tree::Tuple(trees.clone()),
-    };
-    let mut clauses = list.clauses.clone();
-    if !function.within_group.is_empty() {
-        clauses = vec![FunctionArgumentClause::OrderBy(function.within_group.clone())];
-    }
-    if list.duplicate_treatment == Some(DuplicateTreatment::Distinct) && trees.len() > 1 {
+    let mut order_by = [function.order_by.as_slice(), &function.within_group].concat();
+    if function.is_distinct && trees.len() > 1 {
         // Rows without duplicates come in their own order.
-        for clause in &clauses {
-            let FunctionArgumentClause::OrderBy(items) = clause else { continue };
-            check_order_of_rows(items, list)?;
-        }
-        clauses.retain(|clause| !matches!(clause, FunctionArgumentClause::OrderBy(_)));
+        check_order_of_rows(&std::mem::take(&mut order_by), function)?;
     }
-    let args = FunctionArguments::List(FunctionArgumentList {
-        args: vec![FunctionArg::Unnamed(FunctionArgExpr::Expr(value))],
-        clauses,
-        duplicate_treatment: list.duplicate_treatment,
-    });
-    let name = ObjectName::from(vec![Ident::new("pg_catalog"), Ident::new("array_agg")]);
-    Ok(Function { name, args, within_group: Vec::new(), ..function.clone() })
+    let value = match (trees.len(), types.first()) {
+        (0, _) => Tree::number(1),
+        (1, Some(ty)) if is_plain(ty) => trees.remove(0),
+        _ => Tree::row(trees),
+    };
+    Ok(Call {
+        is_distinct: function.is_distinct,
+        order_by,
+        filter: function.filter.clone(),
+        over: function.over.clone(),
+        ..Call::built_in("array_agg", [value])
+    })
 }
 
 /// DISTINCT of several arguments with an ORDER BY: by the first of them, ascending, is their own
 /// order.
-fn check_order_of_rows(items: &[OrderByExpr], list: &FunctionArgumentList) -> Result<()> {
-    let trees: Vec<String> = list.args.iter().map(ToString::to_string).collect();
-    if items.iter().any(|item| !trees.contains(&item.expr.to_string())) {
+fn check_order_of_rows(items: &[SortItem], function: &Call) -> Result<()> {
+    if !items.iter().all(|item| function.values().any(|value| *value == item.value)) {
         let message =
             "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
         return Err(Report::new(SqlState::INVALID_COLUMN_REFERENCE, message).into());
     }
-    let is_own_order = items
-        .iter()
-        .zip(&trees)
-        .all(|(item, tree)| item.to_string() == *tree || item.to_string() == format!("{tree} ASC"));
-    if is_own_order {
+    if items.iter().zip(function.values()).all(|(item, value)| *item == value.clone().into()) {
         return Ok(());
     }
     Err(BindError::unsupported(

@@ -10,8 +10,7 @@ use functions::resolve;
 use functions::resolve::routines::choose_operator;
 use functions::routines::{Callee, Operator, RoutineType};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Ident, ObjectName};
-use syntax::operator::OperatorName;
+use syntax::ast::{ObjectName, OperatorName};
 
 use crate::context::Binder;
 use crate::error::Result;
@@ -35,7 +34,7 @@ impl Binder<'_> {
         operands: Vec<TypedExpr>,
     ) -> Result<TypedExpr> {
         let schema = name.schema.as_deref().map(|schema| self.settings.schema_meant(schema));
-        let symbol = if name.symbol == "!=" { "<>" } else { &name.symbol };
+        let symbol = &name.symbol;
         let with_own = schema.is_none_or(|schema| {
             schema == "pg_catalog"
                 || super::call::is_of_extension_in(schema, symbol, &self.settings)
@@ -95,11 +94,7 @@ impl Binder<'_> {
     fn made_operator(&self, operator: &Operator, operands: Vec<TypedExpr>) -> Result<TypedExpr> {
         match &operator.function {
             Some(Callee::Routine(routine)) => {
-                let name = ObjectName::from(
-                    [&routine.schema, &routine.name]
-                        .map(|part| Ident::with_quote('"', part.clone()))
-                        .to_vec(),
-                );
+                let name = ObjectName::new([&routine.schema, &routine.name]);
                 let call = self.routine_call(
                     std::slice::from_ref(routine),
                     &name,
@@ -137,6 +132,7 @@ impl Binder<'_> {
 
 /// An operator with the types of its operands, as messages name it.
 fn shown(name: &OperatorName, types: &[SqlType]) -> String {
+    let name = name.dotted();
     match types {
         [left, right] => format!("{} {name} {}", left.plain_name(), right.plain_name()),
         operands => {

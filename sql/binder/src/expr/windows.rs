@@ -13,23 +13,22 @@ use functions::resolve::{
     self, AggregateCall, FrameEnd, FrameUnits, SortKey, SoughtFrame, WindowCall,
 };
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Expr as Tree, Function, NamedWindowDefinition, NamedWindowExpr, WindowSpec, WindowType,
+use syntax::ast::{
+    self, Call, Expr as Tree, Frame, FrameBound, FrameExclusion, Ident, Over, Window,
 };
-use syntax::ident::ident_name;
-use syntax::rewrite::EXCLUSION;
 
 use crate::context::Binder;
-use crate::context::environment::{Collected, Environment, NamedWindow};
+use crate::context::environment::{Collected, Environment};
 use crate::context::placeholders::{WINDOW, placeholder};
 use crate::error::{BindError, Result};
+use crate::expr::positions::at_beginning;
 
 impl Binder<'_> {
     pub(crate) fn window_function(
         &self,
         name: &str,
-        function: &Function,
-        over: &WindowType,
+        function: &Call,
+        over: &Over,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
         let collected =
@@ -63,18 +62,19 @@ impl Binder<'_> {
         {
             *default = self.as_domain(default.clone(), value.ty.alias_oid())?;
         }
-        let NamedWindow { mut spec, exclusion, .. } = match over {
-            WindowType::WindowSpec(spec) => {
-                self.with_base(String::new(), spec, env.named_windows)?
-            }
-            WindowType::NamedWindow(window) => {
-                self.named_window(window, env.named_windows)?.clone()
-            }
+        let mut spec = match over {
+            Over::Window(spec) => with_base(spec, true, env.named_windows)?,
+            Over::Named(name) => named_window(name, env.named_windows)?.clone(),
         };
+        let exclusion = spec.frame.as_ref().and_then(|frame| frame.exclusion).map(|it| match it {
+            FrameExclusion::CurrentRow => resolve::Exclusion::CurrentRow,
+            FrameExclusion::Group => resolve::Exclusion::Group,
+            FrameExclusion::Ties => resolve::Exclusion::Ties,
+        });
         let cx = self.cx();
         let (partition_by, order_by) = self.window_keys(&spec, env)?;
-        if spec.window_frame.as_ref().is_some_and(is_empty) {
-            spec.window_frame = None;
+        if spec.frame.as_ref().is_some_and(is_empty) {
+            spec.frame = None;
             self.over_nothing(&mut call)?;
         }
         let (frame, sought) =
@@ -90,12 +90,9 @@ impl Binder<'_> {
     /// PARTITION BY and ORDER BY.
     fn window_keys(
         &self,
-        spec: &WindowSpec,
+        spec: &Window,
         env: &Environment<'_>,
     ) -> Result<(Vec<Expr>, Vec<SortKey>)> {
-        if let Some(frame) = &spec.window_frame {
-            check_bounds(&frame.start_bound, frame.end_bound.as_ref())?;
-        }
         let definition =
             Environment { sets_allowed: true, ..env.inside("window definitions", true, false) };
         let order_by = self.sort_keys(&spec.order_by, &definition)?;
@@ -103,14 +100,13 @@ impl Binder<'_> {
             Ok(resolve::group_key_expr(&self.cx(), self.expression(tree, &definition)?)?.expr)
         };
         let partition_by = spec.partition_by.iter().map(key).collect::<Result<_>>()?;
-        let is_of_groups = |frame: &sqlparser::ast::WindowFrame| {
-            frame.units == sqlparser::ast::WindowFrameUnits::Groups
-        };
-        if order_by.is_empty() && spec.window_frame.as_ref().is_some_and(is_of_groups) {
+        let is_of_groups = |frame: &Frame| frame.units == ast::FrameUnits::Groups;
+        if order_by.is_empty() && spec.frame.as_ref().is_some_and(is_of_groups) {
             return Err(BindError::new(
                 SqlState::WINDOWING_ERROR,
                 "GROUPS mode requires an ORDER BY clause",
-            ));
+            )
+            .at(spec.span));
         }
         Ok((partition_by, order_by))
     }
@@ -121,7 +117,7 @@ impl Binder<'_> {
         let env = Environment { collected: Some(&unused), ..env.inside(env.clause, true, false) };
         env.named_windows
             .iter()
-            .try_for_each(|window| self.window_keys(&window.spec, &env).map(drop))
+            .try_for_each(|(_, window)| self.window_keys(window, &env).map(drop))
     }
 
     /// Makes a call over whatever frame one over an empty frame. Functions of the partition do not
@@ -140,119 +136,29 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// The windows of a WINDOW clause, each with what it takes from those before it.
-    pub(crate) fn named_windows(
-        &self,
-        definitions: &[NamedWindowDefinition],
-    ) -> Result<Vec<NamedWindow>> {
-        let mut known: Vec<NamedWindow> = Vec::with_capacity(definitions.len());
-        for NamedWindowDefinition(name, window) in definitions {
-            let name = ident_name(name);
-            if known.iter().any(|other| other.name == name) {
-                return Err(BindError::new(
-                    SqlState::WINDOWING_ERROR,
-                    format!("window \"{name}\" is already defined"),
-                ));
-            }
-            let window = match window {
-                NamedWindowExpr::WindowSpec(spec) => self.with_base(name, spec, &known)?,
-                NamedWindowExpr::NamedWindow(other) => {
-                    NamedWindow { name, ..self.named_window(other, &known)?.clone() }
-                }
-            };
-            known.push(window);
-        }
-        Ok(known)
-    }
-
-    /// A window with what it takes from the one that it names.
-    fn with_base(
-        &self,
-        called: String,
-        spec: &WindowSpec,
-        known: &[NamedWindow],
-    ) -> Result<NamedWindow> {
-        let mut spec = spec.clone();
-        let exclusion = take_exclusion(&mut spec);
-        let Some(name) = spec.window_name.take() else {
-            return Ok(NamedWindow { name: called, spec, exclusion });
-        };
-        let base = &self.named_window(&name, known)?.spec;
-        let refused = |what: String| {
-            Err(self.error_at(&name, BindError::new(SqlState::WINDOWING_ERROR, what)))
-        };
-        if !spec.partition_by.is_empty() {
-            return refused(format!(
-                "cannot override PARTITION BY clause of window \"{}\"",
-                ident_name(&name)
-            ));
-        }
-        if !spec.order_by.is_empty() && !base.order_by.is_empty() {
-            return refused(format!(
-                "cannot override ORDER BY clause of window \"{}\"",
-                ident_name(&name)
-            ));
-        }
-        if base.window_frame.is_some() {
-            let message = format!(
-                "cannot copy window \"{}\" because it has a frame clause",
-                ident_name(&name)
-            );
-            if called.is_empty() && spec.order_by.is_empty() && spec.window_frame.is_none() {
-                let report = Report::new(SqlState::WINDOWING_ERROR, message)
-                    .with_hint("Omit the parentheses in this OVER clause.");
-                return Err(self.error_at(&name, report.into()));
-            }
-            return refused(message);
-        }
-        spec.partition_by.clone_from(&base.partition_by);
-        if spec.order_by.is_empty() {
-            spec.order_by.clone_from(&base.order_by);
-        }
-        Ok(NamedWindow { name: called, spec, exclusion })
-    }
-
-    fn named_window<'w>(
-        &self,
-        name: &sqlparser::ast::Ident,
-        known: &'w [NamedWindow],
-    ) -> Result<&'w NamedWindow> {
-        let wanted = ident_name(name);
-        known.iter().find(|window| window.name == wanted).ok_or_else(|| {
-            let error = BindError::new(
-                SqlState::UNDEFINED_OBJECT,
-                format!("window \"{wanted}\" does not exist"),
-            );
-            self.error_at(name, error)
-        })
-    }
-
     /// The frame; as a second one, a frame that DataFusion does not find.
     fn frame(
         &self,
-        spec: &WindowSpec,
+        spec: &Window,
         order_by: &[SortKey],
         env: &Environment<'_>,
     ) -> Result<(WindowFrame, Option<SoughtFrame>)> {
-        let Some(frame) = &spec.window_frame else {
+        let Some(frame) = &spec.frame else {
             return Ok((WindowFrame::new(order_by.first().map(|_| false)), None));
         };
-        let current = sqlparser::ast::WindowFrameBound::CurrentRow;
-        let bounds = [&frame.start_bound, frame.end_bound.as_ref().unwrap_or(&current)];
+        let bounds = [&frame.start, frame.end.as_ref().unwrap_or(&FrameBound::CurrentRow)];
         let (units, known) = match frame.units {
-            sqlparser::ast::WindowFrameUnits::Rows => (FrameUnits::Rows, WindowFrameUnits::Rows),
-            sqlparser::ast::WindowFrameUnits::Range => (FrameUnits::Range, WindowFrameUnits::Range),
-            sqlparser::ast::WindowFrameUnits::Groups => {
-                (FrameUnits::Groups, WindowFrameUnits::Groups)
-            }
+            ast::FrameUnits::Rows => (FrameUnits::Rows, WindowFrameUnits::Rows),
+            ast::FrameUnits::Range => (FrameUnits::Range, WindowFrameUnits::Range),
+            ast::FrameUnits::Groups => (FrameUnits::Groups, WindowFrameUnits::Groups),
         };
         if units == FrameUnits::Range
-            && bounds.into_iter().any(|bound| offset(bound).is_some())
+            && bounds.into_iter().any(|bound| bound.offset().is_some())
             && order_by.len() != 1
         {
             let message =
                 "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column";
-            return Err(BindError::new(SqlState::WINDOWING_ERROR, message));
+            return Err(BindError::new(SqlState::WINDOWING_ERROR, message).at(spec.span));
         }
         let order = order_by.first();
         let [start, end] = [(bounds[0], "starting"), (bounds[1], "ending")]
@@ -268,20 +174,19 @@ impl Binder<'_> {
 
     fn frame_end(
         &self,
-        bound: &sqlparser::ast::WindowFrameBound,
+        bound: &FrameBound,
         units: FrameUnits,
         order: Option<&SortKey>,
         end: &str,
         env: &Environment<'_>,
     ) -> Result<FrameEnd> {
-        use sqlparser::ast::WindowFrameBound as Bound;
         Ok(match bound {
-            Bound::CurrentRow => FrameEnd::CurrentRow,
-            Bound::Preceding(None) | Bound::Following(None) => FrameEnd::Unbounded,
-            Bound::Preceding(Some(tree)) => {
+            FrameBound::CurrentRow => FrameEnd::CurrentRow,
+            FrameBound::Preceding(None) | FrameBound::Following(None) => FrameEnd::Unbounded,
+            FrameBound::Preceding(Some(tree)) => {
                 FrameEnd::Preceding(self.frame_offset(tree, units, order, end, env)?)
             }
-            Bound::Following(Some(tree)) => {
+            FrameBound::Following(Some(tree)) => {
                 FrameEnd::Following(self.frame_offset(tree, units, order, end, env)?)
             }
         })
@@ -299,7 +204,7 @@ impl Binder<'_> {
         let value = self.expression(tree, env)?;
         let target = match order.filter(|_| units == FrameUnits::Range) {
             Some(order) => distance_type(order.value().ty, &value)
-                .map_err(|error| self.at_beginning(tree, error))?,
+                .map_err(|error| at_beginning(tree, error))?,
             None => Scalar::Int8.into(),
         };
         let cast = resolve::cast(&self.cx(), value, target, CastContext::Assignment)?;
@@ -310,8 +215,10 @@ impl Binder<'_> {
                 FrameUnits::Groups => "GROUPS",
             };
             let message = format!("argument of {clause} must not contain variables");
-            return Err(self
-                .at_beginning(tree, BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message)));
+            return Err(at_beginning(
+                tree,
+                BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message),
+            ));
         }
         let computed =
             ExprSimplifier::new(SimplifyContext::builder().build()).simplify(cast.expr.clone())?;
@@ -327,14 +234,6 @@ impl Binder<'_> {
             }
             _ => Ok(offset),
         }
-    }
-}
-
-fn offset(bound: &sqlparser::ast::WindowFrameBound) -> Option<&Tree> {
-    use sqlparser::ast::WindowFrameBound as Bound;
-    match bound {
-        Bound::Preceding(offset) | Bound::Following(offset) => offset.as_deref(),
-        Bound::CurrentRow => None,
     }
 }
 
@@ -392,68 +291,63 @@ fn distance_type(ordered: SqlType, value: &TypedExpr) -> Result<SqlType> {
     Err(report.with_hint("Cast the offset value to an appropriate type.").into())
 }
 
-/// What the frame of a window leaves out: it stands before the name of the window that this one is
-/// made of.
-fn take_exclusion(spec: &mut WindowSpec) -> Option<resolve::Exclusion> {
-    let name = spec.window_name.take_if(|name| name.value.starts_with(EXCLUSION))?;
-    let (words, base) = name.value.strip_prefix(EXCLUSION)?.split_once(EXCLUSION)?;
-    if !base.is_empty() {
-        spec.window_name = Some(sqlparser::ast::Ident { value: base.to_owned(), ..name.clone() });
-    }
-    resolve::Exclusion::of(words)
-}
-
 /// Whether a frame of rows or groups ends before it begins, as `2 PRECEDING AND 3 PRECEDING` does:
 /// no row has one in it.
-fn is_empty(frame: &sqlparser::ast::WindowFrame) -> bool {
-    use sqlparser::ast::WindowFrameBound as Bound;
-    if frame.units == sqlparser::ast::WindowFrameUnits::Range {
-        return false;
-    }
-    match (&frame.start_bound, &frame.end_bound) {
-        (Bound::Preceding(Some(from)), Some(Bound::Preceding(Some(to))))
-        | (Bound::Following(Some(to)), Some(Bound::Following(Some(from)))) => {
-            written_number(from).zip(written_number(to)).is_some_and(|(from, to)| from < to)
+fn is_empty(frame: &Frame) -> bool {
+    use FrameBound::{Following, Preceding};
+    let number = |tree: &Tree| tree.as_number()?.parse::<f64>().ok();
+    match (&frame.start, &frame.end) {
+        _ if frame.units == ast::FrameUnits::Range => false,
+        (Preceding(Some(from)), Some(Preceding(Some(to))))
+        | (Following(Some(to)), Some(Following(Some(from)))) => {
+            number(from).zip(number(to)).is_some_and(|(from, to)| (0.0..to).contains(&from))
         }
         _ => false,
     }
 }
 
-/// What PostgreSQL refuses of a frame by its words.
-fn check_bounds(
-    start: &sqlparser::ast::WindowFrameBound,
-    end: Option<&sqlparser::ast::WindowFrameBound>,
-) -> Result<()> {
-    use sqlparser::ast::WindowFrameBound as Bound;
-    let message = match (start, end.unwrap_or(&Bound::CurrentRow)) {
-        (Bound::Following(None), _) => "frame start cannot be UNBOUNDED FOLLOWING",
-        (_, Bound::Preceding(None)) => "frame end cannot be UNBOUNDED PRECEDING",
-        (Bound::CurrentRow, Bound::Preceding(_)) => {
-            "frame starting from current row cannot have preceding rows"
+/// The windows of a WINDOW clause, each with what it takes from those before it.
+pub(crate) fn named_windows(definitions: &[(Ident, Window)]) -> Result<Vec<(Ident, Window)>> {
+    let mut known: Vec<(Ident, Window)> = Vec::with_capacity(definitions.len());
+    for (name, window) in definitions {
+        if known.iter().any(|(other, _)| other == name) {
+            let message = format!("window \"{}\" is already defined", name.name);
+            return Err(BindError::new(SqlState::WINDOWING_ERROR, message).at(window.span));
         }
-        (Bound::Following(_), Bound::Preceding(_)) => {
-            "frame starting from following row cannot have preceding rows"
-        }
-        (Bound::Following(_), Bound::CurrentRow) if end.is_none() => {
-            "frame starting from following row cannot end with current row"
-        }
-        (Bound::Following(_), Bound::CurrentRow) => {
-            "frame starting from following row cannot have preceding rows"
-        }
-        _ => return Ok(()),
-    };
-    Err(BindError::new(SqlState::WINDOWING_ERROR, message))
+        known.push((name.clone(), with_base(window, false, &known)?));
+    }
+    Ok(known)
 }
 
-/// A number as it is written.
-fn written_number(tree: &Tree) -> Option<f64> {
-    match tree {
-        Tree::Value(value) => match &value.value {
-            sqlparser::ast::Value::Number(digits, _) => digits.parse().ok(),
-            _ => None,
-        },
-        _ => None,
-    }
+/// A window with what it takes from the one that it names.
+fn with_base(window: &Window, is_after_over: bool, known: &[(Ident, Window)]) -> Result<Window> {
+    let Some(name) = &window.base else { return Ok(window.clone()) };
+    let (base, name) =
+        (named_window(&Ident { span: window.span, ..name.clone() }, known)?, &name.name);
+    let message = if !window.partition_by.is_empty() {
+        format!("cannot override PARTITION BY clause of window \"{name}\"")
+    } else if !window.order_by.is_empty() && !base.order_by.is_empty() {
+        format!("cannot override ORDER BY clause of window \"{name}\"")
+    } else if base.frame.is_some() {
+        format!("cannot copy window \"{name}\" because it has a frame clause")
+    } else {
+        let order_by = [base.order_by.as_slice(), &window.order_by].concat();
+        let partition_by = base.partition_by.clone();
+        return Ok(Window { base: None, partition_by, order_by, ..window.clone() });
+    };
+    let is_bare =
+        window.partition_by.is_empty() && window.order_by.is_empty() && window.frame.is_none();
+    let hint =
+        (is_after_over && is_bare).then(|| "Omit the parentheses in this OVER clause.".to_owned());
+    let report = Report::new(SqlState::WINDOWING_ERROR, message).with(|report| report.hint = hint);
+    Err(window.span.locate(report).into())
+}
+
+fn named_window<'w>(name: &Ident, known: &'w [(Ident, Window)]) -> Result<&'w Window> {
+    known.iter().find(|(other, _)| other == name).map(|(_, window)| window).ok_or_else(|| {
+        let message = format!("window \"{}\" does not exist", name.name);
+        BindError::new(SqlState::UNDEFINED_OBJECT, message).at(name.span)
+    })
 }
 
 /// Moves the window functions of an expression to the list; placeholders stand for them.

@@ -4,11 +4,7 @@
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Query, SetExpr,
-    Value,
-};
-use syntax::rewrite::current_of::CURRENT_OF;
+use syntax::ast::{Expr as Tree, Ident, Kind, Query};
 use syntax::statement::cursor::{CursorStatement, DeclareCursor};
 
 use crate::bound::{BoundCursor, BoundDeclare, BoundParts, BoundQuery, BoundStatement};
@@ -69,11 +65,9 @@ impl Binder<'_> {
                 });
             (relation, keys.unwrap_or_default())
         } else {
-            let SetExpr::Select(select) = query.body.as_ref() else { return Ok(None) };
-            let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(items, modifiers)
-                if items.is_empty() && modifiers.is_empty());
-            let has_more =
-                query.with.is_some() || query.limit_clause.is_some() || query.fetch.is_some();
+            let Some(select) = query.as_select() else { return Ok(None) };
+            let is_grouped = !select.group_by.is_empty();
+            let has_more = query.with.is_some() || query.is_limited();
             let is_one_item = matches!(select.from.as_slice(), [one] if one.joins.is_empty());
             if has_more
                 || is_grouped
@@ -117,7 +111,7 @@ impl Binder<'_> {
         info: &RelationInfo,
         row: &RowIdentity,
     ) -> Result<Option<TypedExpr>> {
-        let Some(cursor) = cursor_of(condition) else { return Ok(None) };
+        let Kind::CurrentOf(Ident { name: cursor, .. }) = &condition.kind else { return Ok(None) };
         let [key, _, table] = row;
         let (current, of) = (
             functions::cursor_row_key(cursor, info.oid),
@@ -141,33 +135,14 @@ fn only_reads(statement: &BoundStatement) -> bool {
     }
 }
 
-/// The cursor that a condition names.
-fn cursor_of(condition: &Tree) -> Option<&str> {
-    let Tree::Function(call) = condition else { return None };
-    if call.name.0.last()?.as_ident()?.value != CURRENT_OF {
-        return None;
-    }
-    let FunctionArguments::List(list) = &call.args else { return None };
-    match list.args.as_slice() {
-        [FunctionArg::Unnamed(FunctionArgExpr::Expr(Tree::Value(value)))] => match &value.value {
-            Value::SingleQuotedString(name) => Some(name),
-            _ => None,
-        },
-        _ => None,
-    }
-}
-
 fn check_options(declare: &DeclareCursor) -> Result<()> {
     let invalid =
         |message: String| Err(BindError::new(SqlState::INVALID_CURSOR_DEFINITION, message));
     if let Some((one, other)) = declare.conflict {
         return invalid(format!("cannot specify both {one} and {other}"));
     }
-    if matches!(declare.query.body.as_ref(), SetExpr::Select(select) if select.into.is_some()) {
-        return Err(BindError::new(SqlState::SYNTAX_ERROR, "SELECT ... INTO is not allowed here"));
-    }
     let Some(lock) = declare.query.locks.first() else { return Ok(()) };
-    let clause = syntax::rewrite::row_lock::read(lock).strength.clause();
+    let clause = lock.strength.clause();
     let not_supported = |what: &str, detail: &str| {
         let message = format!("DECLARE {what} ... FOR {clause} is not supported");
         Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))

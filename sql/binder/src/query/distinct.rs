@@ -3,6 +3,7 @@
 //! Equal values need not look the same (`1.5` and `1.50`), so rows are distinguished by the keys of
 //! their values (`resolve::group_key_expr`), and the first of several equal ones is shown.
 
+use functions::context::CastContext;
 use std::sync::Arc;
 
 use common::sqlstate::SqlState;
@@ -14,11 +15,12 @@ use datafusion::logical_expr::{
 use functions::collation::Derivation;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{SetExpr, SetOperator};
+use syntax::ast::{Query, SetOperator};
 
 use crate::context::Binder;
 use crate::context::relation::{Output, Relation, result_column};
 use crate::error::{BindError, Result};
+use crate::expr::positions::at_column;
 
 impl Binder<'_> {
     /// Each of several equal rows once.
@@ -62,38 +64,33 @@ impl Binder<'_> {
         all: bool,
         left: Relation,
         right: Relation,
-        other: &SetExpr,
+        other: &Query,
     ) -> Result<Relation> {
-        let name = match op {
-            SetOperator::Union => "UNION",
-            SetOperator::Except | SetOperator::Minus => "EXCEPT",
-            SetOperator::Intersect => "INTERSECT",
-        };
+        let name = op.keyword();
         if left.columns.len() != right.columns.len() {
             let message = format!("each {name} query must have the same number of columns");
-            return Err(self.at_column(other, 0, BindError::new(SqlState::SYNTAX_ERROR, message)));
+            return Err(at_column(other, 0, BindError::new(SqlState::SYNTAX_ERROR, message)));
         }
         let cx = self.cx();
         let (left, right) = (self.with_open_literals(left), self.with_open_literals(right));
         let mut types = Vec::with_capacity(left.columns.len());
         for (at, (l, r)) in left.columns.iter().zip(&right.columns).enumerate() {
             let common = resolve::common_type(&cx, &[l.value.clone(), r.value.clone()], name);
-            types.push(common.map_err(|error| self.at_column(other, at, error.into()))?);
+            types.push(common.map_err(|error| at_column(other, at, error.into()))?);
         }
         let may_conflict = all && op == SetOperator::Union;
         let collations = left.columns.iter().zip(&right.columns);
         let collations = collations
             .map(|(l, r)| l.value.collation.in_one_column(r.value.collation, may_conflict));
         let collations: Vec<Derivation> = collations.collect::<Result<_, _>>()?;
+        let literals = right.columns.iter().zip(&types).enumerate();
+        for (at, (column, ty)) in literals.filter(|(_, (column, _))| column.value.is_unknown()) {
+            let cast = resolve::cast(&cx, column.value.clone(), *ty, CastContext::Implicit);
+            cast.map_err(|error| at_column(other, at, error.into()))?;
+        }
         let mut left = self.cast_columns(left, &types)?;
-        let mut right = self.cast_columns(right, &types).map_err(|error| {
-            let message = error.to_string();
-            let is_it = |at: &usize| {
-                crate::expr::positions::column_tree(other, *at)
-                    .is_some_and(|tree| message.contains(tree.to_string().trim_matches('\'')))
-            };
-            self.at_column(other, (0..types.len()).find(is_it).unwrap_or(0), error)
-        })?;
+        let mut right =
+            self.cast_columns(right, &types).map_err(|error| at_column(other, 0, error))?;
         for side in [&mut left, &mut right] {
             side.columns
                 .iter_mut()
@@ -109,9 +106,7 @@ impl Binder<'_> {
                 if all { Ok(both) } else { self.distinct(both) }
             }
             SetOperator::Intersect => self.matched(left, right, JoinType::LeftSemi, all),
-            SetOperator::Except | SetOperator::Minus => {
-                self.matched(left, right, JoinType::LeftAnti, all)
-            }
+            SetOperator::Except => self.matched(left, right, JoinType::LeftAnti, all),
         }
     }
 

@@ -16,8 +16,7 @@ use functions::collation::Derivation;
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{ObjectName, Query, SetExpr, TableAlias, TableFactor, TableWithJoins};
-use syntax::ident::{ident_name, is_only, name_parts};
+use syntax::ast::{self, Alias, FromItem, Ident, ObjectName, RelationName, SourceKind};
 
 use crate::accesses::AccessKind;
 use crate::context::Binder;
@@ -33,7 +32,7 @@ impl Binder<'_> {
     /// The FROM clause: its items joined in order. None: one row without columns.
     pub(crate) fn sources(
         &self,
-        items: &[TableWithJoins],
+        items: &[FromItem],
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Source> {
@@ -65,77 +64,47 @@ impl Binder<'_> {
 
     pub(crate) fn factor(
         &self,
-        factor: &TableFactor,
+        factor: &ast::Source,
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Source> {
-        match factor {
-            TableFactor::Table { name, alias, args: None, sample, .. }
-                if !super::set_returning::is_bare(name) =>
-            {
-                let source = self.named(name, alias.as_ref(), outer, ctes)?;
+        let alias = factor.alias.as_ref();
+        match &factor.kind {
+            SourceKind::Relation(name, sample) => {
+                let source = self.named(name, alias, outer, ctes)?;
                 match sample {
                     Some(sample) => self.sampled(source, sample, (outer, ctes)),
                     None => Ok(source),
                 }
             }
-            TableFactor::Derived { subquery, alias, sample: None, .. } => {
-                self.derived(subquery, alias.as_ref(), outer, ctes)
+            SourceKind::Subquery(query) => {
+                // Without an alias, no qualified name reaches its columns.
+                let nameless = Alias { name: Ident::new(""), columns: Vec::new() };
+                self.aliased(self.query(query, outer, ctes)?, alias.unwrap_or(&nameless))
             }
-            TableFactor::NestedJoin { table_with_joins, alias } => {
-                let source = self.item_with_joins(None, table_with_joins, outer, ctes)?;
-                match alias {
-                    None => Ok(source),
-                    Some(alias) => {
-                        let columns: Vec<ScopeColumn> = source.scope.star().cloned().collect();
-                        // The aliases go by position, which would shift if one of these columns
-                        // were dropped.
-                        columns
-                            .iter()
-                            .take(alias.columns.len())
-                            .for_each(|column| self.note_dependency(column));
-                        let mut table = ScopeTable {
-                            name: ident_name(&alias.name),
-                            columns,
-                            ..ScopeTable::default()
-                        };
-                        rename_scope(&mut table, alias)?;
-                        Ok(Source { plan: source.plan, scope: Scope { tables: vec![table] } })
-                    }
-                }
+            SourceKind::Joined(item) => {
+                let source = self.item_with_joins(None, item, outer, ctes)?;
+                let Some(alias) = alias else { return Ok(source) };
+                let columns: Vec<ScopeColumn> = source.scope.star().cloned().collect();
+                // The aliases go by position, which would shift if one of these columns were
+                // dropped.
+                columns.iter().take(alias.columns.len()).for_each(|it| self.note_dependency(it));
+                let mut table =
+                    ScopeTable { name: alias.name.name.clone(), columns, ..ScopeTable::default() };
+                rename_scope(&mut table, alias)?;
+                Ok(Source { plan: source.plan, scope: Scope { tables: vec![table] } })
             }
-            _ => match FunctionItem::of(factor) {
-                Some(call) => Ok(self.function_source(&call, outer, ctes)?.0),
-                None => Err(BindError::unsupported(format!("the FROM item {factor}"))),
-            },
+            SourceKind::Functions { calls, with_ordinality, .. } => {
+                let item = FunctionItem { calls, alias, with_ordinality: *with_ordinality };
+                Ok(self.function_source(&item, outer, ctes)?.0)
+            }
         }
     }
 
-    fn derived(
-        &self,
-        query: &Query,
-        alias: Option<&TableAlias>,
-        outer: Option<&Environment<'_>>,
-        ctes: Option<&Ctes<'_>>,
-    ) -> Result<Source> {
-        let Some(alias) = alias else {
-            let (what, example) = match query.body.as_ref() {
-                SetExpr::Values(_) => ("VALUES", "VALUES ..."),
-                _ => ("subquery", "SELECT ..."),
-            };
-            let report =
-                Report::new(SqlState::SYNTAX_ERROR, format!("{what} in FROM must have an alias"));
-            let error = report.with_hint(format!("For example, FROM ({example}) [AS] foo.")).into();
-            return Err(self.at_parenthesis(query, error));
-        };
-        let relation = self.query(query, outer, ctes)?;
-        self.aliased(relation, alias)
-    }
-
-    fn aliased(&self, relation: Relation, alias: &TableAlias) -> Result<Source> {
+    fn aliased(&self, relation: Relation, alias: &Alias) -> Result<Source> {
         let relation = Self::with_effects(self.settled(relation)?)?;
         let mut table = ScopeTable {
-            name: ident_name(&alias.name),
+            name: alias.name.name.clone(),
             columns: scope_columns(&relation)?,
             ..ScopeTable::default()
         };
@@ -193,31 +162,32 @@ impl Binder<'_> {
     /// A table, a view of the system, or a WITH query.
     fn named(
         &self,
-        name: &ObjectName,
-        alias: Option<&TableAlias>,
+        relation: &RelationName,
+        alias: Option<&Alias>,
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Source> {
-        if let ([part], Some(ctes)) = (name.0.as_slice(), ctes)
-            && let Some(ident) = part.as_ident()
-            && let Some((cte, seen)) = ctes.find(&ident_name(ident))
+        let name = &relation.name;
+        if let (Some(ident), Some(ctes)) = (name.single(), ctes)
+            && let Some((cte, seen)) = ctes.find(&ident.name)
         {
             let relation = Self::with_effects(self.settled(self.cte_relation(&cte, &seen)?)?)?;
             let mut table = ScopeTable {
-                name: ident_name(ident),
+                name: ident.name.clone(),
                 columns: scope_columns(&relation)?,
                 ..ScopeTable::default()
             };
             if let Some(alias) = alias {
-                table.name = ident_name(&alias.name);
+                table.name = alias.name.name.clone();
                 rename_scope(&mut table, alias)?;
             }
+            table.system = table.columns.split_off(table.columns.len() - cte.hidden);
             return Ok(Source { plan: relation.plan, scope: Scope { tables: vec![table] } });
         }
         if let Some(source) = self.program_rows(name, alias)? {
             return Ok(source);
         }
-        let info = self.relation(name)?;
+        let info = self.relation(relation)?;
         self.note_use(info.oid, AccessKind::Select, []);
         let (plan, mut table) = self.scan(&info)?;
         let commands: &[char] =
@@ -225,7 +195,7 @@ impl Binder<'_> {
         let plan = self.secured(plan, &table, &info, commands)?;
         self.named_as_in_view(name, &info, &mut table)?;
         if let Some(alias) = alias {
-            table.name = ident_name(&alias.name);
+            table.name = alias.name.name.clone();
             table.schema = None;
             rename_scope(&mut table, &self.alias_in_view(&info, alias))?;
         }
@@ -233,15 +203,9 @@ impl Binder<'_> {
     }
 
     /// Rows that the program around the statement has under a name.
-    fn program_rows(
-        &self,
-        name: &ObjectName,
-        alias: Option<&TableAlias>,
-    ) -> Result<Option<Source>> {
-        let ([part], Some(names)) = (name.0.as_slice(), self.names) else { return Ok(None) };
-        let Some((name, row)) = part
-            .as_ident()
-            .map(ident_name)
+    fn program_rows(&self, name: &ObjectName, alias: Option<&Alias>) -> Result<Option<Source>> {
+        let (Some(ident), Some(names)) = (name.single(), self.names) else { return Ok(None) };
+        let Some((name, row)) = Some(ident.name.clone())
             .filter(|name| incremental::of_stored(name).is_none())
             .and_then(|name| names.rows(&name).map(|row| (name, row)))
         else {
@@ -268,15 +232,16 @@ impl Binder<'_> {
             ..ScopeTable::default()
         };
         if let Some(alias) = alias {
-            table.name = ident_name(&alias.name);
+            table.name = alias.name.name.clone();
             rename_scope(&mut table, alias)?;
         }
         Ok(Some(Source { plan, scope: Scope { tables: vec![table] } }))
     }
 
     /// The relation of a name, found through the search path.
-    pub(crate) fn relation(&self, name: &ObjectName) -> Result<Arc<RelationInfo>> {
-        let parts = name_parts(name)?;
+    pub(crate) fn relation(&self, relation: &RelationName) -> Result<Arc<RelationInfo>> {
+        let RelationName { name, is_only } = relation;
+        let parts = name.parts();
         // What a client writes names nothing by its oid.
         let is_reference = self.is_own || !self.views.borrow().is_empty();
         if let Some(oid) = crate::view::defined(name)?.filter(|_| is_reference) {
@@ -317,16 +282,10 @@ impl Binder<'_> {
         };
         self.refuse_temporary_of_others(&parts)?;
         if let [.., schema, _] = parts.as_slice() {
-            let refused = self.refuse_barred(self.settings.schema_meant(schema));
-            refused.map_err(|error| {
-                name.0
-                    .first()
-                    .and_then(|part| part.as_ident())
-                    .into_iter()
-                    .fold(error, |e, ident| self.error_at(ident, e))
-            })?;
+            self.refuse_barred(self.settings.schema_meant(schema))
+                .map_err(|it| it.at(name.span()))?;
         }
-        let found = found.map(|info| match is_only(name) && info.tree.is_some() {
+        let found = found.map(|info| match *is_only && info.tree.is_some() {
             true => Arc::new(RelationInfo {
                 tree: None,
                 is_declaratively_partitioned: false,
@@ -340,10 +299,7 @@ impl Binder<'_> {
                 SqlState::UNDEFINED_TABLE,
                 format!("relation \"{shown}\" does not exist"),
             );
-            match name.0.first().and_then(|p| p.as_ident()) {
-                Some(ident) => self.error_at(ident, error),
-                None => error,
-            }
+            error.at(name.span())
         })
     }
 
@@ -359,10 +315,7 @@ impl Binder<'_> {
                 format!("improper qualified name (too many dotted names): {shown}"),
             )
         };
-        match name.0.first().and_then(|part| part.as_ident()) {
-            Some(ident) => self.error_at(ident, error),
-            None => error,
-        }
+        error.at(name.span())
     }
 
     /// Refuses to read a materialized view that has not been filled, or to lock rows in one.
@@ -385,7 +338,7 @@ impl Binder<'_> {
         let has = |name: &str| self.names.is_some_and(|names| names.rows(name).is_some());
         if has(&incremental::corrections(info.oid)[0]) {
             return Some(Arc::new(ViewInfo {
-                query: incremental::corrected(info),
+                query: incremental::corrected(info).to_string(),
                 ..ViewInfo::clone(view)
             }));
         }
@@ -537,17 +490,17 @@ pub(crate) fn scope_columns(relation: &Relation) -> Result<Vec<ScopeColumn>> {
 }
 
 /// Gives a WITH query's columns the names of its column list.
-pub(crate) fn rename_columns(columns: &mut [Output], alias: &TableAlias) -> Result<()> {
+pub(crate) fn rename_columns(columns: &mut [Output], alias: &Alias) -> Result<()> {
     if alias.columns.len() > columns.len() {
-        let (name, available) = (ident_name(&alias.name), columns.len());
+        let (name, available) = (alias.name.name.clone(), columns.len());
         let message = format!(
             "WITH query \"{name}\" has {available} columns available but {} columns specified",
             alias.columns.len()
         );
-        return Err(BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+        return Err(BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(alias.name.span));
     }
     for (column, new) in columns.iter_mut().zip(&alias.columns) {
-        column.name = ident_name(&new.name);
+        column.name.clone_from(&new.name);
     }
     Ok(())
 }
@@ -559,6 +512,6 @@ pub fn find_relation(
     settings: &SessionSettings,
 ) -> Result<Arc<RelationInfo>> {
     let parameters = ParameterTypes::default();
-    let binder = Binder::new(view, settings, &parameters, "");
-    binder.relation(name)
+    let binder = Binder::new(view, settings, &parameters, 0);
+    binder.relation(&name.clone().into())
 }

@@ -14,11 +14,7 @@ use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, Projec
 use functions::effects::{has_subquery, subquery_of};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Select, Value,
-};
-use syntax::ident::ident_name;
-use syntax::rewrite::DISTINCT_GROUPS;
+use syntax::ast::{Expr as Tree, GroupItem, Kind, Select};
 
 use crate::context::Binder;
 use crate::context::environment::{Collected, Environment};
@@ -26,6 +22,7 @@ use crate::context::placeholders::{SET, placeholders, replace_placeholders};
 use crate::context::relation::{Output, result_column};
 use crate::context::scope::Scope;
 use crate::error::{BindError, Result};
+use crate::expr::positions::at_beginning;
 
 /// As in PostgreSQL.
 const SETS_MAX: usize = 4096;
@@ -195,15 +192,10 @@ impl Binder<'_> {
         outputs: &mut [Output],
         env: &Environment<'_>,
     ) -> Result<Option<Grouping>> {
-        let items = match &select.group_by {
-            GroupByExpr::Expressions(items, modifiers) if modifiers.is_empty() => items,
-            GroupByExpr::Expressions(..) => return Err(BindError::unsupported("GROUP BY … WITH")),
-            GroupByExpr::All(_) => return Err(BindError::unsupported("GROUP BY ALL")),
-        };
-        if items.is_empty() {
+        if select.group_by.is_empty() {
             return Ok(None);
         }
-        let (is_distinct, items) = without_distinct(items);
+        let (is_distinct, items) = (select.has_distinct_groups, &select.group_by);
         let mut grouping = Grouping::default();
         // The product of the items' sets; a plain item is a set of one.
         let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
@@ -237,37 +229,27 @@ impl Binder<'_> {
 
     fn group_item(
         &self,
-        item: &Tree,
+        item: &GroupItem,
         outputs: &mut [Output],
         env: &Environment<'_>,
         grouping: &mut Grouping,
         has_sets: &mut bool,
     ) -> Result<Vec<Vec<usize>>> {
         Ok(match item {
-            Tree::GroupingSets(sets) => {
+            GroupItem::Sets(sets) => {
                 *has_sets = true;
                 let mut all = Vec::with_capacity(sets.len());
                 for set in sets {
-                    match nested_sets(set) {
-                        Some(nested) => {
-                            all.extend(self.group_item(&nested, outputs, env, grouping, has_sets)?)
-                        }
-                        None => all.extend(self.group_lists(
-                            std::slice::from_ref(set),
-                            outputs,
-                            env,
-                            grouping,
-                        )?),
-                    }
+                    all.extend(self.group_item(set, outputs, env, grouping, has_sets)?);
                 }
                 all
             }
-            Tree::Rollup(parts) => {
+            GroupItem::Rollup(parts) => {
                 *has_sets = true;
                 let parts = self.group_lists(parts, outputs, env, grouping)?;
                 (0..=parts.len()).rev().map(|n| parts[..n].concat()).collect()
             }
-            Tree::Cube(parts) => {
+            GroupItem::Cube(parts) => {
                 *has_sets = true;
                 let parts = self.group_lists(parts, outputs, env, grouping)?;
                 let width = u32::try_from(parts.len()).unwrap_or(u32::MAX);
@@ -287,29 +269,19 @@ impl Binder<'_> {
                 };
                 (0..1usize << width).rev().map(chosen).collect()
             }
-            Tree::Tuple(parts) if parts.is_empty() => vec![Vec::new()],
-            tree => vec![self.group_key(tree, outputs, env, grouping)?],
+            GroupItem::Empty => vec![Vec::new()],
+            GroupItem::Value(tree) => vec![self.group_key(tree, outputs, env, grouping)?],
         })
     }
 
     fn group_lists(
         &self,
-        lists: &[Vec<Tree>],
+        lists: &[Tree],
         outputs: &mut [Output],
         env: &Environment<'_>,
         grouping: &mut Grouping,
     ) -> Result<Vec<Vec<usize>>> {
-        let mut positions = Vec::with_capacity(lists.len());
-        for list in lists {
-            let mut set = Vec::new();
-            for tree in list {
-                if !matches!(tree, Tree::Tuple(parts) if parts.is_empty()) {
-                    set.extend(self.group_key(tree, outputs, env, grouping)?);
-                }
-            }
-            positions.push(set);
-        }
-        Ok(positions)
+        lists.iter().map(|list| self.group_key(list, outputs, env, grouping)).collect()
     }
 
     /// The indexes of a key, added where it is new; a parenthesised list is several keys.
@@ -320,20 +292,22 @@ impl Binder<'_> {
         env: &Environment<'_>,
         grouping: &mut Grouping,
     ) -> Result<Vec<usize>> {
-        let value = match tree {
-            Tree::Tuple(parts) => {
+        let value = match &tree.kind {
+            Kind::Row { entries: parts, has_keyword: false } => {
                 let mut positions = Vec::new();
                 for part in parts {
                     positions.extend(self.group_key(part, outputs, env, grouping)?);
                 }
                 return Ok(positions);
             }
-            Tree::Nested(inner) => return self.group_key(inner, outputs, env, grouping),
+
             // A column of FROM comes before an output of its name.
-            Tree::Identifier(ident) if env.scope.column(&ident_name(ident))?.is_some() => {
+            Kind::Column(name)
+                if name.single().is_some() && env.scope.column(name.last())?.is_some() =>
+            {
                 self.expression(tree, env)?
             }
-            tree => match self.output_meant(tree, "GROUP BY", outputs)? {
+            _ => match self.output_meant(tree, "GROUP BY", outputs)? {
                 Some(at) => {
                     // Two columns of one value are two keys: a set may have one without the other.
                     while grouping.named.iter().any(|other| {
@@ -364,7 +338,7 @@ impl Binder<'_> {
                 "window functions are not allowed in GROUP BY",
             ));
         }
-        Ok(vec![self.add_key(value, grouping).map_err(|error| self.at_beginning(tree, error))?])
+        Ok(vec![self.add_key(value, grouping).map_err(|error| at_beginning(tree, error))?])
     }
 
     fn add_key(&self, value: TypedExpr, grouping: &mut Grouping) -> Result<usize> {
@@ -530,46 +504,6 @@ impl Binder<'_> {
              function"
         );
         Err(self.at_ungrouped_column(column, BindError::new(SqlState::GROUPING_ERROR, message)))
-    }
-}
-
-/// Whether GROUP BY says DISTINCT, and its items.
-pub(crate) fn without_distinct(items: &[Tree]) -> (bool, &[Tree]) {
-    match items {
-        [Tree::Value(first), rest @ ..]
-            if matches!(&first.value, Value::SingleQuotedString(text)
-            if text == DISTINCT_GROUPS) =>
-        {
-            (true, rest)
-        }
-        _ => (false, items),
-    }
-}
-
-/// ROLLUP, CUBE or GROUPING SETS as a member of GROUPING SETS; the parser takes the first two for
-/// functions there.
-pub(crate) fn nested_sets(set: &[Tree]) -> Option<Tree> {
-    match set {
-        [nested @ (Tree::Rollup(_) | Tree::Cube(_) | Tree::GroupingSets(_))] => {
-            Some(nested.clone())
-        }
-        [Tree::Function(call)] => {
-            let FunctionArguments::List(list) = &call.args else { return None };
-            let part = |arg: &FunctionArg| match arg {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(Tree::Tuple(parts))) => {
-                    Some(parts.clone())
-                }
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => Some(vec![tree.clone()]),
-                _ => None,
-            };
-            let parts = list.args.iter().map(part).collect::<Option<Vec<_>>>()?;
-            match call.name.to_string().to_ascii_lowercase().as_str() {
-                "rollup" => Some(Tree::Rollup(parts)),
-                "cube" => Some(Tree::Cube(parts)),
-                _ => None,
-            }
-        }
-        _ => None,
     }
 }
 

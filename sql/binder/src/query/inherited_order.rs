@@ -15,7 +15,7 @@ use functions::effects::{has_subquery, waits};
 use functions::resolve;
 use functions::routines::has_call;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::Distinct;
+use syntax::ast::Expr as Tree;
 
 use crate::context::outer_references::as_subquery;
 use crate::context::{Binder, needs_plan, plan_name};
@@ -41,10 +41,10 @@ impl Binder<'_> {
         &self,
         plan: LogicalPlan,
         parts: &mut Expressions,
-        distinct: Option<&Distinct>,
+        distinct: Option<&[Tree]>,
     ) -> Result<LogicalPlan> {
         let Some(rows) = self.keyed(&plan, false)? else { return Ok(plan) };
-        let is_distinct = matches!(distinct, Some(Distinct::Distinct));
+        let is_distinct = matches!(distinct, Some([]));
         let is_at_risk = rows.is_shuffled
             || is_distinct
             || self.locks_rows.get()

@@ -17,9 +17,9 @@ use functions::effects::{has_part, has_subquery};
 use functions::resolve;
 use functions::routines::{Routine, RoutineType, as_call, has_call};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Query, Statement};
-use syntax::ident::ident_name;
-use syntax::parse::{ParsedStatement, Syntax, parse_statements};
+use syntax::ast::{FromCall, Query};
+use syntax::parse::{ParsedStatement, parse_statements};
+use syntax::statement::Statement;
 
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
@@ -29,8 +29,8 @@ use crate::context::relation::{Output, Relation, one_row};
 use crate::context::scope::{Scope, ScopeTable, Source, rename_scope};
 use crate::error::Result;
 use crate::expr::routines::{BoundRoutine, defined_row};
+use crate::expr::rows::row_outputs;
 use crate::query::from_clause::scope_columns;
-use crate::query::select_list::row_outputs;
 use crate::query::set_returning::FunctionItem;
 
 /// Functions are called instead when they are nested deeper than this, or when the statement has
@@ -63,12 +63,14 @@ impl Binder<'_> {
         if !self.inlines_sets || !has_room || item.with_ordinality {
             return None;
         }
-        let routines = self.routines(&item.name).ok()?;
+        let [FromCall { call, columns }] = item.calls else { return None };
+        let call = call.as_call()?;
+        let routines = self.routines(&call.name).ok()?;
         routines.iter().find(|routine| self.may_inline(routine))?;
-        let record = defined_row(item.alias, &self.settings).ok()?;
+        let record = defined_row(columns, &self.settings).ok()?;
         let called_before = self.calls_routines.get();
-        let given = self.on_trial(|| self.given(&item.args, env)).ok()?;
-        let call = self.routine_call(&routines, &item.name, &given, record).ok()??;
+        let given = self.on_trial(|| self.given_arguments(call, env)).ok()?;
+        let call = self.routine_call(&routines, &call.name, &given, record).ok()??;
         let BoundRoutine { routine, value } = &call;
         let is_record = routine.result == RoutineType::Value(Scalar::Record.into());
         if !self.may_inline(routine) || is_record != record.is_some() {
@@ -87,7 +89,7 @@ impl Binder<'_> {
             expansions: Cell::new(self.expansions.get() + 1),
             accesses: self.accesses.clone(),
             securing: self.securing.clone(),
-            ..Binder::new(self.view, self.settings.of_session(), self.parameters, "")
+            ..Binder::new(self.view, self.settings.of_session(), self.parameters, 0)
         };
         let source = inside.function_body(&query, &call, item);
         self.expansions.set(inside.expansions.get());
@@ -136,7 +138,7 @@ impl Binder<'_> {
         BoundRoutine { routine, value }: &BoundRoutine,
         item: &FunctionItem<'_>,
     ) -> Option<Source> {
-        let name = item.alias.map_or_else(|| routine.name.clone(), |alias| ident_name(&alias.name));
+        let name = item.alias.map_or_else(|| routine.name.clone(), |alias| alias.name.name.clone());
         let (declared, row) = match value.ty.scalar {
             Scalar::Void | Scalar::Record => return None,
             Scalar::Row(row) if !value.ty.is_array => (row_outputs(value).ok()?, Some(row)),
@@ -188,6 +190,9 @@ fn only_query(body: &str) -> Option<Box<Query>> {
         return None;
     }
     let [statement] = <[ParsedStatement; 1]>::try_from(parse_statements(body).ok()?).ok()?;
-    let Syntax::Statement(tree) = statement.syntax else { return None };
-    if let Statement::Query(query) = Arc::unwrap_or_clone(tree) { Some(query) } else { None }
+    if let Statement::Query(query) = Arc::unwrap_or_clone(statement.tree) {
+        Some(query)
+    } else {
+        None
+    }
 }

@@ -5,9 +5,7 @@ use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Join, JoinConstraint, JoinOperator, ObjectName, TableFactor, TableWithJoins};
-use syntax::ident::name_parts;
-use syntax::rewrite::USING_ALIAS;
+use syntax::ast::{self, FromItem, Join, JoinCondition, JoinKind, SourceKind};
 
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
@@ -16,7 +14,8 @@ use crate::context::outer_references::{as_subquery, referenced, references_of};
 use crate::context::relation::filter;
 use crate::context::scope::{Scope, ScopeColumn, ScopeTable, Source};
 use crate::error::{BindError, Result};
-use crate::expr::positions::column_tree;
+use crate::expr::positions::at_column;
+
 use crate::query::set_returning::FunctionItem;
 
 /// What stands left of a lateral item, as messages call it.
@@ -27,31 +26,26 @@ impl Binder<'_> {
     pub(crate) fn item_with_joins(
         &self,
         left: Option<Source>,
-        item: &TableWithJoins,
+        item: &FromItem,
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Source> {
         let alone = |outer: Option<&Environment<'_>>| {
-            self.joins(self.factor(&item.relation, outer, ctes)?, &item.joins, outer, ctes)
+            self.joins(self.factor(&item.first, outer, ctes)?, &item.joins, outer, ctes)
         };
         let Some(left) = left else { return alone(outer) };
         // Such joins mean the same when what stands before the comma is a part of their left side,
         // and need not run once for each of its rows.
         let is_plain = |join: &Join| {
-            matches!(
-                join_kind(&join.join_operator),
-                Ok((
-                    JoinType::Inner | JoinType::Left,
-                    JoinConstraint::None | JoinConstraint::On(_)
-                ))
-            )
+            !join.kind.may_miss_left()
+                && matches!(join.condition, JoinCondition::Cross | JoinCondition::On(_))
         };
-        if is_lateral(&item.relation) && item.joins.iter().all(is_plain) {
+        if is_lateral(&item.first) && item.joins.iter().all(is_plain) {
             let joined = self.lateral(
                 left,
-                &item.relation,
+                &item.first,
                 JoinType::Inner,
-                &JoinConstraint::None,
+                &JoinCondition::Cross,
                 outer,
                 ctes,
             )?;
@@ -65,7 +59,7 @@ impl Binder<'_> {
         if item_named_by(&right.plan, &left.scope).is_some() {
             right.plan = LogicalPlan::Subquery(as_subquery(right.plan));
         }
-        self.join(left, right, JoinType::Inner, &JoinConstraint::None, outer, ctes)
+        self.join(left, right, JoinType::Inner, &JoinCondition::Cross, outer, ctes)
     }
 
     fn joins(
@@ -76,11 +70,11 @@ impl Binder<'_> {
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Source> {
         for join in joins {
-            let (kind, constraint) = join_kind(&join.join_operator)?;
-            source = if is_lateral(&join.relation) {
-                self.lateral(source, &join.relation, kind, constraint, outer, ctes)?
+            let (kind, constraint) = (join_type(join.kind), &join.condition);
+            source = if is_lateral(&join.right) {
+                self.lateral(source, &join.right, kind, constraint, outer, ctes)?
             } else {
-                let right = self.factor(&join.relation, outer, ctes)?;
+                let right = self.factor(&join.right, outer, ctes)?;
                 self.join(source, right, kind, constraint, outer, ctes)?
             };
         }
@@ -92,7 +86,7 @@ impl Binder<'_> {
         left: Source,
         right: Source,
         kind: JoinType,
-        constraint: &JoinConstraint,
+        constraint: &JoinCondition,
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Source> {
@@ -107,13 +101,13 @@ impl Binder<'_> {
             right
         };
         match constraint {
-            JoinConstraint::None => {
+            JoinCondition::Cross => {
                 let mut scope = left.scope;
                 scope.append(right.scope)?;
                 let plan = join_plan(left.plan, right.plan, kind, lit(true))?;
                 Ok(Source { plan, scope })
             }
-            JoinConstraint::On(condition) => {
+            JoinCondition::On(condition) => {
                 let mut scope = left.scope;
                 scope.append(right.scope)?;
                 let env = Environment::new(&scope, outer, ctes, "JOIN conditions").filtering();
@@ -126,11 +120,21 @@ impl Binder<'_> {
                 };
                 Ok(Source { plan, scope })
             }
-            JoinConstraint::Using(names) => {
-                let names: Result<Vec<String>> = names.iter().map(single_name).collect();
-                self.join_using(left, right, kind, &names?)
+            JoinCondition::Using(names, alias) => {
+                let names: Vec<String> = names.iter().map(|name| name.name.clone()).collect();
+                let mut source = self.join_using(left, right, kind, &names)?;
+                if let Some(alias) = alias {
+                    // Under this name alone: without it they are the join's merged columns.
+                    let columns = source.scope.star().take(names.len());
+                    let columns =
+                        columns.map(|it| ScopeColumn { merged: true, ..it.clone() }).collect();
+                    let table =
+                        ScopeTable { name: alias.name.clone(), columns, ..ScopeTable::default() };
+                    source.scope.append(Scope { tables: vec![table] })?;
+                }
+                Ok(source)
             }
-            JoinConstraint::Natural => {
+            JoinCondition::Natural => {
                 let mut names = Vec::new();
                 for column in left.scope.star() {
                     if right.scope.column(&column.name)?.is_some() && !names.contains(&column.name)
@@ -150,25 +154,6 @@ impl Binder<'_> {
         kind: JoinType,
         names: &[String],
     ) -> Result<Source> {
-        if let Some((alias, names)) = names
-            .split_last()
-            .and_then(|(last, names)| Some((last.strip_prefix(USING_ALIAS)?, names)))
-        {
-            let mut source = self.join_using(left, right, kind, names)?;
-            // Under this name alone: without it they are the join's merged columns.
-            let columns = source
-                .scope
-                .star()
-                .take(names.len())
-                .map(|column| ScopeColumn { merged: true, ..column.clone() });
-            let table = ScopeTable {
-                name: alias.to_owned(),
-                columns: columns.collect(),
-                ..ScopeTable::default()
-            };
-            source.scope.append(Scope { tables: vec![table] })?;
-            return Ok(source);
-        }
         let cx = self.cx();
         let mut on = lit(true);
         let mut merged: Vec<(String, TypedExpr)> = Vec::with_capacity(names.len());
@@ -251,9 +236,9 @@ impl Binder<'_> {
     fn lateral(
         &self,
         left: Source,
-        factor: &TableFactor,
+        factor: &ast::Source,
         kind: JoinType,
-        constraint: &JoinConstraint,
+        constraint: &JoinCondition,
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Source> {
@@ -272,21 +257,15 @@ impl Binder<'_> {
             let error = BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message).with_detail(
                 "The combining JOIN type must be INNER or LEFT for a LATERAL reference.",
             );
-            let first = if let TableFactor::Derived { subquery, .. } = factor {
-                column_tree(&subquery.body, 0)
-            } else {
-                None
-            };
-            return Err(first
-                .into_iter()
-                .fold(error, |error, tree| self.at_beginning(tree, error)));
+            return Err(match &factor.kind {
+                SourceKind::Subquery(query) => at_column(query, 0, error),
+                _ => error,
+            });
         }
-        let is_true = |c: &JoinConstraint| {
-            matches!(c, JoinConstraint::On(e)
-                if e.to_string().eq_ignore_ascii_case("true"))
-        };
+
         if let Some(call) = call.filter(|_| !is_inlined)
-            && (matches!(constraint, JoinConstraint::None) || is_true(constraint))
+            && (matches!(constraint, JoinCondition::Cross)
+                || *constraint == JoinCondition::On(true.into()))
             && (kind == JoinType::Inner
                 || self.missing_rows.get() != crate::context::scope::MissingRows::Marked)
         {
@@ -319,31 +298,25 @@ pub(crate) fn join_plan(
     Ok(builder.join_on(right, kind, [on])?.build()?)
 }
 
-fn has_lateral(item: &TableWithJoins) -> bool {
-    is_lateral(&item.relation) || item.joins.iter().any(|join| is_lateral(&join.relation))
+fn has_lateral(item: &FromItem) -> bool {
+    item.sources().any(is_lateral)
 }
 
-fn is_lateral(factor: &TableFactor) -> bool {
-    match factor {
-        TableFactor::NestedJoin { table_with_joins, .. } => has_lateral(table_with_joins),
-        TableFactor::Derived { lateral, .. } => *lateral,
-        TableFactor::Function { .. }
-        | TableFactor::UNNEST { .. }
-        | TableFactor::Table { args: Some(_), .. } => true,
-        _ => false,
+fn is_lateral(factor: &ast::Source) -> bool {
+    match &factor.kind {
+        SourceKind::Joined(item) => has_lateral(item),
+        SourceKind::Functions { .. } => true,
+        _ => factor.is_lateral,
     }
 }
 
-fn join_kind(operator: &JoinOperator) -> Result<(JoinType, &JoinConstraint)> {
-    Ok(match operator {
-        JoinOperator::Join(c) | JoinOperator::Inner(c) | JoinOperator::CrossJoin(c) => {
-            (JoinType::Inner, c)
-        }
-        JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinType::Left, c),
-        JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinType::Right, c),
-        JoinOperator::FullOuter(c) => (JoinType::Full, c),
-        other => return Err(BindError::unsupported(format!("the join {other:?}"))),
-    })
+fn join_type(kind: JoinKind) -> JoinType {
+    match kind {
+        JoinKind::Inner => JoinType::Inner,
+        JoinKind::Left => JoinType::Left,
+        JoinKind::Right => JoinType::Right,
+        JoinKind::Full => JoinType::Full,
+    }
 }
 
 fn hide(scope: &mut Scope, names: &[String]) {
@@ -356,14 +329,4 @@ fn hide(scope: &mut Scope, names: &[String]) {
         .tables
         .iter_mut()
         .for_each(|item| item.joined.retain(|column| !names.contains(&column.name)));
-}
-
-fn single_name(name: &ObjectName) -> Result<String> {
-    match name_parts(name)?.as_slice() {
-        [single] => Ok(single.clone()),
-        _ => Err(BindError::new(
-            SqlState::SYNTAX_ERROR,
-            format!("syntax error at or near \"{name}\""),
-        )),
-    }
 }

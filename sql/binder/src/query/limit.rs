@@ -1,9 +1,7 @@
 //! LIMIT, OFFSET and FETCH FIRST.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
-use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::{Expr, Limit, LogicalPlan, lit};
@@ -11,15 +9,15 @@ use functions::context::CastContext;
 use functions::error::FunctionError;
 use functions::resolve::{self, SortKey};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Expr as Tree, LimitClause, Query, Value};
+use syntax::ast::{Expr as Tree, Kind, Query};
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
 use crate::context::outer_references::refers_to;
 use crate::context::relation::Relation;
 use crate::error::{BindError, Result};
+use crate::expr::positions::at_beginning;
 use crate::expr::subquery::at_sort;
-use crate::expr::unnested;
 use crate::query::sorted;
 
 impl Binder<'_> {
@@ -34,7 +32,7 @@ impl Binder<'_> {
         if fetch.is_none() && skip.is_none() {
             return Ok(relation);
         }
-        let with_ties = has_ties(query);
+        let with_ties = query.with_ties;
         let is_computed = |count: &Option<Expr>| {
             count.as_ref().is_some_and(|e| crate::context::needs_plan(e) || e.contains_outer())
         };
@@ -55,17 +53,13 @@ impl Binder<'_> {
         query: &Query,
         env: &Environment<'_>,
     ) -> Result<[Option<Expr>; 2]> {
-        if matches!(query.limit_clause, Some(LimitClause::OffsetCommaLimit { .. })) {
-            let report = Report::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported");
-            return Err(report.with_hint("Use separate LIMIT and OFFSET clauses.").into());
-        }
-        let [offset, limit] = counts(query)?;
-        if has_ties(query) && limit.is_none() {
+        let [offset, limit] = counts(query);
+        if query.with_ties && limit.is_none() {
             let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
             return Err(BindError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
         }
-        let bound = |count: Option<Cow<'_, Tree>>, clause| {
-            count.map(|tree| self.row_count(&tree, env, clause)).transpose()
+        let bound = |count: Option<&Tree>, clause| {
+            count.map(|tree| self.row_count(tree, env, clause)).transpose()
         };
         Ok([bound(offset, "OFFSET")?, bound(limit, "LIMIT")?])
     }
@@ -77,16 +71,18 @@ impl Binder<'_> {
         if self.is_on_trial.get() {
             return Ok(());
         }
-        for (tree, clause) in counts(query)?.into_iter().zip(["OFFSET", "LIMIT"]) {
-            let Some(tree) = tree.filter(|tree| !matches!(tree.as_ref(), Tree::Value(_))) else {
+        for (tree, clause) in counts(query).into_iter().zip(["OFFSET", "LIMIT"]) {
+            let Some(tree) =
+                tree.filter(|tree| !matches!(tree.kind, Kind::Literal(_) | Kind::Parameter(_)))
+            else {
                 continue;
             };
             let count =
-                self.on_trial(|| self.expression(&tree, &env.inside(clause, false, false)))?.expr;
+                self.on_trial(|| self.expression(tree, &env.inside(clause, false, false)))?.expr;
             if count.any_column_refs() || refers_to(&count, |column| env.has_column(column)) {
                 let message = format!("argument of {clause} must not contain variables");
-                return Err(self.at_beginning(
-                    &tree,
+                return Err(at_beginning(
+                    tree,
                     BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message),
                 ));
             }
@@ -112,12 +108,7 @@ impl Binder<'_> {
                 column.value.expr = value;
             }
         }
-        if with_ties && order.is_empty() {
-            return Err(BindError::new(
-                SqlState::SYNTAX_ERROR,
-                "WITH TIES cannot be specified without ORDER BY clause",
-            ));
-        }
+
         let keys: Vec<SortKey> = order.iter().map(super::row_order::key).collect();
         let number = self.ranking("row_number", Vec::new(), keys.clone())?.expr;
         let rank =
@@ -178,7 +169,7 @@ impl Binder<'_> {
             ),
             other => other.into(),
         });
-        cast.map_err(|error| self.at_beginning(tree, error))
+        cast.map_err(|error| at_beginning(tree, error))
     }
 
     /// A value that is computed once, and not for each row, though it is volatile.
@@ -195,28 +186,7 @@ impl Binder<'_> {
     }
 }
 
-/// FETCH FIRST … WITH TIES.
-pub(crate) fn has_ties(query: &Query) -> bool {
-    query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties)
-}
-
 /// How many rows a query skips, and how many it gives; NULL says nothing.
-fn counts(query: &Query) -> Result<[Option<Cow<'_, Tree>>; 2]> {
-    let (limit, offset) = match &query.limit_clause {
-        Some(LimitClause::LimitOffset { limit, offset, .. }) => {
-            (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
-        }
-        Some(LimitClause::OffsetCommaLimit { .. }) | None => (None, None),
-    };
-    let limit = query
-        .fetch
-        .as_ref()
-        .map(syntax::embedded::quantity)
-        .transpose()?
-        .or(limit.map(Cow::Borrowed));
-    let is_null = |tree: &Tree| {
-        matches!(unnested(tree), Tree::Value(written)
-            if written.value == Value::Null)
-    };
-    Ok([offset.map(Cow::Borrowed), limit].map(|count| count.filter(|tree| !is_null(tree))))
+fn counts(query: &Query) -> [Option<&Tree>; 2] {
+    [&query.offset, &query.limit].map(|count| count.as_deref().filter(|tree| !tree.is_null()))
 }

@@ -7,20 +7,19 @@ use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{OrderByExpr, Query, SetExpr, TableFactor};
-use syntax::ident::ident_name;
+use syntax::ast::{self, Query, SortItem, SourceKind};
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
 use crate::context::scope::{ScopeTable, rename_scope, row_scope};
 use crate::error::{BindError, Result};
-use crate::query::{order_expressions, sorted};
+use crate::query::sorted;
 use crate::schema::{RelationInfo, RelationKind};
 
 /// A relation's columns and order, over the scan of the table.
 struct Level {
     columns: Vec<Expr>,
-    order: Vec<(TypedExpr, OrderByExpr)>,
+    order: Vec<(TypedExpr, SortItem)>,
 }
 
 impl Binder<'_> {
@@ -47,7 +46,7 @@ impl Binder<'_> {
             let columns = info.columns.iter().map(|own| Column::new(scan.clone(), &own.name));
             return Ok(Level { columns: columns.map(Expr::Column).collect(), order: Vec::new() });
         };
-        let query = crate::view::query_of(view)?;
+        let query = syntax::parse::parse_query(&view.query)?;
         self.views.borrow_mut().push(Arc::clone(view));
         self.owners.borrow_mut().push(info.oid);
         let level = self.in_definition(|| self.level_of_query(&query, scanned));
@@ -58,10 +57,13 @@ impl Binder<'_> {
 
     fn level_of_query(&self, query: &Query, scanned: &ScopeTable) -> Result<Level> {
         let not_simple = || BindError::unsupported("locking the rows of this view");
-        let SetExpr::Select(select) = query.body.as_ref() else { return Err(not_simple()) };
-        let item = select.from.first().map(|item| &item.relation);
-        let Some(TableFactor::Table { name, alias, .. }) = item else { return Err(not_simple()) };
-        let inner = self.relation(name)?;
+        let select = query.as_select().ok_or_else(not_simple)?;
+        let Some(ast::Source { kind: SourceKind::Relation(relation, _), alias, .. }) =
+            select.from.first().map(|item| &item.first)
+        else {
+            return Err(not_simple());
+        };
+        let (name, inner) = (&relation.name, self.relation(relation)?);
         let Level { columns, mut order } = self.level(&inner, scanned)?;
         let mut scope = row_scope("t", &inner.name, &inner);
         for table in &mut scope.tables {
@@ -72,16 +74,16 @@ impl Binder<'_> {
             table.system.clone_from(&scanned.system);
             self.named_as_in_view(name, &inner, table)?;
             if let Some(alias) = alias {
-                (table.name, table.schema) = (ident_name(&alias.name), None);
+                (table.name, table.schema) = (alias.name.name.clone(), None);
                 rename_scope(table, alias)?;
             }
         }
         let env = Environment::new(&scope, None, None, "SELECT");
-        let outputs = self.select_list(&select.projection, &env)?;
-        if let Some(own) = &query.order_by {
+        let outputs = self.select_list(&select.outputs, &env)?;
+        if !query.order_by.is_empty() {
             order.clear();
-            for item in order_expressions(own)? {
-                let bound = self.order_item(&item.expr, "ORDER BY", &outputs, &env)?;
+            for item in &query.order_by {
+                let bound = self.order_item(&item.value, "ORDER BY", &outputs, &env)?;
                 order.push((bound.value(&outputs).clone(), item.clone()));
             }
         }

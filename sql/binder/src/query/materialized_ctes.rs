@@ -13,7 +13,8 @@
 //! A locking query runs once wherever it is bound ([`crate::bound::LockingOrigin`]). One that was
 //! bound only to be checked or measured does not run.
 
-use std::ops::ControlFlow;
+use common::error::Report;
+
 use std::rc::Rc;
 
 use common::sqlstate::SqlState;
@@ -23,15 +24,11 @@ use datafusion::logical_expr::{JoinType, LogicalPlan, TableScanBuilder, lit};
 use functions::effects::is_volatile_plan;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Cte as CteTree, Expr as Tree, Query, SetExpr, Statement, Visit, With, visit_expressions,
-    visit_relations,
-};
-use syntax::ident::ident_name;
+use syntax::ast::{self, Body, Expr as Tree, Kind, Query, With, visit};
 
 use crate::bound::{BoundPart, BoundParts, BoundQuery, BoundStatement};
 use crate::context::Binder;
-use crate::context::ctes::{Cte, CteBody, Ctes, in_order_of_need};
+use crate::context::ctes::{Cte, CteBody, Ctes, in_order_of_need, named};
 use crate::context::environment::Environment;
 use crate::context::outer_references::{as_subquery, outer_reference};
 use crate::context::relation::{Output, Relation, one_row};
@@ -48,14 +45,9 @@ const LARGE_EXPANSIONS: usize = 60;
 impl Binder<'_> {
     /// A query as a statement; its body may be a change.
     pub(crate) fn query_statement(&self, query: &Query) -> Result<BoundStatement> {
-        if let (None, SetExpr::Query(inner)) = (&query.with, query.body.as_ref())
-            && has_several_plans(inner)
-        {
-            return self.query_statement(&super::with_outer_clauses(inner, query)?);
-        }
         let own;
         let ctes = match &query.with {
-            Some(with) if with.recursive && matches!(query.body.as_ref(), SetExpr::Merge(_)) => {
+            Some(with) if with.is_recursive && matches!(query.body, Body::Merge(_)) => {
                 return Err(BindError::new(
                     SqlState::SYNTAX_ERROR,
                     "WITH RECURSIVE is not supported for MERGE statement",
@@ -67,12 +59,9 @@ impl Binder<'_> {
             }
             None => None,
         };
-        let main = match query.body.as_ref() {
-            SetExpr::Insert(tree)
-            | SetExpr::Update(tree)
-            | SetExpr::Delete(tree)
-            | SetExpr::Merge(tree) => self.change(tree, ctes)?,
-            _ => {
+        let main = match self.change(&query.body, ctes)? {
+            Some(change) => change,
+            None => {
                 let relation = if has_several_plans(query) {
                     self.query_body(query, None, ctes)?
                 } else {
@@ -126,7 +115,7 @@ impl Binder<'_> {
                 expr: outer_reference(&column, &Scope::default()),
                 ..column.value
             }));
-            ctes = ctes.with(Cte { name: cte.name.clone(), alias: cte.alias, body });
+            ctes = ctes.with(Cte { name: cte.name.clone(), alias: cte.alias, body, hidden: 0 });
             arrays.push(array.plan);
         }
         arrays.into_iter().try_rfold(self.query_body(query, outer, Some(&ctes))?, |body, array| {
@@ -152,28 +141,18 @@ impl Binder<'_> {
     /// The rows of an array of them.
     pub(crate) fn kept_relation(&self, array: &TypedExpr) -> Result<Relation> {
         let rows = self.elements_of(array.clone())?;
-        self.project(rows.plan, super::select_list::row_outputs(&rows.columns[0].value)?)
+        self.project(rows.plan, crate::expr::rows::row_outputs(&rows.columns[0].value)?)
     }
 
-    /// INSERT, UPDATE, DELETE or MERGE.
-    pub(crate) fn change(
-        &self,
-        tree: &Statement,
-        ctes: Option<&Ctes<'_>>,
-    ) -> Result<BoundStatement> {
-        Ok(match tree {
-            Statement::Insert(insert) => {
-                BoundStatement::Insert(Box::new(self.insert(insert, ctes)?))
-            }
-            Statement::Update(update) => {
-                BoundStatement::Update(Box::new(self.update(update, ctes)?))
-            }
-            Statement::Delete(delete) => {
-                BoundStatement::Delete(Box::new(self.delete(delete, ctes)?))
-            }
-            Statement::Merge(merge) => BoundStatement::Merge(Box::new(self.merge(merge, ctes)?)),
-            other => return Err(BindError::unsupported(format!("WITH before {other}"))),
-        })
+    /// INSERT, UPDATE, DELETE or MERGE; `None` for a query.
+    fn change(&self, body: &Body, ctes: Option<&Ctes<'_>>) -> Result<Option<BoundStatement>> {
+        Ok(Some(match body {
+            Body::Insert(insert) => BoundStatement::Insert(Box::new(self.insert(insert, ctes)?)),
+            Body::Update(update) => BoundStatement::Update(Box::new(self.update(update, ctes)?)),
+            Body::Delete(delete) => BoundStatement::Delete(Box::new(self.delete(delete, ctes)?)),
+            Body::Merge(merge) => BoundStatement::Merge(Box::new(self.merge(merge, ctes)?)),
+            Body::Select(_) | Body::Values(_) | Body::SetOperation { .. } => return Ok(None),
+        }))
     }
 
     /// The WITH queries of a statement, with those that are carried out by themselves.
@@ -181,10 +160,10 @@ impl Binder<'_> {
         self.check_names(with)?;
         let all = Ctes::of_clause(with, None, None);
         let mut ctes =
-            Ctes { outer: None, around: None, queries: Vec::with_capacity(with.cte_tables.len()) };
+            Ctes { outer: None, around: None, queries: Vec::with_capacity(with.queries.len()) };
         for (at, tree) in in_order_of_need(with).into_iter().enumerate() {
-            let body = if is_change(tree) {
-                self.change_part(tree, &ctes, reads(whole, &ident_name(&tree.alias.name)) == 0)?
+            let body = if tree.query.is_dml() {
+                self.change_part(tree, &ctes, reads(whole, &tree.alias.name.name) == 0)?
             } else {
                 let locking = self.locking.borrow().len();
                 let (relation, is_large) = self.measured_cte(&all.queries[at], &ctes)?;
@@ -196,7 +175,7 @@ impl Binder<'_> {
                 let is_costly = || is_large || is_volatile_plan(&relation.plan);
                 let is_once = has_several_plans(whole)
                     && is_costly()
-                    && reads_again(whole, &ident_name(&tree.alias.name));
+                    && reads_again(whole, &tree.alias.name.name);
                 if !is_once {
                     self.locking.borrow_mut().truncate(locking);
                     ctes.queries.push(Rc::clone(&all.queries[at]));
@@ -205,25 +184,22 @@ impl Binder<'_> {
                 self.query_part(relation)?
             };
             let before = ctes.clone();
-            ctes =
-                before.with(Cte { name: ident_name(&tree.alias.name), alias: &tree.alias, body });
+            ctes = before.with(Cte {
+                name: tree.alias.name.name.clone(),
+                alias: &tree.alias,
+                body,
+                hidden: 0,
+            });
         }
         Ok(ctes)
     }
 
     fn change_part<'t>(
         &self,
-        tree: &'t CteTree,
+        tree: &'t ast::Cte,
         seen: &Ctes<'t>,
         is_unread: bool,
     ) -> Result<CteBody<'t>> {
-        let (SetExpr::Insert(statement)
-        | SetExpr::Update(statement)
-        | SetExpr::Delete(statement)
-        | SetExpr::Merge(statement)) = tree.query.body.as_ref()
-        else {
-            return Err(BindError::unsupported("this statement in WITH"));
-        };
         let nested;
         let ctes = match &tree.query.with {
             Some(with) => {
@@ -233,7 +209,9 @@ impl Binder<'_> {
             }
             None => seen,
         };
-        let statement = self.change(statement, Some(ctes))?;
+        let statement = self
+            .change(&tree.query.body, Some(ctes))?
+            .ok_or_else(|| Report::internal("a query among the changes"))?;
         let returned = match &statement {
             BoundStatement::Insert(insert) => insert.returning.as_ref(),
             BoundStatement::Update(update) => update.returning.as_ref(),
@@ -309,41 +287,24 @@ impl Binder<'_> {
 
 /// Whether a statement changes or locks rows.
 fn has_several_plans(query: &Query) -> bool {
-    changes(&query.body)
+    query.is_dml()
         || !query.locks.is_empty()
-        || query.with.iter().flat_map(|with| &with.cte_tables).any(is_change)
-}
-
-/// A WITH query that changes rows.
-pub fn is_change(cte: &CteTree) -> bool {
-    changes(&cte.query.body)
-}
-
-fn changes(body: &SetExpr) -> bool {
-    matches!(body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_))
+        || query.with.iter().flat_map(|with| &with.queries).any(|cte| cte.query.is_dml())
 }
 
 /// Whether a query may read a relation more than once: it names it twice, or in a subquery that may
 /// run for each row.
 fn reads_again(whole: &Query, name: &str) -> bool {
-    let in_subquery = |tree: &Tree| match tree {
-        Tree::Subquery(subquery) | Tree::Exists { subquery, .. } if reads(subquery, name) > 0 => {
-            ControlFlow::Break(())
-        }
-        _ => ControlFlow::Continue(()),
-    };
-    reads(whole, name) > 1 || visit_expressions(whole, in_subquery).is_break()
+    let in_subquery = |tree: &Tree| matches!(&tree.kind, Kind::Subquery(query) | Kind::Exists(query) if reads(query, name) > 0);
+    reads(whole, name) > 1 || visit::any(whole, in_subquery)
 }
 
 /// How often a relation is named.
-fn reads(part: &impl Visit, name: &str) -> usize {
+fn reads(query: &Query, name: &str) -> usize {
     let mut count = 0;
-    let _: ControlFlow<()> = visit_relations(part, |relation| {
-        count += usize::from(
-            relation.0.len() == 1
-                && relation.0[0].as_ident().is_some_and(|ident| ident_name(ident) == name),
-        );
-        ControlFlow::Continue(())
+    visit::find_source(query, |source| {
+        count += usize::from(named(source, name).is_some());
+        None::<()>
     });
     count
 }

@@ -5,15 +5,15 @@ use datafusion::logical_expr::{Expr, LogicalPlan, SortExpr, lit};
 use functions::collation::Derivation;
 use functions::resolve::{self, SortKey};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Distinct as DistinctTree, Expr as Tree};
-use syntax::ident::ident_name;
+use syntax::ast::{Expr as Tree, Kind};
 
 use crate::context::Binder;
 use crate::context::relation::{Output, Relation, filter};
 use crate::error::{BindError, Result};
-use crate::expr::unnested;
+use crate::expr::positions::at_beginning;
+
 use crate::query::select::{Expressions, OrderItem};
-use crate::query::{constant, sorted};
+use crate::query::sorted;
 
 /// The index of an output that rows are sorted by, whether descending, and whether NULLs come
 /// first.
@@ -24,7 +24,7 @@ impl Binder<'_> {
         &self,
         plan: LogicalPlan,
         parts: Expressions,
-        distinct: Option<&DistinctTree>,
+        distinct: Option<&[Tree]>,
         keeps_open: bool,
     ) -> Result<Relation> {
         let visible = parts.outputs.len();
@@ -35,7 +35,7 @@ impl Binder<'_> {
             |output: &Output| keeps_parameters && resolve::is_open_parameter(&output.value);
         // What is sorted or compared is a text by then.
         let is_compared = |at: usize| {
-            matches!(distinct, Some(DistinctTree::Distinct))
+            matches!(distinct, Some([]))
                 || parts
                     .order
                     .iter()
@@ -104,11 +104,15 @@ impl Binder<'_> {
         clause: &str,
         outputs: &[Output],
     ) -> Result<Option<usize>> {
-        let refused = |code, message: String| {
-            Err(self.at_beginning(unnested(tree), BindError::new(code, message)))
-        };
-        if let Some(written) = constant(unnested(tree)) {
-            return match written.parse::<i32>().map(|number| (number, usize::try_from(number))) {
+        let refused =
+            |code, message: String| Err(at_beginning(tree, BindError::new(code, message)));
+        if let Kind::Literal(_) = tree.kind {
+            return match tree
+                .as_number()
+                .unwrap_or_default()
+                .parse::<i32>()
+                .map(|number| (number, usize::try_from(number)))
+            {
                 Ok((_, Ok(position))) if (1..=outputs.len()).contains(&position) => {
                     Ok(Some(position - 1))
                 }
@@ -121,8 +125,8 @@ impl Binder<'_> {
                 }
             };
         }
-        let Tree::Identifier(ident) = unnested(tree) else { return Ok(None) };
-        let name = ident_name(ident);
+        let Some(ident) = tree.as_name() else { return Ok(None) };
+        let name = ident.name.clone();
         let first = outputs.iter().position(|output| output.name == name);
         if first.is_some_and(|at| {
             outputs.iter().any(|other| other.name == name && other.value != outputs[at].value)
@@ -177,19 +181,19 @@ impl Binder<'_> {
         &self,
         relation: Relation,
         order: &[OutputOrder],
-        distinct: Option<&DistinctTree>,
+        distinct: Option<&[Tree]>,
         on: &[usize],
     ) -> Result<Relation> {
         let relation = match distinct {
-            Some(DistinctTree::Distinct) => self.distinct(relation)?,
-            Some(DistinctTree::On(trees)) if !trees.is_empty() => {
+            Some([]) => self.distinct(relation)?,
+            Some(trees) => {
                 let firsts = self.distinct_on(relation.plan, &relation.columns, on, order);
                 self.project(
-                    firsts.map_err(|error| self.at_beginning(&trees[0], error))?,
+                    firsts.map_err(|error| at_beginning(&trees[0], error))?,
                     relation.columns,
                 )?
             }
-            _ => relation,
+            None => relation,
         };
         Ok(Relation { plan: self.in_order(relation.plan, &relation.columns, order)?, ..relation })
     }

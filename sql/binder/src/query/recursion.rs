@@ -2,11 +2,10 @@
 
 use common::sqlstate::SqlState;
 use functions::resolve;
-use sqlparser::ast::{
-    Cte as CteTree, Ident, JoinOperator, Query, Select, SetExpr, SetOperator, SetQuantifier,
-    TableFactor, TableWithJoins, Visit, With,
+use syntax::ast::{
+    Body, Cte, Expr as Tree, FromItem, GroupItem, Ident, JoinCondition, Query, Select, SetOperator,
+    Source, SourceKind, With,
 };
-use syntax::ident::ident_name;
 
 use crate::context::Binder;
 use crate::context::ctes::{definition, in_order_of_need, named, names, reference};
@@ -44,8 +43,7 @@ impl ReferenceContext {
 }
 
 /// Searches one query for self-references.
-struct Search<'b, 'a> {
-    binder: &'b Binder<'a>,
+struct Search<'b> {
     name: &'b str,
     found: usize,
 }
@@ -54,54 +52,45 @@ impl Binder<'_> {
     /// Refuses circles of several queries, and queries that name themselves where PostgreSQL allows
     /// it not.
     pub(crate) fn check_recursion(&self, with: &With) -> Result<()> {
-        if !with.recursive {
+        if !with.is_recursive {
             return Ok(());
         }
         let ordered = in_order_of_need(with);
         for (at, cte) in ordered.iter().enumerate() {
-            if ordered[at + 1..]
-                .iter()
-                .any(|later| names(&cte.query, &ident_name(&later.alias.name)))
-            {
+            if ordered[at + 1..].iter().any(|later| names(&cte.query, &later.alias.name.name)) {
                 let error = BindError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
                     "mutual recursion between WITH items is not implemented",
                 );
-                return Err(self.error_at(&cte.alias.name, error));
+                return Err(error.at(cte.alias.name.span));
             }
         }
-        with.cte_tables.iter().try_for_each(|cte| self.check_self_reference(cte))
+        with.queries.iter().try_for_each(|cte| self.check_self_reference(cte))
     }
 
-    fn check_self_reference(&self, cte: &CteTree) -> Result<()> {
-        let name = ident_name(&cte.alias.name);
+    fn check_self_reference(&self, cte: &Cte) -> Result<()> {
+        let name = cte.alias.name.name.clone();
         if !names(&cte.query, &name) {
             return Ok(());
         }
-        let SetExpr::SetOperation { left, op: SetOperator::Union, right, .. } =
-            cte.query.body.as_ref()
+        let Body::SetOperation { left, operator: SetOperator::Union, right, .. } = &cte.query.body
         else {
             let message = format!(
                 "recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] \
                  recursive-term"
             );
-            return Err(self
-                .error_at(&cte.alias.name, BindError::new(SqlState::INVALID_RECURSION, message)));
+            return Err(
+                BindError::new(SqlState::INVALID_RECURSION, message).at(cte.alias.name.span)
+            );
         };
-        let mut search = Search { binder: self, name: &name, found: 0 };
-        search.body(left, ReferenceContext::NonRecursiveTerm)?;
-        search.body(right, ReferenceContext::Fine)?;
+        let mut search = Search { name: &name, found: 0 };
+        search.query(left, ReferenceContext::NonRecursiveTerm)?;
+        search.query(right, ReferenceContext::Fine)?;
         let query = &cte.query;
         let decoration = [
-            (query.order_by.is_some(), "ORDER BY"),
-            (
-                matches!(
-                    &query.limit_clause,
-                    Some(sqlparser::ast::LimitClause::LimitOffset { offset: Some(_), .. })
-                ),
-                "OFFSET",
-            ),
-            (query.limit_clause.is_some() || query.fetch.is_some(), "LIMIT"),
+            (!query.order_by.is_empty(), "ORDER BY"),
+            (query.offset.is_some(), "OFFSET"),
+            (query.limit.is_some(), "LIMIT"),
             (!query.locks.is_empty(), "FOR UPDATE/SHARE"),
         ];
         match decoration.iter().find(|(is_there, _)| *is_there) {
@@ -114,7 +103,7 @@ impl Binder<'_> {
     }
 }
 
-impl Search<'_, '_> {
+impl Search<'_> {
     /// Checks a self-reference in its context.
     fn reference(&mut self, ident: &Ident, context: ReferenceContext) -> Result<()> {
         self.found += 1;
@@ -126,12 +115,16 @@ impl Search<'_, '_> {
             self.name,
             context.words()
         );
-        Err(self.binder.error_at(ident, BindError::new(SqlState::INVALID_RECURSION, message)))
+        Err(BindError::new(SqlState::INVALID_RECURSION, message).at(ident.span))
     }
 
-    /// A part in which relations stand in subqueries alone.
-    fn expressions(&mut self, part: &impl Visit, context: ReferenceContext) -> Result<()> {
-        match reference(part, self.name) {
+    /// Expressions, in which relations stand in subqueries alone.
+    fn expressions<'t>(
+        &mut self,
+        trees: impl IntoIterator<Item = &'t Tree>,
+        context: ReferenceContext,
+    ) -> Result<()> {
+        match trees.into_iter().find_map(|tree| reference(tree, self.name)) {
             Some(ident) => self.reference(&ident, context.or(ReferenceContext::Subquery)),
             None => Ok(()),
         }
@@ -141,19 +134,18 @@ impl Search<'_, '_> {
         if definition(query, self.name).is_some() {
             return Ok(());
         }
-        for cte in query.with.iter().flat_map(|with| &with.cte_tables) {
+        for cte in query.with.iter().flat_map(|with| &with.queries) {
             self.query(&cte.query, context)?;
         }
         self.body(&query.body, context)?;
-        self.expressions(&query.order_by, context)
+        self.expressions(query.order_by.iter().map(|item| &item.value), context)
     }
 
-    fn body(&mut self, body: &SetExpr, context: ReferenceContext) -> Result<()> {
+    fn body(&mut self, body: &Body, context: ReferenceContext) -> Result<()> {
         match body {
-            SetExpr::Select(select) => self.select(select, context),
-            SetExpr::Query(query) => self.query(query, context),
-            SetExpr::SetOperation { left, op, set_quantifier, right } => {
-                let all = *set_quantifier == SetQuantifier::All;
+            Body::Select(select) => self.select(select, context),
+            Body::SetOperation { left, operator: op, all, right } => {
+                let all = *all;
                 let (on_left, on_right) = match op {
                     SetOperator::Union => (context, context),
                     SetOperator::Intersect if all => (
@@ -161,88 +153,71 @@ impl Search<'_, '_> {
                         context.or(ReferenceContext::Intersect),
                     ),
                     SetOperator::Intersect => (context, context),
-                    SetOperator::Except | SetOperator::Minus => (
+                    SetOperator::Except => (
                         if all { context.or(ReferenceContext::Except) } else { context },
                         context.or(ReferenceContext::Except),
                     ),
                 };
-                self.body(left, on_left)?;
-                self.body(right, on_right)
+                self.query(left, on_left)?;
+                self.query(right, on_right)
             }
-            other => self.expressions(other, context),
+            Body::Values(rows) => self.expressions(rows.iter().flatten(), context),
+            _ => Ok(()),
         }
     }
 
     fn select(&mut self, select: &Select, context: ReferenceContext) -> Result<()> {
         let before = self.found;
-        self.expressions(&select.projection, context)?;
+        self.expressions(select.outputs.iter().map(|output| &output.value), context)?;
         select.from.iter().try_for_each(|item| self.item(item, context))?;
-        self.expressions(&select.selection, context)?;
-        self.expressions(&select.group_by, context)?;
+        self.expressions(&select.filter, context)?;
+        self.expressions(select.group_by.iter().flat_map(GroupItem::values), context)?;
         self.expressions(&select.having, context)?;
-        let is_direct = select.from.iter().any(|item| {
-            let factors =
-                std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation));
-            factors.into_iter().any(|factor| {
-                matches!(factor, TableFactor::Table { name, .. }
-                    if named(name, self.name).is_some())
-            })
-        });
+        let mut sources = select.from.iter().flat_map(FromItem::sources);
+        let is_direct = sources.any(|source| named(source, self.name).is_some());
         match called(select, resolve::is_aggregate).filter(|_| is_direct && self.found > before) {
             Some(ident) => {
                 let message =
                     "aggregate functions are not allowed in a recursive query's recursive term";
-                Err(self
-                    .binder
-                    .error_at(&ident, BindError::new(SqlState::INVALID_RECURSION, message)))
+                Err(BindError::new(SqlState::INVALID_RECURSION, message).at(ident.span))
             }
             None => Ok(()),
         }
     }
 
-    fn item(&mut self, item: &TableWithJoins, context: ReferenceContext) -> Result<()> {
-        let misses_left = |operator: &JoinOperator| {
-            matches!(
-                operator,
-                JoinOperator::Right(_) | JoinOperator::RightOuter(_) | JoinOperator::FullOuter(_)
-            )
-        };
-        let misses_right = |operator: &JoinOperator| {
-            matches!(
-                operator,
-                JoinOperator::Left(_) | JoinOperator::LeftOuter(_) | JoinOperator::FullOuter(_)
-            )
-        };
+    fn item(&mut self, item: &FromItem, context: ReferenceContext) -> Result<()> {
         let of_left = |start: usize| {
-            let is_missed = item.joins[start..].iter().any(|join| misses_left(&join.join_operator));
+            let is_missed = item.joins[start..].iter().any(|join| join.kind.may_miss_left());
             if is_missed { context.or(ReferenceContext::OuterJoin) } else { context }
         };
-        self.factor(&item.relation, of_left(0))?;
+        self.factor(&item.first, of_left(0))?;
         for (at, join) in item.joins.iter().enumerate() {
             let there = of_left(at + 1);
             self.factor(
-                &join.relation,
-                if misses_right(&join.join_operator) {
+                &join.right,
+                if join.kind.may_miss_right() {
                     there.or(ReferenceContext::OuterJoin)
                 } else {
                     there
                 },
             )?;
-            self.expressions(&join.join_operator, context)?;
+            if let JoinCondition::On(condition) = &join.condition {
+                self.expressions([condition], context)?;
+            }
         }
         Ok(())
     }
 
-    fn factor(&mut self, factor: &TableFactor, context: ReferenceContext) -> Result<()> {
-        match factor {
-            TableFactor::Table { name, .. } => {
-                named(name, self.name).map_or(Ok(()), |ident| self.reference(ident, context))
+    fn factor(&mut self, factor: &Source, context: ReferenceContext) -> Result<()> {
+        match &factor.kind {
+            SourceKind::Relation(..) => {
+                named(factor, self.name).map_or(Ok(()), |ident| self.reference(ident, context))
             }
-            TableFactor::Derived { subquery, .. } => self.query(subquery, context),
-            TableFactor::NestedJoin { table_with_joins, .. } => {
-                self.item(table_with_joins, context)
+            SourceKind::Subquery(query) => self.query(query, context),
+            SourceKind::Joined(item) => self.item(item, context),
+            SourceKind::Functions { calls, .. } => {
+                self.expressions(calls.iter().map(|it| &it.call), context)
             }
-            other => self.expressions(other, context),
         }
     }
 }

@@ -19,15 +19,13 @@ use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder, TableSource};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Distinct, GroupByExpr, Ident, JoinOperator, LockClause, NonBlock, ObjectName, Query, Select,
-    SetExpr, TableAlias, TableFactor, TableWithJoins,
+use syntax::ast::{
+    Alias, Body, FromItem, LockClause, LockPolicy, ObjectName, Query, RowLockStrength, Select,
+    SourceKind,
 };
-use syntax::ident::ident_name;
-use syntax::rewrite::row_lock::{self, RowLockClause, RowLockStrength};
 
 use crate::accesses::AccessKind;
-use crate::bound::{BoundLocking, BoundRowLock, LockPolicy, LockingOrigin, ROW_IDENTITY, RowCount};
+use crate::bound::{BoundLocking, BoundRowLock, LockingOrigin, ROW_IDENTITY, RowCount};
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
@@ -36,7 +34,6 @@ use crate::context::relation::{Output, Relation, one_row};
 use crate::context::scope::{Scope, ScopeRow, ScopeTable};
 use crate::error::{BindError, Result};
 use crate::given_rows;
-use crate::query::limit::has_ties;
 
 /// Stands in a plan for the rows of the statement's `number`-th locking query.
 #[derive(Debug)]
@@ -59,25 +56,15 @@ impl Binder<'_> {
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Relation> {
-        let clauses: Vec<RowLockClause> = query.locks.iter().map(row_lock::read).collect();
+        let clauses = &query.locks;
         let first = clauses[0].strength.clause();
-        let select = match query.body.as_ref() {
-            SetExpr::Select(select) => select,
-            SetExpr::SetOperation { .. } => {
-                return Err(not_allowed(first, "UNION/INTERSECT/EXCEPT"));
+        let select = match &query.body {
+            Body::Select(select) => select,
+            Body::Values(_) => {
+                let message = format!("FOR {first} cannot be applied to VALUES");
+                return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
-            SetExpr::Values(_) => {
-                return Err(BindError::new(
-                    SqlState::FEATURE_NOT_SUPPORTED,
-                    format!("FOR {first} cannot be applied to VALUES"),
-                ));
-            }
-            SetExpr::Query(inner) => {
-                let whole = super::with_outer_clauses(inner, query)?;
-                let with = whole.with.clone().or_else(|| query.with.clone());
-                return self.locking_query(&Query { with, ..whole }, outer, ctes);
-            }
-            _ => return Err(BindError::unsupported(format!("FOR {first} of this query"))),
+            _ => return Err(not_allowed(first, "UNION/INTERSECT/EXCEPT")),
         };
         check_select(select, first)?;
         let own;
@@ -88,7 +75,7 @@ impl Binder<'_> {
             }
             None => ctes,
         };
-        let select = &with_inherited(select, query, &clauses);
+        let select = &with_inherited(select, clauses);
         let no_scope = Scope::default();
         let env = Environment::new(&no_scope, outer, ctes, "LIMIT");
         let mut locks = Vec::new();
@@ -97,11 +84,15 @@ impl Binder<'_> {
         let names = if clauses.iter().any(|clause| clause.tables.is_empty()) {
             Vec::new()
         } else {
-            clauses.iter().flat_map(|clause| &clause.tables).map(ident_name).collect()
+            clauses
+                .iter()
+                .flat_map(|clause| &clause.tables)
+                .map(|it| it.last().to_owned())
+                .collect()
         };
         let names = self.locked_names.replace(names);
         let bound = self.select_with_rows(select, query, outer, ctes, first, |scope| {
-            let rows = self.lock_targets(scope, select, &clauses, &mut locks)?;
+            let rows = self.lock_targets(scope, select, clauses, &mut locks)?;
             // What a cursor keeps of each, and then the row's full identity.
             let of_cursor = |row: &[Output]| [row[0].clone(), row[2].clone()];
             let keys: Vec<Output> = if with_keys {
@@ -115,17 +106,11 @@ impl Binder<'_> {
         self.locked_names.replace(names);
         let mut relation = bound?;
         let [mut offset, mut limit] = self.row_counts(query, &env)?;
-        if has_ties(query) {
+        if query.with_ties {
             relation = self.limit_by_number(relation, limit.take(), offset.take(), true)?;
         }
         relation.columns.truncate(relation.columns.len() - ROW_IDENTITY * locks.len());
-        self.substitute_locked_rows(
-            self.origin(query, select),
-            relation,
-            locks,
-            [limit, offset],
-            outer,
-        )
+        self.substitute_locked_rows(self.origin(query), relation, locks, [limit, offset], outer)
     }
 
     /// Binds something only to look at it: the locking queries in it are not carried out.
@@ -138,17 +123,15 @@ impl Binder<'_> {
     }
 
     /// Whether the rows of a FROM item are being locked.
-    pub(crate) fn locks(&self, name: &ObjectName, alias: Option<&TableAlias>) -> bool {
+    pub(crate) fn locks(&self, name: &ObjectName, alias: Option<&Alias>) -> bool {
         let names = self.locked_names.borrow();
-        let shown =
-            alias.map(|alias| &alias.name).or_else(|| name.0.last()?.as_ident()).map(ident_name);
-        self.locks_rows.get()
-            && (names.is_empty() || shown.is_some_and(|shown| names.contains(&shown)))
+        let shown = alias.map_or(name.last(), |alias| &alias.name.name);
+        self.locks_rows.get() && (names.is_empty() || names.iter().any(|name| name == shown))
     }
 
-    fn origin(&self, query: &Query, select: &Select) -> Arc<LockingOrigin> {
-        let (views, span) = (self.owners.borrow().clone(), select.select_token.0.span);
-        Arc::new(LockingOrigin { views, span, query: query.clone() })
+    fn origin(&self, query: &Query) -> Arc<LockingOrigin> {
+        let (views, offset) = (self.owners.borrow().clone(), query.span.start());
+        Arc::new(LockingOrigin { views, offset, query: query.clone() })
     }
 
     /// Adds a locking query to the statement, unless it has been bound before; returns its number.
@@ -272,7 +255,7 @@ impl Binder<'_> {
             as_row: None,
         };
         let (plan, rows) = self.unnest(one_row(), vec![set], false)?;
-        let fields = super::select_list::row_outputs(&rows[0].value)?;
+        let fields = crate::expr::rows::row_outputs(&rows[0].value)?;
         let outputs = fields
             .into_iter()
             .zip(columns)
@@ -286,7 +269,7 @@ impl Binder<'_> {
         &self,
         scope: &Scope,
         select: &Select,
-        clauses: &[RowLockClause],
+        clauses: &[LockClause],
         locks: &mut Vec<BoundRowLock>,
     ) -> Result<Vec<Output>> {
         let mut nullable = Vec::new();
@@ -312,7 +295,7 @@ impl Binder<'_> {
                     );
                     return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, what));
                 }
-                let policy = policy_of(clause);
+                let policy = clause.policy;
                 match chosen.iter_mut().find(|(other, ..)| other.reference == row.reference) {
                     Some((_, strength, before)) => {
                         *strength = (*strength).max(clause.strength);
@@ -348,35 +331,34 @@ impl Binder<'_> {
     fn named_tables<'s>(
         &self,
         scope: &'s Scope,
-        clause: &RowLockClause,
+        clause: &LockClause,
     ) -> Result<Vec<&'s ScopeTable>> {
-        let find = |ident: &Ident| {
-            let name = ident_name(ident);
+        let find = |written: &ObjectName| {
+            let Some(ident) = written.single() else {
+                let message = format!(
+                    "FOR {} must specify unqualified relation names",
+                    clause.strength.clause()
+                );
+                return Err(BindError::new(SqlState::SYNTAX_ERROR, message).at(written.span()));
+            };
+            let name = ident.name.clone();
             scope.tables.iter().find(|table| table.name == name).ok_or_else(|| {
                 let message = format!(
                     "relation \"{name}\" in FOR {} clause not found in FROM clause",
                     clause.strength.clause()
                 );
-                self.error_at(ident, BindError::new(SqlState::UNDEFINED_TABLE, message))
+                BindError::new(SqlState::UNDEFINED_TABLE, message).at(ident.span)
             })
         };
         clause.tables.iter().map(find).collect()
     }
 }
 
-fn no_table(clause: &RowLockClause, name: &str) -> BindError {
+fn no_table(clause: &LockClause, name: &str) -> BindError {
     BindError::unsupported(format!(
         "FOR {} OF \"{name}\", which is no table,",
         clause.strength.clause()
     ))
-}
-
-fn policy_of(clause: &RowLockClause) -> LockPolicy {
-    match clause.nonblock {
-        Some(NonBlock::Nowait) => LockPolicy::NoWait,
-        Some(NonBlock::SkipLocked) => LockPolicy::SkipLocked,
-        None => LockPolicy::Wait,
-    }
 }
 
 fn not_allowed(clause: &str, with: &str) -> BindError {
@@ -388,12 +370,10 @@ fn not_allowed(clause: &str, with: &str) -> BindError {
 
 /// Checks the clauses of a SELECT; aggregates and the like are found when it is bound.
 fn check_select(select: &Select, clause: &str) -> Result<()> {
-    if matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_))) {
+    if select.distinct.is_some() {
         return Err(not_allowed(clause, "DISTINCT clause"));
     }
-    if !matches!(&select.group_by, GroupByExpr::Expressions(items, modifiers)
-        if items.is_empty() && modifiers.is_empty())
-    {
+    if !select.group_by.is_empty() {
         return Err(not_allowed(clause, "GROUP BY clause"));
     }
     if select.having.is_some() {
@@ -421,76 +401,40 @@ pub(crate) fn check_calls(
 }
 
 /// The names of the tables whose rows an outer join may leave out.
-fn nullable_names(item: &TableWithJoins, is_nullable: bool, names: &mut Vec<String>) {
+fn nullable_names(item: &FromItem, is_nullable: bool, names: &mut Vec<String>) {
     // A join makes nullable what stands left of it, too.
-    let left_is = |at: usize| {
-        item.joins[at..].iter().any(|j| {
-            matches!(
-                j.join_operator,
-                JoinOperator::Right(_) | JoinOperator::RightOuter(_) | JoinOperator::FullOuter(_)
-            )
-        })
-    };
-    factor_names(&item.relation, is_nullable || left_is(0), names);
-    for (at, join) in item.joins.iter().enumerate() {
-        let right_is = matches!(
-            join.join_operator,
-            JoinOperator::Left(_) | JoinOperator::LeftOuter(_) | JoinOperator::FullOuter(_)
-        );
-        factor_names(&join.relation, is_nullable || right_is || left_is(at + 1), names);
-    }
-}
-
-fn factor_names(factor: &TableFactor, is_nullable: bool, names: &mut Vec<String>) {
-    let mut alias_or = |alias: &Option<TableAlias>, name: Option<&Ident>| {
-        let ident = alias.as_ref().map(|alias| &alias.name).or(name);
-        if is_nullable {
-            names.extend(ident.map(ident_name));
+    let left_is = |at: usize| item.joins[at..].iter().any(|join| join.kind.may_miss_left());
+    let joined = item.joins.iter().enumerate();
+    let others = joined.map(|(at, join)| join.kind.may_miss_right() || left_is(at + 1));
+    for (source, is_missed) in item.sources().zip([left_is(0)].into_iter().chain(others)) {
+        match &source.kind {
+            SourceKind::Joined(item) => nullable_names(item, is_nullable || is_missed, names),
+            _ if is_nullable || is_missed => names.extend(source.name().map(|it| it.name.clone())),
+            _ => {}
         }
-    };
-    match factor {
-        TableFactor::Table { name, alias, .. } => {
-            alias_or(alias, name.0.last().and_then(|part| part.as_ident()))
-        }
-        TableFactor::Derived { alias, .. } => alias_or(alias, None),
-        TableFactor::NestedJoin { table_with_joins, .. } => {
-            nullable_names(table_with_joins, is_nullable, names)
-        }
-        _ => {}
     }
 }
 
 /// The SELECT, with the clauses of its query in those subqueries of FROM that they are about: these
 /// lock their own rows.
-fn with_inherited(select: &Select, query: &Query, clauses: &[RowLockClause]) -> Select {
+fn with_inherited(select: &Select, clauses: &[LockClause]) -> Select {
     let mut select = select.clone();
-    for item in &mut select.from {
-        let factors = std::iter::once(&mut item.relation)
-            .chain(item.joins.iter_mut().map(|join| &mut join.relation));
-        for factor in factors {
-            let TableFactor::Derived { subquery, alias, .. } = factor else { continue };
-            let name = alias.as_ref().map(|alias| ident_name(&alias.name));
-            let is_about = |clause: &RowLockClause| {
-                clause.tables.is_empty()
-                    || clause.tables.iter().any(|t| Some(ident_name(t)) == name)
-            };
-            let about = query.locks.iter().zip(clauses).filter(|(_, clause)| is_about(clause));
-            subquery.locks.extend(about.map(|(lock, _)| LockClause {
-                // The strength alone.
-                of: lock.of.as_ref().map(|of| ObjectName(of.0.iter().take(1).cloned().collect())),
-                ..lock.clone()
-            }));
+    for FromItem { first, joins } in &mut select.from {
+        for source in [first].into_iter().chain(joins.iter_mut().map(|join| &mut join.right)) {
+            let SourceKind::Subquery(query) = &mut source.kind else { continue };
+            let name = source.alias.as_ref().map(|alias| &alias.name);
+            let about = clauses.iter().filter(|clause| {
+                clause.tables.is_empty() || clause.tables.iter().any(|it| it.single() == name)
+            });
+            query.locks.extend(about.map(|clause| LockClause { tables: Vec::new(), ..*clause }));
         }
     }
     select
 }
 
 fn is_derived(select: &Select, name: &str) -> bool {
-    let factors = select.from.iter().flat_map(|item| {
-        std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation))
-    });
-    factors.into_iter().any(|factor| {
-        matches!(factor, TableFactor::Derived { alias: Some(alias), .. }
-            if ident_name(&alias.name) == name)
+    select.from.iter().flat_map(FromItem::sources).any(|source| {
+        matches!(source.kind, SourceKind::Subquery(_))
+            && source.name().is_some_and(|it| it.name == name)
     })
 }

@@ -6,14 +6,14 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use syntax::ast::visit::reading::{Visitor, walk_expr};
 
 use common::types::Scalar;
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, Filter, Limit, LogicalPlan, Projection, Sort, SortExpr};
 use functions::resolve::SortKey;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Expr as Tree, Ident, Query, Select, Visit, Visitor};
-use syntax::ident::ident_name;
+use syntax::ast::{Expr as Tree, Ident, Query, Select};
 
 use crate::context::Binder;
 use crate::context::relation::result_column;
@@ -94,38 +94,22 @@ pub(crate) fn key(key: &SortExpr) -> SortKey {
 /// The name of the first function of a kind that a SELECT calls in its list or in HAVING, not in
 /// subqueries and not over a window.
 pub(crate) fn called(select: &Select, is_one: fn(&str) -> bool) -> Option<Ident> {
-    struct Calls {
-        depth: usize,
-        is_one: fn(&str) -> bool,
-    }
+    struct Calls(fn(&str) -> bool);
     impl Visitor for Calls {
         type Break = Ident;
 
-        fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<Ident> {
-            self.depth += 1;
+        fn query(&mut self, _: &Query) -> ControlFlow<Ident> {
             ControlFlow::Continue(())
         }
 
-        fn post_visit_query(&mut self, _: &Query) -> ControlFlow<Ident> {
-            self.depth -= 1;
-            ControlFlow::Continue(())
-        }
-
-        fn pre_visit_expr(&mut self, part: &Tree) -> ControlFlow<Ident> {
-            let Tree::Function(call) = part else { return ControlFlow::Continue(()) };
-            match call.name.0.last().and_then(|part| part.as_ident()) {
-                Some(name)
-                    if self.depth == 0
-                        && call.over.is_none()
-                        && (self.is_one)(&ident_name(name)) =>
-                {
-                    ControlFlow::Break(name.clone())
-                }
-                _ => ControlFlow::Continue(()),
-            }
+        fn expr(&mut self, part: &Tree) -> ControlFlow<Ident> {
+            let name =
+                part.as_call().filter(|call| call.over.is_none()).and_then(|it| it.name.0.last());
+            name.filter(|name| self.0(&name.name))
+                .cloned()
+                .map_or_else(|| walk_expr(self, part), ControlFlow::Break)
         }
     }
-    let mut search = Calls { depth: 0, is_one };
-    let in_list = select.projection.visit(&mut search).break_value();
-    in_list.or_else(|| select.having.visit(&mut search).break_value())
+    let mut trees = select.outputs.iter().map(|output| &output.value).chain(&select.having);
+    trees.find_map(|tree| Calls(is_one).expr(tree).break_value())
 }

@@ -14,9 +14,8 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::{Expr, LogicalPlan, Window};
 use functions::resolve::{self, AggregateCall};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Distinct as DistinctTree, Expr as Tree, GroupByExpr, OrderBy, Query, Select, SelectItem,
-};
+use syntax::ast::{Expr as Tree, Query, Select, SortItem};
+use syntax::position::Span;
 
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
@@ -26,8 +25,9 @@ use crate::context::relation::{Output, Relation, filter, result_column};
 use crate::context::scope::Scope;
 use crate::context::sort_keys::{depends_on_order, direction, sorted_by};
 use crate::error::{BindError, Result};
+use crate::expr::positions::at_beginning;
 use crate::query::grouping::Grouping;
-use crate::query::order_expressions;
+
 use crate::query::row_order::called;
 
 /// One ORDER BY item, bound: an output column by index, or an expression of its own.
@@ -61,11 +61,11 @@ impl OrderItem {
 }
 
 impl Binder<'_> {
-    /// A SELECT, with the ORDER BY of the query that it is the body of, if there is one.
+    /// A SELECT, with the ORDER BY of the query that it is the body of.
     pub(crate) fn select(
         &self,
         select: &Select,
-        query: Option<&Query>,
+        query: &Query,
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Relation> {
@@ -83,22 +83,25 @@ impl Binder<'_> {
         clause: &str,
         mut rows: impl FnMut(&Scope) -> Result<Vec<Output>>,
     ) -> Result<Relation> {
-        self.select_rows(select, Some(query), outer, ctes, Some((clause, &mut rows)))
+        self.select_rows(select, query, outer, ctes, Some((clause, &mut rows)))
     }
 
     fn select_rows(
         &self,
         select: &Select,
-        query: Option<&Query>,
+        query: &Query,
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
         locking: Option<(&str, RowColumns<'_>)>,
     ) -> Result<Relation> {
         let keeps_open = self.keeps_open.take();
-        reject_foreign_clauses(select)?;
+        if let Some((_, name)) = &select.into {
+            let message = "SELECT ... INTO is not allowed here";
+            return Err(BindError::new(SqlState::SYNTAX_ERROR, message).at(name.span()));
+        }
         let source = self.sources(&select.from, outer, ctes)?;
         let (mut plan, collected) = self.with_row_order(select, source.plan)?;
-        let named_windows = self.named_windows(&select.named_window)?;
+        let named_windows = crate::expr::windows::named_windows(&select.windows)?;
         let env = Environment {
             collected: Some(&collected),
             aggregates_allowed: true,
@@ -107,20 +110,15 @@ impl Binder<'_> {
             named_windows: &named_windows,
             ..Environment::new(&source.scope, outer, ctes, "SELECT")
         };
-        let outputs = self.select_list(&select.projection, &env)?;
-        if let Some(condition) = &select.selection {
+        let outputs = self.select_list(&select.outputs, &env)?;
+        if let Some(condition) = &select.filter {
             let env = Environment::new(&source.scope, outer, ctes, "WHERE").filtering();
             let holds = self.with_full_tids(self.condition(condition, &env, "WHERE")?, &[&plan]);
             plan = filter(plan, holds)?;
         }
-        let mut parts = self.expressions(
-            select,
-            outputs,
-            query.and_then(|query| query.order_by.as_ref()),
-            &env,
-        )?;
+        let mut parts = self.expressions(select, outputs, &query.order_by, &env)?;
         let grouping = self.grouping(select, &mut parts.outputs, &env)?;
-        query.into_iter().try_for_each(|query| self.refuse_own_columns(query, &env))?;
+        self.refuse_own_columns(query, &env)?;
         self.check_windows(&env)?;
         let is_grouped = grouping.is_some()
             || parts.having.is_some()
@@ -136,12 +134,12 @@ impl Binder<'_> {
             )?;
             parts.outputs.extend(rows(&source.scope)?);
         }
-        let with_ties = query.is_some_and(super::limit::has_ties);
+        let with_ties = query.with_ties;
         if is_grouped {
             let grouping = grouping.unwrap_or_default();
             plan = self.grouped(plan, grouping, &mut parts, &collected, &source.scope)?;
         } else if !with_ties {
-            plan = self.inherit_order(plan, &mut parts, select.distinct.as_ref())?;
+            plan = self.inherit_order(plan, &mut parts, select.distinct.as_deref())?;
         }
         if parts.windows.iter().any(has_set) {
             plan = self.with_sets(plan, &mut parts)?.0;
@@ -150,7 +148,7 @@ impl Binder<'_> {
             plan = with_windows(plan, &mut parts)?;
         }
         plan = parts.export(plan)?;
-        let mut distinct = select.distinct.as_ref();
+        let mut distinct = select.distinct.as_deref();
         if !parts.sets.is_empty() {
             if parts.is_distinct_before_sets() {
                 (plan, distinct) = (self.first_of_each(plan, &mut parts)?, None);
@@ -242,15 +240,12 @@ impl Binder<'_> {
         plan: LogicalPlan,
     ) -> Result<(LogicalPlan, Collected)> {
         let numbered = if called(select, depends_on_order).is_some() {
-            self.numbered_by_sort(
-                &self.in_inherited_order(plan.clone(), select.selection.is_some())?,
-            )?
+            self.numbered_by_sort(&self.in_inherited_order(plan.clone(), select.filter.is_some())?)?
         } else {
             None
         };
         let (numbered, row_order) = numbered.unzip();
-        let has_groups = matches!(&select.group_by, GroupByExpr::Expressions(items, _)
-            if !items.is_empty());
+        let has_groups = !select.group_by.is_empty();
         Ok((numbered.unwrap_or(plan), Collected { row_order, has_groups, ..Collected::default() }))
     }
 
@@ -259,7 +254,7 @@ impl Binder<'_> {
         &self,
         select: &Select,
         outputs: Vec<Output>,
-        order: Option<&OrderBy>,
+        order: &[SortItem],
         env: &Environment<'_>,
     ) -> Result<Expressions> {
         let having = select
@@ -269,53 +264,38 @@ impl Binder<'_> {
                 self.condition(tree, &env.inside("HAVING", true, false).filtering(), "HAVING")
             })
             .transpose()?;
-        if let Some(DistinctTree::Distinct) = &select.distinct {
-            for (at, output) in outputs.iter().enumerate() {
-                resolve::check_equality(output.value.ty).map_err(|error| {
-                    match select.projection.get(at) {
-                        Some(
-                            SelectItem::UnnamedExpr(tree)
-                            | SelectItem::ExprWithAlias { expr: tree, .. },
-                        ) => self.at_beginning(tree, error.into()),
-                        _ => error.into(),
-                    }
-                })?;
-            }
+        let is_distinct = matches!(select.distinct.as_deref(), Some([]));
+        for (at, output) in outputs.iter().enumerate().filter(|_| is_distinct) {
+            let span = select.outputs.get(at).map_or(Span::NONE, |output| output.value.span);
+            resolve::check_equality(output.value.ty)
+                .map_err(|error| BindError::from(error).at(span))?;
         }
         let mut items = Vec::new();
-        if let Some(order) = order {
-            for item in order_expressions(order)? {
-                let (descending, nulls_first) = direction(item)?;
-                let bound = self.order_item(&item.expr, "ORDER BY", &outputs, env)?;
-                let value = bound.value(&outputs);
-                resolve::check_order(value.ty)
-                    .map_err(|error| self.at_beginning(&item.expr, error.into()))?;
-                if matches!(
-                    (&bound, &select.distinct),
-                    (OrderItem::Value(_), Some(DistinctTree::Distinct))
-                ) {
-                    let message =
-                        "for SELECT DISTINCT, ORDER BY expressions must appear in select list";
-                    return Err(self.at_beginning(
-                        &item.expr,
-                        BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message),
-                    ));
-                }
-                let key = sorted_by(value.clone(), item);
-                items.push((
-                    if key.collation == value.collation { bound } else { OrderItem::Value(key) },
-                    descending,
-                    nulls_first,
+        for item in order {
+            let (descending, nulls_first) = direction(item)?;
+            let bound = self.order_item(&item.value, "ORDER BY", &outputs, env)?;
+            let value = bound.value(&outputs);
+            resolve::check_order(value.ty)
+                .map_err(|error| at_beginning(&item.value, error.into()))?;
+            if is_distinct && matches!(bound, OrderItem::Value(_)) {
+                let message =
+                    "for SELECT DISTINCT, ORDER BY expressions must appear in select list";
+                return Err(at_beginning(
+                    &item.value,
+                    BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message),
                 ));
             }
+            let key = sorted_by(value.clone(), item);
+            items.push((
+                if key.collation == value.collation { bound } else { OrderItem::Value(key) },
+                descending,
+                nulls_first,
+            ));
         }
         let mut distinct_on = Vec::new();
-        if let Some(DistinctTree::On(trees)) = &select.distinct {
-            for tree in trees {
-                distinct_on.push(
-                    self.order_item(tree, "DISTINCT ON", &outputs, env)?.value(&outputs).clone(),
-                );
-            }
+        for tree in select.distinct.iter().flatten() {
+            distinct_on
+                .push(self.order_item(tree, "DISTINCT ON", &outputs, env)?.value(&outputs).clone());
         }
         Ok(Expressions {
             outputs,
@@ -461,28 +441,6 @@ fn with_drawn_keys(mut plan: LogicalPlan, calls: Vec<Expr>) -> Result<(LogicalPl
         });
     }
     Ok((plan, changed))
-}
-
-fn reject_foreign_clauses(select: &Select) -> Result<()> {
-    if select.into.is_some() {
-        return Err(BindError::new(SqlState::SYNTAX_ERROR, "SELECT ... INTO is not allowed here"));
-    }
-    let foreign = [
-        (select.top.is_some(), "TOP"),
-        (!select.lateral_views.is_empty(), "LATERAL VIEW"),
-        (select.prewhere.is_some(), "PREWHERE"),
-        (!select.connect_by.is_empty(), "CONNECT BY"),
-        (!select.cluster_by.is_empty(), "CLUSTER BY"),
-        (!select.distribute_by.is_empty(), "DISTRIBUTE BY"),
-        (!select.sort_by.is_empty(), "SORT BY"),
-        (select.qualify.is_some(), "QUALIFY"),
-        (select.value_table_mode.is_some(), "SELECT AS VALUE"),
-        (select.exclude.is_some(), "EXCLUDE"),
-    ];
-    match foreign.iter().find(|(is_there, _)| *is_there) {
-        Some((_, name)) => Err(BindError::unsupported(name)),
-        None => Ok(()),
-    }
 }
 
 /// Adds the window functions to the plan, and replaces their placeholders with the results.

@@ -10,12 +10,7 @@ use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, TableScanBuilder};
 use functions::resolve::{self, SetReturning};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Expr as Tree, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName,
-    TableAlias, TableFactor, TableFunctionArgs,
-};
-use syntax::ident::ident_name;
-use syntax::rewrite::from_items::ROWS_FROM;
+use syntax::ast::{self, Alias, SourceKind, TypedColumn};
 
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
@@ -28,11 +23,10 @@ use crate::expr::type_name::NamedType;
 use crate::query::from_clause::scope_columns;
 use crate::query::series::{Series, SeriesTable};
 
-/// A function in FROM.
+/// A function in FROM, or those of ROWS FROM.
 pub(crate) struct FunctionItem<'t> {
-    pub(crate) name: ObjectName,
-    pub(crate) args: Vec<FunctionArg>,
-    pub(crate) alias: Option<&'t TableAlias>,
+    pub(crate) calls: &'t [ast::FromCall],
+    pub(crate) alias: Option<&'t Alias>,
     pub(crate) with_ordinality: bool,
 }
 
@@ -48,51 +42,12 @@ struct FromCall {
 
 impl<'t> FunctionItem<'t> {
     /// The call of a FROM item, when it is one.
-    pub(crate) fn of(factor: &'t TableFactor) -> Option<Self> {
-        match factor {
-            TableFactor::Table { name, args: None, alias, with_ordinality, .. }
-                if is_bare(name) =>
-            {
-                Some(Self {
-                    name: name.clone(),
-                    args: Vec::new(),
-                    alias: alias.as_ref(),
-                    with_ordinality: *with_ordinality,
-                })
-            }
-            TableFactor::Function { name, args, alias, with_ordinality, .. }
-            | TableFactor::Table {
-                name,
-                args: Some(TableFunctionArgs { args, .. }),
-                alias,
-                with_ordinality,
-                ..
-            } => Some(Self {
-                name: name.clone(),
-                args: args.clone(),
-                alias: alias.as_ref(),
-                with_ordinality: *with_ordinality,
-            }),
-            TableFactor::UNNEST { alias, array_exprs, with_ordinality, .. } => {
-                let args = array_exprs
-                    .iter()
-                    .map(|e| FunctionArg::Unnamed(FunctionArgExpr::Expr(e.clone())))
-                    .collect();
-                let name = ObjectName::from(vec![Ident::new("unnest")]);
-                Some(Self { name, args, alias: alias.as_ref(), with_ordinality: *with_ordinality })
-            }
-            _ => None,
-        }
+    pub(crate) fn of(source: &'t ast::Source) -> Option<Self> {
+        let SourceKind::Functions { calls, with_ordinality, .. } = &source.kind else {
+            return None;
+        };
+        Some(Self { calls, alias: source.alias.as_ref(), with_ordinality: *with_ordinality })
     }
-}
-
-/// Whether a name is that of a function without parentheses, as `current_date`: these words name no
-/// table.
-pub(crate) fn is_bare(name: &ObjectName) -> bool {
-    let only = if let [part] = name.0.as_slice() { part.as_ident() } else { None };
-    only.is_some_and(|ident| {
-        ident.quote_style.is_none() && syntax::ident::is_bare_function(&ident_name(ident))
-    })
 }
 
 impl Binder<'_> {
@@ -105,22 +60,15 @@ impl Binder<'_> {
         keeps_left: bool,
         around: (Option<&Environment<'_>>, Option<&Ctes<'_>>),
     ) -> Result<Source> {
-        self.function_rows(left, item, keeps_left, around)
-            .map_err(|error| self.at_name(&item.name, error))
-    }
-
-    fn function_rows(
-        &self,
-        left: Source,
-        item: &FunctionItem<'_>,
-        keeps_left: bool,
-        (outer, ctes): (Option<&Environment<'_>>, Option<&Ctes<'_>>),
-    ) -> Result<Source> {
+        let (outer, ctes) = around;
         let env = Environment::new(&left.scope, outer, ctes, IN_FROM);
-        let mut calls = self.calls_of(item, &env)?;
+        let mut calls = Vec::with_capacity(item.calls.len());
+        for call in item.calls {
+            calls.extend(self.calls_of(call, &env).map_err(|error| error.at(call.call.span))?);
+        }
         let name = item
             .alias
-            .map(|alias| ident_name(&alias.name))
+            .map(|alias| alias.name.name.clone())
             .or_else(|| calls.first().map(|call| call.name.clone()))
             .unwrap_or_default();
         let (mut is_value, mut row_type) = (false, None);
@@ -176,28 +124,33 @@ impl Binder<'_> {
         Ok(Source { plan: relation.plan, scope })
     }
 
-    /// The calls of a FROM item: one, or several for ROWS FROM and for `unnest(a, b)`.
-    fn calls_of(&self, item: &FunctionItem<'_>, env: &Environment<'_>) -> Result<Vec<FromCall>> {
+    /// One function of a FROM item. `unnest(a, b)` is one call for each argument.
+    fn calls_of(&self, item: &ast::FromCall, env: &Environment<'_>) -> Result<Vec<FromCall>> {
         let cx = self.cx();
-        let routines = self.routines(&item.name)?;
+        let Some(tree) = item.call.as_call() else {
+            let set = resolve::set_of_one(resolve::settle_unknown(
+                &cx,
+                self.expression(&item.call, env)?,
+            )?);
+            let name = syntax::output_name::of(&item.call).to_owned();
+            return Ok(vec![FromCall { name, set, definitions: Vec::new(), is_populated: false }]);
+        };
+        let routines = self.routines(&tree.name)?;
         let name = match routines.first() {
             Some(routine) => routine.name.clone(),
-            None => crate::expr::call::function_name(&item.name, &self.settings)?,
+            None => crate::expr::call::function_name(&tree.name, &self.settings)?,
         };
-        if name == ROWS_FROM {
-            return self.rows_from(item, env);
-        }
-        let definitions = self.definitions(item.alias)?;
-        let record = crate::expr::routines::defined_row(item.alias, &self.settings)?;
+        let definitions = self.definitions(&item.columns)?;
+        let record = crate::expr::routines::defined_row(&item.columns, &self.settings)?;
         let call = |set| FromCall {
             name: name.clone(),
             set,
             definitions: definitions.clone(),
             is_populated: name.contains("_populate_record"),
         };
-        let given = self.given(&item.args, env)?;
+        let given = self.given_arguments(tree, env)?;
         if !routines.is_empty()
-            && let Some(found) = self.routine_call(&routines, &item.name, &given, record)?
+            && let Some(found) = self.routine_call(&routines, &tree.name, &given, record)?
         {
             if record.is_none() && found.value.ty == Scalar::Record.into() {
                 return Err(definition_list("is required for functions returning \"record\""));
@@ -243,63 +196,10 @@ impl Binder<'_> {
         sets.into_iter().map(|set| as_defined(set, record).map(call)).collect()
     }
 
-    /// ROWS FROM: several functions side by side. One that has a column definition list is parsed
-    /// as a query of it.
-    fn rows_from(&self, item: &FunctionItem<'_>, env: &Environment<'_>) -> Result<Vec<FromCall>> {
-        let mut calls = Vec::with_capacity(item.args.len());
-        for arg in &item.args {
-            let FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) = arg else {
-                return Err(BindError::new(
-                    SqlState::SYNTAX_ERROR,
-                    format!("syntax error at or near \"{arg}\""),
-                ));
-            };
-            let inner = match tree {
-                Tree::Function(Function { name, args: FunctionArguments::List(list), .. }) => {
-                    let alias = item.alias.filter(|_| item.args.len() == 1);
-                    Some(FunctionItem {
-                        name: name.clone(),
-                        args: list.args.clone(),
-                        alias,
-                        with_ordinality: false,
-                    })
-                }
-                Tree::Subquery(query) => query
-                    .body
-                    .as_select()
-                    .and_then(|select| FunctionItem::of(&select.from.first()?.relation)),
-                _ => None,
-            };
-            match inner {
-                Some(inner) => calls.extend(self.calls_of(&inner, env)?),
-                None => {
-                    let set = resolve::set_of_one(resolve::settle_unknown(
-                        &self.cx(),
-                        self.expression(tree, env)?,
-                    )?);
-                    calls.push(FromCall {
-                        name: syntax::output_name::of(tree),
-                        set,
-                        definitions: Vec::new(),
-                        is_populated: false,
-                    });
-                }
-            }
-        }
-        Ok(calls)
-    }
-
     /// The columns of a column definition list.
-    fn definitions(&self, alias: Option<&TableAlias>) -> Result<Vec<(String, NamedType)>> {
-        let typed = alias
-            .iter()
-            .flat_map(|alias| &alias.columns)
-            .filter_map(|column| Some((&column.name, column.data_type.as_ref()?)));
-        typed
-            .map(|(name, ty)| {
-                Ok((ident_name(name), crate::expr::type_name::named_type(ty, &self.settings)?))
-            })
-            .collect()
+    fn definitions(&self, columns: &[TypedColumn]) -> Result<Vec<(String, NamedType)>> {
+        let named = |it: &TypedColumn| crate::expr::type_name::named_type(&it.ty, &self.settings);
+        columns.iter().map(|column| Ok((column.name.name.clone(), named(column)?))).collect()
     }
 
     /// What FROM shows of a call's results: of rows, their columns. With `checks` they fulfil the
@@ -318,11 +218,14 @@ impl Binder<'_> {
                 only.value = self.in_domain(only.value.clone(), &only.value.ty.into(), false)?;
             }
             if only.value.ty.row_definition().is_some() {
-                columns = super::select_list::row_outputs(&only.value)?;
+                columns = crate::expr::rows::row_outputs(&only.value)?;
             }
         }
-        for (column, (_, named)) in columns.iter_mut().zip(&call.definitions).filter(|_| checks) {
-            column.value = self.in_domain(column.value.clone(), named, false)?;
+        for (column, (name, named)) in columns.iter_mut().zip(&call.definitions) {
+            column.name.clone_from(name);
+            if checks {
+                column.value = self.in_domain(column.value.clone(), named, false)?;
+            }
         }
         Ok(columns)
     }

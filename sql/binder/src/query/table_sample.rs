@@ -11,8 +11,7 @@ use functions::effects::{has_subquery, waits};
 use functions::resolve;
 use functions::routines::has_call;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Expr as Tree, TableSampleKind};
-use syntax::rewrite::table_sample::{self, Sample};
+use syntax::ast::{Expr as Tree, Sample};
 
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
@@ -29,7 +28,7 @@ impl Binder<'_> {
     pub(crate) fn sampled(
         &self,
         source: Source,
-        sample: &TableSampleKind,
+        sample: &Sample,
         (outer, ctes): (Option<&Environment<'_>>, Option<&Ctes<'_>>),
     ) -> Result<Source> {
         let row = source.scope.tables.first().and_then(|table| table.row.as_ref());
@@ -43,14 +42,16 @@ impl Binder<'_> {
                 "TABLESAMPLE clause can only be applied to tables and materialized views",
             ));
         };
-        let Sample { method, arguments, seed } = written(sample)?;
-        if !matches!(method.as_str(), "bernoulli" | "system") {
+        let Sample { method, arguments, seed } = sample;
+        let method = method.dotted();
+        let method = method.strip_prefix("pg_catalog.").unwrap_or(&method);
+        if !matches!(method, "bernoulli" | "system") {
             return Err(BindError::new(
                 SqlState::UNDEFINED_OBJECT,
                 format!("tablesample method {method} does not exist"),
             ));
         }
-        let [percent] = arguments[..] else {
+        let [percent] = arguments.as_slice() else {
             let message =
                 format!("tablesample method {method} requires 1 argument, not {}", arguments.len());
             return Err(BindError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message));
@@ -65,6 +66,7 @@ impl Binder<'_> {
             "TABLESAMPLE",
         )?))?;
         let seed = seed
+            .as_ref()
             .map(|seed| {
                 self.once(resolve::sample_seed(argument(seed, Scalar::Float8, "REPEATABLE")?))
             })
@@ -148,11 +150,4 @@ impl Binder<'_> {
         let whole = float(16f64.powi(DIGITS));
         Ok(resolve::binary_operator(&cx, "/", sum, whole)?)
     }
-}
-
-/// The clause in its parts.
-pub(crate) fn written(sample: &TableSampleKind) -> Result<Sample<'_>> {
-    table_sample::read(sample).ok_or_else(|| {
-        BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"TABLESAMPLE\"")
-    })
 }

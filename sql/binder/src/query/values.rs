@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Values};
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Expr as Tree, OrderBy, Parens, Values as ValuesTree};
+use syntax::ast::{Expr as Tree, SortItem};
 
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
@@ -17,35 +17,33 @@ use crate::context::environment::Environment;
 use crate::context::relation::{Output, Relation};
 use crate::context::scope::Scope;
 use crate::error::{BindError, Result};
-use crate::query::{distinct, from_clause, order_expressions, sorted};
+use crate::expr::positions::at_beginning;
+use crate::query::{distinct, from_clause, sorted};
 
 impl Binder<'_> {
     /// VALUES as a query of its own.
     pub(crate) fn values(
         &self,
-        values: &ValuesTree,
+        values: &[Vec<Tree>],
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Relation> {
         let scope = Scope::default();
         let env = Environment::new(&scope, outer, ctes, "VALUES");
-        let mut rows = Vec::with_capacity(values.rows.len());
-        for row in &values.rows {
-            rows.push(self.entries(&row.content, &env)?);
+        let mut rows = Vec::with_capacity(values.len());
+        for row in values {
+            rows.push(self.entries(row, &env)?);
         }
         let width = rows.first().map_or(0, Vec::len);
         if let Some(other) = rows.iter().position(|row| row.len() != width) {
-            return Err(self.of_other_length(&values.rows[other]));
+            return Err(self.of_other_length(&values[other]));
         }
         let cx = self.cx();
         let (mut types, mut collations) = (Vec::with_capacity(width), Vec::with_capacity(width));
         for at in 0..width {
             let column: Vec<TypedExpr> = rows.iter().map(|row| row[at].clone()).collect();
-            let trees: Vec<&Tree> = values
-                .rows
-                .iter()
-                .filter_map(|row| row.content.get(at).or(row.content.last()))
-                .collect();
+            let trees: Vec<&Tree> =
+                values.iter().filter_map(|row| row.get(at).or(row.last())).collect();
             collations.push(functions::collation::common_collation(&column)?);
             types.push(self.common_type(&trees, &column, "VALUES")?);
         }
@@ -67,10 +65,10 @@ impl Binder<'_> {
         self.renamed(plan, named.collect())
     }
 
-    pub(crate) fn of_other_length(&self, row: &Parens<Vec<Tree>>) -> BindError {
+    pub(crate) fn of_other_length(&self, row: &[Tree]) -> BindError {
         let error =
             BindError::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length");
-        row.content.first().into_iter().fold(error, |error, tree| self.at_beginning(tree, error))
+        row.first().into_iter().fold(error, |error, tree| at_beginning(tree, error))
     }
 
     /// Rows of expressions without columns, all cast to `types` already.
@@ -118,10 +116,12 @@ impl Binder<'_> {
     pub(super) fn order_values(
         &self,
         relation: Relation,
-        order: Option<&OrderBy>,
+        order: &[SortItem],
         env: &Environment<'_>,
     ) -> Result<Relation> {
-        let Some(order) = order else { return Ok(relation) };
+        if order.is_empty() {
+            return Ok(relation);
+        }
         let columns = from_clause::scope_columns(&relation)?;
         let scope = Scope {
             tables: vec![crate::context::scope::ScopeTable {
@@ -131,11 +131,11 @@ impl Binder<'_> {
             }],
         };
         let mut keys = Vec::new();
-        for item in order_expressions(order)? {
-            let value = match self.output_meant(&item.expr, "ORDER BY", &relation.columns)? {
+        for item in order {
+            let value = match self.output_meant(&item.value, "ORDER BY", &relation.columns)? {
                 Some(at) => relation.columns[at].value.clone(),
                 None => self.expression(
-                    &item.expr,
+                    &item.value,
                     &Environment::new(&scope, env.outer, env.ctes, "ORDER BY"),
                 )?,
             };

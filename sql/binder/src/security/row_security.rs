@@ -14,8 +14,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use functions::effects::{has_part, subquery_of};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{SetExpr, Statement, TableFactor};
-use syntax::parse::{Syntax, parse_expression, parse_generated};
+use syntax::parse::{parse_expression, parse_query};
 
 use crate::bound::{ConflictAction, OnConflict};
 use crate::context::Binder;
@@ -354,16 +353,10 @@ impl Binder<'_> {
         purpose: Purpose,
     ) -> Result<Expr> {
         let wrong = || BindError::unsupported("a policy of this form");
-        let parsed = parse_generated(&text.query)?.into_iter().next();
-        let Some(Syntax::Statement(tree)) = parsed.as_ref().map(|parsed| &parsed.syntax) else {
-            return Err(wrong());
-        };
-        let Statement::Query(query) = tree.as_ref() else { return Err(wrong()) };
-        let SetExpr::Select(select) = query.body.as_ref() else { return Err(wrong()) };
-        let (Some(condition), [item]) = (&select.selection, select.from.as_slice()) else {
-            return Err(wrong());
-        };
-        let TableFactor::Table { name, .. } = &item.relation else { return Err(wrong()) };
+        let query = parse_query(&text.query)?;
+        let select = query.as_select().ok_or_else(wrong)?;
+        let condition = select.filter.as_ref().ok_or_else(wrong)?;
+        let name = select.from.first().and_then(|item| item.first.relation()).ok_or_else(wrong)?;
         let through = self.owners.borrow().last().copied();
         let before = self.reads_of(info.oid, through);
         self.views.borrow_mut().push(Arc::clone(text));

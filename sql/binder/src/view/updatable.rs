@@ -8,16 +8,15 @@
 use std::sync::Arc;
 
 use common::composites::RowType;
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Distinct, GroupByExpr, Query, Select, SetExpr, TableFactor};
-use syntax::embedded::Step;
-use syntax::ident::ident_name;
+use syntax::ast::{Body, Query, Select, SourceKind, Step};
+use syntax::position::Span;
 
 use crate::accesses::AccessKind;
 use crate::bound::{BoundReturning, ConflictAction, OnConflict};
@@ -313,7 +312,7 @@ impl Binder<'_> {
         change: ViewChange,
     ) -> Result<ViewTarget> {
         let refused = |why: &str| change.refused(&info.name, why);
-        let query = super::query_of(view)?;
+        let query = syntax::parse::parse_query(&view.query)?;
         let select = simple_query(&query).map_err(refused)?;
         self.views.borrow_mut().push(Arc::clone(view));
         self.owners.borrow_mut().push(info.oid);
@@ -333,14 +332,14 @@ impl Binder<'_> {
         const SINGLE: &str = "Views that do not select from a single table or view";
         let refused = |why: &str| change.refused(&info.name, why);
         let [item] = select.from.as_slice() else { return Err(refused(SINGLE)) };
-        let TableFactor::Table { name, args: None, sample: None, alias, .. } = &item.relation
+        let (SourceKind::Relation(relation, None), alias) = (&item.first.kind, &item.first.alias)
         else {
             return Err(refused(SINGLE));
         };
         if !item.joins.is_empty() {
             return Err(refused(SINGLE));
         }
-        let inner = self.relation(name)?;
+        let inner = self.relation(relation)?;
         let beneath = match (inner.kind, &inner.view) {
             (RelationKind::Table, _) => None,
             // Triggers change it: to this view it is a table.
@@ -353,9 +352,9 @@ impl Binder<'_> {
             if let Some(beneath) = &beneath {
                 beneath.show_in(table);
             }
-            self.named_as_in_view(name, &inner, table)?;
+            self.named_as_in_view(&relation.name, &inner, table)?;
             if let Some(alias) = alias {
-                table.name = ident_name(&alias.name);
+                table.name = alias.name.name.clone();
                 table.schema = None;
                 rename_scope(table, alias)?;
             }
@@ -400,8 +399,9 @@ impl Binder<'_> {
         change: ViewChange,
     ) -> Result<Vec<ViewColumn>> {
         let env = Environment::new(scope, None, None, "SELECT");
-        let outputs = self.select_list(&select.projection, &env).map_err(|error| {
+        let outputs = self.select_list(&select.outputs, &env).map_err(|error| {
             let report = common::error::SqlError::report(&error);
+            let is_misplaced = matches!(report.kind.as_deref(), Some(ErrorKind::InClause { .. }));
             match report.sqlstate {
                 SqlState::GROUPING_ERROR => {
                     change.refused(&info.name, "Views that return aggregate functions")
@@ -409,7 +409,7 @@ impl Binder<'_> {
                 SqlState::WINDOWING_ERROR => {
                     change.refused(&info.name, "Views that return window functions")
                 }
-                SqlState::FEATURE_NOT_SUPPORTED if report.message.contains("set-returning") => {
+                SqlState::FEATURE_NOT_SUPPORTED if is_misplaced => {
                     change.refused(&info.name, "Views that return set-returning functions")
                 }
                 _ => error,
@@ -428,7 +428,7 @@ impl Binder<'_> {
     }
 
     fn view_condition(&self, select: &Select, scope: &Scope) -> Result<Option<Expr>> {
-        let Some(tree) = &select.selection else { return Ok(None) };
+        let Some(tree) = &select.filter else { return Ok(None) };
         let condition = self.condition(
             tree,
             &Environment::new(scope, None, None, "WHERE").filtering(),
@@ -452,22 +452,17 @@ fn shape(info: &RelationInfo, base: &RelationInfo, columns: &[ViewColumn]) -> Re
 
 /// The SELECT of a query that gives a row for each row that it reads; otherwise the obstacle.
 fn simple_query(query: &Query) -> std::result::Result<&Select, &'static str> {
-    let select = match query.body.as_ref() {
-        SetExpr::Select(select) => select,
-        SetExpr::SetOperation { .. } => return Err("Views containing UNION, INTERSECT, or EXCEPT"),
+    let select = match &query.body {
+        Body::Select(select) => select,
+        Body::SetOperation { .. } => return Err("Views containing UNION, INTERSECT, or EXCEPT"),
         _ => return Err("Views that do not select from a single table or view"),
     };
-    let grouped =
-        !matches!(&select.group_by, GroupByExpr::Expressions(items, _) if items.is_empty());
     let forms = [
-        (
-            matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_))),
-            "Views containing DISTINCT",
-        ),
-        (grouped, "Views containing GROUP BY"),
+        (select.distinct.is_some(), "Views containing DISTINCT"),
+        (!select.group_by.is_empty(), "Views containing GROUP BY"),
         (select.having.is_some(), "Views containing HAVING"),
         (query.with.is_some(), "Views containing WITH"),
-        (query.limit_clause.is_some() || query.fetch.is_some(), "Views containing LIMIT or OFFSET"),
+        (query.is_limited(), "Views containing LIMIT or OFFSET"),
     ];
     match forms.iter().find(|(is_there, _)| *is_there) {
         Some((_, why)) => Err(why),
@@ -476,13 +471,13 @@ fn simple_query(query: &Query) -> std::result::Result<&Select, &'static str> {
 }
 
 /// What an INSERT writes to: a column, or a column in a row of it.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub(crate) struct InsertTarget {
     pub(crate) at: usize,
     /// What leads to a part of it.
     pub(crate) steps: Vec<Step>,
     /// Where it is named.
-    pub(crate) position: Option<u32>,
+    pub(crate) span: Span,
 }
 
 pub(crate) fn assigned_twice(column: &ColumnInfo) -> BindError {
@@ -500,7 +495,7 @@ pub fn updatable_columns(
     settings: &SessionSettings,
 ) -> Result<Vec<bool>> {
     let parameters = ParameterTypes::default();
-    let binder = Binder::new(view, settings, &parameters, "");
+    let binder = Binder::new(view, settings, &parameters, 0);
     let Some(query) = &info.view else { return Ok(Vec::new()) };
     let target = binder.view_target(info, query, ViewChange::Update)?;
     Ok((0..info.columns.len()).map(|at| target.is_updatable(at)).collect())

@@ -37,7 +37,7 @@ fn evaluate(text: &str) -> String {
         ..SessionSettings::default()
     };
     settings.format.transaction_micros = NOW;
-    let bound = match binder::bind_expression(text, &[], Scalar::Text.into(), &settings) {
+    let bound = match binder::bind_stored(text, &[], Scalar::Text.into(), &settings) {
         Ok(bound) => bound,
         Err(error) => return format!("ERROR {} {error}", error.sqlstate()),
     };

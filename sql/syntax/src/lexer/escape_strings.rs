@@ -1,14 +1,15 @@
 //! Strings with backslashes, `E'…'`: what they say, and where they are wrong, in PostgreSQL's
 //! words.
 //!
-//! The tokenizer knows fewer escapes and reports no errors in them. It is given a text in which
-//! such strings hold nothing, as long as they were, and their values replace them in the tokens.
+//! The tokenizer knows fewer escapes and reports no errors in them. It also takes a comment after
+//! an operator for a part of that, and refuses an underscore after `).`. So it is given a text of
+//! the same length in which these are masked.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::position::char_position;
 
@@ -33,43 +34,36 @@ struct Literal {
     continues: bool,
 }
 
-/// The text for the tokenizer, and the values of the strings with escapes in it.
-pub(crate) fn without_values(text: &str) -> Result<(Cow<'_, str>, Vec<String>), Report> {
-    if !text.contains("e'") && !text.contains("E'") {
-        return Ok((Cow::Borrowed(text), Vec::new()));
-    }
-    let mut out = String::with_capacity(text.len());
-    let mut values = Vec::new();
-    let mut from = 0;
-    let mut literals = literals(text, false)
-        .into_iter()
-        .filter(|literal| literal.kind == Kind::Escapes)
-        .peekable();
-    while let Some(first) = literals.next() {
-        let (mut said, mut close) = (value(text, first)?, first.close);
-        while let Some(next) = literals.next_if(|next| next.continues) {
-            said.push_str(&value(text, next)?);
-            close = next.close;
-        }
-        out.push_str(&text[from..=first.open]);
-        values.push(said);
-        out.extend(text[first.open + 1..close].chars().map(|c| if c == '\n' { '\n' } else { 'x' }));
-        from = close;
-    }
-    out.push_str(&text[from..]);
-    Ok((Cow::Owned(out), values))
+/// The strings of a text, and the other parts that are masked, each with its filler.
+#[derive(Default)]
+struct Parts {
+    literals: Vec<Literal>,
+    masks: Vec<(Range<usize>, u8)>,
 }
 
-/// Puts the values into the tokens.
-pub(crate) fn fill(tokens: &mut [TokenWithSpan], values: Vec<String>) {
-    let mut values = values.into_iter();
-    for token in tokens {
-        if let Token::EscapedStringLiteral(text) = &mut token.token
-            && let Some(value) = values.next()
+/// The text for the tokenizer, and the values of the strings with escapes in it.
+pub(super) fn masked(text: &str) -> Result<(Cow<'_, str>, Vec<String>), Report> {
+    let is_mark = |pair: &[u8]| matches!(pair, b"e'" | b"E'" | b"--" | b"/*" | b"._");
+    if !text.as_bytes().windows(2).any(is_mark) {
+        return Ok((Cow::Borrowed(text), Vec::new()));
+    }
+    let Parts { literals, mut masks } = parts(text, false);
+    let mut values = Vec::new();
+    for chain in literals.chunk_by(|_, next| next.continues) {
+        if let (Some(first), Some(last)) = (chain.first(), chain.last())
+            && first.kind == Kind::Escapes
         {
-            *text = value;
+            values.push(chain.iter().map(|part| value(text, *part)).collect::<Result<_, _>>()?);
+            masks.push((first.open + 1..last.close, b'x'));
         }
     }
+    let mut bytes = text.as_bytes().to_vec();
+    for (range, filler) in masks {
+        bytes[range].fill(filler);
+    }
+    let masked =
+        String::from_utf8(bytes).map_err(|_| Report::internal("a mask splits a character"));
+    Ok((Cow::Owned(masked?), values))
 }
 
 /// A text that was written with `standard_conforming_strings` off, in the words of the standard:
@@ -80,7 +74,7 @@ pub fn conforming(text: &str) -> Cow<'_, str> {
     }
     let mut out = String::with_capacity(text.len() + 8);
     let mut from = 0;
-    let literals = literals(text, true);
+    let literals = parts(text, true).literals;
     for chain in literals.chunk_by(|_, next| next.continues) {
         let has_escapes = |literal: &Literal| text[literal.open..literal.close].contains('\\');
         if chain[0].kind == Kind::Plain && chain.iter().any(has_escapes) {
@@ -93,13 +87,13 @@ pub fn conforming(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// The strings of a text, up to the first that does not end. `escapes`: plain ones have escapes
+/// The parts of a text, up to the first that does not end. `escapes`: plain strings have escapes
 /// too.
-fn literals(text: &str, escapes: bool) -> Vec<Literal> {
+fn parts(text: &str, escapes: bool) -> Parts {
     let bytes = text.as_bytes();
     let is_word = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'$') || b >= 0x80;
     let find = |from: usize, what: &str| text.get(from..)?.find(what).map(|at| from + at);
-    let mut out: Vec<Literal> = Vec::new();
+    let (mut out, mut masks) = (Vec::<Literal>::new(), Vec::new());
     let mut at = 0;
     while let Some(&byte) = bytes.get(at) {
         let rest = &bytes[at..];
@@ -123,8 +117,13 @@ fn literals(text: &str, escapes: bool) -> Vec<Literal> {
                     })
             }
             b'"' => find(at + 1, "\"").map(|end| end + 1),
-            b'-' if rest.starts_with(b"--") => find(at, "\n"),
-            b'/' if rest.starts_with(b"/*") => end_of_comment(bytes, at),
+            b'-' | b'/' if rest.starts_with(b"--") || rest.starts_with(b"/*") => {
+                end_of_comment(bytes, at).inspect(|end| masks.push((at..*end, b' ')))
+            }
+            b'.' if rest.starts_with(b"._") => {
+                masks.push((at + 1..at + 2, b'x'));
+                Some(at + 2)
+            }
             b'$' if at == 0 || !is_word(bytes[at - 1]) => {
                 let tag = 1 + rest[1..].iter().take_while(|b| is_word(**b) && **b != b'$').count();
                 match text.get(at..=at + tag).filter(|tag| tag.ends_with('$')) {
@@ -139,17 +138,17 @@ fn literals(text: &str, escapes: bool) -> Vec<Literal> {
             None => break,
         }
     }
-    out
+    Parts { literals: out, masks }
 }
 
 /// Whether a string after this goes on with the one before it: there is a line's end, and nothing
 /// but comments.
-fn goes_on(between: &str) -> bool {
+pub(super) fn goes_on(between: &str) -> bool {
     let says_nothing = |line: &str| {
         let line = line.trim_start();
         line.is_empty() || line.starts_with("--")
     };
-    between.contains(['\n', '\r']) && between.split(['\n', '\r']).all(says_nothing)
+    between.split(['\n', '\r']).all(says_nothing) && between.contains(['\n', '\r'])
 }
 
 fn closing_quote(bytes: &[u8], open: usize, escapes: bool) -> Option<usize> {
@@ -165,6 +164,10 @@ fn closing_quote(bytes: &[u8], open: usize, escapes: bool) -> Option<usize> {
 }
 
 fn end_of_comment(bytes: &[u8], begin: usize) -> Option<usize> {
+    if bytes[begin] == b'-' {
+        let line = bytes[begin..].iter().position(|byte| matches!(byte, b'\n' | b'\r'));
+        return Some(line.map_or(bytes.len(), |length| begin + length));
+    }
     let mut depth = 0_usize;
     let mut at = begin;
     loop {
@@ -289,7 +292,7 @@ mod tests {
     use super::*;
 
     fn values(text: &str) -> Result<Vec<String>, String> {
-        without_values(text).map(|(_, values)| values).map_err(|report| report.message.clone())
+        masked(text).map(|(_, values)| values).map_err(|report| report.message.clone())
     }
 
     #[test]

@@ -1,58 +1,13 @@
-//! Numbers with underscores between their digits, and integers of another radix: `1_000`, `0x1F`,
-//! `0o17`, `0b101`.
-//!
-//! They are written as in PostgreSQL 16; 15 has none. The tokenizer splits them into several
-//! tokens, of which one is made again, in plain digits.
+//! Numbers. As in PostgreSQL 16, they may have underscores between their digits, and integers may
+//! have another radix: `1_000`, `0x1F`, `0o17`, `0b101`.
 
 use num_bigint::BigUint;
-use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
-
-use crate::position::OffsetMap;
 
 /// The most digits of another radix; bringing them into ours takes quadratic time.
 const RADIX_DIGITS_MAX: usize = 10_000;
 
-/// Makes one token of each such number. One that runs into a word stays as it is, and is refused
-/// later.
-pub(crate) fn join(tokens: Vec<TokenWithSpan>, text: &str) -> Vec<TokenWithSpan> {
-    let may_begin = |rest: &[TokenWithSpan]| match rest {
-        [TokenWithSpan { token: Token::HexStringLiteral(_), .. }, ..] => true,
-        [number, word, ..] => {
-            matches!((&number.token, &word.token), (Token::Number(..), Token::Word(_)))
-        }
-        _ => false,
-    };
-    if !(0..tokens.len()).any(|at| may_begin(&tokens[at..])) {
-        return tokens;
-    }
-    let (mut positions, mut joined, mut rest) =
-        (OffsetMap::new(text), Vec::with_capacity(tokens.len()), tokens.as_slice());
-    while let Some(first) = rest.first() {
-        let whole =
-            may_begin(rest).then(|| &text[positions.offset(first.span.start)..]).and_then(|text| {
-                let (length, digits) = number(text)
-                    .filter(|(length, _)| !text[*length..].starts_with(char::is_alphanumeric))?;
-                let end = first.span.start.column + u64::try_from(length).ok()?;
-                let last = rest.iter().take(length).position(|part| {
-                    part.span.end.column == end && part.span.end.line == first.span.start.line
-                })?;
-                Some((
-                    last,
-                    TokenWithSpan {
-                        token: Token::Number(digits, false),
-                        span: Span::new(first.span.start, rest[last].span.end),
-                    },
-                ))
-            });
-        let (last, token) = whole.unwrap_or_else(|| (0, first.clone()));
-        joined.push(token);
-        rest = &rest[last + 1..];
-    }
-    joined
-}
-
 /// The number that a text begins with: its length in bytes, and its decimal digits.
-fn number(text: &str) -> Option<(usize, String)> {
+pub(super) fn read(text: &str) -> (usize, String) {
     let bytes = text.as_bytes();
     let radix = match bytes {
         [b'0', b'x' | b'X', ..] => 16,
@@ -69,8 +24,16 @@ fn number(text: &str) -> Option<(usize, String)> {
     };
     let plain = |end: usize| text[..end].replace('_', "");
     if radix != 10 {
-        let end = Some(after_digits(2)).filter(|end| *end <= RADIX_DIGITS_MAX)?;
-        return Some((end, BigUint::parse_bytes(&plain(end).as_bytes()[2..], radix)?.to_string()));
+        let end = after_digits(2);
+        let digits = Some(end)
+            .filter(|end| {
+                *end <= RADIX_DIGITS_MAX && !bytes.get(*end).is_some_and(u8::is_ascii_digit)
+            })
+            .map(plain);
+        // Otherwise the letter of the radix is junk after a zero.
+        return digits
+            .and_then(|digits| BigUint::parse_bytes(&digits.as_bytes()[2..], radix))
+            .map_or_else(|| (1, "0".to_owned()), |value| (end, value.to_string()));
     }
     let mut end = after_digits(0);
     if bytes.get(end) == Some(&b'.') {
@@ -80,5 +43,5 @@ fn number(text: &str) -> Option<(usize, String)> {
         let exponent = end + 1 + usize::from(matches!(bytes.get(end + 1), Some(b'+' | b'-')));
         end = if is_digit(exponent) { after_digits(exponent) } else { end };
     }
-    Some((end, plain(end)))
+    (end, plain(end))
 }

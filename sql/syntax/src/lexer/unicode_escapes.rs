@@ -1,99 +1,10 @@
-//! `U&'…'` and `U&"…"`, and the clause UESCAPE after them.
+//! The escapes in `U&'…'` and `U&"…"`.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use sqlparser::tokenizer::{Token, TokenWithSpan};
-
-use crate::lexer::markers;
-use crate::position::{near, position_of};
-
-/// Decodes strings and identifiers with Unicode escapes.
-pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<(), Report> {
-    // Tokens before `kept` are done; what is between it and `at` has been taken.
-    let (mut at, mut kept) = (0, 0);
-    while at < tokens.len() {
-        if let Some((text, is_name)) = escaped(tokens, at) {
-            let (escape, end) = escape_clause(tokens, at + 3, source)?.unwrap_or(('\\', at + 3));
-            let span = tokens[at].span.union(&tokens[end - 1].span);
-            let text = decoded(&text, escape).map_err(|(report, chars)| {
-                match position_of(span.start, source) {
-                    Some(begins) => report.at(begins + 3 + chars),
-                    None => report,
-                }
-            })?;
-            let token = if is_name {
-                Token::make_word(&text, Some('"'))
-            } else {
-                markers::string_token(text)
-            };
-            tokens[kept] = TokenWithSpan { token, span };
-            // The server never writes its markers as escapes.
-            markers::refuse_name(&tokens[kept], source)?;
-            at = end;
-        } else {
-            tokens.swap(kept, at);
-            at += 1;
-        }
-        kept += 1;
-    }
-    tokens.truncate(kept);
-    Ok(())
-}
-
-/// The text of `U&'…'` or `U&"…"`, whose three tokens stand side by side, and whether it is a name.
-fn escaped(tokens: &[TokenWithSpan], at: usize) -> Option<(String, bool)> {
-    let [u, ampersand, text] = tokens.get(at..at + 3)? else { return None };
-    let is_u = matches!(&u.token, Token::Word(word)
-        if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("u"));
-    let side_by_side = u.span.end == ampersand.span.start && ampersand.span.end == text.span.start;
-    match &text.token {
-        _ if !is_u || !side_by_side || ampersand.token != Token::Ampersand => None,
-        Token::Word(word) if word.quote_style == Some('"') => Some((word.value.clone(), true)),
-        Token::SingleQuotedString(text) => Some((text.clone(), false)),
-        _ => None,
-    }
-}
-
-/// The escape character that `UESCAPE 'c'` names, and where the clause ends.
-fn escape_clause(
-    tokens: &[TokenWithSpan],
-    start: usize,
-    source: &str,
-) -> Result<Option<(char, usize)>, Report> {
-    let mut significant =
-        (start..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)));
-    let is_word = |at: usize| {
-        matches!(&tokens[at].token, Token::Word(word)
-            if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("uescape"))
-    };
-    if !significant.next().is_some_and(is_word) {
-        return Ok(None);
-    }
-    let refused = |what: &str, token: &TokenWithSpan| {
-        let report = near(token, source);
-        report.with(|report| report.message = report.message.replacen("syntax error", what, 1))
-    };
-    let Some(at) = significant.next() else {
-        return Err(refused(
-            "UESCAPE must be followed by a simple string literal",
-            &TokenWithSpan::wrap(Token::EOF),
-        ));
-    };
-    let Token::SingleQuotedString(text) = &tokens[at].token else {
-        return Err(refused("UESCAPE must be followed by a simple string literal", &tokens[at]));
-    };
-    let mut chars = text.chars();
-    let valid = |c: &char| {
-        !c.is_ascii_hexdigit() && !matches!(c, '+' | '\'' | '"') && !c.is_ascii_whitespace()
-    };
-    match (chars.next().filter(valid), chars.next()) {
-        (Some(escape), None) => Ok(Some((escape, at + 1))),
-        _ => Err(refused("invalid Unicode escape character", &tokens[at])),
-    }
-}
 
 /// The text, or an error with the number of characters that precede it.
-fn decoded(text: &str, escape: char) -> Result<String, (Report, u32)> {
+pub(super) fn decoded(text: &str, escape: char) -> Result<String, (Report, u32)> {
     let position = |rest: &str| {
         u32::try_from(text[..text.len() - rest.len()].chars().count()).unwrap_or(u32::MAX)
     };

@@ -1,15 +1,10 @@
 //! Cursors: DECLARE, FETCH, MOVE, CLOSE.
 
-use sqlparser::ast::{Ident, Query};
-use sqlparser::keywords::Keyword;
-use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Token, TokenWithSpan};
-
-use crate::ident::ident_name;
-use crate::tokens::is_keyword;
+use crate::ast::Query;
+use crate::parser::{Parsed, Parser};
 
 /// A statement about cursors.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub enum CursorStatement {
     Declare(DeclareCursor),
     /// FETCH, or MOVE, which shows no rows.
@@ -23,7 +18,7 @@ pub enum CursorStatement {
 }
 
 /// DECLARE name … CURSOR … FOR query.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct DeclareCursor {
     pub name: String,
     pub binary: bool,
@@ -48,163 +43,74 @@ pub enum Movement {
     Relative(i64),
 }
 
-/// Whether the tokens begin a statement about a cursor.
-pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
-    let first = tokens.iter().find(|t| !matches!(t.token, Token::Whitespace(_))).map(|t| &t.token);
-    let Some(Token::Word(word)) = first else { return false };
-    word.quote_style.is_none()
-        && matches!(
-            word.value.to_ascii_lowercase().as_str(),
-            "declare" | "fetch" | "move" | "close"
-        )
-}
-
-type Parsed<T> = Result<T, ParserError>;
-
-/// Parses it.
-pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<CursorStatement> {
-    if parser.parse_keyword(Keyword::DECLARE) {
-        return declare(parser).map(CursorStatement::Declare);
-    }
-    if parser.parse_keyword(Keyword::CLOSE) {
-        if parser.parse_keyword(Keyword::ALL) {
-            return Ok(CursorStatement::Close(None));
+pub(super) fn parse(parser: &mut Parser<'_>) -> Parsed<CursorStatement> {
+    Ok(match parser.label()?.name.as_str() {
+        "declare" => CursorStatement::Declare(declare(parser)?),
+        "close" if parser.take("all") => CursorStatement::Close(None),
+        "close" => CursorStatement::Close(Some(parser.plain_name()?)),
+        verb => {
+            let movement = movement(parser)?;
+            _ = parser.take("from") || parser.take("in");
+            CursorStatement::Fetch { name: parser.plain_name()?, movement, is_move: verb == "move" }
         }
-        return Ok(CursorStatement::Close(Some(name(parser)?)));
-    }
-    let is_move = accepts(parser, "move");
-    if !is_move {
-        parser.expect_keyword(Keyword::FETCH)?;
-    }
-    let movement = movement(parser)?;
-    let _ = parser.parse_one_of_keywords(&[Keyword::FROM, Keyword::IN]);
-    Ok(CursorStatement::Fetch { name: name(parser)?, movement, is_move })
-}
-
-fn name(parser: &mut Parser<'_>) -> Parsed<String> {
-    let ident: Ident = parser.parse_identifier()?;
-    Ok(ident_name(&ident))
-}
-
-fn accepts(parser: &mut Parser<'_>, word: &str) -> bool {
-    let found = matches!(&parser.peek_token().token, Token::Word(w)
-        if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(word));
-    if found {
-        parser.next_token();
-    }
-    found
-}
-
-fn declare(parser: &mut Parser<'_>) -> Parsed<DeclareCursor> {
-    let name = name(parser)?;
-    let (mut binary, mut scroll, mut insensitive, mut conflict) = (false, None, None, None);
-    loop {
-        if accepts(parser, "binary") {
-            binary = true;
-        } else if accepts(parser, "insensitive") {
-            conflict =
-                conflict.or((insensitive == Some(false)).then_some(("ASENSITIVE", "INSENSITIVE")));
-            insensitive = Some(true);
-        } else if accepts(parser, "asensitive") {
-            conflict =
-                conflict.or((insensitive == Some(true)).then_some(("ASENSITIVE", "INSENSITIVE")));
-            insensitive = Some(false);
-        } else if accepts(parser, "scroll") {
-            conflict = conflict.or((scroll == Some(false)).then_some(("SCROLL", "NO SCROLL")));
-            scroll = Some(true);
-        } else if parser.parse_keyword(Keyword::NO) {
-            if !accepts(parser, "scroll") {
-                return parser.expected("SCROLL", parser.peek_token());
-            }
-            conflict = conflict.or((scroll == Some(true)).then_some(("SCROLL", "NO SCROLL")));
-            scroll = Some(false);
-        } else {
-            break;
-        }
-    }
-    if !accepts(parser, "cursor") {
-        return parser.expected("CURSOR", parser.peek_token());
-    }
-    let hold = parser.parse_keyword(Keyword::WITH);
-    if (hold || parser.parse_keyword(Keyword::WITHOUT)) && !accepts(parser, "hold") {
-        return parser.expected("HOLD", parser.peek_token());
-    }
-    parser.expect_keyword(Keyword::FOR)?;
-    let next = parser.peek_token();
-    let is_query = next.token == Token::LParen
-        || [Keyword::SELECT, Keyword::WITH, Keyword::VALUES, Keyword::TABLE]
-            .iter()
-            .any(|word| is_keyword(&next, *word));
-    if !is_query {
-        return parser.expected("a query", next);
-    }
-    Ok(DeclareCursor {
-        name,
-        binary,
-        scroll,
-        insensitive,
-        hold,
-        query: parser.parse_query()?,
-        conflict,
     })
 }
 
-fn movement(parser: &mut Parser<'_>) -> Parsed<Movement> {
-    const ALL: i64 = i64::MAX;
-    // A word that stands before the end is the cursor's name, whatever it is.
-    if matches!(parser.peek_nth_token(1).token, Token::EOF) {
-        return Ok(Movement::Forward(1));
-    }
-    if let Some(count) = number(parser)? {
-        return Ok(Movement::Forward(count));
-    }
-    let word = match &parser.peek_token().token {
-        Token::Word(word) if word.quote_style.is_none() => word.value.to_ascii_lowercase(),
-        _ => return Ok(Movement::Forward(1)),
-    };
-    let fixed = match word.as_str() {
-        "next" => Movement::Forward(1),
-        "prior" => Movement::Backward(1),
-        "first" => Movement::Absolute(1),
-        "last" => Movement::Absolute(-1),
-        "all" => Movement::Forward(ALL),
-        "absolute" | "relative" | "forward" | "backward" => {
-            parser.next_token();
-            let count = number(parser)?;
-            return match (word.as_str(), count) {
-                ("absolute", Some(count)) => Ok(Movement::Absolute(count)),
-                ("relative", Some(count)) => Ok(Movement::Relative(count)),
-                ("absolute" | "relative", None) => parser.expected("a number", parser.peek_token()),
-                (direction, count) => {
-                    let is_all = count.is_none()
-                        && !matches!(parser.peek_nth_token(1).token, Token::EOF)
-                        && parser.parse_keyword(Keyword::ALL);
-                    let count = if is_all { ALL } else { count.unwrap_or(1) };
-                    Ok(if direction == "forward" {
-                        Movement::Forward(count)
-                    } else {
-                        Movement::Backward(count)
-                    })
-                }
-            };
+fn declare(parser: &mut Parser<'_>) -> Parsed<DeclareCursor> {
+    let name = parser.plain_name()?;
+    let (mut binary, mut scroll, mut insensitive, mut conflict) = (false, None, None, None);
+    while !parser.take("cursor") {
+        if parser.take("binary") {
+            binary = true;
+            continue;
         }
-        _ => return Ok(Movement::Forward(1)),
-    };
-    parser.next_token();
-    Ok(fixed)
+        let (is_scroll, value) = parser.one_of(&[
+            ("insensitive", (false, true)),
+            ("asensitive", (false, false)),
+            ("scroll", (true, true)),
+            ("no scroll", (true, false)),
+        ])?;
+        let (option, both) = match is_scroll {
+            true => (&mut scroll, ("SCROLL", "NO SCROLL")),
+            false => (&mut insensitive, ("ASENSITIVE", "INSENSITIVE")),
+        };
+        conflict = conflict.or((option.replace(value) == Some(!value)).then_some(both));
+    }
+    let hold = !parser.clause("without hold")? && parser.clause("with hold")?;
+    parser.expect("for")?;
+    let query = Box::new(parser.query()?);
+    Ok(DeclareCursor { name, binary, scroll, insensitive, hold, query, conflict })
 }
 
-/// A number with its sign.
-fn number(parser: &mut Parser<'_>) -> Parsed<Option<i64>> {
-    let signed = matches!(parser.peek_token().token, Token::Minus | Token::Plus);
-    let Token::Number(digits, _) = parser.peek_nth_token(usize::from(signed)).token else {
-        return Ok(None);
-    };
-    // PostgreSQL's grammar takes an int4.
-    let Ok(value) = digits.parse::<i32>() else {
-        return parser.expected("an integer", parser.peek_nth_token(usize::from(signed)));
-    };
-    let is_negative = signed && parser.next_token().token == Token::Minus;
-    parser.next_token();
-    Ok(Some(if is_negative { -i64::from(value) } else { i64::from(value) }))
+fn movement(parser: &mut Parser<'_>) -> Parsed<Movement> {
+    // A word that stands before the end is the cursor's name, whatever it is.
+    if parser.ends_after(1) {
+        return Ok(Movement::Forward(1));
+    }
+    let fixed = parser.choice(&[
+        ("next", Movement::Forward(1)),
+        ("prior", Movement::Backward(1)),
+        ("first", Movement::Absolute(1)),
+        ("last", Movement::Absolute(-1)),
+    ]);
+    Ok(if let Some(fixed) = fixed {
+        fixed
+    } else if parser.take("absolute") {
+        Movement::Absolute(parser.integer()?.into())
+    } else if parser.take("relative") {
+        Movement::Relative(parser.integer()?.into())
+    } else if parser.take("backward") {
+        Movement::Backward(count(parser)?)
+    } else {
+        parser.take("forward");
+        Movement::Forward(count(parser)?)
+    })
+}
+
+/// A number of rows, ALL, or nothing for one row.
+fn count(parser: &mut Parser<'_>) -> Parsed<i64> {
+    if parser.is_number() {
+        return parser.integer().map(i64::from);
+    }
+    Ok(if parser.take("all") { i64::MAX } else { 1 })
 }

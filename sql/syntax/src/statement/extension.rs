@@ -1,16 +1,12 @@
 //! CREATE, ALTER, DROP and COMMENT ON EXTENSION, TEXT SEARCH CONFIGURATION and TEXT SEARCH
 //! DICTIONARY.
 
-use sqlparser::ast::{Ident, ObjectName};
-use sqlparser::keywords::Keyword;
-use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Token, TokenWithSpan};
-
-use crate::ident::ident_name;
-use crate::statement::role::{RoleName, role_name};
-use crate::tokens::{accepts, significant};
-
-type Parsed<T> = Result<T, ParserError>;
+use crate::ast::{Ident, ObjectName};
+use crate::clause::options::parameters;
+use crate::clause::role_name::RoleName;
+use crate::clause::role_name::role_name;
+use crate::parser::{Parsed, Parser};
+use crate::statement::Verb;
 
 /// What such a statement is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -95,136 +91,64 @@ impl ExtensionStatement {
     }
 }
 
-/// Whether the tokens begin such a statement.
-pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
-    let words: Vec<String> = significant(tokens)
-        .take(5)
-        .map(|(_, token)| token.token.to_string().to_ascii_lowercase())
-        .collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let (["create" | "alter" | "drop", rest @ ..] | ["comment", "on", rest @ ..]) =
-        words.as_slice()
-    else {
-        return false;
-    };
-    matches!(rest, ["extension", ..] | ["text", "search", "configuration" | "dictionary", ..])
-}
-
-pub(super) fn expect(parser: &mut Parser<'_>, word: &str) -> Parsed<()> {
-    if accepts(parser, word) { Ok(()) } else { parser.expected(word, parser.peek_token()) }
-}
-
-fn object_name(parser: &mut Parser<'_>) -> Parsed<ObjectName> {
-    parser.parse_object_name(false)
-}
-
-pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<ExtensionStatement> {
-    let verb = parser.expect_one_of_keywords(&[
-        Keyword::CREATE,
-        Keyword::ALTER,
-        Keyword::DROP,
-        Keyword::COMMENT,
+pub(super) fn parse(parser: &mut Parser<'_>, verb: Verb) -> Parsed<ExtensionStatement> {
+    let subject = parser.one_of(&[
+        ("extension", Subject::Extension),
+        ("text search configuration", Subject::Configuration),
+        ("text search dictionary", Subject::Dictionary),
     ])?;
-    let _ = parser.parse_keyword(Keyword::ON);
-    let subject = match accepts(parser, "text") && accepts(parser, "search") {
-        true if accepts(parser, "dictionary") => Subject::Dictionary,
-        true => expect(parser, "configuration").map(|()| Subject::Configuration)?,
-        false => expect(parser, "extension").map(|()| Subject::Extension)?,
-    };
     let is_extension = subject == Subject::Extension;
-    let if_not_exists = verb == Keyword::CREATE
-        && is_extension
-        && parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
-    let if_exists = verb == Keyword::DROP && parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-    let name = if is_extension { parser.parse_identifier()?.into() } else { object_name(parser)? };
+    let if_not_exists = verb == Verb::Create && is_extension && parser.if_not_exists()?;
+    let if_exists = verb == Verb::Drop && parser.take("if exists");
+    let name = if is_extension { parser.name()?.into() } else { parser.qualified_name()? };
     let action = match verb {
-        Keyword::CREATE => Action::Create {
+        Verb::Create => Action::Create {
             if_not_exists,
             options: if is_extension { extension_options(parser)? } else { options(parser)? },
         },
-        Keyword::DROP => {
-            let others = if parser.consume_token(&Token::Comma) {
-                parser.parse_comma_separated(object_name)?
-            } else {
-                Vec::new()
-            };
-            let cascade = parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT])
-                == Some(Keyword::CASCADE);
-            Action::Drop { if_exists, others, cascade }
+        Verb::Drop => {
+            let others = parser.list_after(",", Parser::qualified_name)?;
+            Action::Drop { if_exists, others, cascade: parser.cascades() }
         }
-        Keyword::COMMENT => {
-            parser.expect_keyword(Keyword::IS)?;
-            Action::Comment(if parser.parse_keyword(Keyword::NULL) {
-                None
-            } else {
-                Some(parser.parse_literal_string()?)
-            })
-        }
-        _ => alteration(parser, subject)?,
+        Verb::Comment => Action::Comment(parser.comment_text()?),
+        Verb::Alter => alteration(parser, subject)?,
     };
     Ok(ExtensionStatement { subject, name, action })
 }
 
-/// A name with dots, a string or a number.
-fn value(parser: &mut Parser<'_>) -> Parsed<Vec<String>> {
-    let next = parser.next_token();
-    let mut parts = vec![match &next.token {
-        Token::Word(word) => ident_name(&word.to_ident(next.span)),
-        Token::SingleQuotedString(text)
-        | Token::EscapedStringLiteral(text)
-        | Token::Number(text, _) => text.clone(),
-        _ => return parser.expected("a value", next),
-    }];
-    while parser.consume_token(&Token::Period) {
-        parts.push(ident_name(&parser.parse_identifier()?));
-    }
-    Ok(parts)
-}
-
+/// `(name [= value], …)`.
 pub(super) fn options(parser: &mut Parser<'_>) -> Parsed<Vec<NamedOption>> {
-    parser.expect_token(&Token::LParen)?;
-    let options = parser.parse_comma_separated(|parser| {
-        let name = ident_name(&parser.parse_identifier()?).to_lowercase();
-        Ok((name, if parser.consume_token(&Token::Eq) { value(parser)? } else { Vec::new() }))
-    })?;
-    parser.expect_token(&Token::RParen).map(|_| options)
+    Ok(parameters(parser)?.iter().map(|it| (it.name.to_lowercase(), it.parts())).collect())
 }
 
 fn extension_options(parser: &mut Parser<'_>) -> Parsed<Vec<NamedOption>> {
     let mut options = Vec::new();
-    accepts(parser, "with");
-    while let Some(name) =
-        ["schema", "version", "cascade"].into_iter().find(|name| accepts(parser, name))
-    {
-        options
-            .push((name.to_owned(), if name == "cascade" { Vec::new() } else { value(parser)? }));
+    parser.take("with");
+    while let Some(name) = parser.choice(&["schema", "version", "cascade"].map(|it| (it, it))) {
+        let value = (name != "cascade").then(|| parser.word_or_string()).transpose()?;
+        options.push((name.to_owned(), value.into_iter().collect()));
     }
     Ok(options)
 }
 
 fn alteration(parser: &mut Parser<'_>, subject: Subject) -> Parsed<Action> {
-    if parser.parse_keywords(&[Keyword::SET, Keyword::SCHEMA]) {
-        return parser.parse_identifier().map(Action::SetSchema);
+    if parser.clause("set schema")? {
+        return parser.name().map(Action::SetSchema);
     }
     if subject == Subject::Extension {
-        if parser.expect_one_of_keywords(&[Keyword::UPDATE, Keyword::ADD, Keyword::DROP])?
-            != Keyword::UPDATE
-        {
-            while parser.next_token().token != Token::EOF {}
+        if !parser.one_of(&[("update", true), ("add", false), ("drop", false)])? {
+            parser.skip_statement();
             return Ok(Action::Members);
         }
-        let version = parser.parse_keyword(Keyword::TO).then(|| value(parser)).transpose()?;
-        return Ok(Action::SetOptions(
-            version.map(|version| ("version".to_owned(), version)).into_iter().collect(),
-        ));
+        let version = parser.after("to", Parser::word_or_string)?;
+        let version = version.map(|version| ("version".to_owned(), vec![version]));
+        return Ok(Action::SetOptions(version.into_iter().collect()));
     }
-    if parser.parse_keywords(&[Keyword::RENAME, Keyword::TO]) {
-        return parser.parse_identifier().map(Action::Rename);
-    }
-    if parser.parse_keywords(&[Keyword::OWNER, Keyword::TO]) {
-        return role_name(parser).map(Action::SetOwner);
-    }
-    if subject == Subject::Dictionary {
+    if parser.clause("rename to")? {
+        parser.name().map(Action::Rename)
+    } else if parser.clause("owner to")? {
+        role_name(parser).map(Action::SetOwner)
+    } else if subject == Subject::Dictionary {
         options(parser).map(Action::SetOptions)
     } else {
         mapping(parser)
@@ -232,29 +156,25 @@ fn alteration(parser: &mut Parser<'_>, subject: Subject) -> Parsed<Action> {
 }
 
 fn mapping(parser: &mut Parser<'_>) -> Parsed<Action> {
-    let verb = parser.expect_one_of_keywords(&[Keyword::ADD, Keyword::ALTER, Keyword::DROP])?;
-    expect(parser, "mapping")?;
-    let if_exists = verb == Keyword::DROP && parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-    let token_types = if parser.parse_keyword(Keyword::FOR) {
-        parser.parse_comma_separated(Parser::parse_identifier)?
-    } else {
-        Vec::new()
-    };
-    if verb == Keyword::ALTER && parser.parse_keyword(Keyword::REPLACE) {
-        let old = object_name(parser)?;
-        parser.expect_keyword(Keyword::WITH)?;
-        return Ok(Action::Replace { token_types, old, new: object_name(parser)? });
+    let verb = parser.one_of(&[
+        ("add mapping", Verb::Create),
+        ("alter mapping", Verb::Alter),
+        ("drop mapping", Verb::Drop),
+    ])?;
+    let if_exists = verb == Verb::Drop && parser.take("if exists");
+    let token_types = parser.list_after("for", Parser::name)?;
+    if verb == Verb::Alter && parser.take("replace") {
+        let old = parser.qualified_name()?;
+        parser.expect("with")?;
+        return Ok(Action::Replace { token_types, old, new: parser.qualified_name()? });
     }
     if token_types.is_empty() {
-        return parser.expected("FOR", parser.peek_token());
+        return Err(parser.unexpected());
     }
-    if verb == Keyword::DROP {
+    if verb == Verb::Drop {
         return Ok(Action::Unmap { token_types, if_exists });
     }
-    parser.expect_keyword(Keyword::WITH)?;
-    Ok(Action::Map {
-        token_types,
-        dictionaries: parser.parse_comma_separated(object_name)?,
-        replaces: verb == Keyword::ALTER,
-    })
+    parser.expect("with")?;
+    let dictionaries = parser.list(Parser::qualified_name)?;
+    Ok(Action::Map { token_types, dictionaries, replaces: verb == Verb::Alter })
 }

@@ -1,16 +1,11 @@
 //! GRANT and REVOKE, and ALTER DEFAULT PRIVILEGES.
 
-use common::sqlstate::SqlState;
-use sqlparser::ast::ObjectName;
-use sqlparser::keywords::Keyword;
-use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::Token;
-
-use crate::errors::refusal;
-use crate::ident::ident_name;
-use crate::statement::role::{RoleName, RoleStatement, role_name};
+use crate::ast::ObjectName;
+use crate::clause::role_name::RoleName;
+use crate::clause::role_name::role_name;
+use crate::parser::{Parsed, Parser, once};
+use crate::statement::role::RoleStatement;
 use crate::statement::routine::{RoutineName, RoutineWord, routine_name};
-use crate::tokens::accepts;
 
 /// A privilege as it is written.
 #[derive(Clone, PartialEq, Debug)]
@@ -88,231 +83,142 @@ pub struct DefaultPrivilegesStatement {
     pub cascade: bool,
 }
 
-type Parsed<T> = Result<T, ParserError>;
-
-/// Takes CASCADE or RESTRICT, if it is there; whether it is CASCADE.
-pub(crate) fn cascades(parser: &mut Parser<'_>) -> bool {
-    parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT]) == Some(Keyword::CASCADE)
-}
-
-/// What follows GRANT or REVOKE.
-pub(crate) fn grant(parser: &mut Parser<'_>, is_grant: bool) -> Parsed<RoleStatement> {
-    let grant_option =
-        !is_grant && parser.parse_keywords(&[Keyword::GRANT, Keyword::OPTION, Keyword::FOR]);
-    let admin_option =
-        !is_grant && parser.parse_keywords(&[Keyword::ADMIN, Keyword::OPTION, Keyword::FOR]);
+/// GRANT or REVOKE.
+pub(super) fn parse(parser: &mut Parser<'_>) -> Parsed<RoleStatement> {
+    let is_grant = parser.one_of(&[("grant", true), ("revoke", false)])?;
+    let grant_option = !is_grant && parser.clause("grant option for")?;
+    let admin_option = !is_grant && parser.take("admin option for");
+    let is_all = parser.is("all");
     let privileges = privileges(parser)?;
-    if admin_option || !parser.parse_keyword(Keyword::ON) {
+    if admin_option || !(is_all || grant_option || parser.is("on")) {
         let members = grantees(parser, is_grant)?;
-        let option = admin_option
-            || is_grant && parser.parse_keywords(&[Keyword::WITH, Keyword::ADMIN, Keyword::OPTION]);
-        let granted_by = granted_by(parser)?;
-        let _ = !is_grant && cascades(parser);
-        return Ok(RoleStatement::GrantRole(GrantRole {
-            is_grant,
-            option,
-            roles: privileges,
-            members,
-            granted_by,
-        }));
+        let option = admin_option || is_grant && parser.clause("with admin option")?;
+        let granted_by = parser.after("granted by", role_name)?;
+        _ = !is_grant && parser.cascades();
+        let grant = GrantRole { is_grant, option, roles: privileges, members, granted_by };
+        return Ok(RoleStatement::GrantRole(grant));
     }
-    let target = target(parser)?;
-    let grantees = grantees(parser, is_grant)?;
-    let option = grant_option
-        || is_grant && parser.parse_keywords(&[Keyword::WITH, Keyword::GRANT, Keyword::OPTION]);
-    let granted_by = granted_by(parser)?;
-    let cascade = !is_grant && cascades(parser);
-    Ok(RoleStatement::Grant(Grant {
-        is_grant,
-        option,
-        privileges,
-        target,
-        grantees,
-        granted_by,
-        cascade,
-    }))
-}
-
-fn granted_by(parser: &mut Parser<'_>) -> Parsed<Option<RoleName>> {
-    if !accepts(parser, "granted") {
-        return Ok(None);
-    }
-    parser.expect_keyword(Keyword::BY)?;
-    role_name(parser).map(Some)
+    parser.expect("on")?;
+    let (target, grantees) = (target(parser)?, grantees(parser, is_grant)?);
+    let option = grant_option || is_grant && parser.clause("with grant option")?;
+    let granted_by = parser.after("granted by", role_name)?;
+    let cascade = !is_grant && parser.cascades();
+    let grant = Grant { is_grant, option, privileges, target, grantees, granted_by, cascade };
+    Ok(RoleStatement::Grant(grant))
 }
 
 fn grantees(parser: &mut Parser<'_>, is_grant: bool) -> Parsed<Vec<RoleName>> {
-    parser.expect_keyword(if is_grant { Keyword::TO } else { Keyword::FROM })?;
-    parser.parse_comma_separated(|parser| {
-        // GROUP before a name is an older form; a role may have that name.
-        if !matches!(parser.peek_nth_token_ref(1).token, Token::Comma | Token::EOF) {
-            let _ = parser.parse_keyword(Keyword::GROUP);
-        }
+    parser.expect(if is_grant { "to" } else { "from" })?;
+    parser.list(|parser| {
+        parser.take("group");
         role_name(parser)
     })
 }
 
 fn privileges(parser: &mut Parser<'_>) -> Parsed<Vec<PrivilegeName>> {
-    if parser.parse_keyword(Keyword::ALL) {
-        let _ = accepts(parser, "privileges");
+    let columns = |parser: &mut Parser<'_>| parser.optional_list(Parser::plain_name);
+    if parser.take("all") {
+        parser.take("privileges");
         return Ok(vec![PrivilegeName { name: None, columns: columns(parser)? }]);
     }
-    parser.parse_comma_separated(|parser| {
-        let mut name = ident_name(&parser.parse_identifier()?);
-        if name == "alter" && accepts(parser, "system") {
-            name = "alter system".to_owned();
-        }
+    parser.list(|parser| {
+        let keywords = ["select", "references", "create", "alter system"];
+        let name = match parser.choice(&keywords.map(|words| (words, words))) {
+            Some(words) => words.to_owned(),
+            None => parser.plain_name()?,
+        };
         Ok(PrivilegeName { name: Some(name), columns: columns(parser)? })
     })
 }
 
-fn columns(parser: &mut Parser<'_>) -> Parsed<Vec<String>> {
-    if !parser.consume_token(&Token::LParen) {
-        return Ok(Vec::new());
-    }
-    let columns = parser.parse_comma_separated(|parser| {
-        parser.parse_identifier().map(|ident| ident_name(&ident))
-    })?;
-    parser.expect_token(&Token::RParen)?;
-    Ok(columns)
-}
-
-fn names(parser: &mut Parser<'_>) -> Parsed<Vec<String>> {
-    parser.parse_comma_separated(|parser| parser.parse_identifier().map(|ident| ident_name(&ident)))
-}
-
-fn relations(parser: &mut Parser<'_>) -> Parsed<Vec<ObjectName>> {
-    parser.parse_comma_separated(|parser| parser.parse_object_name(false))
-}
-
-/// Whether a word is there with a name after it: a table may be called as kinds of objects are.
-fn kind(parser: &mut Parser<'_>, word: &str) -> bool {
-    matches!(parser.peek_nth_token_ref(1).token, Token::Word(_) | Token::Number(..))
-        && accepts(parser, word)
-}
-
 fn target(parser: &mut Parser<'_>) -> Parsed<GrantTarget> {
-    if parser.peek_keyword(Keyword::ALL) {
-        parser.next_token();
+    const KINDS: [&str; 15] = [
+        "table",
+        "function",
+        "procedure",
+        "routine",
+        "sequence",
+        "database",
+        "schema",
+        "language",
+        "type",
+        "domain",
+        "large object",
+        "foreign data wrapper",
+        "foreign server",
+        "tablespace",
+        "parameter",
+    ];
+    let names = |parser: &mut Parser<'_>| parser.list(Parser::plain_name);
+    let qualified = |parser: &mut Parser<'_>| parser.list(Parser::qualified_name);
+    let routines = |parser: &mut Parser<'_>, word| {
+        parser.list(routine_name).map(|names| GrantTarget::Routines(word, names))
+    };
+    if parser.take("all") {
         let objects = many(parser)?;
-        parser.expect_keywords(&[Keyword::IN, Keyword::SCHEMA])?;
+        parser.expect("in schema")?;
         return Ok(GrantTarget::AllIn(objects, names(parser)?));
     }
-    if parser.peek_keyword(Keyword::TABLE) {
-        parser.next_token();
-        return relations(parser).map(GrantTarget::Tables);
-    }
-    for (word, routines) in [
-        ("function", RoutineWord::Function),
-        ("procedure", RoutineWord::Procedure),
-        ("routine", RoutineWord::Routine),
-    ] {
-        if kind(parser, word) {
-            return Ok(GrantTarget::Routines(
-                routines,
-                parser.parse_comma_separated(routine_name)?,
-            ));
+    // A table may have the name of a kind.
+    let is_name = matches!(parser.text(1), "to" | "from" | "," | ".");
+    let kind = if is_name { None } else { parser.choice(&KINDS.map(|kind| (kind, kind))) };
+    Ok(match kind.unwrap_or("table") {
+        "table" => GrantTarget::Tables(qualified(parser)?),
+        "function" => routines(parser, RoutineWord::Function)?,
+        "procedure" => routines(parser, RoutineWord::Procedure)?,
+        "routine" => routines(parser, RoutineWord::Routine)?,
+        "sequence" => GrantTarget::Sequences(qualified(parser)?),
+        "database" => GrantTarget::Databases(names(parser)?),
+        "schema" => GrantTarget::Schemas(names(parser)?),
+        "language" => GrantTarget::Languages(names(parser)?),
+        kind @ ("type" | "domain") => {
+            GrantTarget::Types { are_domains: kind == "domain", names: qualified(parser)? }
         }
-    }
-    if kind(parser, "sequence") {
-        return relations(parser).map(GrantTarget::Sequences);
-    }
-    if kind(parser, "database") {
-        return names(parser).map(GrantTarget::Databases);
-    }
-    if kind(parser, "schema") {
-        return names(parser).map(GrantTarget::Schemas);
-    }
-    if kind(parser, "language") {
-        return names(parser).map(GrantTarget::Languages);
-    }
-    for (word, are_domains) in [("type", false), ("domain", true)] {
-        if kind(parser, word) {
-            return Ok(GrantTarget::Types { are_domains, names: relations(parser)? });
+        "large object" => {
+            parser.list(Parser::number).map(|_| GrantTarget::Other("large objects".to_owned()))?
         }
-    }
-    for (words, what) in [
-        (&["large", "object"][..], "large objects"),
-        (&["foreign", "data", "wrapper"], "foreign-data wrappers"),
-        (&["foreign", "server"], "foreign servers"),
-        (&["tablespace"], "tablespaces"),
-        (&["parameter"], "parameters"),
-    ] {
-        if kind(parser, words[0]) {
-            words[1..].iter().for_each(|word| {
-                accepts(parser, word);
-            });
-            parser.parse_comma_separated(|parser| {
-                let next = parser.next_token();
-                if parser.consume_token(&Token::Period) {
-                    parser.next_token()
-                } else {
-                    next
-                };
-                Ok(())
-            })?;
-            return Ok(GrantTarget::Other(what.to_owned()));
+        kind => {
+            qualified(parser)?;
+            GrantTarget::Other(format!("{}s", kind.replace("foreign data", "foreign-data")))
         }
-    }
-    relations(parser).map(GrantTarget::Tables)
-}
-
-fn many(parser: &mut Parser<'_>) -> Parsed<ManyObjects> {
-    let next = parser.next_token();
-    Ok(match next.token.to_string().to_ascii_uppercase().as_str() {
-        "TABLES" => ManyObjects::Tables,
-        "SEQUENCES" => ManyObjects::Sequences,
-        "FUNCTIONS" => ManyObjects::Functions,
-        "PROCEDURES" => ManyObjects::Procedures,
-        "ROUTINES" => ManyObjects::Routines,
-        "TYPES" => ManyObjects::Types,
-        "SCHEMAS" => ManyObjects::Schemas,
-        _ => return parser.expected("a kind of objects", next),
     })
 }
 
-/// What follows ALTER DEFAULT PRIVILEGES.
-pub(crate) fn default_privileges(parser: &mut Parser<'_>) -> Parsed<RoleStatement> {
-    let (mut roles, mut schemas) = (Vec::new(), Vec::new());
-    loop {
-        let next = parser.peek_token();
-        let once = |is_said: bool| match is_said {
-            true => Err(refusal(SqlState::SYNTAX_ERROR, "conflicting or redundant options", &next)),
-            false => Ok(()),
-        };
-        if parser.parse_keyword(Keyword::FOR) {
-            once(!roles.is_empty())?;
-            if !(accepts(parser, "role") || accepts(parser, "user")) {
-                let next = parser.peek_token();
-                return parser.expected("ROLE or USER", next);
-            }
-            roles = parser.parse_comma_separated(role_name)?;
-        } else if parser.parse_keywords(&[Keyword::IN, Keyword::SCHEMA]) {
-            once(!schemas.is_empty())?;
-            schemas = names(parser)?;
-        } else {
-            break;
+fn many(parser: &mut Parser<'_>) -> Parsed<ManyObjects> {
+    parser.one_of(&[
+        ("tables", ManyObjects::Tables),
+        ("sequences", ManyObjects::Sequences),
+        ("functions", ManyObjects::Functions),
+        ("procedures", ManyObjects::Procedures),
+        ("routines", ManyObjects::Routines),
+        ("types", ManyObjects::Types),
+        ("schemas", ManyObjects::Schemas),
+    ])
+}
+
+/// What follows ALTER in ALTER DEFAULT PRIVILEGES.
+pub(super) fn default_privileges(parser: &mut Parser<'_>) -> Parsed<RoleStatement> {
+    parser.expect("default privileges")?;
+    let (mut roles, mut schemas) = (None, None);
+    while parser.is("for") || parser.is("in") {
+        let at = parser.span();
+        match parser.one_of(&[("for role", true), ("for user", true), ("in schema", false)])? {
+            true => once(&mut roles, parser.list(role_name)?, at)?,
+            false => once(&mut schemas, parser.list(Parser::plain_name)?, at)?,
         }
     }
-    let is_grant =
-        parser.expect_one_of_keywords(&[Keyword::GRANT, Keyword::REVOKE])? == Keyword::GRANT;
-    let for_option =
-        !is_grant && parser.parse_keywords(&[Keyword::GRANT, Keyword::OPTION, Keyword::FOR]);
+    let is_grant = parser.one_of(&[("grant", true), ("revoke", false)])?;
+    let for_option = !is_grant && parser.clause("grant option for")?;
     let privileges = privileges(parser)?;
-    parser.expect_keyword(Keyword::ON)?;
-    let objects = many(parser)?;
-    let grantees = grantees(parser, is_grant)?;
-    let option = for_option
-        || is_grant && parser.parse_keywords(&[Keyword::WITH, Keyword::GRANT, Keyword::OPTION]);
-    let cascade = !is_grant && cascades(parser);
+    parser.expect("on")?;
     Ok(RoleStatement::DefaultPrivileges(DefaultPrivilegesStatement {
-        roles,
-        schemas,
+        roles: roles.unwrap_or_default(),
+        schemas: schemas.unwrap_or_default(),
         is_grant,
-        option,
         privileges,
-        objects,
-        grantees,
-        cascade,
+        objects: many(parser)?,
+        grantees: grantees(parser, is_grant)?,
+        option: for_option || is_grant && parser.clause("with grant option")?,
+        cascade: !is_grant && parser.cascades(),
     }))
 }

@@ -2,17 +2,11 @@
 //! the tree keeps those that have an effect.
 
 use common::sqlstate::SqlState;
-use sqlparser::ast::{Ident, ObjectName, Statement};
-use sqlparser::keywords::Keyword;
-use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::errors::refusal;
-use crate::ident::ident_name;
-use crate::statement::routine::required_string;
-use crate::tokens::{accepts, plain_name, relation_name, significant};
-
-type Parsed<T> = Result<T, ParserError>;
+use crate::ast::{Ident, ObjectName};
+use crate::clause::options::{CommandOption, bare_options, command_options};
+use crate::parser::{Parsed, Parser, error_at, invalid};
+use crate::statement::setting::{self, SettingChange};
 
 /// The most workers that PostgreSQL lets VACUUM ask for.
 const PARALLEL_MAX: i64 = 1024;
@@ -38,8 +32,7 @@ pub enum MaintenanceStatement {
     Checkpoint,
     /// With the name of the library.
     Load(String),
-    /// With the SET or RESET of one of Partita's own settings, as it would stand alone.
-    AlterSystem(Box<Statement>),
+    AlterSystem(SettingChange),
 }
 
 /// A table, and the columns of it that are to be analyzed.
@@ -75,48 +68,26 @@ impl MaintenanceStatement {
     }
 }
 
-/// Whether the tokens begin such a statement.
-pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
-    const VERBS: [&str; 7] =
-        ["vacuum", "analyze", "analyse", "cluster", "reindex", "checkpoint", "load"];
-    let Some(Token::Word(word)) = significant(tokens).next().map(|(_, first)| &first.token) else {
-        return false;
-    };
-    word.quote_style.is_none() && VERBS.iter().any(|verb| word.value.eq_ignore_ascii_case(verb))
-        || alters_system(tokens)
-}
-
-/// Whether the tokens begin `ALTER SYSTEM { SET | RESET }`.
-fn alters_system(tokens: &[TokenWithSpan]) -> bool {
-    let mut words = significant(tokens).map_while(|(_, token)| {
-        if let Token::Word(word) = &token.token { Some(word) } else { None }
-    });
-    let mut takes =
-        |keywords: &[Keyword]| words.next().is_some_and(|word| keywords.contains(&word.keyword));
-    takes(&[Keyword::ALTER]) && takes(&[Keyword::SYSTEM]) && takes(&[Keyword::SET, Keyword::RESET])
-}
-
-/// Parses one that [`begins`].
-pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
-    if accepts(parser, "VACUUM") {
-        vacuum(parser)
-    } else if accepts(parser, "CLUSTER") {
-        cluster(parser)
-    } else if accepts(parser, "REINDEX") {
-        reindex(parser)
-    } else if accepts(parser, "CHECKPOINT") {
-        Ok(MaintenanceStatement::Checkpoint)
-    } else if accepts(parser, "LOAD") {
-        required_string(parser).map(MaintenanceStatement::Load)
-    } else if parser.parse_keywords(&[Keyword::ALTER, Keyword::SYSTEM]) {
-        Ok(MaintenanceStatement::AlterSystem(Box::new(parser.parse_statement()?)))
-    } else {
-        parser.next_token();
-        for option in options(parser, &["verbose"])? {
-            option.flag_among("ANALYZE", &["verbose", "skip_locked"])?;
+pub(super) fn parse(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
+    match parser.label()?.name.as_str() {
+        "vacuum" => vacuum(parser),
+        "cluster" => cluster(parser),
+        "reindex" => reindex(parser),
+        "checkpoint" => Ok(MaintenanceStatement::Checkpoint),
+        "load" => parser.string().map(MaintenanceStatement::Load),
+        _ => {
+            for option in options(parser, &["verbose"])? {
+                flag_among(&option, "ANALYZE", &["verbose", "skip_locked"])?;
+            }
+            tables(parser).map(MaintenanceStatement::Analyze)
         }
-        tables(parser).map(MaintenanceStatement::Analyze)
     }
+}
+
+/// What follows ALTER in ALTER SYSTEM.
+pub(super) fn alter_system(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
+    parser.expect("system")?;
+    setting::change(parser).map(MaintenanceStatement::AlterSystem)
 }
 
 fn vacuum(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
@@ -131,19 +102,19 @@ fn vacuum(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
         "process_toast",
         "truncate",
     ];
-    let begins = parser.peek_token();
+    let start = parser.span();
     let (mut is_full, mut analyzes, mut is_parallel) = (false, false, false);
-    for option in options(parser, &["full", "freeze", "verbose", "analyze"])? {
+    for option in options(parser, &FLAGS[..4])? {
         match (option.name.as_str(), option.value.as_deref()) {
-            ("parallel", _) => is_parallel = option.workers()? > 0,
+            ("parallel", _) => is_parallel = workers(&option)? > 0,
             ("index_cleanup", Some(value)) if value.eq_ignore_ascii_case("auto") => {}
-            ("full", _) => is_full = option.flag_among("VACUUM", &FLAGS)?,
-            ("analyze", _) => analyzes = option.flag_among("VACUUM", &FLAGS)?,
-            _ => _ = option.flag_among("VACUUM", &FLAGS)?,
+            ("full", _) => is_full = option.flag()?,
+            ("analyze", _) => analyzes = option.flag()?,
+            _ => _ = flag_among(&option, "VACUUM", &FLAGS)?,
         }
     }
     let tables = tables(parser)?;
-    let refused = |message| Err(refusal(SqlState::FEATURE_NOT_SUPPORTED, message, &begins));
+    let refused = |message| Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, start));
     if is_full && is_parallel {
         return refused("VACUUM FULL cannot be performed in parallel");
     }
@@ -154,165 +125,83 @@ fn vacuum(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
 }
 
 fn cluster(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
-    let needs_table = parser.peek_token_ref().token == Token::LParen;
+    let needs_table = parser.is("(");
     for option in options(parser, &["verbose"])? {
-        option.flag_among("CLUSTER", &["verbose"])?;
+        flag_among(&option, "CLUSTER", &["verbose"])?;
     }
-    if !needs_table && parser.peek_token_ref().token == Token::EOF {
+    if !needs_table && parser.is_at_end() {
         return Ok(MaintenanceStatement::Cluster { table: None, index: None });
     }
     // The old form names the index first.
-    if matches!(&parser.peek_nth_token_ref(1).token, Token::Word(word)
-        if word.keyword == Keyword::ON)
-    {
-        let index = Some(name(parser)?);
-        parser.next_token();
-        return Ok(MaintenanceStatement::Cluster { table: Some(table_name(parser)?), index });
+    if parser.text(1) == "on" {
+        let index = Some(parser.name()?);
+        parser.advance();
+        return Ok(MaintenanceStatement::Cluster { table: Some(parser.qualified_name()?), index });
     }
-    let table = Some(table_name(parser)?);
-    let index = if parser.parse_keyword(Keyword::USING) { Some(name(parser)?) } else { None };
-    Ok(MaintenanceStatement::Cluster { table, index })
+    let table = Some(parser.qualified_name()?);
+    Ok(MaintenanceStatement::Cluster { table, index: parser.after("using", Parser::name)? })
 }
 
 fn reindex(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
     let options = options(parser, &[])?;
-    let next = parser.peek_token();
-    let Some(kind) = ["index", "table", "schema", "database", "system"]
-        .into_iter()
-        .find(|kind| accepts(parser, kind))
-    else {
-        return parser.expected("INDEX, TABLE, SCHEMA, DATABASE or SYSTEM", next);
-    };
-    let mut concurrently = accepts(parser, "CONCURRENTLY");
+    let kinds = ["index", "table", "schema", "database", "system"];
+    let kind = parser.one_of(&kinds.map(|kind| (kind, kind)))?;
+    let mut concurrently = parser.take("concurrently");
     let target = match kind {
-        "index" => ReindexTarget::Index(table_name(parser)?),
-        "table" => ReindexTarget::Table(table_name(parser)?),
-        "schema" => ReindexTarget::Schema(name(parser)?),
-        "database" => ReindexTarget::Database(name(parser)?),
-        _ => ReindexTarget::System(name(parser)?),
+        "index" => ReindexTarget::Index(parser.qualified_name()?),
+        "table" => ReindexTarget::Table(parser.qualified_name()?),
+        "schema" => ReindexTarget::Schema(parser.name()?),
+        "database" => ReindexTarget::Database(parser.name()?),
+        _ => ReindexTarget::System(parser.name()?),
     };
     for option in options {
         match (option.name.as_str(), option.value.as_deref()) {
             ("tablespace", Some("pg_default")) => {}
             ("tablespace", Some(other)) => {
-                return Err(refusal(
-                    SqlState::UNDEFINED_OBJECT,
-                    &format!("tablespace \"{other}\" does not exist"),
-                    &option.token,
-                ));
+                let message = format!("tablespace \"{other}\" does not exist");
+                return Err(error_at(SqlState::UNDEFINED_OBJECT, message, option.span));
             }
-            ("tablespace", None) => return Err(option.error("tablespace requires a parameter")),
-            (name, _) => {
-                concurrently |= option.flag_among("REINDEX", &["verbose", "concurrently"])?
-                    && name == "concurrently"
+            ("tablespace", None) => {
+                return Err(invalid("tablespace requires a parameter", option.span));
             }
+            ("concurrently", _) => concurrently |= option.flag()?,
+            _ => _ = flag_among(&option, "REINDEX", &["verbose"])?,
         }
     }
     Ok(MaintenanceStatement::Reindex { target, concurrently })
 }
 
 fn tables(parser: &mut Parser<'_>) -> Parsed<Vec<TableColumns>> {
-    if parser.peek_token_ref().token == Token::EOF {
+    if parser.is_at_end() {
         return Ok(Vec::new());
     }
-    parser.parse_comma_separated(|parser| {
-        let table = table_name(parser)?;
-        let mut columns = Vec::new();
-        if parser.consume_token(&Token::LParen) {
-            columns = parser.parse_comma_separated(name)?;
-            parser.expect_token(&Token::RParen)?;
-        }
-        Ok(TableColumns { table, columns })
+    parser.list(|parser| {
+        let table = parser.qualified_name()?;
+        Ok(TableColumns { table, columns: parser.optional_list(Parser::name)? })
     })
 }
 
-fn table_name(parser: &mut Parser<'_>) -> Parsed<ObjectName> {
-    require_word(parser).and_then(|()| relation_name(parser))
-}
-
-fn name(parser: &mut Parser<'_>) -> Parsed<Ident> {
-    require_word(parser).and_then(|()| plain_name(parser))
-}
-
-/// The parser would take a string for a name.
-fn require_word(parser: &Parser<'_>) -> Parsed<()> {
-    let next = parser.peek_token();
-    if matches!(next.token, Token::Word(_)) { Ok(()) } else { parser.expected("a name", next) }
-}
-
-/// An option as it was written.
-struct CommandOption {
-    name: String,
-    value: Option<String>,
-    token: TokenWithSpan,
-}
-
-/// `( name [value], … )`, or else those of the `bare` words that follow, in their order.
+/// Options in parentheses, or else those of the `bare` words that follow.
 fn options(parser: &mut Parser<'_>, bare: &[&str]) -> Parsed<Vec<CommandOption>> {
-    if !parser.consume_token(&Token::LParen) {
-        let token = parser.peek_token();
-        let given = bare.iter().filter(|word| {
-            accepts(parser, word) || **word == "analyze" && accepts(parser, "ANALYSE")
-        });
-        return Ok(given
-            .map(|word| CommandOption {
-                name: (*word).to_owned(),
-                value: None,
-                token: token.clone(),
-            })
-            .collect());
-    }
-    let options = parser.parse_comma_separated(|parser| {
-        let token = parser.peek_token();
-        require_word(parser)?;
-        let name = if accepts(parser, "ANALYSE") {
-            "analyze".to_owned()
-        } else {
-            ident_name(&parser.parse_identifier()?)
-        };
-        let sign = if parser.consume_token(&Token::Minus) { "-" } else { "" };
-        let value = match parser.peek_token().token {
-            Token::Number(digits, _) => {
-                parser.next_token();
-                Some(format!("{sign}{digits}"))
-            }
-            Token::Comma | Token::RParen if sign.is_empty() => None,
-            _ if sign.is_empty() => Some(ident_name(&parser.parse_identifier()?)),
-            _ => return parser.expected("a number", parser.peek_token()),
-        };
-        Ok(CommandOption { name, value, token })
-    })?;
-    parser.expect_token(&Token::RParen)?;
-    Ok(options)
+    if parser.is("(") { command_options(parser) } else { Ok(bare_options(parser, bare)) }
 }
 
-impl CommandOption {
-    /// The value of a Boolean option, which must be one of the command's.
-    fn flag_among(&self, command: &str, known: &[&str]) -> Parsed<bool> {
-        if !known.contains(&self.name.as_str()) {
-            return Err(self.error(&format!("unrecognized {command} option \"{}\"", self.name)));
-        }
-        match self.value.as_deref().map(str::to_ascii_lowercase).as_deref() {
-            None | Some("true" | "on" | "1") => Ok(true),
-            Some("false" | "off" | "0") => Ok(false),
-            Some(_) => Err(self.error(&format!("{} requires a Boolean value", self.name))),
-        }
+/// The value of a Boolean option, which must be one of the command's.
+fn flag_among(option: &CommandOption, command: &str, known: &[&str]) -> Parsed<bool> {
+    if known.contains(&option.name.as_str()) {
+        option.flag()
+    } else {
+        Err(option.unrecognized(command))
     }
+}
 
-    /// The value of PARALLEL.
-    fn workers(&self) -> Parsed<i64> {
-        match self.value.as_deref().map(str::parse::<i64>) {
-            None => Err(self
-                .error(&format!("parallel option requires a value between 0 and {PARALLEL_MAX}"))),
-            Some(Err(_)) => Err(self.error("parallel requires an integer value")),
-            Some(Ok(workers @ 0..=PARALLEL_MAX)) => Ok(workers),
-            Some(Ok(_)) => Err(self.error(&format!(
-                "parallel workers for vacuum must be between 0 and {PARALLEL_MAX}"
-            ))),
-        }
-    }
-
-    fn error(&self, message: &str) -> ParserError {
-        refusal(SqlState::SYNTAX_ERROR, message, &self.token)
-    }
+/// The value of PARALLEL.
+fn workers(option: &CommandOption) -> Parsed<i64> {
+    let message = match option.value.as_deref().map(str::parse::<i64>) {
+        Some(Ok(workers @ 0..=PARALLEL_MAX)) => return Ok(workers),
+        Some(Ok(_)) => format!("parallel workers for vacuum must be between 0 and {PARALLEL_MAX}"),
+        Some(Err(_)) => "parallel requires an integer value".to_owned(),
+        None => format!("parallel option requires a value between 0 and {PARALLEL_MAX}"),
+    };
+    Err(invalid(message, option.span))
 }

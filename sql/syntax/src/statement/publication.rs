@@ -1,18 +1,11 @@
 //! CREATE, ALTER and DROP PUBLICATION, and comments on one.
 
-use std::ops::Range;
-
-use sqlparser::ast::{Expr, ObjectName};
-use sqlparser::keywords::Keyword;
-use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Token, TokenWithSpan};
-
-use crate::statement::extension::{NamedOption, expect, options};
-use crate::statement::role::{RoleName, role_name};
-use crate::statement::subscription::{name, string};
-use crate::tokens::{accepts, is_keyword, is_word_at, parenthesized, relation_name, significant};
-
-type Parsed<T> = Result<T, ParserError>;
+use crate::ast::{Expr, ObjectName, RelationName};
+use crate::clause::role_name::RoleName;
+use crate::clause::role_name::role_name;
+use crate::parser::{Parsed, Parser};
+use crate::statement::Verb;
+use crate::statement::extension::{NamedOption, options};
 
 /// One of these statements.
 #[derive(Clone, PartialEq, Debug)]
@@ -70,110 +63,57 @@ impl PublicationStatement {
     }
 }
 
-/// Whether the tokens begin such a statement.
-pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
-    let is = |at, words: &[&str]| is_word_at(tokens, at, words);
-    (is(0, &["create", "alter", "drop"]) && is(1, &["publication"]))
-        || (is(0, &["comment"]) && is(2, &["publication"]))
-}
-
-/// The tokens of the row filters.
-pub(crate) fn filters(tokens: &[TokenWithSpan]) -> Vec<Range<usize>> {
-    let follows_where = |inside: &Range<usize>| {
-        let before = significant(&tokens[..inside.start - 1]).last();
-        before.is_some_and(|(_, token)| is_keyword(token, Keyword::WHERE))
-    };
-    parenthesized(tokens).into_iter().filter(follows_where).collect()
-}
-
-pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<PublicationStatement> {
-    let verbs = [Keyword::CREATE, Keyword::ALTER, Keyword::DROP, Keyword::COMMENT];
-    let verb = parser.expect_one_of_keywords(&verbs)?;
-    if verb == Keyword::COMMENT {
-        expect(parser, "on")?;
-    }
-    expect(parser, "publication")?;
-    let if_exists = verb == Keyword::DROP && parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-    let first = name(parser)?;
+pub(super) fn parse(parser: &mut Parser<'_>, verb: Verb) -> Parsed<PublicationStatement> {
+    parser.expect("publication")?;
+    let if_exists = verb == Verb::Drop && parser.take("if exists");
+    let name = parser.plain_name()?;
     let action = match verb {
-        Keyword::CREATE => {
-            let has_all_tables = parser.parse_keywords(&[Keyword::FOR, Keyword::ALL]);
-            if has_all_tables {
-                expect(parser, "tables")?;
-            }
-            Action::Create { has_all_tables }
-        }
-        Keyword::DROP => {
-            let mut others = Vec::new();
-            while parser.consume_token(&Token::Comma) {
-                others.push(name(parser)?);
-            }
-            let _ = parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT]);
+        Verb::Create => Action::Create {
+            has_all_tables: parser.is("for all") && parser.clause("for all tables")?,
+        },
+        Verb::Drop => {
+            let others = parser.list_after(",", Parser::plain_name)?;
+            parser.cascades();
             Action::Drop { if_exists, others }
         }
-        Keyword::COMMENT => {
-            expect(parser, "is")?;
-            Action::Comment((!accepts(parser, "null")).then(|| string(parser)).transpose()?)
+        Verb::Comment => Action::Comment(parser.comment_text()?),
+        Verb::Alter if parser.clause("owner to")? => Action::SetOwner(role_name(parser)?),
+        Verb::Alter if parser.clause("rename to")? => Action::Rename(parser.plain_name()?),
+        Verb::Alter if parser.take("add") => Action::AddObjects,
+        Verb::Alter if parser.take("drop") => Action::DropObjects,
+        Verb::Alter => {
+            parser.expect("set")?;
+            if parser.is("(") { Action::SetOptions } else { Action::SetObjects }
         }
-        _ => alteration(parser)?,
     };
     let has_objects = match action {
-        Action::Create { has_all_tables } => !has_all_tables && accepts(parser, "for"),
+        Action::Create { has_all_tables } => !has_all_tables && parser.take("for"),
         Action::AddObjects | Action::SetObjects | Action::DropObjects => true,
         _ => false,
     };
     let objects = if has_objects { objects(parser)? } else { Vec::new() };
-    let has_options = action == Action::SetOptions
-        || (verb == Keyword::CREATE && parser.parse_keyword(Keyword::WITH));
+    let has_options = action == Action::SetOptions || verb == Verb::Create && parser.take("with");
     let options = if has_options { options(parser)? } else { Vec::new() };
-    Ok(PublicationStatement { name: first, action, objects, options })
-}
-
-fn alteration(parser: &mut Parser<'_>) -> Parsed<Action> {
-    let verbs = ["set", "add", "drop", "owner", "rename"];
-    Ok(match verbs.into_iter().find(|verb| accepts(parser, verb)) {
-        Some("set") if parser.peek_token_ref().token == Token::LParen => Action::SetOptions,
-        Some("set") => Action::SetObjects,
-        Some("add") => Action::AddObjects,
-        Some("drop") => Action::DropObjects,
-        Some("owner") => {
-            expect(parser, "to").and_then(|()| role_name(parser)).map(Action::SetOwner)?
-        }
-        Some("rename") => expect(parser, "to").and_then(|()| name(parser)).map(Action::Rename)?,
-        _ => return parser.expected("a change of the publication", parser.peek_token()),
-    })
+    Ok(PublicationStatement { name, action, objects, options })
 }
 
 /// An item without TABLE or TABLES IN SCHEMA is of the kind of the one before.
 fn objects(parser: &mut Parser<'_>) -> Parsed<Vec<Object>> {
     let mut is_table = None;
-    parser.parse_comma_separated(|parser| {
-        if accepts(parser, "table") {
-            is_table = Some(true);
-        } else if parser.parse_keywords(&[Keyword::TABLES, Keyword::IN, Keyword::SCHEMA]) {
-            is_table = Some(false);
-        }
+    parser.list(|parser| {
+        is_table = parser.choice(&[("table", true), ("tables in schema", false)]).or(is_table);
         match is_table {
             Some(true) => table(parser),
-            Some(false) if accepts(parser, "current_schema") => Ok(Object::Schema(None)),
-            Some(false) => Ok(Object::Schema(Some(name(parser)?))),
-            None => parser.expected("TABLE or TABLES IN SCHEMA", parser.peek_token()),
+            Some(false) if parser.take("current_schema") => Ok(Object::Schema(None)),
+            Some(false) => Ok(Object::Schema(Some(parser.plain_name()?))),
+            None => Err(parser.unexpected()),
         }
     })
 }
 
 fn table(parser: &mut Parser<'_>) -> Parsed<Object> {
-    let (is_only, table) = (accepts(parser, "only"), relation_name(parser)?);
-    let _ = !is_only && parser.consume_token(&Token::Mul);
-    let (mut columns, mut filter) = (None, None);
-    if parser.consume_token(&Token::LParen) {
-        columns = Some(parser.parse_comma_separated(name)?);
-        parser.expect_token(&Token::RParen)?;
-    }
-    if parser.parse_keyword(Keyword::WHERE) {
-        parser.expect_token(&Token::LParen)?;
-        filter = Some(Box::new(parser.parse_expr()?));
-        parser.expect_token(&Token::RParen)?;
-    }
-    Ok(Object::Table { name: table, is_only, columns, filter })
+    let RelationName { name, is_only } = parser.relation_name()?;
+    let columns = Some(parser.optional_list(Parser::plain_name)?).filter(|list| !list.is_empty());
+    let filter = parser.after("where", |parser| parser.enclosed(Parser::expression))?;
+    Ok(Object::Table { name, is_only, columns, filter: filter.map(Box::new) })
 }

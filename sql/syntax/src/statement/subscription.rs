@@ -1,16 +1,10 @@
 //! CREATE, ALTER and DROP SUBSCRIPTION.
 
-use common::error::Report;
-use sqlparser::keywords::Keyword;
-use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Token, TokenWithSpan};
-
-use crate::ident::ident_name;
-use crate::statement::extension::{NamedOption, expect, options};
-use crate::statement::role::{RoleName, role_name};
-use crate::tokens::{accepts, is_word_at};
-
-type Parsed<T> = Result<T, ParserError>;
+use crate::clause::role_name::RoleName;
+use crate::clause::role_name::role_name;
+use crate::parser::{Parsed, Parser};
+use crate::statement::Verb;
+use crate::statement::extension::{NamedOption, options};
 
 /// One of these statements.
 #[derive(Clone, PartialEq, Debug)]
@@ -49,28 +43,17 @@ impl SubscriptionStatement {
     }
 }
 
-/// Whether the tokens begin such a statement. 0A000 for a comment on a subscription.
-pub(crate) fn begins(tokens: &[TokenWithSpan]) -> Result<bool, Report> {
-    let is = |at, words: &[&str]| is_word_at(tokens, at, words);
-    let is_definition = is(0, &["create", "alter", "drop"]);
-    if is(0, &["comment"]) && is(2, &["subscription"]) {
-        return Err(Report::unsupported("COMMENT ON SUBSCRIPTION"));
-    }
-    Ok(is_definition && is(1, &["subscription"]))
-}
-
-pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<SubscriptionStatement> {
-    let verb = parser.expect_one_of_keywords(&[Keyword::CREATE, Keyword::ALTER, Keyword::DROP])?;
-    expect(parser, "subscription")?;
-    let if_exists = verb == Keyword::DROP && parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-    let name = name(parser)?;
+pub(super) fn parse(parser: &mut Parser<'_>, verb: Verb) -> Parsed<SubscriptionStatement> {
+    parser.expect("subscription")?;
+    let if_exists = verb == Verb::Drop && parser.take("if exists");
+    let name = parser.plain_name()?;
     let action = match verb {
-        Keyword::CREATE => {
-            expect(parser, "connection")?;
-            Action::Create { connection: string(parser)?, publications: publications(parser)? }
+        Verb::Create => {
+            parser.expect("connection")?;
+            Action::Create { connection: parser.string()?, publications: publications(parser)? }
         }
-        Keyword::DROP => {
-            let _ = parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT]);
+        Verb::Drop => {
+            parser.cascades();
             Action::Drop { if_exists }
         }
         _ => alteration(parser)?,
@@ -81,7 +64,7 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<SubscriptionStatement> {
         | Action::SetPublications(_)
         | Action::AddPublications(_)
         | Action::DropPublications(_)
-        | Action::Refresh => parser.parse_keyword(Keyword::WITH),
+        | Action::Refresh => parser.take("with"),
         _ => false,
     };
     let options = if has_options { options(parser)? } else { Vec::new() };
@@ -94,44 +77,28 @@ fn alteration(parser: &mut Parser<'_>) -> Parsed<Action> {
         "set",
         "add",
         "drop",
-        "refresh",
+        "refresh publication",
         "enable",
         "disable",
         "skip",
-        "owner",
-        "rename",
+        "owner to",
+        "rename to",
     ];
-    Ok(match verbs.into_iter().find(|verb| accepts(parser, verb)) {
-        Some("connection") => Action::SetConnection(string(parser)?),
-        Some("set") if parser.peek_token_ref().token == Token::LParen => Action::SetOptions,
-        Some("set") => Action::SetPublications(publications(parser)?),
-        Some("add") => Action::AddPublications(publications(parser)?),
-        Some("drop") => Action::DropPublications(publications(parser)?),
-        Some("refresh") => expect(parser, "publication").map(|()| Action::Refresh)?,
-        Some(verb @ ("enable" | "disable")) => Action::SetEnabled(verb == "enable"),
-        Some("skip") => Action::Skip,
-        Some("owner") => {
-            expect(parser, "to").and_then(|()| role_name(parser)).map(Action::SetOwner)?
-        }
-        Some("rename") => expect(parser, "to").and_then(|()| name(parser)).map(Action::Rename)?,
-        _ => return parser.expected("a change of the subscription", parser.peek_token()),
+    Ok(match parser.one_of(&verbs.map(|verb| (verb, verb)))? {
+        "connection" => Action::SetConnection(parser.string()?),
+        "set" if parser.is("(") => Action::SetOptions,
+        "set" => Action::SetPublications(publications(parser)?),
+        "add" => Action::AddPublications(publications(parser)?),
+        "drop" => Action::DropPublications(publications(parser)?),
+        "refresh publication" => Action::Refresh,
+        "skip" => Action::Skip,
+        "owner to" => Action::SetOwner(role_name(parser)?),
+        "rename to" => Action::Rename(parser.plain_name()?),
+        verb => Action::SetEnabled(verb == "enable"),
     })
 }
 
-pub(super) fn name(parser: &mut Parser<'_>) -> Parsed<String> {
-    parser.parse_identifier().map(|ident| ident_name(&ident))
-}
-
 fn publications(parser: &mut Parser<'_>) -> Parsed<Vec<String>> {
-    expect(parser, "publication")?;
-    parser.parse_comma_separated(name)
-}
-
-pub(super) fn string(parser: &mut Parser<'_>) -> Parsed<String> {
-    let next = parser.next_token();
-    match next.token {
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Ok(text),
-        Token::DollarQuotedString(text) => Ok(text.value),
-        _ => parser.expected("a string", next),
-    }
+    parser.expect("publication")?;
+    parser.list(Parser::plain_name)
 }

@@ -1,109 +1,110 @@
-//! What the parser does not know of transactions: `[NOT] DEFERRABLE` among the modes of BEGIN,
-//! START TRANSACTION and SET … TRANSACTION, and two-phase commit.
+//! Transaction control.
 
-use sqlparser::keywords::Keyword;
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use crate::parser::{Parsed, Parser};
 
-use crate::tokens::is_keyword;
-
-/// A transaction that outlives its session.
+/// A statement that begins, changes or ends a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum TwoPhase {
+pub enum TransactionStatement {
+    /// BEGIN, or START TRANSACTION.
+    Begin {
+        is_start: bool,
+        modes: Modes,
+    },
+    /// COMMIT or ROLLBACK.
+    End {
+        commits: bool,
+        chain: bool,
+    },
+    Savepoint(String),
+    Release(String),
+    RollbackTo(String),
+    /// SET TRANSACTION, or SET SESSION CHARACTERISTICS.
+    SetModes {
+        modes: Modes,
+        for_session: bool,
+    },
+    SetSnapshot(String),
     /// PREPARE TRANSACTION.
-    Prepare,
-    /// COMMIT PREPARED or ROLLBACK PREPARED, with the transaction's name.
-    End { commits: bool, name: String },
+    Prepare(String),
+    /// COMMIT PREPARED or ROLLBACK PREPARED.
+    EndPrepared {
+        commits: bool,
+        name: String,
+    },
 }
 
-/// One of these statements, if the tokens are one.
-pub(crate) fn two_phase(tokens: &[TokenWithSpan]) -> Option<TwoPhase> {
-    let mut words = tokens.iter().filter(|token| !matches!(token.token, Token::Whitespace(_)));
-    let (Some(first), Some(second), Some(name), None) =
-        (words.next(), words.next(), words.next(), words.next())
-    else {
-        return None;
-    };
-    let Token::SingleQuotedString(name) = &name.token else { return None };
-    let commits = is_keyword(first, Keyword::COMMIT);
-    if is_keyword(first, Keyword::PREPARE) && is_keyword(second, Keyword::TRANSACTION) {
-        return Some(TwoPhase::Prepare);
+/// The modes that are given; of each the last.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Modes {
+    pub isolation: Option<IsolationLevel>,
+    pub read_only: Option<bool>,
+    pub deferrable: Option<bool>,
+}
+
+/// An isolation level.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum IsolationLevel {
+    ReadUncommitted,
+    ReadCommitted,
+    RepeatableRead,
+    Serializable,
+}
+
+pub(super) fn parse(parser: &mut Parser<'_>) -> Parsed<TransactionStatement> {
+    if parser.take("prepare transaction") {
+        return parser.string().map(TransactionStatement::Prepare);
     }
-    let is_prepared = matches!(&second.token, Token::Word(word)
-        if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("prepared"));
-    ((commits || is_keyword(first, Keyword::ROLLBACK)) && is_prepared)
-        .then(|| TwoPhase::End { commits, name: name.clone() })
-}
-
-/// Takes the mode out of a statement's tokens.
-pub(crate) fn take_deferrable(tokens: &mut Vec<TokenWithSpan>) -> Option<bool> {
-    let words: Vec<usize> =
-        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    let is = |position: usize, keyword| {
-        words.get(position).is_some_and(|at| is_keyword(&tokens[*at], keyword))
-    };
-    let about_transactions = is(0, Keyword::BEGIN)
-        || is(0, Keyword::START)
-        || (is(0, Keyword::SET)
-            && (is(1, Keyword::TRANSACTION)
-                || (is(1, Keyword::SESSION) && is(2, Keyword::CHARACTERISTICS))));
-    if !about_transactions {
-        return None;
+    if parser.take("savepoint") {
+        return parser.plain_name().map(TransactionStatement::Savepoint);
     }
-    let mode = words.iter().position(|at| is_keyword(&tokens[*at], Keyword::DEFERRABLE))?;
-    let negated = mode > 0 && is(mode - 1, Keyword::NOT);
-    let first = if negated { mode - 1 } else { mode };
-    let is_comma = |position: Option<usize>| {
-        position
-            .and_then(|position| words.get(position))
-            .is_some_and(|at| tokens[*at].token == Token::Comma)
-    };
-    // One comma of those around it goes too.
-    let (from, to) = if is_comma(first.checked_sub(1)) {
-        (first - 1, mode)
-    } else if is_comma(Some(mode + 1)) {
-        (first, mode + 1)
-    } else {
-        (first, mode)
-    };
-    let taken = words[from]..=words[to];
-    tokens.drain(taken);
-    Some(!negated)
+    if parser.take("release") {
+        return savepoint(parser).map(TransactionStatement::Release);
+    }
+    if parser.clause("start transaction")? {
+        return Ok(TransactionStatement::Begin { is_start: true, modes: modes(parser, false)? });
+    }
+    if let Some(commits) = parser.choice(&[("commit prepared", true), ("rollback prepared", false)])
+    {
+        return Ok(TransactionStatement::EndPrepared { commits, name: parser.string()? });
+    }
+    let verb = parser.label()?.name;
+    _ = parser.take("work") || parser.take("transaction");
+    if verb == "begin" {
+        return Ok(TransactionStatement::Begin { is_start: false, modes: modes(parser, false)? });
+    }
+    if verb == "rollback" && parser.take("to") {
+        return savepoint(parser).map(TransactionStatement::RollbackTo);
+    }
+    let chain = parser.after("and", |it| it.one_of(&[("chain", true), ("no chain", false)]))?;
+    Ok(TransactionStatement::End {
+        commits: matches!(verb.as_str(), "commit" | "end"),
+        chain: chain == Some(true),
+    })
 }
 
-#[cfg(test)]
-mod tests {
-    use crate::parse::parse_statements;
+fn savepoint(parser: &mut Parser<'_>) -> Parsed<String> {
+    _ = !parser.ends_after(1) && parser.take("savepoint");
+    parser.plain_name()
+}
 
-    #[test]
-    fn the_mode_is_taken_from_anywhere_in_the_list() {
-        let parsed = |text: &str| {
-            let statement = parse_statements(text).unwrap().remove(0);
-            let crate::parse::Syntax::Statement(tree) = statement.syntax else {
-                panic!("a statement")
-            };
-            (statement.deferrable, tree.to_string())
-        };
-        for (text, deferrable, rest) in [
-            ("begin", None, "BEGIN"),
-            ("begin deferrable", Some(true), "BEGIN"),
-            (
-                "begin isolation level serializable, read only, deferrable",
-                Some(true),
-                "BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY",
-            ),
-            (
-                "start transaction not deferrable, read only",
-                Some(false),
-                "START TRANSACTION READ ONLY",
-            ),
-            (
-                "set transaction read only not deferrable read only",
-                Some(false),
-                "SET TRANSACTION READ ONLY, READ ONLY",
-            ),
-        ] {
-            assert_eq!(parsed(text), (deferrable, rest.to_owned()), "{text}");
+/// Modes up to the end of the statement, with or without commas.
+pub(super) fn modes(parser: &mut Parser<'_>, mut needs_one: bool) -> Parsed<Modes> {
+    let mut modes = Modes::default();
+    while needs_one || !parser.is_at_end() {
+        if parser.clause("isolation level")? {
+            modes.isolation = Some(parser.one_of(&[
+                ("read uncommitted", IsolationLevel::ReadUncommitted),
+                ("read committed", IsolationLevel::ReadCommitted),
+                ("repeatable read", IsolationLevel::RepeatableRead),
+                ("serializable", IsolationLevel::Serializable),
+            ])?);
+        } else if parser.take("read") {
+            modes.read_only = Some(parser.one_of(&[("only", true), ("write", false)])?);
+        } else {
+            modes.deferrable =
+                Some(parser.one_of(&[("deferrable", true), ("not deferrable", false)])?);
         }
-        assert!(parse_statements("begin, deferrable, deferrable").is_err());
+        needs_one = parser.take(",");
     }
+    Ok(modes)
 }

@@ -1,11 +1,11 @@
 //! CREATE, ALTER and DROP TRIGGER.
 
-use sqlparser::ast::{DeferrableInitial, Expr, Ident, ObjectName};
-use sqlparser::keywords::Keyword;
-use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
-use crate::tokens::accepts;
+use crate::ast::{Expr, Ident, ObjectName};
+use crate::parser::{Parsed, Parser};
+use crate::statement::Verb;
+use crate::table::constraint::attributes;
 
 /// What fires a trigger.
 #[derive(Clone, PartialEq, Debug)]
@@ -60,98 +60,56 @@ pub enum TriggerStatement {
     Rename { name: Ident, table: ObjectName, to: Ident },
 }
 
-type Parsed<T> = Result<T, ParserError>;
-
-/// Whether the first words, in capitals, begin a statement that names a trigger first.
-pub(crate) fn begins(words: &[&str]) -> bool {
-    matches!(
-        words,
-        ["CREATE" | "DROP" | "ALTER", "TRIGGER", ..]
-            | ["CREATE", "OR", "REPLACE", "TRIGGER" | "CONSTRAINT", ..]
-            | ["CREATE", "CONSTRAINT", "TRIGGER", ..]
-    )
-}
-
-/// Parses one that [`begins`].
-pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<TriggerStatement> {
-    if parser.parse_keyword(Keyword::DROP) {
-        accepts(parser, "TRIGGER");
-        let if_exists = parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-        let (name, table) = trigger_of_table(parser)?;
-        let _ = parser.parse_one_of_keywords(&[Keyword::CASCADE, Keyword::RESTRICT]);
+pub(super) fn parse(
+    parser: &mut Parser<'_>,
+    verb: Verb,
+    or_replace: bool,
+) -> Parsed<TriggerStatement> {
+    if verb == Verb::Create {
+        return Ok(TriggerStatement::Create(Box::new(create(parser, or_replace)?)));
+    }
+    parser.expect("trigger")?;
+    let if_exists = verb == Verb::Drop && parser.take("if exists");
+    let name = parser.name()?;
+    parser.expect("on")?;
+    let table = parser.qualified_name()?;
+    if verb == Verb::Drop {
+        parser.cascades();
         return Ok(TriggerStatement::Drop { if_exists, name, table });
     }
-    if parser.parse_keyword(Keyword::ALTER) {
-        accepts(parser, "TRIGGER");
-        let (name, table) = trigger_of_table(parser)?;
-        parser.expect_keywords(&[Keyword::RENAME, Keyword::TO])?;
-        return Ok(TriggerStatement::Rename { name, table, to: parser.parse_identifier()? });
-    }
-    create(parser).map(|create| TriggerStatement::Create(Box::new(create)))
+    parser.expect("rename to")?;
+    Ok(TriggerStatement::Rename { name, table, to: parser.name()? })
 }
 
-fn trigger_of_table(parser: &mut Parser<'_>) -> Parsed<(Ident, ObjectName)> {
-    let name = parser.parse_identifier()?;
-    parser.expect_keyword(Keyword::ON)?;
-    Ok((name, parser.parse_object_name(false)?))
-}
-
-fn create(parser: &mut Parser<'_>) -> Parsed<CreateTrigger> {
-    parser.expect_keyword(Keyword::CREATE)?;
-    let or_replace = parser.parse_keywords(&[Keyword::OR, Keyword::REPLACE]);
-    let is_constraint = parser.parse_keyword(Keyword::CONSTRAINT);
-    accepts(parser, "TRIGGER");
-    let name = parser.parse_identifier()?;
-    let next = parser.peek_token();
-    let timing = if accepts(parser, "AFTER") {
-        TriggerTiming::After
-    } else if !is_constraint && accepts(parser, "BEFORE") {
-        TriggerTiming::Before
-    } else if !is_constraint && accepts(parser, "INSTEAD") {
-        parser.expect_keyword(Keyword::OF)?;
-        TriggerTiming::InsteadOf
-    } else {
-        return parser.expected("BEFORE, AFTER or INSTEAD OF", next);
-    };
+fn create(parser: &mut Parser<'_>, or_replace: bool) -> Parsed<CreateTrigger> {
+    const TIMINGS: [(&str, TriggerTiming); 3] = [
+        ("after", TriggerTiming::After),
+        ("before", TriggerTiming::Before),
+        ("instead of", TriggerTiming::InsteadOf),
+    ];
+    let is_constraint = parser.one_of(&[("trigger", false), ("constraint trigger", true)])?;
+    let name = parser.name()?;
+    let timing = parser.one_of(if is_constraint { &TIMINGS[..1] } else { &TIMINGS })?;
     let mut events = vec![event(parser)?];
-    while parser.parse_keyword(Keyword::OR) {
+    while parser.take("or") {
         events.push(event(parser)?);
     }
-    parser.expect_keyword(Keyword::ON)?;
-    let table = parser.parse_object_name(false)?;
-    let referenced = if is_constraint && parser.parse_keyword(Keyword::FROM) {
-        Some(parser.parse_object_name(false)?)
-    } else {
-        None
-    };
-    let characteristics = parser.parse_constraint_characteristics()?;
-    let is_deferred =
-        characteristics.as_ref().is_some_and(|c| c.initially == Some(DeferrableInitial::Deferred));
-    let is_deferrable = characteristics.and_then(|c| c.deferrable).unwrap_or(is_deferred);
+    parser.expect("on")?;
+    let table = parser.qualified_name()?;
+    let (mut referenced, mut constraint) = (None, None);
+    if is_constraint {
+        referenced = parser.after("from", Parser::qualified_name)?;
+        let timing = attributes(parser, "TRIGGER")?.timing;
+        constraint = Some((timing.is_deferrable, timing.is_deferred));
+    }
     let referencing = transition_names(parser)?;
-    let mut is_row = false;
-    if parser.parse_keyword(Keyword::FOR) {
-        accepts(parser, "EACH");
-        is_row = accepts(parser, "ROW");
-        let next = parser.peek_token();
-        if !is_row && (is_constraint || !accepts(parser, "STATEMENT")) {
-            return parser.expected("ROW or STATEMENT", next);
-        }
-    }
-    let mut condition = None;
-    if parser.parse_keyword(Keyword::WHEN) {
-        parser.expect_token(&Token::LParen)?;
-        condition = Some(parser.parse_expr()?);
-        parser.expect_token(&Token::RParen)?;
-    }
-    parser.expect_keyword(Keyword::EXECUTE)?;
-    let next = parser.peek_token();
-    if !accepts(parser, "FUNCTION") && !accepts(parser, "PROCEDURE") {
-        return parser.expected("FUNCTION", next);
-    }
-    let function = parser.parse_object_name(false)?;
-    let arguments = arguments(parser)?;
-    let constraint = is_constraint.then_some((is_deferrable, is_deferred));
+    let is_row = parser.after("for", |parser| {
+        parser.take("each");
+        let levels = [("row", true), ("statement", false)];
+        parser.one_of(if is_constraint { &levels[..1] } else { &levels })
+    })?;
+    let condition = parser.after("when", |parser| parser.enclosed(Parser::expression))?;
+    parser.one_of(&[("execute function", ()), ("execute procedure", ())])?;
     Ok(CreateTrigger {
         or_replace,
         name,
@@ -160,72 +118,41 @@ fn create(parser: &mut Parser<'_>) -> Parsed<CreateTrigger> {
         events,
         table,
         referenced,
-        is_row,
+        is_row: is_row == Some(true),
         condition,
-        function,
-        arguments,
+        function: parser.function_name()?,
+        arguments: parser.enclosed_items(argument)?,
         referencing,
     })
 }
 
 fn transition_names(parser: &mut Parser<'_>) -> Parsed<Vec<TransitionName>> {
-    let mut referencing = Vec::new();
-    if accepts(parser, "REFERENCING") {
-        loop {
-            let is_new = accepts(parser, "NEW");
-            if !is_new && !accepts(parser, "OLD") {
-                break;
-            }
-            let is_table = accepts(parser, "TABLE");
-            if !is_table {
-                accepts(parser, "ROW");
-            }
-            let _ = parser.parse_keyword(Keyword::AS);
-            referencing.push(TransitionName { is_new, is_table, name: parser.parse_identifier()? });
-        }
+    let mut names = Vec::new();
+    let has_any = parser.take("referencing");
+    while has_any && (names.is_empty() || parser.is("new") || parser.is("old")) {
+        let is_new = parser.one_of(&[("new", true), ("old", false)])?;
+        let is_table = parser.one_of(&[("table", true), ("row", false)])?;
+        parser.take("as");
+        names.push(TransitionName { is_new, is_table, name: parser.name()? });
     }
-    Ok(referencing)
+    Ok(names)
 }
 
 fn event(parser: &mut Parser<'_>) -> Parsed<TriggerEvent> {
-    let next = parser.peek_token();
-    if parser.parse_keyword(Keyword::INSERT) {
-        Ok(TriggerEvent::Insert)
-    } else if parser.parse_keyword(Keyword::DELETE) {
-        Ok(TriggerEvent::Delete)
-    } else if parser.parse_keyword(Keyword::TRUNCATE) {
-        Ok(TriggerEvent::Truncate)
-    } else if parser.parse_keyword(Keyword::UPDATE) {
-        let columns = if parser.parse_keyword(Keyword::OF) {
-            parser.parse_comma_separated(Parser::parse_identifier)?
-        } else {
-            Vec::new()
-        };
-        Ok(TriggerEvent::Update(columns))
-    } else {
-        parser.expected("INSERT, UPDATE, DELETE or TRUNCATE", next)
-    }
+    let events = ["insert", "delete", "truncate", "update"];
+    Ok(match parser.one_of(&events.map(|event| (event, event)))? {
+        "insert" => TriggerEvent::Insert,
+        "delete" => TriggerEvent::Delete,
+        "truncate" => TriggerEvent::Truncate,
+        _ => TriggerEvent::Update(parser.list_after("of", Parser::name)?),
+    })
 }
 
-/// Literals and names, all of them texts to the function.
-fn arguments(parser: &mut Parser<'_>) -> Parsed<Vec<String>> {
-    parser.expect_token(&Token::LParen)?;
-    let mut arguments = Vec::new();
-    if parser.consume_token(&Token::RParen) {
-        return Ok(arguments);
-    }
-    loop {
-        let next = parser.next_token();
-        arguments.push(match next.token {
-            Token::SingleQuotedString(text)
-            | Token::EscapedStringLiteral(text)
-            | Token::Number(text, _) => text,
-            Token::Word(word) => word.value,
-            _ => return parser.expected("an argument", next),
-        });
-        if parser.consume_token(&Token::RParen) {
-            return Ok(arguments);
-        }
-        parser.expect_token(&Token::Comma)?;
+/// A literal or a word, which is a text to the function.
+fn argument(parser: &mut Parser<'_>) -> Parsed<String> {
+    match parser.token(0) {
+        Token::Number(..) => parser.number(),
+        Token::Word(_) => parser.label().map(|word| word.name),
+        _ => parser.string(),
     }
 }

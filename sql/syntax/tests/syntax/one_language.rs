@@ -1,27 +1,25 @@
 //! An expression has the same tree wherever it appears, and after it has been printed and parsed
 //! again.
 
-use sqlparser::ast::{
-    AlterColumnOperation, AlterTableOperation, ColumnOption, Expr, FunctionArg, FunctionArgExpr,
-    FunctionArguments,
-};
-use sqlparser::ast::{Query, SelectItem, Statement, TableConstraint};
-use syntax::parse::{Syntax, parse_expression, parse_statements};
-use syntax::statement::alter_table::TableAction;
+use syntax::ast::{Expr, Query};
+use syntax::parse::{parse_expression, parse_statements};
+use syntax::statement::Statement;
 use syntax::statement::cursor::CursorStatement;
-use syntax::statement::object::ObjectStatement;
-use syntax::statement::partition_clause::parse_splits;
 use syntax::statement::policy::PolicyStatement;
 use syntax::statement::role::RoleStatement;
 use syntax::statement::routine::{RoutineOption, RoutineStatement};
 use syntax::statement::statistics::StatisticsStatement;
 use syntax::statement::trigger::TriggerStatement;
+use syntax::statement::user_type::{DomainChange, TypeAction};
+use syntax::table::action::TableAction;
+use syntax::table::constraint::{Constraint, ConstraintKind};
+use syntax::table::partition_clause::parse_splits;
 
-/// One expression for each rewrite that applies to expressions and queries, and for each form that
-/// the dialect finds by looking at all tokens.
-const FORMS: &[&str] = &[
+/// Expressions and queries that have a syntax of their own.
+pub(crate) const FORMS: &[&str] = &[
     "a ISNULL",
     "isnull(a, 1) AND isnull(b, 2)",
+    "a NOT BETWEEN SYMMETRIC - 1 AND - b ^ 2",
     "substring(a SIMILAR 'x' ESCAPE '#')",
     "substring(a FOR 2 FROM 1)",
     "N'a' || a::national character(2)",
@@ -55,7 +53,7 @@ const FORMS: &[&str] = &[
 ];
 
 /// Statements with one expression, in place of `@`.
-const CONTEXTS: &[&str] = &[
+pub(crate) const CONTEXTS: &[&str] = &[
     "DECLARE c CURSOR FOR SELECT (@)",
     "CREATE VIEW v AS SELECT (@)",
     "CREATE TABLE t AS SELECT (@)",
@@ -79,93 +77,57 @@ const CONTEXTS: &[&str] = &[
 ];
 
 fn first_output(query: &Query) -> Expr {
-    let SelectItem::UnnamedExpr(expr) = &query.body.as_select().unwrap().projection[0] else {
-        panic!("{query}")
-    };
-    expr.clone()
+    query.as_select().unwrap().outputs[0].value.clone()
 }
 
 /// The expression in a statement of [`CONTEXTS`].
 fn expression_in(text: &str) -> Expr {
     let parsed = parse_statements(text).unwrap_or_else(|error| panic!("{text}: {error}")).remove(0);
-    if let Some(copy) = &parsed.copy {
-        return parse_expression(&copy.condition.as_ref().unwrap().text).unwrap();
-    }
-    match &parsed.syntax {
-        Syntax::Statement(statement) => in_statement(statement),
-        Syntax::Object(statement) => in_object(statement),
-        Syntax::Routine(statement) => in_routine(statement),
-        Syntax::Cursor(statement) => match statement.as_ref() {
-            CursorStatement::Declare(declare) => first_output(&declare.query),
-            other => panic!("{other:?}"),
-        },
+    let of_constraint = |constraint: &Constraint| match &constraint.kind {
+        ConstraintKind::Default(expr) | ConstraintKind::Check(expr) => expr.clone(),
         other => panic!("{other:?}"),
-    }
-}
-
-fn in_statement(statement: &Statement) -> Expr {
-    match statement {
+    };
+    match &*parsed.tree {
         Statement::Query(query) => first_output(query),
+        Statement::Cursor(CursorStatement::Declare(declare)) => first_output(&declare.query),
         Statement::CreateView(view) => first_output(&view.query),
-        Statement::CreateIndex(index) => index.columns[0].column.expr.clone(),
-        Statement::CreateTable(table) => {
-            match (&table.query, table.columns.first().map(|column| &column.options[0].option)) {
-                (Some(query), _) => first_output(query),
-                (_, Some(ColumnOption::Default(expr))) => expr.clone(),
-                (_, Some(ColumnOption::Check(check))) => *check.expr.clone(),
-                _ => panic!("{statement}"),
+        Statement::CreateIndex(index) => index.elements[0].value.clone(),
+        Statement::CreateTable(table) => table.query().map_or_else(
+            || of_constraint(&table.columns().next().unwrap().constraints[0]),
+            first_output,
+        ),
+        Statement::AlterTable(alter) => match &alter.actions[0] {
+            TableAction::SetType { using: value, .. } | TableAction::SetDefault { value, .. } => {
+                value.clone().unwrap()
             }
+            TableAction::AddConstraint(constraint) => of_constraint(constraint),
+            other => panic!("{other:?}"),
+        },
+        Statement::Type(statement) => match &statement.action {
+            TypeAction::CreateDomain(column) => of_constraint(&column.constraints[0]),
+            TypeAction::AlterDomain(DomainChange::SetDefault(value)) => value.clone().unwrap(),
+            other => panic!("{other:?}"),
+        },
+        Statement::Trigger(TriggerStatement::Create(create)) => create.condition.clone().unwrap(),
+        Statement::Role(role)
+            if let RoleStatement::Policy(
+                PolicyStatement::Create { clauses, .. } | PolicyStatement::Alter { clauses, .. },
+            ) = &**role =>
+        {
+            *clauses.using.clone().or(clauses.check.clone()).unwrap()
         }
-        _ => panic!("{statement}"),
-    }
-}
-
-fn in_object(statement: &ObjectStatement) -> Expr {
-    match statement {
-        ObjectStatement::AlterTable(alter) => match &alter.actions[0] {
-            TableAction::SetType { using, .. } => using.clone().unwrap(),
-            TableAction::Plain(operation) => match operation.as_ref() {
-                AlterTableOperation::AddConstraint {
-                    constraint: TableConstraint::Check(check),
-                    ..
-                } => *check.expr.clone(),
-                AlterTableOperation::AlterColumn {
-                    op: AlterColumnOperation::SetDefault { value },
-                    ..
-                } => value.clone(),
-                other => panic!("{other}"),
-            },
-            other => panic!("{other:?}"),
-        },
-        ObjectStatement::Trigger(TriggerStatement::Create(create)) => {
-            create.condition.clone().unwrap()
+        Statement::Statistics(it) if let StatisticsStatement::Create { columns, .. } = &**it => {
+            columns[0].clone()
         }
-        ObjectStatement::Role(role) => match role.as_ref() {
-            RoleStatement::Policy(PolicyStatement::Create { clauses, .. }) => {
-                *clauses.using.clone().unwrap()
-            }
-            RoleStatement::Policy(PolicyStatement::Alter { clauses, .. }) => {
-                *clauses.check.clone().unwrap()
-            }
-            other => panic!("{other:?}"),
-        },
-        ObjectStatement::Statistics(statistics) => match statistics.as_ref() {
-            StatisticsStatement::Create { columns, .. } => columns[0].clone(),
-            other => panic!("{other:?}"),
-        },
+        Statement::Copy(copy) => copy.condition.clone().unwrap(),
+        Statement::Routine(statement) => in_routine(statement),
         other => panic!("{other:?}"),
     }
 }
 
 fn in_routine(statement: &RoutineStatement) -> Expr {
     match statement {
-        RoutineStatement::Call(call) => match &call.args {
-            FunctionArguments::List(list) => match &list.args[0] {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => expr.clone(),
-                other => panic!("{other}"),
-            },
-            other => panic!("{other}"),
-        },
+        RoutineStatement::Call(call) => call.arguments[0].value.clone(),
         RoutineStatement::Create(create) => {
             match (create.arguments.last(), create.options.last()) {
                 (Some(argument), _) => argument.default.clone().unwrap(),
@@ -202,11 +164,7 @@ fn a_stored_expression_keeps_its_tree() {
 
 #[test]
 fn the_syntax_of_other_databases_is_rejected_in_every_statement() {
-    // Bodies and the condition of COPY are kept as text, and parsed when they are bound.
-    for context in CONTEXTS
-        .iter()
-        .filter(|context| !context.contains("RETURNS int") && !context.starts_with("COPY"))
-    {
+    for context in CONTEXTS {
         let text = context.replace('@', "current_date()");
         assert_eq!(
             parse_statements(&text).unwrap_err().message,
@@ -217,7 +175,7 @@ fn the_syntax_of_other_databases_is_rejected_in_every_statement() {
 }
 
 #[test]
-fn words_outside_expressions_are_not_rewritten() {
+fn keywords_of_expressions_are_names_elsewhere() {
     for text in [
         "CREATE POLICY p ON t FOR SELECT",
         "CREATE POLICY p ON t FOR UPDATE TO isnull USING (true)",
@@ -234,9 +192,13 @@ fn a_return_body_is_the_text_as_written() {
         "SELECT 'é'; CREATE FUNCTION f(t t) RETURNS bool RETURN\n t.* IS NULL -- why\n; SELECT 2",
     )
     .unwrap();
-    let Syntax::Routine(statement) = &parsed[1].syntax else { panic!("{:?}", parsed[1]) };
-    let RoutineStatement::Create(create) = statement.as_ref() else { panic!("{statement:?}") };
-    assert_eq!(create.options, [RoutineOption::Body("SELECT t.* IS NULL".to_owned())]);
+    let Statement::Routine(RoutineStatement::Create(create)) = &*parsed[1].tree else {
+        panic!("{:?}", parsed[1])
+    };
+    assert_eq!(
+        create.options,
+        [RoutineOption::Language("sql".into()), RoutineOption::Body("SELECT t.* IS NULL".into())]
+    );
     let error =
         parse_statements("CREATE FUNCTION f() RETURNS int RETURN 1 LANGUAGE sql").unwrap_err();
     assert_eq!(error.message, "syntax error at or near \"LANGUAGE\"");
@@ -245,10 +207,7 @@ fn a_return_body_is_the_text_as_written() {
 #[test]
 fn split_values_in_a_storage_parameter_are_expressions() {
     let splits = parse_splits("(1_000, 1 ISNULL)").unwrap();
-    assert_eq!(
-        splits[0].iter().map(|split| split.value.to_string()).collect::<Vec<_>>(),
-        ["1000", "1 IS NULL"]
-    );
+    assert_eq!(splits[0].iter().map(Expr::to_string).collect::<Vec<_>>(), ["1000", "1 IS NULL"]);
 }
 
 /// The statements of a function's body are parsed again from their own texts.

@@ -84,7 +84,7 @@ fn the_reference_has_every_clause_and_statement() {
             action.split(' ').filter(|word| *word != "...").all(|word| words.any(|w| w == word))
         })
     };
-    let actions = read("sql/syntax/src/statement/table_action.rs");
+    let actions = read("sql/syntax/src/table/action.rs");
     let mut own_actions = captures(r#""([A-Z][A-Z. ]+)""#, &actions);
     own_actions.retain(|action| !is_in_postgres(action));
     assert_same(&own_actions, &sections.iter().map(|(heading, _)| heading.clone()).collect());
@@ -94,7 +94,10 @@ fn the_reference_has_every_clause_and_statement() {
          SELECT upper(word) FROM pg_get_keywords() UNION SELECT upper(proname) FROM pg_proc;\n",
     );
     let words = |text: &str| captures(r"\b([A-Z][A-Z_]+)\b", text);
-    let keywords = captures(r#"(?:"|Keyword::)([A-Z][A-Z_]*[A-Z])\b"#, &source("sql/syntax/src"));
+    // Rules name the tokens that they take by their text, in lower case.
+    let rule = r#"(?:\.(?:take|expect|is|clause|after)\(|[\[ ]\()"([a-z_ ]+)""#;
+    let keywords = captures(rule, &source("sql/syntax/src")).into_iter().collect::<Vec<_>>();
+    let keywords = words(&keywords.join(" ").to_uppercase());
     let own_keywords = &keywords - &words(&postgres);
     assert!(own_keywords.contains("SPLIT"), "{own_keywords:?}");
     let page: String = sections.into_iter().map(|(_, text)| text).collect();

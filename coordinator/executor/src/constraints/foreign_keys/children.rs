@@ -3,6 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use syntax::parse::ParsedStatement;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt64Type;
@@ -21,9 +22,9 @@ use query::freshness::IndexFreshness;
 use rpc::worker_api::{LockMode, ReadAt};
 use schema::foreign_keys::{CompiledKey, Conversion, as_integer};
 use schema::isolation::concurrent_change;
-use schema::names::collate_clause;
+use schema::names::collation_name;
 use schema::target_table::TargetTable;
-use types::text::quoting::quote_ident;
+use syntax::ast::{Expr, ObjectName, Query, RelationName};
 
 use super::ATTEMPTS_MAX;
 use super::parents::{self, ParentKey};
@@ -151,15 +152,14 @@ pub(super) async fn find(
     let mut in_order: Vec<&RemovedParent> = gone.iter().collect();
     in_order.sort_by(|a, b| a.canonical.cmp(&b.canonical));
     for chunk in in_order.chunks(at_once) {
-        let Some((text, parameters)) = search(&context.catalog, &target, key, chunk)? else {
+        let Some((query, parameters)) = search(&context.catalog, &target, key, chunk)? else {
             continue;
         };
         let declared: Vec<_> = parameters.iter().map(|(ty, _)| Some(*ty)).collect();
         let values: Vec<Datum> = parameters.into_iter().map(|(_, value)| value).collect();
-        let statements = session.hosts.statements.parse(&text)?;
-        let parsed = statements.first().ok_or_else(|| Report::internal("no statement"))?;
         // Whoever changes a row need not be allowed to read those that reference it.
-        let prepared = definer::prepare_as_server(session, parsed, declared)?;
+        let prepared =
+            definer::prepare_as_server(session, &ParsedStatement::built(query), declared)?;
         let BoundStatement::Delete(delete) = &prepared.bound.statement else {
             return Err(Report::internal("the search for referencing rows is another statement"));
         };
@@ -205,7 +205,7 @@ fn search(
     target: &TargetTable,
     key: &CompiledKey,
     gone: &[&RemovedParent],
-) -> Result<Option<(String, Parameters)>, Report> {
+) -> Result<Option<(Query, Parameters)>, Report> {
     let mut parameters = Parameters::new();
     let mut conditions = Vec::new();
     for (at, (_, name)) in key.child_columns.iter().enumerate() {
@@ -223,36 +223,29 @@ fn search(
         }
         values.sort_by(Datum::sql_cmp);
         values.dedup_by(|a, b| a.sql_cmp(b) == std::cmp::Ordering::Equal);
-        let name = quote_ident(name);
+        let (name, next) = (Expr::column([name]), parameters.len() + 1);
         if let Some((first, last)) = dense_run(&values) {
-            conditions.push(format!(
-                "{name} BETWEEN ${} AND ${}",
-                parameters.len() + 1,
-                parameters.len() + 2
-            ));
+            conditions.push(name.clone().binary(">=", Expr::parameter(next)));
+            conditions.push(name.binary("<=", Expr::parameter(next + 1)));
             parameters.extend([(child, first), (child, last)]);
             continue;
         }
-        // Few forms of the text, so that it is parsed and bound once.
+        // Few forms of the statement, so that it is bound once.
         let last = values[values.len() - 1].clone();
         values.resize(values.len().next_power_of_two(), last);
         let (column, ty) = match key.conversions[at] {
-            Conversion::Cast(_) => (format!("CAST({name} AS {parent})"), parent),
+            Conversion::Cast(_) => (name.cast(binder::pinning::type_name(parent)?), parent),
             Conversion::Same | Conversion::Integers(_) => (name, child),
         };
-        let column = column + &collate_clause(state, key.collations[at]);
-        let numbers: Vec<String> = (parameters.len() + 1..=parameters.len() + values.len())
-            .map(|n| format!("${n}"))
-            .collect();
-        conditions.push(if numbers.len() == 1 {
-            format!("{column} = {}", numbers[0])
-        } else {
-            format!("{column} IN ({})", numbers.join(", "))
+        let column = column.collated(key.collations[at].map(|it| collation_name(state, it)));
+        conditions.push(match values.len() {
+            1 => column.binary("=", Expr::parameter(next)),
+            count => column.is_in((next..next + count).map(Expr::parameter).collect()),
         });
         parameters.extend(values.into_iter().map(|value| (ty, value)));
     }
-    let table = format!("{}.{}", quote_ident(&target.schema_name), quote_ident(&target.table.name));
-    Ok(Some((format!("DELETE FROM ONLY {table} WHERE {}", conditions.join(" AND ")), parameters)))
+    let table = RelationName::only(ObjectName::new([&target.schema_name, &target.table.name]));
+    Ok(Some((Query::delete(table, Some(Expr::all(conditions))), parameters)))
 }
 
 /// The first and the last of many integers between which there are few others: a range says as

@@ -14,6 +14,7 @@ use common::user_types::{DomainCheck, UserType};
 use schema::built_in::objects::ListedIndex;
 use schema::built_in::{functions, pg_type};
 use schema::foreign_keys::same_key;
+use syntax::ast::{Kind, visit};
 
 use super::{relations, types};
 use crate::context::SystemContext;
@@ -270,12 +271,15 @@ fn constraint_row(
 /// The columns that a check names, found by its words: the text is the only form that is kept.
 pub(crate) fn columns_of(table: &Table, check: &Check) -> Vec<i16> {
     let mut columns = Vec::new();
-    for name in syntax::outline::Outline::new(&check.expression).names() {
-        if let Some(column) = table.column_named(&name)
+    let Ok(tree) = syntax::parse::parse_expression(&check.expression) else { return columns };
+    visit::any(&tree, |part| {
+        if let Kind::Column(name) = &part.kind
+            && let Some(column) = table.column_named(name.last())
             && !columns.contains(&column.attnum)
         {
             columns.push(column.attnum);
         }
-    }
+        false
+    });
     columns
 }
