@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use syntax::parse::{ParsedStatement, parse_expression};
 
 use catalog::objects::Table;
 use common::datum::Datum;
@@ -25,6 +24,7 @@ use syntax::ast::{
     Expr, Kind, LockClause, LockPolicy, ObjectName, Query, RelationName, RowLockStrength, Select,
     Source, TypeName,
 };
+use syntax::parse::{ParsedStatement, parse_expression};
 use syntax::variables::OfDefinition;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -1,7 +1,6 @@
 //! Utility statements: SET, SHOW, PREPARE, DISCARD, LISTEN and NOTIFY are run here; transaction
 //! control, DDL, COPY and LOCK are passed on.
 
-use executor::constraints::set_constraints::set_constraints;
 use std::sync::Arc;
 
 use binder::bound::{BoundStatement, OutputColumn};
@@ -10,6 +9,7 @@ use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use executor::constraints::set_constraints::set_constraints;
 use executor::copy::{copy_in, copy_out};
 use executor::cursors::statements;
 use executor::locks::lock_table;

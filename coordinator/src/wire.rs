@@ -13,7 +13,8 @@
 //! - [`portal`]: a statement with its parameters, and its rows as far as they were sent. [`rows`]:
 //!   values as DataRow.
 //! - [`copy`]: the data of COPY in both directions. [`guard`]: what ends a statement before its
-//!   time. [`retry`]: running it again after a failover.
+//!   time. [`deadline`]: what ends a transaction that lasts too long. [`retry`]: running a
+//!   statement again after a failover.
 //! - [`replication`]: the commands of a connection for logical replication.
 //!
 //! Invariants: rows are encoded into one buffer that is flushed at [`connection::FLUSH_BYTES`], so
@@ -25,6 +26,7 @@ mod authentication;
 mod client;
 mod connection;
 mod copy;
+mod deadline;
 mod extended;
 mod frames;
 mod guard;

@@ -26,6 +26,7 @@ mod random;
 pub(crate) mod system;
 pub(crate) mod text;
 pub(crate) mod text_search;
+mod uuids;
 
 use crate::definition::Definition;
 
@@ -74,6 +75,9 @@ pub(crate) fn definitions() -> Vec<Definition> {
         bytea::definitions(),
         mathematics::definitions(),
         random::definitions(),
+        uuids::definitions(),
+        json::standard::definitions(),
+        container::reordering::definitions(),
         text::regexps::definitions(),
         text::strings::definitions(),
         text::kernels::definitions(),

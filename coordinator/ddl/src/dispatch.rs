@@ -4,28 +4,28 @@
 //! The statements that apply to many kinds of object are here too: `drop`, `drop_owned`,
 //! `alter_relation` and `rename`.
 
-use crate::database::databases;
-use crate::maintenance;
-use crate::routine::routines;
-use common::error::ErrorKind;
 use std::sync::Arc;
-use syntax::statement::Statement;
-use syntax::statement::role::RoleStatement;
-use syntax::table::action::TableAction;
 
 use common::datum::Datum;
+use common::error::ErrorKind;
 use common::error::Report;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use syntax::statement::Statement;
+use syntax::statement::role::RoleStatement;
+use syntax::table::action::TableAction;
 
 use crate::change::transaction::{end_alone, refuse_in_block};
+use crate::database::databases;
 use crate::database::extension;
 use crate::database::schemas::{create_schema, rename_schema};
 use crate::dispatch::drop_owned::drop_objects;
 use crate::index::create_index;
+use crate::maintenance;
 use crate::permissions::statement_checks;
 use crate::role::roles;
+use crate::routine::routines;
 use crate::statistics;
 use crate::table::{create_table, split_merge, truncate};
 use crate::user_type::type_statements;

@@ -1,16 +1,11 @@
 //! CREATE, ALTER and DROP TRIGGER. A trigger is part of its table's definition, so a write that was
 //! planned without it is refused.
 
-use crate::definition::partition_triggers;
-use catalog::objects::triggers::SEARCH_TRIGGERS;
 use std::collections::BTreeSet;
-use syntax::ast::{Expr, Kind, ObjectName, visit};
-use syntax::statement::routine::{RoutineName, RoutineWord};
-use syntax::statement::trigger::{CreateTrigger, TriggerEvent, TriggerStatement, TriggerTiming};
-use syntax::table::action::{TriggerChoice, TriggerState};
 
 use binder::pinning::pinned_text;
 use catalog::objects::routines::RoutineType;
+use catalog::objects::triggers::SEARCH_TRIGGERS;
 use catalog::objects::triggers::{ConstraintTiming, Trigger, TriggerEvents, TriggerFiring};
 use catalog::objects::{Table, View};
 use catalog::state::changes::Change;
@@ -21,12 +16,17 @@ use common::types::SqlType;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use functions::context::SessionSettings;
+use syntax::ast::{Expr, Kind, ObjectName, visit};
+use syntax::statement::routine::{RoutineName, RoutineWord};
+use syntax::statement::trigger::{CreateTrigger, TriggerEvent, TriggerStatement, TriggerTiming};
+use syntax::table::action::{TriggerChoice, TriggerState};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{
     ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs,
 };
 use crate::change::table_locks::locked;
+use crate::definition::partition_triggers;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{missing_relation, skipped_relation};
 use crate::lookup::signatures::find_routine;

@@ -2,11 +2,12 @@
 //!
 //! - [`copy_in`] and [`copy_out`]: COPY FROM and COPY TO.
 //! - `target`: the table and its columns. `options`: the option list. `files`: files on the server
-//!   in place of the client.
+//!   in place of the client. `skipped_rows`: ON_ERROR.
 
 pub mod copy_in;
 pub mod copy_out;
 pub mod files;
 mod options;
 mod serial_batch;
+mod skipped_rows;
 mod target;

@@ -1,11 +1,12 @@
 //! Internal queries, which the server runs while it executes a statement.
 
+use std::sync::Arc;
+
 use catalog::objects::{IndexColumn, Table};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
 use schema::names::index_expression_text;
-use std::sync::Arc;
 use syntax::ast::{Expr, ObjectName, Query, Select, Source};
 use syntax::clause::object_kind::ObjectKind;
 use syntax::parse::{ParsedStatement, parse_expression};

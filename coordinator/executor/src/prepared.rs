@@ -344,14 +344,11 @@ impl Prepared {
 pub(crate) fn result_columns(statement: &BoundStatement) -> Vec<OutputColumn> {
     match statement {
         BoundStatement::Query { query, .. } => query.columns.clone(),
-        BoundStatement::Insert(insert) => {
-            insert.returning.as_ref().map(|r| r.columns.clone()).unwrap_or_default()
-        }
-        BoundStatement::Update(update) => {
-            update.returning.as_ref().map(|r| r.columns.clone()).unwrap_or_default()
-        }
-        BoundStatement::Delete(delete) => {
-            delete.returning.as_ref().map(|r| r.columns.clone()).unwrap_or_default()
+        BoundStatement::Insert(_)
+        | BoundStatement::Update(_)
+        | BoundStatement::Delete(_)
+        | BoundStatement::Merge(_) => {
+            statement.returning().map(|list| list.columns.clone()).unwrap_or_default()
         }
         BoundStatement::Parts(parts) => result_columns(&parts.main),
         BoundStatement::Call(call) => call.columns.clone(),

@@ -3,16 +3,16 @@
 //! The conditions are PostgreSQL's, in its order: of the outermost table first. Each is written
 //! plainly here, and shown as any expression of a table is.
 
-use catalog::objects::declarative_partitions::KeyPart;
-use schema::partition_routing::{key_parts, part_sql};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
 use binder::pinning::type_name;
 use catalog::objects::Table;
+use catalog::objects::declarative_partitions::KeyPart;
 use catalog::objects::declarative_partitions::{PartitionBound, PartitionStrategy, RangeEnd};
 use common::datum::Datum;
 use common::types::Scalar;
+use schema::partition_routing::{key_parts, part_sql};
 use syntax::ast::Expr;
 use types::format_settings::FormatSettings;
 use types::text::quoting::quote_literal;

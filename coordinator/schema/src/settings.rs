@@ -107,8 +107,24 @@ pub struct Timeouts {
     /// default.
     pub deadlock: Option<Duration>,
     pub statement: Option<Duration>,
+    pub transaction: Option<Duration>,
     pub idle: Option<Duration>,
     pub idle_in_transaction: Option<Duration>,
+}
+
+impl Timeouts {
+    /// The bound that a setting sets.
+    fn named(&mut self, setting: &str) -> Option<&mut Option<Duration>> {
+        Some(match setting {
+            "deadlock_timeout" => &mut self.deadlock,
+            "lock_timeout" => &mut self.lock,
+            "statement_timeout" => &mut self.statement,
+            "transaction_timeout" => &mut self.transaction,
+            "idle_session_timeout" => &mut self.idle,
+            "idle_in_transaction_session_timeout" => &mut self.idle_in_transaction,
+            _ => return None,
+        })
+    }
 }
 
 /// `partita.index_freshness` as it was set.

@@ -5,16 +5,16 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
-use syntax::statement::Statement;
-use syntax::table::Truncate;
-use types::text::quoting::quote_ident;
 
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
 use publisher::pgoutput::{Change, Message, Relation, Value};
 use publisher::{Event, Lsn, Publisher, Stream, confirmed_position};
+use syntax::statement::Statement;
+use syntax::table::Truncate;
 use tokio::time::Instant;
+use types::text::quoting::quote_ident;
 
 use super::local::Local;
 use super::pending::Pending;

@@ -16,6 +16,7 @@ use schema::settings::Revision;
 
 use crate::session::Session;
 use crate::wire::connection::{Connection, ConnectionError, is_wanted};
+use crate::wire::deadline::Deadline;
 use crate::wire::extended::SYNC;
 use crate::wire::frames::{Bind, Describe, Execute};
 use crate::wire::guard::caught;
@@ -194,12 +195,13 @@ impl Client {
         &mut self,
         mut ended: Pin<&mut impl Future<Output = ()>>,
     ) -> Result<Option<Incoming>, ConnectionError> {
-        let timeouts = self.session.settings.timeouts();
-        let in_block = self.session.transaction.is_explicit();
-        let limit = if in_block { timeouts.idle_in_transaction } else { timeouts.idle };
+        let deadline = Deadline::of_silence(&self.session);
         let too_long = async {
-            match limit {
-                Some(limit) => tokio::time::sleep(limit).await,
+            match deadline {
+                Some(deadline) => {
+                    tokio::time::sleep_until(deadline.at).await;
+                    deadline.error()
+                }
                 None => std::future::pending().await,
             }
         };
@@ -213,7 +215,7 @@ impl Client {
                 message = self.connection.receive() => return message,
                 () = &mut ended => break shut_down(),
                 () = self.session.coordinator.notifications.coming(pid), if listens => {}
-                () = &mut too_long => break idle_timeout(in_block),
+                report = &mut too_long => break report,
             }
             self.put_notifications();
             self.connection.flush_soon();
@@ -424,19 +426,5 @@ impl Client {
                 ["partita.routes_version", &format!("{}.{}", now.0, now.1)],
             );
         }
-    }
-}
-
-/// The error that ends a session that was idle for too long.
-fn idle_timeout(in_block: bool) -> Report {
-    match in_block {
-        true => Report::new(
-            SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
-            "terminating connection due to idle-in-transaction timeout",
-        ),
-        false => Report::new(
-            SqlState::IDLE_SESSION_TIMEOUT,
-            "terminating connection due to idle-session timeout",
-        ),
     }
 }

@@ -25,6 +25,7 @@ use txn::commit_phase::CommitPhase;
 use txn::coordinator::Coordinator;
 
 use crate::wire::connection::{Connection, ConnectionError};
+use crate::wire::deadline::Deadline;
 use crate::wire::socket::Hangup;
 
 /// A statement that writes is given this long to end by itself. One that has begun to commit is
@@ -96,7 +97,7 @@ impl Steps {
 struct Limits {
     cancel: Arc<Flag>,
     end: Arc<Flag>,
-    deadline: Option<Instant>,
+    deadline: Option<Deadline>,
     hangup: OnceLock<Hangup>,
     phase: CommitPhase,
 }
@@ -115,21 +116,24 @@ impl Limits {
         } else if self.cancel.is_raised() {
             Some(Interrupted.into())
         } else {
-            self.deadline.filter(|deadline| *deadline <= Instant::now()).map(|_| timed_out())
+            self.deadline.filter(|deadline| deadline.at <= Instant::now()).map(Deadline::error)
         }
     }
 
     async fn ended(&self) -> Report {
         let too_late = async {
             match self.deadline {
-                Some(deadline) => tokio::time::sleep_until(deadline).await,
+                Some(deadline) => {
+                    tokio::time::sleep_until(deadline.at).await;
+                    deadline.error()
+                }
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
             () = self.end.raised() => shut_down(),
             () = self.cancel.raised() => Interrupted.into(),
-            () = too_late => timed_out(),
+            report = too_late => report,
         }
     }
 }
@@ -145,7 +149,7 @@ impl Guard {
             }
             Arc::clone(&flag)
         };
-        let deadline = session.settings.timeouts().statement.map(|limit| Instant::now() + limit);
+        let deadline = Deadline::of(session);
         let end = Arc::clone(&session.connected.connection);
         let limits = Arc::new(Limits {
             cancel,
@@ -166,7 +170,7 @@ impl Guard {
     /// As [`Self::new`], without allocating. `None` if it was cancelled, or is still in use.
     pub(super) fn renewed(mut self, session: &SessionState) -> Option<Self> {
         let limits = Arc::get_mut(&mut self.limits).filter(|limits| !limits.cancel.is_raised())?;
-        limits.deadline = session.settings.timeouts().statement.map(|limit| Instant::now() + limit);
+        limits.deadline = Deadline::of(session);
         if let Some(hangup) = limits.hangup.get_mut() {
             hangup.renew();
         }
@@ -309,14 +313,13 @@ impl Guard {
         // Who ends a connection ends its statement too.
         if self.limits.end.is_raised() {
             ConnectionError::Fatal(shut_down()).into()
+        } else if let Some(deadline) = self.limits.deadline.filter(|it| it.has_ended_transaction())
+        {
+            ConnectionError::Fatal(deadline.error()).into()
         } else {
             report.into()
         }
     }
-}
-
-fn timed_out() -> Report {
-    Report::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout")
 }
 
 /// Runs a statement, or a part of one. A panic, which is a fault of ours, is its failure, and not

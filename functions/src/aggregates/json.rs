@@ -11,18 +11,23 @@ use super::rows::RowState;
 use super::table::{RowKind, Shape};
 use crate::definition::fail;
 use crate::library::json::constructors::LINE;
+use crate::library::json::standard::refuse_duplicates;
 
 pub(crate) fn kinds() -> Vec<(String, RowKind)> {
     let kind = |document: &'static str| RowKind {
         document: Some(document),
         ..RowKind::new(make, state_types).nullable().ordered()
     };
-    vec![
-        ("json_agg(any) json".into(), kind("to_json")),
-        ("jsonb_agg(any) jsonb".into(), kind("to_jsonb")),
-        ("json_object_agg(any,any) json".into(), kind("to_json")),
-        ("jsonb_object_agg(any,any) jsonb".into(), kind("to_jsonb")),
-    ]
+    let mut out = Vec::new();
+    for (ty, document) in [("json", "to_json"), ("jsonb", "to_jsonb")] {
+        for form in ["", "_strict"] {
+            out.push((format!("{ty}_agg{form}(any) {ty}"), kind(document)));
+        }
+        for form in ["", "_strict", "_unique", "_unique_strict"] {
+            out.push((format!("{ty}_object_agg{form}(any,any) {ty}"), kind(document)));
+        }
+    }
+    out
 }
 
 fn state_types(_: &Shape<'_>) -> Vec<SqlType> {
@@ -33,6 +38,8 @@ fn make(shape: &Shape<'_>) -> Box<dyn RowState> {
     Box::new(Documents {
         object: shape.args.len() == 2,
         binary: shape.result.scalar == Scalar::Jsonb,
+        skips_null: shape.name.ends_with("_strict"),
+        is_unique: shape.name.contains("_unique"),
         text: None,
     })
 }
@@ -41,6 +48,8 @@ fn make(shape: &Shape<'_>) -> Box<dyn RowState> {
 struct Documents {
     object: bool,
     binary: bool,
+    skips_null: bool,
+    is_unique: bool,
     /// The members so far, with what comes between them.
     text: Option<String>,
 }
@@ -65,7 +74,8 @@ impl RowState for Documents {
         } else {
             member.push_str(document(args.first()));
         }
-        self.append(&member);
+        let is_absent = self.skips_null && args.last().is_none_or(Datum::is_null);
+        self.append(if is_absent { "" } else { &member });
         Ok(())
     }
 
@@ -84,6 +94,9 @@ impl RowState for Documents {
         let Some(members) = &self.text else { return Ok(Datum::Null) };
         let members = members.strip_prefix(LINE).unwrap_or(members);
         let text = if self.object { format!("{{ {members} }}") } else { format!("[{members}]") };
+        if self.is_unique {
+            refuse_duplicates(&text, false)?;
+        }
         Ok(Datum::Text(if self.binary { parse::to_jsonb(&text)? } else { text }))
     }
 
@@ -95,11 +108,12 @@ impl RowState for Documents {
 impl Documents {
     fn append(&mut self, members: &str) {
         match &mut self.text {
-            Some(text) => {
+            Some(_) if members.is_empty() => {}
+            Some(text) if !text.is_empty() => {
                 text.push_str(", ");
                 text.push_str(members);
             }
-            None => self.text = Some(members.to_owned()),
+            _ => self.text = Some(members.to_owned()),
         }
     }
 }

@@ -42,6 +42,10 @@ pub(crate) fn kinds() -> Vec<(String, RowKind)> {
         }
         out.push((format!("bit_xor({ty}) {ty}"), RowKind::new(folded, result_state)));
     }
+    out.push((
+        "any_value(anyelement) anyelement".into(),
+        RowKind::new(|_| Box::new(First(Datum::Null)), result_state).ordered().idempotent(),
+    ));
     for name in ["bit_and", "bit_or", "bit_xor"] {
         out.push((format!("{name}(bit) bit"), RowKind::new(folded_bits, result_state)));
     }
@@ -366,5 +370,30 @@ impl RowState for Nested {
 
     fn size(&self) -> usize {
         self.bytes + 64
+    }
+}
+
+/// The first value that is not NULL.
+#[derive(Debug)]
+struct First(Datum);
+
+impl RowState for First {
+    fn update(&mut self, args: &[Datum]) -> Result<(), ValueError> {
+        if let (Datum::Null, Some(value)) = (&self.0, args.first()) {
+            self.0 = value.clone();
+        }
+        Ok(())
+    }
+
+    fn state(&self) -> Vec<Datum> {
+        vec![self.0.clone()]
+    }
+
+    fn merge(&mut self, state: &[Datum]) -> Result<(), ValueError> {
+        self.update(state)
+    }
+
+    fn evaluate(&self) -> Result<Datum, ValueError> {
+        Ok(self.0.clone())
     }
 }

@@ -8,8 +8,14 @@ use crate::effects::has_part;
 use crate::vectorised::VectorisedFunction;
 
 /// Volatile functions that neither read nor change a state.
-const STATELESS: [&str; 4] =
-    ["gen_random_uuid", "uuid_generate_v4", "gen_random_bytes", "clock_timestamp"];
+const STATELESS: [&str; 6] = [
+    "gen_random_uuid",
+    "uuidv4",
+    "uuidv7",
+    "uuid_generate_v4",
+    "gen_random_bytes",
+    "clock_timestamp",
+];
 
 /// The states that the volatile calls of one row use.
 #[derive(Default)]

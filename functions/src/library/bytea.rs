@@ -56,6 +56,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
             Ok(bytea(bytes::set_bit(a.bytes(0)?, a.int8(1)?, a.int4(2)?)?))
         }),
         row("bit_count(bytea) int8", |a| Ok(Datum::Int8(bytes::bit_count(a.bytes(0)?)))),
+        row("crc32(bytea) int8", |a| Ok(Datum::Int8(crc32fast::hash(a.bytes(0)?).into()))),
         row("sha224(bytea) bytea", |a| Ok(sha::<sha2::Sha224>(a.bytes(0)?))),
         row("sha256(bytea) bytea", |a| Ok(sha::<sha2::Sha256>(a.bytes(0)?))),
         row("sha384(bytea) bytea", |a| Ok(sha::<sha2::Sha384>(a.bytes(0)?))),

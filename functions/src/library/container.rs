@@ -7,3 +7,4 @@ pub(crate) mod ranges;
 pub(super) mod record_images;
 pub(crate) mod record_sets;
 pub(crate) mod records;
+pub(crate) mod reordering;

@@ -4,3 +4,4 @@ pub(crate) mod constructors;
 pub(super) mod operators;
 pub(super) mod paths;
 pub(super) mod set_returning;
+pub(crate) mod standard;

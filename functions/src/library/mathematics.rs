@@ -143,7 +143,28 @@ fn doubles() -> Vec<Definition> {
     of_double(&mut out, &["log", "log10", "dlog10"], |_, a| each(a, float::log10));
     of_double(&mut out, &["degrees"], |_, a| each(a, float::degrees));
     of_double(&mut out, &["radians"], |_, a| each(a, float::radians));
+    of_double(&mut out, &["erf"], |_, a| each(a, |x| Ok(libm::erf(x))));
+    of_double(&mut out, &["erfc"], |_, a| each(a, |x| Ok(libm::erfc(x))));
+    of_double(&mut out, &["gamma"], |_, a| each(a, gamma));
+    of_double(&mut out, &["lgamma"], |_, a| each(a, log_gamma));
     out
+}
+
+/// A pole counts as an overflow.
+fn gamma(x: f64) -> Result<f64, ValueError> {
+    match libm::tgamma(x) {
+        y if x.is_nan() || x == f64::INFINITY => Ok(y),
+        0.0 => Err(float::underflow()),
+        y if y.is_finite() => Ok(y),
+        _ => Err(float::overflow()),
+    }
+}
+
+fn log_gamma(x: f64) -> Result<f64, ValueError> {
+    match libm::lgamma(x) {
+        y if y.is_infinite() && x.is_finite() => Err(float::overflow()),
+        y => Ok(y),
+    }
 }
 
 fn angles() -> Vec<Definition> {

@@ -1,5 +1,5 @@
-//! `random` and `setseed`: xoroshiro128** seeded as PostgreSQL 15 does, so that a seeded session
-//! sees PostgreSQL's own numbers.
+//! Random numbers and `setseed`: xoroshiro128** seeded as PostgreSQL 15 does, so that a seeded
+//! session sees PostgreSQL's own numbers.
 //!
 //! A session that has called `setseed` has a generator of its own, found by its backend's number;
 //! all others draw from the thread's generator. Only calls that are evaluated where `setseed` was
@@ -21,11 +21,23 @@ use crate::error::Result;
 const SEEDED_SESSIONS_MAX: usize = 1024;
 
 pub(crate) fn definitions() -> Vec<Definition> {
-    vec![row("random() float8", random).volatile(), row("setseed(float8) void", setseed).volatile()]
+    let definitions = [
+        row("random() float8", |a| Ok(Datum::Float8(draw(a, Generator::double)))),
+        row("random(int4,int4) int4", |a| {
+            Ok(Datum::Int4(between(a, a.int4(0)?.into(), a.int4(1)?.into())? as i32))
+        }),
+        row("random(int8,int8) int8", |a| between(a, a.int8(0)?, a.int8(1)?).map(Datum::Int8)),
+        row("random(numeric,numeric) numeric", decimal),
+        row("random_normal() float8", normal),
+        row("random_normal(float8) float8", normal),
+        row("random_normal(float8,float8) float8", normal),
+        row("setseed(float8) void", setseed),
+    ];
+    definitions.into_iter().map(Definition::volatile).collect()
 }
 
 #[derive(Clone, Copy)]
-struct Generator([u64; 2]);
+pub(crate) struct Generator([u64; 2]);
 
 impl Generator {
     /// As pg_prng_fseed: the seed's bits are spread by splitmix64.
@@ -49,6 +61,19 @@ impl Generator {
         value
     }
 
+    /// From 0 to `highest`. It draws as many bits as that has until they fit.
+    pub(crate) fn up_to(&mut self, highest: u64) -> u64 {
+        if highest == 0 {
+            return 0;
+        }
+        loop {
+            let value = self.next() >> highest.leading_zeros();
+            if value <= highest {
+                return value;
+            }
+        }
+    }
+
     /// From 0 to below 1.
     fn double(&mut self) -> f64 {
         (self.next() >> 12) as f64 / (1_u64 << 52) as f64
@@ -58,15 +83,65 @@ impl Generator {
 static ANY_SEEDED: AtomicBool = AtomicBool::new(false);
 static SEEDED: LazyLock<Mutex<VecDeque<(i32, Generator)>>> = LazyLock::new(Mutex::default);
 
-fn random(args: &Args<'_>) -> Result<Datum, ValueError> {
+/// Draws from the session's generator, or from a fresh one.
+pub(crate) fn draw<T>(args: &Args<'_>, draw: impl FnOnce(&mut Generator) -> T) -> T {
     if ANY_SEEDED.load(Ordering::Acquire) {
         let mut seeded = SEEDED.lock().unwrap_or_else(PoisonError::into_inner);
         let session = args.settings().backend_pid;
         if let Some((_, generator)) = seeded.iter_mut().find(|(pid, _)| *pid == session) {
-            return Ok(Datum::Float8(generator.double()));
+            return draw(generator);
         }
     }
-    Ok(Datum::Float8(rand::random::<f64>()))
+    // A state of zeros would stay so.
+    draw(&mut Generator([rand::random(), rand::random::<u64>() | 1]))
+}
+
+fn reversed_bounds<T>() -> Result<T, ValueError> {
+    fail(SqlState::INVALID_PARAMETER_VALUE, "lower bound must be less than or equal to upper bound")
+}
+
+fn between(args: &Args<'_>, low: i64, high: i64) -> Result<i64, ValueError> {
+    if low > high {
+        return reversed_bounds();
+    }
+    Ok(low.wrapping_add_unsigned(draw(args, |it| it.up_to(high.abs_diff(low)))))
+}
+
+/// It has as many decimal places as the bound with more of them.
+fn decimal(args: &Args<'_>) -> Result<Datum, ValueError> {
+    let text = |at| {
+        types::value::text_output::to_text(args.value(at), args.ty(at), &args.settings().format)
+    };
+    let bounds = [text(0), text(1)];
+    for (bound, side) in bounds.iter().zip(["lower", "upper"]) {
+        if !bound.ends_with(|c: char| c.is_ascii_digit()) {
+            let what = if bound == "NaN" { "NaN" } else { "infinity" };
+            return fail(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("{side} bound cannot be {what}"),
+            );
+        }
+    }
+    let parts = bounds.each_ref().map(|bound| bound.split_once('.').unwrap_or((bound, "")));
+    let scale = parts[0].1.len().max(parts[1].1.len());
+    let [Ok(low), Ok(high)] =
+        parts.map(|(whole, fraction)| format!("{whole}{fraction:0<scale$}").parse())
+    else {
+        return fail(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "random between bounds of more than 18 digits is not supported",
+        );
+    };
+    let value = format!("{}e-{scale}", between(args, low, high)?);
+    types::value::text_input::parse(&value, args.call.result, &args.settings().format)
+}
+
+/// By the Box-Muller transform.
+fn normal(args: &Args<'_>) -> Result<Datum, ValueError> {
+    let given = |at, default| if at < args.len() { args.float8(at) } else { Ok(default) };
+    let (radius, turn) = draw(args, |it| (1.0 - it.double(), 1.0 - it.double()));
+    let standard = (-2.0 * radius.ln()).sqrt() * (std::f64::consts::TAU * turn).sin();
+    Ok(Datum::Float8(given(1, 1.0)? * standard + given(0, 0.0)?))
 }
 
 fn setseed(args: &Args<'_>) -> Result<Datum, ValueError> {

@@ -145,7 +145,8 @@ pub struct BoundDelete {
 
 /// MERGE: the source gives the identity ([`ROW_IDENTITY`]) of the target's row (NULL without one),
 /// its old visible columns, what is to be done ([`MergeAction`]), and the new visible columns of an
-/// update or an insertion.
+/// update or an insertion, and then what RETURNING sees as `from.<i>`: the source's columns, the
+/// name of the action, and the row's table if the target has descendants.
 #[derive(Clone, Debug)]
 pub struct BoundMerge {
     pub target: Oid,
@@ -154,6 +155,7 @@ pub struct BoundMerge {
     pub actions: Vec<MergeAction>,
     /// The indexes of the visible columns that any of them assigns.
     pub assigned: Vec<usize>,
+    pub returning: Option<BoundReturning>,
     pub checks: Vec<RowCheck>,
 }
 
@@ -258,6 +260,17 @@ pub enum RowCount {
 }
 
 impl BoundStatement {
+    /// The RETURNING list of a change.
+    pub fn returning(&self) -> Option<&BoundReturning> {
+        match self {
+            Self::Insert(insert) => insert.returning.as_ref(),
+            Self::Update(update) => update.returning.as_ref(),
+            Self::Delete(delete) => delete.returning.as_ref(),
+            Self::Merge(merge) => merge.returning.as_ref(),
+            _ => None,
+        }
+    }
+
     /// Does something with each plan in it.
     pub fn for_each_plan<E>(
         &mut self,
@@ -274,6 +287,7 @@ impl BoundStatement {
             Self::Insert(insert) => insert.returning.as_mut(),
             Self::Update(update) => update.returning.as_mut(),
             Self::Delete(delete) => delete.returning.as_mut(),
+            Self::Merge(merge) => merge.returning.as_mut(),
             _ => None,
         };
         if let Some(plan) = returning.and_then(|returning| returning.plan.as_mut()) {

@@ -36,15 +36,14 @@ use functions::effects::has_subquery;
 use functions::evaluation::live_settings::Readers;
 use functions::routines::Routine;
 use functions::typed_expr::TypedExpr;
+use scope::MissingRows;
+use settings::ActiveSettings;
 use syntax::position::Span;
 use syntax::variables::Names;
 
 use crate::accesses::Accesses;
 use crate::bound::{BoundLocking, BoundPart};
-
 use crate::schema::{CatalogView, ViewInfo};
-use scope::MissingRows;
-use settings::ActiveSettings;
 
 /// Binds one statement.
 pub(crate) struct Binder<'a> {

@@ -7,7 +7,7 @@
 //! | `operators`, `user_operators` | operators |
 //! | `call`, `routines` | calls of built-in and of user-defined functions |
 //! | `aggregates`, `hypothetical`, `user_aggregates`, `windows` | aggregates and window functions |
-//! | `case` | CASE |
+//! | `case`, `json` | CASE; the functions of SQL/JSON |
 //! | `subquery` | subqueries in expressions |
 //! | [`type_name`], [`collation`], `domain` | names of types and collations; domain constraints |
 //! | `standalone` | expressions outside a statement, such as defaults and checks |
@@ -21,6 +21,7 @@ pub mod collation;
 pub(crate) mod domain;
 pub(crate) mod hints;
 pub(crate) mod hypothetical;
+pub(crate) mod json;
 pub(crate) mod literal;
 pub(crate) mod operators;
 pub(crate) mod positions;
@@ -43,7 +44,7 @@ use datafusion::logical_expr::Expr;
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use syntax::ast::{Expr as Tree, Ident, Kind, ObjectName, Step, Test, TypeName};
+use syntax::ast::{Expr as Tree, Ident, Kind, ObjectName, Special, Step, Test, TypeName};
 
 use crate::context::Binder;
 use crate::context::environment::{Environment, Truth};
@@ -130,6 +131,8 @@ impl Binder<'_> {
             Kind::Cast(value, ty) => self.cast(value, ty, env),
             Kind::Collate(value, collation) => self.collate(value, collation, env),
             Kind::Call(call) => self.function(call, env),
+            Kind::Special(Special::IsJson, arguments) => self.is_json(arguments, env),
+            Kind::Special(Special::FormatJson, arguments) => self.document(&arguments[0], env),
             Kind::Special(special, arguments) => self.special_call(*special, arguments, env),
         }
     }

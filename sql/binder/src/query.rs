@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `select`, `select_list`, `grouping`, `ordering`, `limit` | one SELECT, clause by clause |
 //! | `from_clause`, `joins`, `table_sample` | FROM items |
-//! | `set_returning`, `series`, `inlined_sets` | set-returning functions, in FROM and in the select list |
+//! | `set_returning`, `series`, `inlined_sets`, `json_table` | set-returning functions, in FROM and in the select list |
 //! | `values` | VALUES lists |
 //! | `distinct` | row equality for DISTINCT and set operations |
 //! | `recursion`, `search_cycle`, `materialized_ctes` | checks of recursive WITH queries; their SEARCH and CYCLE clauses; WITH queries that run once |
@@ -19,6 +19,7 @@ pub(crate) mod grouping;
 mod inherited_order;
 mod inlined_sets;
 pub(crate) mod joins;
+mod json_table;
 pub(crate) mod limit;
 mod locked_view_order;
 pub(crate) mod materialized_ctes;

@@ -1,7 +1,6 @@
 //! The entry point for a whole statement: dispatches on its kind.
 
 use std::cell::Cell;
-
 use std::sync::Arc;
 
 use common::sqlstate::SqlState;

@@ -8,6 +8,7 @@
 mod build;
 mod dml;
 mod expr;
+mod json;
 mod name;
 mod query;
 mod type_name;
@@ -15,6 +16,7 @@ pub mod visit;
 
 pub use dml::*;
 pub use expr::*;
+pub use json::*;
 pub use name::*;
 pub use query::*;
 pub use type_name::*;

@@ -1,5 +1,6 @@
 //! The names that PostgreSQL gives to output columns without an alias.
 
+use crate::ast::Special;
 use crate::ast::{Body, Expr, Kind, Output, Query, Step};
 
 /// The name of an expression's column.
@@ -17,7 +18,7 @@ fn strong(expr: &Expr) -> Option<&str> {
     match &expr.kind {
         Kind::Column(name) | Kind::Star(name) => name.0.last().map(|last| last.name.as_str()),
         Kind::Call(call) => Some(call.name.last()),
-        Kind::Special(special, _) => Some(special.function()),
+        Kind::Special(special, _) if *special != Special::IsJson => Some(special.function()),
         Kind::SessionValue(name, _) => Some(name),
         Kind::Subquery(query) => query_name(query),
         Kind::Exists(_) => Some("exists"),

@@ -4,7 +4,6 @@
 //! [`parse_expression`] and [`parse_query`] are for stored definitions, which may name objects by
 //! their oids and have no positions.
 
-use crate::table::create;
 use std::sync::Arc;
 
 use common::error::Report;
@@ -16,6 +15,7 @@ use crate::legacy::unmark;
 use crate::lexer::Origin;
 use crate::parser::{Parser, parse_all};
 use crate::statement::{self, Statement};
+use crate::table::create;
 use crate::variables::Names;
 
 /// One statement of a text.

@@ -5,6 +5,7 @@
 
 mod dml;
 mod expressions;
+mod json;
 mod queries;
 
 use std::fmt::{self, Display, Formatter};

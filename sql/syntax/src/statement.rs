@@ -38,13 +38,6 @@ pub mod view;
 
 use std::sync::Arc;
 
-use crate::ast::{Ident, ObjectName, Persistence, Query, TypeName};
-use crate::clause::execute::Execute;
-use crate::clause::object_kind::ObjectKind;
-use crate::clause::options::CommandOption;
-use crate::clause::sequence::SequenceOptions;
-use crate::parser::{Parsed, Parser};
-use crate::table::{self, AlterTable, CreateIndex, CreateTable, Truncate};
 use copy::Copy;
 use cursor::CursorStatement;
 use database::DatabaseStatement;
@@ -62,6 +55,14 @@ use transaction::TransactionStatement;
 use trigger::TriggerStatement;
 use user_type::TypeStatement;
 use view::CreateView;
+
+use crate::ast::{Ident, ObjectName, Persistence, Query, TypeName};
+use crate::clause::execute::Execute;
+use crate::clause::object_kind::ObjectKind;
+use crate::clause::options::CommandOption;
+use crate::clause::sequence::SequenceOptions;
+use crate::parser::{Parsed, Parser};
+use crate::table::{self, AlterTable, CreateIndex, CreateTable, Truncate};
 
 /// A statement.
 #[derive(Clone, PartialEq, Debug)]

@@ -1,12 +1,11 @@
 //! Separates what a grouped query computes of each row from what it computes of each group.
 
 use std::ops::ControlFlow;
-use syntax::ast::visit;
-use syntax::ast::visit::changing::{Visitor, walk_expr};
 
 use common::error::Report;
 use functions::resolve::is_aggregate;
-use syntax::ast::{self, Call, Expr, GroupItem, Ident, Select};
+use syntax::ast::visit::changing::{Visitor, walk_expr};
+use syntax::ast::{self, Call, Expr, GroupItem, Ident, JsonFunction, Select, visit};
 
 use crate::definition::{refuse, refused};
 
@@ -111,7 +110,13 @@ fn position_in<T: PartialEq>(all: &mut Vec<T>, one: T) -> usize {
 }
 
 fn aggregate_call(expr: &Expr) -> Option<&Call> {
-    expr.as_call().filter(|call| is_aggregate(call.name.last()))
+    expr.as_call().filter(|call| {
+        let of_json = matches!(
+            call.json_function(),
+            Some(JsonFunction::ObjectAggregate | JsonFunction::ArrayAggregate)
+        );
+        of_json || is_aggregate(call.name.last())
+    })
 }
 
 fn has_aggregate(expr: &Expr) -> bool {

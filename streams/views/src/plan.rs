@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use syntax::parse::ParsedStatement;
 
 use binder::bound::{BoundStatement, OutputColumn};
 use binder::schema::defining_query;
@@ -29,6 +28,7 @@ use functions::routines::{has_call, is_immutable};
 use parking_lot::Mutex;
 use partition::key::KeyColumn;
 use syntax::ast::{Call, Expr, Literal, ObjectName, Select, Source, Test, TypeName};
+use syntax::parse::ParsedStatement;
 use syntax::variables::OfDefinition;
 
 use crate::definition::{Definition, Shape, refuse, refused};

@@ -188,6 +188,30 @@ fn every_kind_of_statement_ends_at_its_timeout_and_stops_computing() {
 }
 
 #[test]
+fn a_transaction_that_outlasts_its_timeout_ends_its_session() {
+    let directory = tempfile::tempdir().unwrap();
+    let (partita, mut other) = started(directory.path());
+    let begun = || {
+        let mut client = connect(partita.address());
+        client.execute_all("begin; update small set v = v + 1").unwrap();
+        client.execute("set transaction_timeout = '2s'").unwrap();
+        client
+    };
+    let mut busy = begun();
+    assert_eq!(failure(&mut busy, JOIN).0, "25P04");
+    assert!(busy.execute("rollback").is_err());
+
+    // The update waits for the lock of the idle transaction.
+    let mut idle = begun();
+    assert_eq!(other.value("update small set v = v returning v").unwrap().as_deref(), Some("1"));
+    assert!(idle.execute("commit").is_err());
+
+    let raised = "do $$ begin raise sqlstate '25P04'; end $$";
+    assert_eq!(failure(&mut other, raised).0, "25P04");
+    other.execute("select 1").unwrap();
+}
+
+#[test]
 fn a_deferred_trigger_and_a_fetch_end_at_the_timeout() {
     let directory = tempfile::tempdir().unwrap();
     let (_partita, mut client) = started(directory.path());

@@ -245,6 +245,40 @@ fn an_endless_copy_whose_client_goes_away_leaves_nothing() {
 }
 
 #[test]
+fn copy_skips_rows_with_bad_values_on_request_and_nothing_else() {
+    let (server, directory) = (Server::start(), tempfile::tempdir().unwrap());
+    let mut client = server.connect();
+    let table = "CREATE DOMAIN small AS int CHECK (VALUE < 10);
+        CREATE TABLE lenient (a int PRIMARY KEY, b small, c varchar(2))";
+    client.execute_all(table).unwrap();
+    let mut copy = |data: &[u8], options: &str| {
+        let file = directory.path().join("rows.csv");
+        std::fs::write(&file, data).unwrap();
+        let sql = format!("COPY lenient FROM '{}' (FORMAT csv, {options})", file.display());
+        let outcome = match client.execute(&sql) {
+            Ok(answer) => answer.count().to_string(),
+            Err(ClientError::Server(report)) => report.code,
+            Err(other) => panic!("{other:?}"),
+        };
+        (outcome, client.take_notices().into_iter().map(|it| it.message).collect::<Vec<_>>())
+    };
+    let mixed = b"1,1,a\nx,1,a\n3,99,a\n4,1,long\n5,1,a\n";
+    assert_eq!(copy(mixed, "ON_ERROR stop").0, "22P02");
+    assert_eq!(copy(mixed, "ON_ERROR ignore, REJECT_LIMIT 2").0, "22P02");
+    assert_eq!(copy(mixed, "REJECT_LIMIT 3").0, "22023");
+    let (count, notices) = copy(mixed, "ON_ERROR ignore, REJECT_LIMIT 3, LOG_VERBOSITY verbose");
+    assert_eq!((count.as_str(), notices.len()), ("2", 4));
+    let second = r#"skipping row due to data type incompatibility at line 3 for column "b": "99""#;
+    assert_eq!(notices[1], second);
+    assert_eq!(notices[3], "3 rows were skipped due to data type incompatibility");
+    assert_eq!(copy(b"x,1,a\n", "ON_ERROR ignore, LOG_VERBOSITY silent"), ("0".into(), Vec::new()));
+    for (data, code) in [(&b"1,1,a\n"[..], "23505"), (b"6,1\n", "22P04"), (b"6,1,\xff\n", "22021")]
+    {
+        assert_eq!(copy(data, "ON_ERROR ignore").0, code);
+    }
+}
+
+#[test]
 fn a_bound_parameter_of_the_wrong_length_is_refused() {
     let server = Server::start();
     for (length, code) in [(3, b"C08P01"), (5, b"C22P03")] {

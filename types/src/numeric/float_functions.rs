@@ -18,7 +18,8 @@ pub fn overflow() -> ValueError {
     out_of_range("value out of range: overflow")
 }
 
-fn underflow() -> ValueError {
+/// A result is too close to zero for a double.
+pub fn underflow() -> ValueError {
     out_of_range("value out of range: underflow")
 }
 

@@ -1,7 +1,7 @@
 //! Types with a length or a precision, from the numbers that a declaration gives. A number outside
 //! the type's limits is 22023.
 
-use common::error::{ErrorKind, Report};
+use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 

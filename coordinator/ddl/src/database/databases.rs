@@ -2,7 +2,6 @@
 //! themselves, at once, as in PostgreSQL; ALTER is part of its transaction, as other schema changes
 //! are.
 
-use crate::database::schemas::new_owner;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +25,7 @@ use txn::databases::missing;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::transaction::{end_alone, refuse_in_block};
 use crate::database::options::{DatabaseOptions, check_tablespace};
+use crate::database::schemas::new_owner;
 use crate::database::template_copy;
 
 /// How long sessions have to leave a database, as in PostgreSQL: those of clients that have just

@@ -1,16 +1,16 @@
 //! CREATE SCHEMA, with the statements that it may contain, and ALTER SCHEMA … RENAME.
 
-use catalog::objects::roles::Role;
-use executor::prepared::Prepared;
 use std::sync::Arc;
 
 use catalog::objects::Schema;
 use catalog::objects::roles::ObjectPrivileges;
+use catalog::objects::roles::Role;
 use catalog::state::changes::{Change, RoleChange};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::user_types::UserType;
+use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::{SessionState, definer};
 use schema::built_in::lookup;

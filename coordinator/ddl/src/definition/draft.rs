@@ -1,19 +1,10 @@
 //! The columns and constraints of a table as written. [`super::table_builder`] turns them into
 //! catalog objects.
 
-use crate::definition::storage_parameters::written_parameters;
-use crate::expression::stored_expression::unqualified;
-use catalog::objects::Check;
 use std::sync::Arc;
-use syntax::ast::{Expr, Ident, TypeName};
-use syntax::clause::sequence::SequenceOptions;
-use syntax::parse::parse_expression;
-use syntax::position::Span;
-use syntax::table::constraint;
-use syntax::table::constraint::{Constraint, ConstraintKind, Key, Timing};
-use syntax::table::create::ColumnDefinition;
 
 use binder::expr::type_name::{NamedType, named_type};
+use catalog::objects::Check;
 use catalog::objects::triggers::ConstraintTiming;
 use catalog::objects::{Column, Generated, Index, Inheritance, Table};
 use common::datum::Datum;
@@ -22,9 +13,18 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use schema::storage_parameters::Parameter;
+use syntax::ast::{Expr, Ident, TypeName};
+use syntax::clause::sequence::SequenceOptions;
+use syntax::parse::parse_expression;
+use syntax::position::Span;
+use syntax::table::constraint;
+use syntax::table::constraint::{Constraint, ConstraintKind, Key, Timing};
+use syntax::table::create::ColumnDefinition;
 
 use crate::definition::foreign_key::ForeignDraft;
+use crate::definition::storage_parameters::written_parameters;
 use crate::expression::defaults::column_default;
+use crate::expression::stored_expression::unqualified;
 use crate::lookup::collation_names::column_collation;
 use crate::lookup::columns::{attnum, folded_names};
 use crate::lookup::context::DdlContext;

@@ -1,7 +1,6 @@
 //! CREATE TABLE … (LIKE other …): copies the columns of another table, and whatever else the
 //! options include.
 
-use crate::definition::draft::Exclusion;
 use std::sync::Arc;
 
 use catalog::objects::privileges::{ObjectClass, Privileges};
@@ -13,6 +12,7 @@ use schema::privileges::{allowed, denied, relation_kind};
 use syntax::clause::sequence::SequenceOptions;
 use syntax::table::create::Like;
 
+use crate::definition::draft::Exclusion;
 use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
 use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;

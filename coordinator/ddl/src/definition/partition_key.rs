@@ -1,8 +1,5 @@
 //! The key of a declaratively partitioned table, and the rule that its unique keys must include it.
 
-use crate::definition::table_builder::ordered;
-use crate::expression::index_expression::{collation_of, computation};
-use crate::expression::stored_expression::unqualified;
 use binder::IndexPart;
 use catalog::objects::declarative_partitions::{LocaleOrder, PartitionKey, PartitionStrategy};
 use catalog::objects::{Generated, IndexColumn, RowComputation, Table, UniqueConstraint};
@@ -15,6 +12,9 @@ use syntax::position::Span;
 use syntax::table::partition_clause::{Method, PartitionClause};
 
 use crate::definition::draft::UniqueDraft;
+use crate::definition::table_builder::ordered;
+use crate::expression::index_expression::{collation_of, computation};
+use crate::expression::stored_expression::unqualified;
 
 /// The key that a clause declares; `None` for one that specifies Partita's own partitioning.
 pub(crate) fn partition_key(

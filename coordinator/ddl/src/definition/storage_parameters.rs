@@ -1,7 +1,6 @@
 //! Reads and checks the storage parameters of new tables and indexes: their partitioning,
 //! co-location, scope and maintenance.
 
-use crate::definition::ignored_options;
 use std::sync::Arc;
 
 use catalog::objects::EXPIRE_AT;
@@ -21,6 +20,7 @@ use syntax::clause::options;
 use syntax::table::partition_clause;
 use syntax::table::partition_clause::{Method, PartitionClause};
 
+use crate::definition::ignored_options;
 use crate::definition::table_builder::PartitionOptions;
 use crate::definition::{partition_policy, split_points};
 use crate::lookup::context::DdlContext;

@@ -1,6 +1,5 @@
 //! Builds the catalog objects of a table or index from its draft: ids, names, keys and partitions.
 
-use crate::definition::inverted::with_tokens;
 use std::sync::Arc;
 
 use binder::pinning::pinned_text;
@@ -28,6 +27,7 @@ use crate::change::ids::Ids;
 use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
 use crate::definition::index_builder::{IndexDraft, copied_index};
 use crate::definition::index_keys::{KeyUse, assign_classes};
+use crate::definition::inverted::with_tokens;
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
 use crate::definition::storage_parameters::index_placement;
 use crate::expression::defaults::check_generated;

@@ -4,7 +4,6 @@
 //! for these. An operator whose symbol is also built in, as `%` is, goes unnoticed: a view that
 //! uses one fails with 42883 once the extension has gone.
 
-use common::ids::Oid;
 use std::sync::Arc;
 
 use binder::expr::call::extensions_needed;
@@ -12,6 +11,7 @@ use catalog::objects::routines::RoutineType;
 use catalog::objects::{Index, IndexColumn, Table};
 use catalog::state::changes::Change;
 use common::error::Report;
+use common::ids::Oid;
 use common::types::{SCALARS, SqlType};
 use common::user_types::extensions::Extension;
 use common::user_types::text_search::{SearchKind, SearchObject, Template};

@@ -1,7 +1,6 @@
 //! The stored form of the query of a view or policy, with the relations and columns that it uses.
 
 use std::ops::ControlFlow;
-use syntax::ast::visit::changing::{Visitor, walk_after_with, walk_cte, walk_source};
 
 use binder::pinning::{columns_used, pinned_view};
 use catalog::objects::{ViewQuery, ViewUse};
@@ -12,6 +11,7 @@ use executor::session::SessionState;
 use schema::built_in::lookup;
 use schema::names::split_name;
 use schema::schema_view::query_info;
+use syntax::ast::visit::changing::{Visitor, walk_after_with, walk_cte, walk_source};
 use syntax::ast::{ObjectName, Query, RelationName, Source, SourceKind};
 
 use crate::expression::stored_expression;

@@ -1,13 +1,12 @@
 //! CREATE INDEX: locks the table and defines the index. [`super::build`] writes its entries.
 
-use common::user_types::extensions::Extension;
-
 use catalog::objects::{Enforcement, Index, IndexState, PartitionMap, Table};
 use catalog::state::changes::Change;
 use catalog::state::claims::{Resource, WRITES};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::user_types::extensions::Extension;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;

@@ -2,7 +2,6 @@
 //! propagates to its children, which may also inherit them from other parents, or declare them
 //! locally. An inherited column or constraint can be changed only in the parent.
 
-use crate::definition::draft::serial_type;
 use std::sync::Arc;
 
 use catalog::objects::{Inheritance, Table};
@@ -17,6 +16,7 @@ use syntax::table::create::ColumnDefinition;
 
 use crate::change::proposal::redefine;
 use crate::change::table_locks::locked;
+use crate::definition::draft::serial_type;
 use crate::definition::draft::{CheckDraft, TableDraft};
 use crate::definition::partition_key::refuse_new_key;
 use crate::lookup::columns::column_index;

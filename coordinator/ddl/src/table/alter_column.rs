@@ -1,7 +1,6 @@
 //! ALTER TABLE … ALTER COLUMN, DROP COLUMN, RENAME COLUMN, DROP CONSTRAINT.
 
 use std::sync::Arc;
-use syntax::parse::parse_expression;
 
 use binder::expr::type_name::named_type;
 use binder::pinning::type_name;
@@ -18,6 +17,7 @@ use executor::inner_queries::has_row;
 use executor::session::SessionState;
 use partition::key::KeySchema;
 use syntax::ast::{Expr, ObjectName, Source, Test, TypeName};
+use syntax::parse::parse_expression;
 use types::text::quoting::quote_ident;
 
 use crate::change::proposal::{propose, redefine, too_many_attempts};

@@ -1,9 +1,5 @@
 //! CREATE TABLE and CREATE TABLE AS.
 
-use crate::definition::expiry;
-use crate::definition::inverted::unused_warning;
-use crate::definition::partition_triggers;
-use crate::table::storage_hints;
 use std::sync::Arc;
 
 use binder::bound::BoundStatement;
@@ -29,8 +25,11 @@ use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::temporary_schema::prepare_temporary_schema;
 use crate::definition::draft::{self, TableDraft};
+use crate::definition::expiry;
+use crate::definition::inverted::unused_warning;
 use crate::definition::like;
 use crate::definition::partition_key::partition_key;
+use crate::definition::partition_triggers;
 use crate::definition::storage_parameters::{self, partition_options, table_parameters};
 use crate::definition::switches;
 use crate::definition::table_builder::{NewTable, PartitionOptions, TableBuilder};
@@ -40,6 +39,7 @@ use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::is_name_taken;
 use crate::lookup::relations::missing_relation;
 use crate::table::partition_bounds;
+use crate::table::storage_hints;
 use crate::table::{create_as_execute, inherits, partitions};
 
 pub(crate) async fn execute(

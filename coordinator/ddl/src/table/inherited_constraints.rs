@@ -1,6 +1,5 @@
 //! Adds, drops, renames and validates constraints throughout an inheritance tree.
 
-use schema::foreign_keys::same_key;
 use std::sync::Arc;
 
 use catalog::objects::{Check, Inheritance, Table};
@@ -8,6 +7,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
+use schema::foreign_keys::same_key;
 use syntax::ast::Ident;
 use syntax::table::action::TableAction;
 

@@ -5,7 +5,6 @@
 //! is in [`query::access::table_tree`], what a change of a parent does to it in
 //! [`crate::table::alter_children`].
 
-use crate::expression::stored_expression::is_same;
 use std::sync::Arc;
 
 use catalog::objects::{Check, Column, Generated, Inheritance, Table};
@@ -20,6 +19,7 @@ use syntax::parse::parse_expression;
 use crate::change::proposal::redefine;
 use crate::change::table_locks::locked;
 use crate::definition::draft::{CheckDraft, TableDraft};
+use crate::expression::stored_expression::is_same;
 use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;

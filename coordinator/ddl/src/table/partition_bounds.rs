@@ -2,8 +2,6 @@
 //! that a bound stands for.
 
 use std::sync::Arc;
-use syntax::parse::parse_expression;
-use syntax::table::partition_clause::{BoundValues, PartitionBound as WrittenBound};
 
 use catalog::objects::Table;
 use catalog::objects::declarative_partitions::{
@@ -20,6 +18,8 @@ use executor::session::definer::AsOwner;
 use query::row_expression::RowExpression;
 use schema::partition_routing::ends;
 use syntax::ast::{Expr, ObjectName, Source, Test};
+use syntax::parse::parse_expression;
+use syntax::table::partition_clause::{BoundValues, PartitionBound as WrittenBound};
 
 use crate::change::table_locks::locked;
 use crate::definition::partition_key::invalid_partitioning;

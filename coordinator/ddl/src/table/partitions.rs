@@ -4,14 +4,7 @@
 //! copies of the parent's keys and indexes. A plain PARTITION BY HASH or RANGE creates a table that
 //! stores its rows itself, in Partita's own partitions, until it gets its first partition.
 
-use crate::definition::partition_triggers;
-use crate::index::create_index;
-use crate::lookup::new_names::{constraint_names, generated_name};
-use crate::table::alter_foreign_key;
-use schema::foreign_keys::same_key;
 use std::sync::Arc;
-use syntax::ast::{Expr, ObjectName, Select, Source};
-use syntax::table::partition_clause;
 
 use catalog::objects::declarative_partitions::{PartitionBound, PartitionKey};
 use catalog::objects::{ForeignKey, Table};
@@ -22,7 +15,10 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use executor::inner_queries::rows_of;
 use executor::session::SessionState;
+use schema::foreign_keys::same_key;
 use schema::partition_routing::Membership;
+use syntax::ast::{Expr, ObjectName, Select, Source};
+use syntax::table::partition_clause;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{redefine, with_next_epochs};
@@ -30,9 +26,13 @@ use crate::change::table_locks::locked;
 use crate::definition::draft::{TableDraft, UniqueDraft};
 use crate::definition::like;
 use crate::definition::partition_key::{locale_orders, refuse_keys, refuse_unique_index};
+use crate::definition::partition_triggers;
+use crate::index::create_index;
 use crate::lookup::context::DdlContext;
+use crate::lookup::new_names::{constraint_names, generated_name};
 use crate::lookup::relations::missing_relation;
 use crate::table::add_key::add_unique;
+use crate::table::alter_foreign_key;
 use crate::table::alter_table::has_rows;
 use crate::table::inherits;
 use crate::table::partition_bounds::{bound, condition, has_row_now};

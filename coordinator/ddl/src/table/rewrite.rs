@@ -8,7 +8,6 @@
 //! others see the old rows until it commits.
 
 use std::sync::Arc;
-use syntax::parse::ParsedStatement;
 
 use bytes::Bytes;
 use catalog::objects::{
@@ -28,6 +27,7 @@ use executor::session::definer::{AsOwner, prepare_as_server};
 use functions::context::SessionSettings;
 use partition::key::{KeyColumn, KeySchema};
 use syntax::ast::{Expr, Ident, ObjectName, Overriding, Query, Select, Source};
+use syntax::parse::ParsedStatement;
 use types::format_settings::FormatSettings;
 use types::value::{text_input, text_output};
 

@@ -1,7 +1,6 @@
 //! TRUNCATE, and new key spaces for tables that are emptied.
 
 use std::sync::Arc;
-use syntax::parse::ParsedStatement;
 
 use catalog::objects::{Sequence, SequencePosition, Table};
 use catalog::placement;
@@ -19,6 +18,7 @@ use schema::notes::Truncation;
 use schema::target_table::TargetTable;
 use schema::write_set::WriteSet;
 use syntax::ast::{ObjectName, Query, RelationName};
+use syntax::parse::ParsedStatement;
 use syntax::table::Truncate;
 
 use crate::change::ids::Ids;

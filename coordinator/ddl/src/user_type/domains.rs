@@ -2,7 +2,6 @@
 //! ([`syntax::rewrite::domain`]).
 
 use std::sync::Arc;
-use syntax::parse::parse_expression;
 
 use binder::expr::type_name::{NamedType, named_type};
 use binder::pinning::pinned_text;
@@ -17,6 +16,7 @@ use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use functions::context::SessionSettings;
 use syntax::ast::{Expr, ObjectName, Select, Source, Test, TypeName};
+use syntax::parse::parse_expression;
 use syntax::statement::user_type::{DomainChange, VALUE};
 use syntax::table::constraint::{Constraint, ConstraintKind, Key};
 use syntax::table::create::ColumnDefinition;

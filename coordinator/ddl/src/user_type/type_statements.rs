@@ -1,7 +1,6 @@
 //! The entry point of CREATE TYPE and ALTER TYPE, and renaming, moving and dropping a type of any
 //! kind.
 
-use crate::user_type::{collations, domains};
 use std::sync::Arc;
 
 use catalog::objects::Schema;
@@ -25,6 +24,7 @@ use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::cascades_to;
 use crate::lookup::type_names::range_of;
 use crate::user_type::enums::{add_label, create_enum, enum_of, label_name, rename_label};
+use crate::user_type::{collations, domains};
 use crate::user_type::{composites, range_types};
 
 /// CREATE TYPE and ALTER TYPE.

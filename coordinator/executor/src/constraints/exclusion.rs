@@ -9,7 +9,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use syntax::parse::parse_expression;
 
 use bytes::Bytes;
 use catalog::objects::{Enforcement, Index, Table, UniqueConstraint};
@@ -29,6 +28,7 @@ use syntax::ast::{
     Alias, Call, Cte, Expr, FromItem, Ident, Join, JoinCondition, JoinKind, ObjectName, Output,
     Over, Query, Select, SortItem, Source, Test, TypeName, Window, With,
 };
+use syntax::parse::parse_expression;
 use syntax::position::Span;
 
 use crate::inner_queries::{index_part, rows_with};

@@ -2,7 +2,6 @@
 //! entry of a unique index. A transaction that locks a slot learns which row has it, and no other
 //! transaction can take or leave the slot before the commit.
 
-use crate::constraints::exclusion;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,6 +21,7 @@ use syntax::ast::{Call, Expr, ObjectName, Query, Select, Source, Test, TypeName}
 use syntax::parse::parse_expression;
 use txn::transaction::Transaction;
 
+use crate::constraints::exclusion;
 use crate::inner_queries::{first_text, index_part, literal};
 use crate::locks::lock_rows::{lock_at, lock_keys, lock_rows};
 use crate::session::SessionState;

@@ -22,8 +22,9 @@ use types::format_settings::FormatSettings;
 use types::value::{binary, text_input};
 
 use crate::copy::files;
-use crate::copy::options::{CopyShape, copy_options};
+use crate::copy::options::{CopyShape, copy_options, skipped_rows};
 use crate::copy::serial_batch::{SerialBatch, WaitingRow};
+use crate::copy::skipped_rows::SkippedRows;
 use crate::copy::target::CopyTable;
 use crate::execute::end_statement;
 use crate::redaction::redact;
@@ -53,6 +54,7 @@ pub struct CopyIn {
     reader: CopyReader,
     rows: RowDecoder,
     batch: SerialBatch,
+    skipped: Option<SkippedRows>,
     writer: Writer,
     /// Foreign keys are checked at its end; it runs in a block of its own.
     ends_block: bool,
@@ -135,6 +137,7 @@ pub fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> 
     };
 
     let mut options = copy_options(&copy.options, &shape)?;
+    let skipped = skipped_rows(&copy.options)?;
     let condition = copy
         .condition
         .as_ref()
@@ -170,7 +173,7 @@ pub fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> 
         transcoder: Transcoder::of(session),
     };
     let ends_block = (has_consequences || has_calls) && session.open_block(true);
-    Ok(CopyIn { file, reader, rows, batch, writer, ends_block, written, has_begun: false })
+    Ok(CopyIn { file, reader, rows, batch, skipped, writer, ends_block, written, has_begun: false })
 }
 
 /// The table, what takes the rows, what has statement triggers, and whether there is more to do
@@ -313,6 +316,7 @@ impl CopyIn {
         let taken = self.take_rows(session, true).await;
         let finished = async {
             taken?;
+            session.notices.extend(self.skipped.as_ref().and_then(SkippedRows::total));
             let count = self.writer.finish(session).await?;
             end_statement(session, &self.written).await?;
             if self.ends_block {
@@ -372,7 +376,16 @@ impl CopyIn {
                 Ok(None) => continue,
                 Ok(Some(visible)) => visible,
                 Err(fault) => {
-                    let (report, field) = *fault;
+                    let (mut report, field) = *fault;
+                    if let (Some(skipped), Some(at)) = (&mut self.skipped, field)
+                        && SkippedRows::covers(&report)
+                    {
+                        let (column, value) = (&self.rows.fields[at].0, row.bytes(at).map(shown));
+                        match skipped.add(line, column, value, &mut session.notices) {
+                            Ok(()) => continue,
+                            Err(too_many) => report = too_many,
+                        }
+                    }
                     let format = self.rows.format;
                     let context = match field {
                         Some(field) => context_of_field(

@@ -6,6 +6,8 @@ use syntax::statement::copy::{CopyOption, CopyValue, refused};
 use types::copy::{CopyFormat, CopyOptions};
 use types::text::encodings::Charset;
 
+use crate::copy::skipped_rows::{SkippedRows, Verbosity};
+
 fn wrong(message: impl Into<String>) -> Report {
     Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)
 }
@@ -46,6 +48,11 @@ pub(crate) fn copy_options(
     for option in options {
         match option.name.as_str() {
             "format" => {}
+            "on_error" | "reject_limit" | "log_verbosity" if shape.is_from => {}
+            "on_error" => {
+                let message = "COPY ON_ERROR cannot be used with COPY TO";
+                return Err(refused(option, SqlState::INVALID_PARAMETER_VALUE, message));
+            }
             "freeze" => drop(boolean(option)?),
             "header" => header(option, &mut read, shape.is_from)?,
             "delimiter" => read.delimiter = byte(option, read.format)?,
@@ -72,6 +79,48 @@ pub(crate) fn copy_options(
     read.escape = escape.unwrap_or(read.quote);
     check(&read)?;
     Ok(read)
+}
+
+/// What counts the skipped rows of a COPY FROM with `ON_ERROR ignore`.
+pub(super) fn skipped_rows(options: &[CopyOption]) -> Result<Option<SkippedRows>, Report> {
+    let ignores = choice(options, "on_error", &[("stop", false), ("ignore", true)])? == Some(true);
+    let verbosities = [
+        ("silent", Verbosity::Silent),
+        ("default", Verbosity::Total),
+        ("verbose", Verbosity::Rows),
+    ];
+    let verbosity = choice(options, "log_verbosity", &verbosities)?.unwrap_or_default();
+    let limit = options.iter().find(|option| option.name == "reject_limit").map(|option| {
+        let given = text(option)?;
+        let limit = given.parse().ok().filter(|limit| *limit > 0);
+        limit.ok_or_else(|| invalid(format!("REJECT_LIMIT ({given}) must be greater than zero")))
+    });
+    let limit = limit.transpose()?;
+    if limit.is_some() && !ignores {
+        return Err(invalid("COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE"));
+    }
+    if ignores && format(options)? == CopyFormat::Binary {
+        return Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            "only ON_ERROR STOP is allowed in BINARY mode",
+        ));
+    }
+    Ok(ignores.then(|| SkippedRows::new(limit, verbosity)))
+}
+
+/// The meaning of an option's word, if the option is given.
+fn choice<T: Copy>(
+    options: &[CopyOption],
+    name: &str,
+    words: &[(&str, T)],
+) -> Result<Option<T>, Report> {
+    let Some(option) = options.iter().find(|option| option.name == name) else { return Ok(None) };
+    let given = text(option)?;
+    let found = words.iter().find(|(word, _)| word.eq_ignore_ascii_case(given));
+    found.map(|(_, meaning)| Some(*meaning)).ok_or_else(|| {
+        let message = format!("COPY {} \"{given}\" not recognized", name.to_uppercase());
+        refused(option, SqlState::INVALID_PARAMETER_VALUE, message)
+    })
 }
 
 fn format(options: &[CopyOption]) -> Result<CopyFormat, Report> {

@@ -18,15 +18,17 @@ use crate::read::parts::Part;
 use crate::session::SessionState;
 use crate::triggers::before_row::delete_row;
 use crate::write::found_rows::{FoundRows, RowToChange, SpooledRows, selected};
+use crate::write::insert::Added;
 use crate::write::row_checks::RowChecks;
 use crate::write::unsent::Unsent;
 use crate::write::update_delete::{add_removal, write_changed};
 
 /// What there is to do.
 pub(crate) struct Merge {
-    /// The rows to update or delete, each with its action and then its new visible columns.
+    /// The rows to update or delete, each with its action, its new visible columns, and what
+    /// RETURNING is given beside them.
     pub matched: FoundRows,
-    /// The rows to insert.
+    /// The rows to insert, each with what RETURNING is given beside it.
     pub new: SpooledRows,
     /// For each matched row, how many rows to insert the plan gave before it.
     pub inserted_before: Vec<usize>,
@@ -37,12 +39,13 @@ impl Merge {
     pub(crate) async fn find(
         session: &mut SessionState,
         given: &PlanInputs<'_>,
-        visible: Vec<SqlType>,
+        (visible, from): (&[SqlType], &[SqlType]),
         source: &LogicalPlan,
         mut touch: impl FnMut(Oid, &Bytes) -> Result<(), Report>,
     ) -> Result<Self, Report> {
         let action_at = ROW_IDENTITY + visible.len();
-        let mut matched = FoundRows::new([&[Scalar::Int4.into()], visible.as_slice()].concat());
+        let values = [visible, from].concat();
+        let mut matched = FoundRows::new([&[Scalar::Int4.into()], values.as_slice()].concat());
         let (mut new, mut inserted, mut inserted_before) = (Spool::default(), 0, Vec::new());
         let mut batches = given.batches(session, source).await?;
         while let Some(batch) = batches.next().await {
@@ -69,41 +72,35 @@ impl Merge {
                 new.push(selected(
                     &batch,
                     is_inserted,
-                    action_at + 1..action_at + 1 + visible.len(),
+                    action_at + 1..action_at + 1 + values.len(),
                 )?)?;
             }
         }
-        Ok(Self { matched, new: SpooledRows::new(new, visible), inserted_before })
+        Ok(Self { matched, new: SpooledRows::new(new, values), inserted_before })
     }
 
-    /// Adds the change of a locked row; `false`: a trigger has left it as it is.
+    /// Adds the change of a locked row, and returns the row that RETURNING shows; `None`: a trigger
+    /// has left it as it is.
     pub(crate) async fn add(
         session: &mut SessionState,
         targets: &TargetTree,
         checks: &RowChecks<'_>,
         mut row: RowToChange,
         unsent: &mut Unsent,
-    ) -> Result<bool, Report> {
+    ) -> Result<Option<Added>, Report> {
         let member = targets.member(row.table)?;
         let old = member.target.decode(&row.old)?;
         let new = row.values.split_off(1);
         if action_of(&row.values[0])? == MergeAction::Update {
-            return Ok(write_changed(
-                session,
-                targets,
-                member,
-                checks,
-                (row.key, &old, new),
-                unsent,
-            )
-            .await?
-            .is_some());
+            return write_changed(session, targets, member, checks, (row.key, &old, new), unsent)
+                .await;
         }
-        let is_deleted = delete_row(session, &member.target, (&row.key, &old), unsent).await?;
-        if is_deleted {
-            add_removal(&member.target, session, &row.key, &old, &mut unsent.writes).await?;
+        if !delete_row(session, &member.target, (&row.key, &old), unsent).await? {
+            return Ok(None);
         }
-        Ok(is_deleted)
+        add_removal(&member.target, session, &row.key, &old, &mut unsent.writes).await?;
+        let shown = member.shown(member.target.visible_of(&old));
+        Ok(Some(Added { table: row.table, row: shown, is_updated: false }))
     }
 }
 

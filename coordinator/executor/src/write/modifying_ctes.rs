@@ -24,7 +24,7 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use futures::StreamExt;
 use query::memory::Spool;
 use rpc::worker_api::LockMode;
@@ -38,7 +38,7 @@ use crate::read::local_rows::PlanInputs;
 use crate::read::select::statement_context;
 use crate::result::buffer::RowBuffer;
 use crate::result::stream::batch_rows;
-use crate::result::{Rows, RowsTag, StatementResult};
+use crate::result::{RowsTag, StatementResult};
 use crate::session::SessionState;
 use crate::write::found_rows::{FoundRows, LockedRows, SpooledRows, Stale};
 use crate::write::insert::{RowIds, WRITE_SET_BYTES_MAX, add_row, finished};
@@ -383,9 +383,10 @@ impl Attempt<'_> {
             )
             .with_hint("Ensure that not more than one source row matches any one target row.")),
         };
+        let types = targets.root().visible_types();
+        let from = bound.returning.as_ref().map_or(&[][..], |list| &list.from_types);
         let Merge { matched, mut new, mut inserted_before } =
-            Merge::find(session, &self.given, targets.root().visible_types(), &bound.source, touch)
-                .await?;
+            Merge::find(session, &self.given, (&types, from), &bound.source, touch).await?;
         let mut locked = match lock(session, own, &targets, matched, LockMode::ForUpdate).await? {
             Ok(locked) => locked,
             Err(stale) => return Ok(Err(stale)),
@@ -396,25 +397,39 @@ impl Attempt<'_> {
             inserted_before.fill(0);
         }
         let mut unsent = self.begin_writes(&targets);
-        let checks =
-            RowChecks::new(session, &targets.root().visible_types(), &bound.checks, &self.given)?;
-        let (mut row_ids, mut inserted, mut count) = (RowIds::default(), 0, 0);
-        for due in inserted_before.into_iter().chain([usize::MAX]) {
-            while inserted < due {
-                let Some(row) = new.next_row()? else { break };
-                let checks = (&checks, &RowCheckKind::Inserted);
-                let added =
-                    add_row(session, &targets, checks, &mut row_ids, row, &mut unsent).await?;
+        let checks = RowChecks::new(session, &types, &bound.checks, &self.given)?;
+        let returning = self.returning(session, bound.returning.as_ref(), &types)?;
+        let mut returned = Returned::new(returning.as_ref(), &self.given);
+        let (mut row_ids, mut inserted) = (RowIds::default(), 0);
+        let mut due = inserted_before.into_iter().peekable();
+        loop {
+            let next =
+                if due.peek().is_none_or(|due| inserted < *due) { new.next_row()? } else { None };
+            let (changed, mut given) = if let Some(mut row) = next {
+                let (given, checks) =
+                    (row.split_off(types.len()), (&checks, &RowCheckKind::Inserted));
                 inserted += 1;
-                count += usize::from(added.is_some());
-                self.send_or_reserve(session, own, &mut unsent).await?;
+                (add_row(session, &targets, checks, &mut row_ids, row, &mut unsent).await?, given)
+            } else if due.next().is_some() {
+                let Some(mut row) = locked.next_row()? else { continue };
+                let given = row.values.split_off(1 + types.len());
+                (Merge::add(session, &targets, &checks, row, &mut unsent).await?, given)
+            } else {
+                break;
+            };
+            if let Some(changed) = changed {
+                if let (Some(table), Some(Scalar::Oid)) =
+                    (given.last_mut(), from.last().map(|ty| ty.scalar))
+                {
+                    *table = Datum::Oid(changed.table.0);
+                }
+                returned.add(session, &changed.row, &given).await?;
             }
-            let Some(row) = locked.next_row()? else { continue };
-            count += usize::from(Merge::add(session, &targets, &checks, row, &mut unsent).await?);
             self.send_or_reserve(session, own, &mut unsent).await?;
         }
+        let outcome = returned.finish(session).await?;
         self.end_writes(unsent);
-        Ok(Ok(Outcome { count, rows: Rows::Values(Vec::new()) }))
+        Ok(Ok(outcome))
     }
 
     fn targets(&self, session: &SessionState, oid: Oid) -> Result<Arc<TargetTree>, Report> {

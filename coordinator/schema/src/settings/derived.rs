@@ -71,18 +71,13 @@ impl Settings {
                 self.keepalive.count = value.parse().ok().filter(|count| *count > 0)
             }
             "tcp_user_timeout" => self.keepalive.user_timeout = bound(value),
-            "deadlock_timeout" => self.timeouts.deadlock = bound(value),
-            "lock_timeout" => self.timeouts.lock = bound(value),
-            "statement_timeout" => self.timeouts.statement = bound(value),
+            _ if let Some(timeout) = self.timeouts.named(name) => *timeout = bound(value),
             "default_transaction_isolation" => {
                 self.default_modes.isolation = Isolation::named(value).unwrap_or_default()
             }
             "default_transaction_read_only" => self.default_modes.read_only = value == "on",
             "default_transaction_deferrable" => self.default_modes.deferrable = value == "on",
-            "idle_session_timeout" => self.timeouts.idle = bound(value),
-            "idle_in_transaction_session_timeout" => {
-                self.timeouts.idle_in_transaction = bound(value)
-            }
+
             _ if let Some(own) = name.strip_prefix("auto_explain.") => {
                 self.auto_explain.set(own, value)
             }

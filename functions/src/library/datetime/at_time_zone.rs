@@ -1,4 +1,4 @@
-//! `AT TIME ZONE`, which PostgreSQL calls `timezone(zone, time)`.
+//! `AT TIME ZONE`, which PostgreSQL calls `timezone(zone, time)`, and arithmetic in a named zone.
 
 use std::sync::Arc;
 
@@ -12,8 +12,9 @@ use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::datetime::{self, ZoneName};
 use types::error::ValueError;
+use types::format_settings::TimeZone;
 
-use crate::definition::{Call, Definition, columns};
+use crate::definition::{Args, Call, Definition, columns, row};
 use crate::error::{internal, raise, raise_row};
 use crate::kernels::unary;
 
@@ -23,7 +24,53 @@ pub(crate) fn definitions() -> Vec<Definition> {
         columns("timezone(text,timestamptz) timestamp", timezone),
         columns("timezone(interval,timestamp) timestamptz", timezone),
         columns("timezone(interval,timestamptz) timestamp", timezone),
+        row("timezone(timestamp) timestamptz", |a| at_local(a, datetime::timestamp_at_zone))
+            .stable(),
+        row("timezone(timestamptz) timestamp", |a| at_local(a, datetime::timestamptz_at_zone))
+            .stable(),
+        row("date_add(timestamptz,interval) timestamptz", |a| {
+            shifted(a, datetime::add_interval_tz)
+        })
+        .stable(),
+        row("date_add(timestamptz,interval,text) timestamptz", |a| {
+            shifted(a, datetime::add_interval_tz)
+        }),
+        row("date_subtract(timestamptz,interval) timestamptz", |a| {
+            shifted(a, datetime::sub_interval_tz)
+        })
+        .stable(),
+        row("date_subtract(timestamptz,interval,text) timestamptz", |a| {
+            shifted(a, datetime::sub_interval_tz)
+        }),
     ]
+}
+
+/// `AT LOCAL`: in the session's zone.
+fn at_local(
+    args: &Args<'_>,
+    convert: fn(i64, ZoneName) -> Result<i64, ValueError>,
+) -> Result<Datum, ValueError> {
+    let (time, zone) = (args.timestamp(0)?, ZoneName::Zone(args.settings().format.time_zone));
+    Ok(Datum::Timestamp(if datetime::is_finite_timestamp(time) {
+        convert(time, zone)?
+    } else {
+        time
+    }))
+}
+
+/// Days and months are counted on the clock of the zone that is named, or of the session's.
+fn shifted(
+    args: &Args<'_>,
+    shift: fn(i64, Interval, TimeZone) -> Result<i64, ValueError>,
+) -> Result<Datum, ValueError> {
+    let zone = match args.len() {
+        3 => match datetime::zone_name(args.text(2)?)? {
+            ZoneName::Zone(zone) => zone,
+            ZoneName::Abbreviation(zone, _) => TimeZone::Named(zone),
+        },
+        _ => args.settings().format.time_zone,
+    };
+    shift(args.timestamp(0)?, args.interval(1)?, zone).map(Datum::Timestamp)
 }
 
 fn zone_of(zone: &Datum) -> Result<Option<ZoneName>, ValueError> {

@@ -27,6 +27,11 @@ pub(crate) fn definitions() -> Vec<Definition> {
             at_zone(a, datetime::zone_of_interval(a.interval(0)?)?)
         })
         .stable(),
+        row("timezone(timetz) timetz", |a| {
+            let zone = datetime::ZoneName::Zone(a.settings().format.time_zone);
+            datum(value(a, 0)?.at_zone(zone, a.settings().transaction_micros))
+        })
+        .stable(),
         row("current_time() timetz", now).stable(),
     ];
     out.push(row("overlaps(timetz,timetz,timetz,timetz) bool", overlaps).nullable());

@@ -61,12 +61,12 @@ fn row_to_json(args: &Args<'_>) -> Result<Datum, ValueError> {
 }
 
 /// An argument as a `json`.
-fn document(args: &Args<'_>, index: usize) -> String {
+pub(super) fn document(args: &Args<'_>, index: usize) -> String {
     types::value::to_json::from_datum(args.value(index), args.ty(index), &args.settings().format)
 }
 
 /// A text in JSON as a value of the result's type.
-fn finish(args: &Args<'_>, document: String) -> Result<Datum, ValueError> {
+pub(super) fn finish(args: &Args<'_>, document: String) -> Result<Datum, ValueError> {
     Ok(Datum::Text(if args.call.result.scalar == Scalar::Jsonb {
         json::to_jsonb(&document)?
     } else {
@@ -99,7 +99,7 @@ fn build_object(args: &Args<'_>) -> Result<Datum, ValueError> {
 }
 
 /// An argument as the key of an object.
-fn key(args: &Args<'_>, index: usize) -> Result<String, ValueError> {
+pub(super) fn key(args: &Args<'_>, index: usize) -> Result<String, ValueError> {
     let ty: SqlType = args.ty(index);
     if args.is_null(index) {
         let number = index + 1;

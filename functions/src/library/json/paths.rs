@@ -68,7 +68,7 @@ fn options<'a>(args: &Args<'a>) -> Result<Options<'a>, ValueError> {
 }
 
 /// The path of a call. Mostly it is the same for all rows, so the last one is kept.
-fn path(args: &Args<'_>) -> Result<Rc<Path>, ValueError> {
+pub(super) fn path(args: &Args<'_>) -> Result<Rc<Path>, ValueError> {
     thread_local! {
         static LAST: RefCell<Option<(String, Rc<Path>)>> = const { RefCell::new(None) };
     }

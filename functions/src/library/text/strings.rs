@@ -131,6 +131,10 @@ fn codes() -> Vec<Definition> {
         row("ascii(text) int4", |a| Ok(Datum::Int4(strings::ascii(a.text(0)?)))),
         row("to_hex(int4) text", |a| text(format!("{:x}", a.int4(0)?))),
         row("to_hex(int8) text", |a| text(format!("{:x}", a.int8(0)?))),
+        row("to_oct(int4) text", |a| text(format!("{:o}", a.int4(0)?))),
+        row("to_oct(int8) text", |a| text(format!("{:o}", a.int8(0)?))),
+        row("to_bin(int4) text", |a| text(format!("{:b}", a.int4(0)?))),
+        row("to_bin(int8) text", |a| text(format!("{:b}", a.int8(0)?))),
         row("decode(text,text) bytea", |a| {
             Ok(Datum::Bytea(encodings::decode(a.text(0)?, a.text(1)?)?.into()))
         }),

@@ -3,9 +3,9 @@
 
 use std::ops::ControlFlow;
 use std::rc::Rc;
-use syntax::ast::visit::reading::{Node, Visitor, walk_query, walk_source};
 
 use datafusion::arrow::datatypes::SchemaRef;
+use syntax::ast::visit::reading::{Node, Visitor, walk_query, walk_source};
 use syntax::ast::{self, Alias, Ident, Query, With};
 
 use crate::context::environment::Environment;

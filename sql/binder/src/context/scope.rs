@@ -1,6 +1,5 @@
 //! Scopes: the names that a query's expressions may use.
 
-use crate::context::system_columns;
 use common::composites::RowType;
 use common::datum::Datum;
 use common::error::Report;
@@ -14,6 +13,7 @@ use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use syntax::ast::Alias;
 
+use crate::context::system_columns;
 use crate::error::{BindError, Result, Unresolved};
 use crate::schema::{ROW_KEY, ROW_VERSION, RelationInfo, RelationKind, TABLE_OID};
 

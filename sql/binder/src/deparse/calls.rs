@@ -12,11 +12,11 @@ use syntax::ast::{
 use types::text::quoting::quote_ident;
 
 use super::operators::{texts, unknown};
-
 use super::{Form, Level, Writer, Written};
 use crate::context::sort_keys::direction;
 use crate::error::Result;
 use crate::expr::call::{extensions_needed, function_name};
+use crate::expr::json;
 
 /// The arguments of a call.
 struct Given {
@@ -60,6 +60,9 @@ impl Writer<'_, '_> {
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Written> {
+        if json::meant(function, !self.binder.routines(&function.name)?.is_empty()).is_some() {
+            return self.verbatim(tree, level, indent);
+        }
         if let Some(call) = self.users_call(function, level, indent)? {
             return Ok(call);
         }
@@ -126,6 +129,15 @@ impl Writer<'_, '_> {
         let shown = match name {
             "grouping" => "GROUPING".to_owned(),
 
+            _ if resolve::is_newer(name, direct)
+                && !self
+                    .settings
+                    .routines
+                    .named(&self.settings.search_path, None, name)
+                    .is_empty() =>
+            {
+                format!("pg_catalog.{name}")
+            }
             _ if name.starts_with("partita.") => name.to_owned(),
             _ if name.starts_with("_pg_") => format!("information_schema.{name}"),
             _ => self.extension_name(extensions_needed(name), quote_ident(name)),

@@ -307,6 +307,9 @@ impl Writer<'_, '_> {
 
     /// In FROM, a cast must look like a call.
     fn call_in_from(&self, tree: &Tree, level: &Level<'_>, base: usize) -> Result<String> {
+        if tree.as_call().is_some_and(|call| call.json.is_some()) {
+            return Ok(self.with_operands(tree, level, base)?.0);
+        }
         let written = self.expression(tree, level, base)?;
         let Kind::Cast(value, _) = &tree.kind else { return Ok(written.text) };
         Ok(format!(

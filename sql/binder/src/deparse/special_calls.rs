@@ -1,7 +1,7 @@
 //! Deparses calls that have a syntax of their own, such as EXTRACT and TRIM.
 
 use common::types::Scalar;
-use syntax::ast::{Expr as Tree, Special};
+use syntax::ast::{Expr as Tree, Kind, Special};
 use types::text::quoting::quote_ident;
 
 use super::operators::texts;
@@ -17,6 +17,17 @@ impl Writer<'_, '_> {
         level: &Level<'_>,
         indent: usize,
     ) -> Result<Written> {
+        if matches!(special, Special::IsJson | Special::FormatJson) {
+            let mut shown = trees.to_vec();
+            let value = self.settled(self.expression(&trees[0], level, indent)?)?;
+            shown[0] = Tree::number(self.operand(&value));
+            let text = Tree::from(Kind::Special(special, shown)).to_string();
+            return Ok(match special {
+                Special::IsJson => self.enclosed(text, Scalar::Bool, Form::Test),
+                _ => Written::new(text, Scalar::Json, Form::Plain),
+            }
+            .of([&value]));
+        }
         let given = trees.iter().map(|tree| self.expression(tree, level, indent));
         let mut given = given.collect::<Result<Vec<_>>>()?;
         if special == Special::Overlaps {
@@ -64,7 +75,8 @@ impl Writer<'_, '_> {
                 format!("({} IS {form}NORMALIZED)", text(0))
             }
             Special::CollationFor => format!("COLLATION FOR ({})", text(0)),
-            Special::Substring | Special::Overlaps => {
+            Special::AtLocal => format!("({} AT LOCAL)", self.operand(&args[0])),
+            _ => {
                 format!("{}({})", quote_ident(special.function()), texts(&args))
             }
         };

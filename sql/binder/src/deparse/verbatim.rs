@@ -3,12 +3,14 @@
 
 use std::ops::ControlFlow;
 
+use common::ids::Oid;
 use syntax::ast::visit::changing::{Visitor, walk_expr};
-use syntax::ast::{Expr as Tree, Kind, Query};
+use syntax::ast::{Expr as Tree, Kind, Query, TypeName};
+use syntax::parse::{parse_query, parse_type};
 
-use super::operators::unknown;
 use super::{Form, Level, Writer, Written};
 use crate::error::{BindError, Result};
+use crate::expr::type_name::sql_type;
 
 impl Writer<'_, '_> {
     pub(super) fn verbatim(
@@ -18,16 +20,25 @@ impl Writer<'_, '_> {
         indent: usize,
     ) -> Result<Written> {
         let ty = self.binder.expression(tree, level.env)?.ty;
-        let mut copy = tree.clone();
-        let mut operands = Operands { writer: self, level, indent, has_columns: false };
-        if let ControlFlow::Break(error) = walk_expr(&mut operands, &mut copy) {
-            return Err(error);
-        }
+        let (copy, has_columns) = self.with_operands(tree, level, indent)?;
         let written = match tree.kind {
-            Kind::Call(_) => Written::new(copy.to_string(), ty, Form::Call),
-            _ => self.enclosed(copy.to_string(), ty, Form::Operator),
+            Kind::Call(_) => Written::new(copy, ty, Form::Call),
+            _ => self.enclosed(copy, ty, Form::Operator),
         };
-        Ok(Written { has_columns: operands.has_columns, ..written })
+        Ok(Written { has_columns, ..written })
+    }
+
+    /// The text of an expression, and whether it names columns.
+    pub(super) fn with_operands(
+        &self,
+        tree: &Tree,
+        level: &Level<'_>,
+        indent: usize,
+    ) -> Result<(String, bool)> {
+        let (mut copy, mut operands) =
+            (tree.clone(), Operands { writer: self, level, indent, has_columns: false });
+        walk_expr(&mut operands, &mut copy).break_value().map_or(Ok(()), Err)?;
+        Ok((copy.to_string(), operands.has_columns))
     }
 }
 
@@ -55,7 +66,22 @@ impl Visitor for Operands<'_, '_, '_, '_> {
         }
     }
 
-    fn query(&mut self, _: &mut Query) -> ControlFlow<BindError> {
-        ControlFlow::Break(unknown("a subquery in this place"))
+    fn type_name(&mut self, ty: &mut TypeName) -> ControlFlow<BindError> {
+        // Only the name of a user-defined type is a reference.
+        if ty.name.0.first().is_some_and(|first| Oid::of_reference(&first.name).is_some()) {
+            let shown = sql_type(ty, &self.writer.binder.settings)
+                .and_then(|known| Ok(parse_type(&self.writer.type_name(known))?));
+            *ty = shown.map_or_else(ControlFlow::Break, ControlFlow::Continue)?;
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// The query of JSON_ARRAY is read again as its reader will see it.
+    fn query(&mut self, query: &mut Query) -> ControlFlow<BindError> {
+        let text = self.writer.subquery(query, self.level, self.indent);
+        let shown = text.and_then(|text| Ok(parse_query(&super::finished(&text))?));
+        *query = shown.map_or_else(ControlFlow::Break, ControlFlow::Continue)?;
+        self.has_columns = true;
+        ControlFlow::Continue(())
     }
 }

@@ -3,7 +3,6 @@
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use datafusion::logical_expr::{Expr, lit};
-
 use syntax::ast::{Arbiter, Expr as Tree, Ident, IndexElement};
 use syntax::parse::parse_expression;
 

@@ -1,7 +1,5 @@
 //! INSERT.
 
-use crate::context::system_columns;
-use crate::expr::positions::{at_beginning, at_column, column_tree};
 use common::datum::Datum;
 use common::error::SqlError;
 use common::sqlstate::SqlState;
@@ -22,9 +20,11 @@ use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::{Output, Relation};
 use crate::context::scope::{Scope, row_scope};
+use crate::context::system_columns;
 use crate::dml::assignments::{refuse_default, refuse_generated};
 use crate::dml::returning::given_columns;
 use crate::error::{BindError, Result};
+use crate::expr::positions::{at_beginning, at_column, column_tree};
 use crate::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
 use crate::view::updatable::{InsertTarget, ViewChange, ViewTarget};
 

@@ -11,17 +11,20 @@ use datafusion::logical_expr::{Case, Expr, JoinType, LogicalPlan, lit};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use syntax::ast::{
-    self, Expr as Tree, JoinCondition, Merge, MergeClause, MergeMatch, Overriding, TargetColumn,
+    self, Call, Expr as Tree, JoinCondition, Merge, MergeClause, MergeMatch, Overriding,
+    TargetColumn,
 };
 
 use crate::accesses::AccessKind;
-use crate::bound::{BoundMerge, MergeAction, RowCheckKind};
+use crate::bound::{BoundMerge, BoundReturning, MergeAction, RowCheckKind};
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::Output;
-use crate::context::scope::{Scope, Source};
+use crate::context::scope::{Scope, ScopeColumn, ScopeTable, Source};
+use crate::context::system_columns;
 use crate::dml::insert::check_width;
+use crate::dml::returning::Returns;
 use crate::error::{BindError, Result};
 use crate::schema::RelationInfo;
 
@@ -36,9 +39,19 @@ struct Branch {
 
 /// What the expressions of the clauses may name.
 struct Scopes {
+    /// The target, and then the source.
     both: Scope,
     source: Scope,
+    target: Scope,
+    /// Whether a joined row has one of the source, and one of the target.
+    has_source: Expr,
+    has_target: Expr,
+    /// RETURNING shows the new rows.
+    is_returned: bool,
 }
+
+/// The name under which RETURNING finds the value of `merge_action()`.
+const ACTION: &str = "merge_action()";
 
 impl Binder<'_> {
     pub(crate) fn merge(&self, merge: &Merge, ctes: Option<&Ctes<'_>>) -> Result<BoundMerge> {
@@ -51,25 +64,15 @@ impl Binder<'_> {
         let target = Source { plan, scope: Scope { tables: vec![own] } };
         let source = self.sources(std::slice::from_ref(&merge.source), None, ctes)?;
         check_distinct_names(&target.scope, &source.scope)?;
-        let source_scope = source.scope.clone();
-        let inserts = merge.clauses.iter().any(|clause| clause.when != MergeMatch::Matched);
-        let kind = if inserts { JoinType::Left } else { JoinType::Inner };
-        let joined =
-            self.join(source, target, kind, &JoinCondition::On(merge.on.clone()), None, ctes)?;
-        // As in UPDATE, the target comes first.
-        let mut both = joined.scope;
-        both.tables.rotate_right(1);
-        let scopes = Scopes { both, source: source_scope };
-        let mut branches = Vec::with_capacity(merge.clauses.len());
-        for clause in &merge.clauses {
-            branches.push(self.branch(clause, &info, &scopes, &identity[0].expr, ctes)?);
-        }
+        let (plan, scopes) = self.merge_join(merge, source, target, &identity[0].expr, ctes)?;
+        let branches = merge.clauses.iter().map(|clause| self.branch(clause, &info, &scopes, ctes));
+        let branches = branches.collect::<Result<Vec<_>>>()?;
         let chosen = branches
             .iter()
             .zip(1..)
             .map(|(branch, number)| (branch.condition.clone(), lit(number)));
         let (plan, chosen) =
-            self.extend(joined.plan, TypedExpr::new(case(chosen, lit(0)), Scalar::Int4))?;
+            self.extend(plan, TypedExpr::new(case(chosen, lit(0)), Scalar::Int4))?;
         let when = |number: i32| chosen.expr.clone().eq(lit(number));
         let actions = branches
             .iter()
@@ -96,7 +99,65 @@ impl Binder<'_> {
             let null = resolve::literal(&Datum::Null, column.ty).expr;
             outputs.push(output(TypedExpr::new(case(values, null), column.ty)));
         }
-        self.bound_merge(&info, self.project(plan, outputs)?.plan, branches)
+        let mut scope = scopes.both;
+        scope.tables.push(action_name(&branches, when));
+        let deletes = branches.iter().any(|branch| branch.action == MergeAction::Delete);
+        let rows = Returns::Merged { deletes };
+        let (returning, given) =
+            self.joined_returning(&merge.returning, &scope, &info, rows, ctes)?;
+        outputs.extend(given);
+        self.bound_merge(&info, self.project(plan, outputs)?.plan, branches, returning)
+    }
+
+    /// Joins the source and the target, keeping the rows without a partner that a clause is for.
+    fn merge_join(
+        &self,
+        merge: &Merge,
+        mut source: Source,
+        target: Source,
+        key: &Expr,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<(LogicalPlan, Scopes)> {
+        let has = |when| merge.clauses.iter().any(|clause| clause.when == when);
+        let kind = match (has(MergeMatch::NotMatched), has(MergeMatch::NotMatchedBySource)) {
+            (false, false) => JoinType::Inner,
+            (true, false) => JoinType::Left,
+            (false, true) => JoinType::Right,
+            (true, true) => JoinType::Full,
+        };
+        let mut has_source = lit(true);
+        if has(MergeMatch::NotMatchedBySource) {
+            let (plan, mark) = self.extend(source.plan, TypedExpr::new(lit(true), Scalar::Bool))?;
+            (source.plan, has_source) = (plan, mark.expr.is_not_null());
+        }
+        let joined =
+            self.join(source, target, kind, &JoinCondition::On(merge.on.clone()), None, ctes)?;
+        // As in UPDATE, the target comes first.
+        let mut both = joined.scope;
+        both.tables.rotate_right(1);
+        let scopes = Scopes {
+            target: Scope { tables: both.tables[..1].to_vec() },
+            source: Scope { tables: both.tables[1..].to_vec() },
+            both,
+            has_source,
+            has_target: key.clone().is_not_null(),
+            is_returned: !merge.returning.is_empty(),
+        };
+        Ok((joined.plan, scopes))
+    }
+
+    /// The value of a call, if it is `merge_action()` in the RETURNING list of a MERGE.
+    pub(crate) fn merge_action(
+        &self,
+        call: &Call,
+        env: &Environment<'_>,
+    ) -> Option<Result<TypedExpr>> {
+        let has_it =
+            |level: &Environment<'_>| level.scope.tables.iter().any(|it| it.name == ACTION);
+        let is_meant = call.name.last() == "merge_action"
+            && call.arguments.is_empty()
+            && std::iter::successors(Some(env), |level| level.outer).any(has_it);
+        is_meant.then(|| self.expression(&Tree::column([ACTION, ACTION]), env))
     }
 
     fn bound_merge(
@@ -104,15 +165,17 @@ impl Binder<'_> {
         info: &RelationInfo,
         source: LogicalPlan,
         branches: Vec<Branch>,
+        returning: Option<BoundReturning>,
     ) -> Result<BoundMerge> {
         let actions: Vec<MergeAction> = branches.iter().map(|branch| branch.action).collect();
         let kinds = [
             actions.contains(&MergeAction::Insert).then_some(RowCheckKind::Inserted),
             actions.contains(&MergeAction::Update).then_some(RowCheckKind::Updated),
         ];
-        let checks = self.row_checks(info, None, kinds.into_iter().flatten(), false)?;
+        let checks =
+            self.row_checks(info, None, kinds.into_iter().flatten(), returning.is_some())?;
         let assigned = branches.into_iter().flat_map(|branch| branch.assigned).collect();
-        Ok(BoundMerge { target: info.oid, source, actions, assigned, checks })
+        Ok(BoundMerge { target: info.oid, source, actions, assigned, returning, checks })
     }
 
     fn branch(
@@ -120,12 +183,13 @@ impl Binder<'_> {
         clause: &MergeClause,
         info: &RelationInfo,
         scopes: &Scopes,
-        key: &Expr,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Branch> {
+        let (has_source, has_target) = (scopes.has_source.clone(), scopes.has_target.clone());
         let (is_matched, scope) = match clause.when {
-            MergeMatch::Matched => (key.clone().is_not_null(), &scopes.both),
-            MergeMatch::NotMatched => (key.clone().is_null(), &scopes.source),
+            MergeMatch::Matched => (has_target.and(has_source), &scopes.both),
+            MergeMatch::NotMatched => (!has_target, &scopes.source),
+            MergeMatch::NotMatchedBySource => (!has_source, &scopes.target),
         };
         let condition = match &clause.condition {
             None => is_matched,
@@ -162,17 +226,17 @@ impl Binder<'_> {
             ),
         };
         let old: Vec<TypedExpr> = own().collect();
-        let new = values.as_deref();
-        let condition = match action {
-            MergeAction::Nothing => condition,
-            MergeAction::Delete => self.checked_clause(info, condition, Some((&old, 'd')), None)?,
-            MergeAction::Update => {
-                self.checked_clause(info, condition, Some((&old, 'w')), new.map(|new| (new, 'w')))?
-            }
-            MergeAction::Insert => {
-                self.checked_clause(info, condition, None, new.map(|new| (new, 'a')))?
-            }
+        let (changes, makes): (_, &[char]) = match action {
+            MergeAction::Nothing => (None, &[]),
+            MergeAction::Delete => (Some('d'), &[]),
+            MergeAction::Update if scopes.is_returned => (Some('w'), &['w', 'r']),
+            MergeAction::Update => (Some('w'), &['w']),
+            MergeAction::Insert if scopes.is_returned => (None, &['a', 'r']),
+            MergeAction::Insert => (None, &['a']),
         };
+        let old = changes.map(|command| (old.as_slice(), command));
+        let condition =
+            self.checked_clause(info, condition, old, values.as_deref().map(|new| (new, makes)))?;
         Ok(Branch { action, condition, values, assigned: positions })
     }
 
@@ -198,6 +262,23 @@ impl Binder<'_> {
     }
 }
 
+/// An item for RETURNING that has the value of `merge_action()`, and nothing for `*`.
+fn action_name(branches: &[Branch], when: impl Fn(i32) -> Expr) -> ScopeTable {
+    let text = |text: &str| resolve::literal(&Datum::Text(text.into()), Scalar::Text.into()).expr;
+    let names = branches.iter().zip(1..).map(|(branch, number)| {
+        let name = match branch.action {
+            MergeAction::Insert => "INSERT",
+            MergeAction::Update => "UPDATE",
+            MergeAction::Delete => "DELETE",
+            MergeAction::Nothing => "",
+        };
+        (when(number), text(name))
+    });
+    let value = TypedExpr::new(case(names, text("")), Scalar::Text);
+    let column = ScopeColumn { merged: true, ..system_columns::named(ACTION, value) };
+    ScopeTable { name: ACTION.to_owned(), columns: vec![column], ..ScopeTable::default() }
+}
+
 /// CASE of conditions and their values.
 pub(crate) fn case(branches: impl Iterator<Item = (Expr, Expr)>, otherwise: Expr) -> Expr {
     let when_then_expr: Vec<_> =
@@ -210,7 +291,7 @@ pub(crate) fn case(branches: impl Iterator<Item = (Expr, Expr)>, otherwise: Expr
 
 /// A clause after one of its kind that always holds is never reached.
 fn check_reachable(clauses: &[MergeClause]) -> Result<()> {
-    for kind in [MergeMatch::Matched, MergeMatch::NotMatched] {
+    for kind in [MergeMatch::Matched, MergeMatch::NotMatched, MergeMatch::NotMatchedBySource] {
         let of_kind: Vec<&MergeClause> =
             clauses.iter().filter(|clause| clause.when == kind).collect();
         let always = of_kind.iter().position(|clause| clause.condition.is_none());

@@ -1,11 +1,11 @@
 //! RETURNING: expressions over the rows that a change wrote, which the executor gives as `t.<i>`
 //! and `from.<i>`.
 
-use crate::context::system_columns::{self, XMAX, XMIN};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
+use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use syntax::ast;
@@ -15,12 +15,24 @@ use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::Output;
-use crate::context::scope::{Scope, ScopeColumn, ScopeTable};
+use crate::context::scope::{Scope, ScopeColumn, ScopeTable, row_scope};
+use crate::context::system_columns::{self, XMAX, XMIN};
 use crate::error::{BindError, Result};
-use crate::schema::TABLE_OID;
+use crate::schema::{RelationInfo, TABLE_OID};
+
+/// The rows that RETURNING shows of a change whose target is joined with other tables.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Returns {
+    Updated,
+    Deleted,
+    /// With whether some may be deleted ones. `*` begins with the source's columns.
+    Merged {
+        deletes: bool,
+    },
+}
 
 /// The tables of FROM or USING with their columns numbered as `from.<i>`.
-pub(crate) fn from_scope(tables: &[ScopeTable]) -> Vec<ScopeTable> {
+fn from_scope(tables: &[ScopeTable]) -> Vec<ScopeTable> {
     let mut tables = tables.to_vec();
     for (at, column) in
         tables.iter_mut().flat_map(|t| t.columns.iter_mut().chain(&mut t.system)).enumerate()
@@ -70,6 +82,66 @@ impl Binder<'_> {
         }
     }
 
+    /// The list over a scope that begins with the target, and the values that the change's plan
+    /// must give it as `from.<i>`.
+    pub(super) fn joined_returning(
+        &self,
+        items: &[ast::Output],
+        scope: &Scope,
+        info: &RelationInfo,
+        rows: Returns,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<(Option<BoundReturning>, Vec<Output>)> {
+        if items.is_empty() {
+            return Ok((None, Vec::new()));
+        }
+        // The columns that USING has made are given to RETURNING like those of any table.
+        let apart = |item: &ScopeTable| {
+            [
+                ScopeTable { columns: item.joined.clone(), ..ScopeTable::default() },
+                ScopeTable { joined: Vec::new(), ..item.clone() },
+            ]
+        };
+        let target = &scope.tables[0];
+        let mut others: Vec<ScopeTable> = scope.tables[1..].iter().flat_map(apart).collect();
+        for table in &mut others {
+            table.system.retain(|column| system_columns::is_returned(&column.name, items));
+        }
+        let mut shown = row_scope("t", &target.name, info);
+        shown.tables[0].row_type = Some(self.row_type(info));
+        shown.tables[0].schema.clone_from(&target.schema);
+        // Which table of several a row is of comes with what the others give.
+        let has_descendants = target.row.as_ref().is_some_and(|row| row.has_descendants);
+        let of_row = target.system.first().filter(|_| has_descendants);
+        others.extend(
+            of_row.map(|column| ScopeTable {
+                columns: vec![column.clone()],
+                ..ScopeTable::default()
+            }),
+        );
+        let from = from_scope(&others);
+        let (named, table) = from.split_at(from.len() - usize::from(of_row.is_some()));
+        if let ([table], false) = (table, shown.tables[0].system.is_empty()) {
+            shown.tables[0].system.splice(..1, table.columns.clone());
+        }
+        if matches!(rows, Returns::Updated | Returns::Merged { deletes: false }) {
+            self.stamp_rows(&mut shown, items);
+        }
+        let own = types_of_first(&shown);
+        shown.tables.extend_from_slice(named);
+        if let Returns::Merged { .. } = rows {
+            shown.tables.rotate_left(1);
+        }
+        let bound = self.returning_over(items, (&shown, &own), &from, ctes)?;
+        let given = others.iter().flat_map(|table| table.columns.iter().chain(&table.system));
+        let given = given.map(|ScopeColumn { name, value, .. }| {
+            // In the form that the type itself says.
+            let value = resolve::cast(&self.cx(), value.clone(), value.ty, CastContext::Implicit)?;
+            Ok(Output { name: name.clone(), value, origin: None })
+        });
+        Ok((Some(bound), given.collect::<Result<_>>()?))
+    }
+
     /// `scope` is the table's columns, and then those of `from`.
     pub(crate) fn returning(
         &self,
@@ -81,6 +153,16 @@ impl Binder<'_> {
         if items.is_empty() {
             return Ok(None);
         }
+        self.returning_over(items, (scope, &types_of_first(scope)), from, ctes).map(Some)
+    }
+
+    fn returning_over(
+        &self,
+        items: &[ast::Output],
+        (scope, own): (&Scope, &[SqlType]),
+        from: &[ScopeTable],
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<BoundReturning> {
         let env = Environment::new(scope, None, ctes, "RETURNING");
         let outputs = self.select_list(items, &env)?;
         if outputs.is_empty() {
@@ -106,14 +188,9 @@ impl Binder<'_> {
             });
             expressions.push(value);
         }
-        let own: Vec<SqlType> = scope
-            .tables
-            .first()
-            .map(|t| t.columns.iter().map(|c| c.value.ty).collect())
-            .unwrap_or_default();
-        let plan = self.returning_plan(&expressions, &own, &from_types)?;
+        let plan = self.returning_plan(&expressions, own, &from_types)?;
         let expressions = expressions.into_iter().map(|value| value.expr).collect();
-        Ok(Some(BoundReturning { expressions, columns, from_types, plan }))
+        Ok(BoundReturning { expressions, columns, from_types, plan })
     }
 
     /// See [`BoundReturning::plan`].
@@ -152,4 +229,8 @@ impl Binder<'_> {
         }
         Ok(LogicalPlan::Projection(Projection::try_new(named, std::sync::Arc::new(scan))?))
     }
+}
+
+fn types_of_first(scope: &Scope) -> Vec<SqlType> {
+    scope.tables.iter().take(1).flat_map(|table| &table.columns).map(|it| it.value.ty).collect()
 }

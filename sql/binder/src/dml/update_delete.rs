@@ -1,11 +1,9 @@
 //! UPDATE and DELETE: a query that gives the rows to change, each once.
 
-use crate::context::system_columns;
 use common::datum::Datum;
 use common::types::Scalar;
 use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use syntax::ast::{self, Alias, Delete, Expr as Tree, FromItem, Ident, SourceKind, Update};
@@ -16,8 +14,8 @@ use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::{Output, Relation, filter};
-use crate::context::scope::{RowIdentity, Scope, ScopeTable, row_scope};
-use crate::dml::returning::from_scope;
+use crate::context::scope::{RowIdentity, Scope, ScopeTable};
+use crate::dml::returning::Returns;
 use crate::error::{BindError, Result};
 use crate::schema::{RelationInfo, RelationKind};
 use crate::view::updatable::{ViewChange, ViewTarget};
@@ -226,60 +224,10 @@ impl Binder<'_> {
         (returning, is_update): (&[ast::Output], bool),
         ctes: Option<&Ctes<'_>>,
     ) -> Result<(Option<BoundReturning>, Relation)> {
-        // The columns that USING has made are given to RETURNING like those of any table.
-        let apart = |item: &ScopeTable| {
-            [
-                ScopeTable { columns: item.joined.clone(), ..ScopeTable::default() },
-                ScopeTable { joined: Vec::new(), ..item.clone() },
-            ]
-        };
-        let mut others: Vec<ScopeTable> = scope.tables[1..].iter().flat_map(apart).collect();
-        others.iter_mut().for_each(|table| {
-            table.system.retain(|column| system_columns::is_returned(&column.name, returning))
-        });
-        let is_joined = !others.is_empty();
-        let mut shown = row_scope("t", &scope.tables[0].name, info);
-        shown.tables[0].row_type = Some(self.row_type(info));
-        for table in &mut shown.tables {
-            table.schema.clone_from(&scope.tables[0].schema);
-        }
-        // Which table of several a row is of comes with what the others give.
-        let has_own_table =
-            |table: &ScopeTable| table.row.as_ref().is_some_and(|row| row.has_descendants);
-        let of_row = scope.tables[0]
-            .system
-            .first()
-            .filter(|_| has_own_table(&scope.tables[0]) && !returning.is_empty());
-        others.extend(
-            of_row.map(|column| ScopeTable {
-                columns: vec![column.clone()],
-                ..ScopeTable::default()
-            }),
-        );
-        let from: Vec<ScopeTable> = from_scope(&others);
-        let named = from.len() - usize::from(of_row.is_some());
-        if let (Some(_), Some(table), Some(target)) = (
-            of_row,
-            from.last(),
-            shown.tables.first_mut().filter(|target| !target.system.is_empty()),
-        ) {
-            target.system.splice(..1, table.columns.clone());
-        }
-        self.stamp_rows(&mut shown, if is_update { returning } else { &[] });
-        shown.tables.extend(from[..named].iter().cloned());
-        let bound = self.returning(returning, &shown, &from, ctes)?;
-        if bound.is_some() {
-            for column in others.iter().flat_map(|t| t.columns.iter().chain(&t.system)) {
-                // In the form that the type itself says.
-                let value = resolve::cast(
-                    &self.cx(),
-                    column.value.clone(),
-                    column.value.ty,
-                    CastContext::Implicit,
-                )?;
-                outputs.push(Output { name: column.name.clone(), value, origin: None });
-            }
-        }
+        let is_joined = scope.tables.len() > 1;
+        let change = if is_update { Returns::Updated } else { Returns::Deleted };
+        let (bound, given) = self.joined_returning(returning, scope, info, change, ctes)?;
+        outputs.extend(given);
         let has_key =
             !matches!(outputs.first().map(|output| &output.value.expr), Some(Expr::Literal(..)));
         let mut relation = self.project(plan, outputs)?;

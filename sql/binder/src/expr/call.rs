@@ -1,16 +1,16 @@
 //! Call calls: scalar functions, aggregates, window functions, set-returning functions, and
 //! calls with a syntax of their own.
 
-use common::error::ErrorKind;
-use common::user_types::extensions::{Extension, Extensions};
-use functions::context::SessionSettings;
 use std::sync::Arc;
 
 use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
+use common::error::ErrorKind;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use common::user_types::extensions::{Extension, Extensions};
 use datafusion::logical_expr::Expr;
+use functions::context::SessionSettings;
 use functions::error::FunctionError;
 use functions::resolve;
 use functions::routines::Routine;
@@ -95,7 +95,13 @@ impl Binder<'_> {
     }
 
     pub(crate) fn function(&self, function: &Call, env: &Environment<'_>) -> Result<TypedExpr> {
+        if let Some(action) = self.merge_action(function, env) {
+            return action;
+        }
         let routines = self.routines(&function.name)?;
+        if let Some(kind) = super::json::meant(function, !routines.is_empty()) {
+            return self.json_call(kind, function, env);
+        }
         let (aggregates, routines): (Vec<_>, Vec<_>) =
             routines.into_iter().partition(|routine| routine.is_aggregate);
         if let Some(value) = self.made_aggregate(&aggregates, &routines, function, env)? {
@@ -199,6 +205,9 @@ impl Binder<'_> {
             && function.within_group.is_empty();
         if routines.is_empty() || !is_plain || function.is_star {
             return Ok(false);
+        }
+        if resolve::is_newer(name, function.arguments.len()) {
+            return Ok(true);
         }
         let inside = env.inside("aggregate", false, false);
         let types = function.values().map(|tree| Ok(self.expression(tree, &inside)?.ty));
@@ -390,7 +399,7 @@ impl Binder<'_> {
 }
 
 /// Refuses what only aggregates have in the call of another function.
-fn refuse_aggregate_clauses(name: &str, function: &Call) -> Result<()> {
+pub(super) fn refuse_aggregate_clauses(name: &str, function: &Call) -> Result<()> {
     let star = format!("{name}(*)");
     let clauses = [
         (function.is_star, star.as_str()),

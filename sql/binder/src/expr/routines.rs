@@ -231,7 +231,10 @@ impl Binder<'_> {
                 .map(|p| p.ty.clone())
                 .eq(types.iter().map(|ty| RoutineType::Value(ty.without_typmod())))
         };
-        own.filter(|name| !self.settings.routines.named(before, None, name).iter().any(takes))
+        own.filter(|name| {
+            !resolve::is_newer(name, types.len())
+                && !self.settings.routines.named(before, None, name).iter().any(takes)
+        })
     }
 
     /// `(row).name`: a column, or else what the function of that name makes of the row.

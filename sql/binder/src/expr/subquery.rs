@@ -33,7 +33,7 @@ struct DecidingRows<'a> {
 
 impl Binder<'_> {
     /// Binds a subquery that stands in `env`.
-    fn subquery(&self, query: &Query, env: &Environment<'_>) -> Result<Relation> {
+    pub(super) fn subquery(&self, query: &Query, env: &Environment<'_>) -> Result<Relation> {
         self.settled(self.query(query, Some(env), env.ctes)?)
     }
 

@@ -45,6 +45,7 @@ impl Binder<'_> {
             .map(|tree| Ok(self.expression(tree, &inside)?.ty.without_typmod()))
             .collect::<Result<Vec<SqlType>>>()?;
         let own = super::call::function_name(&function.name, &self.settings).ok();
+        let own = own.filter(|name| !resolve::is_newer(name, types.len()));
         let is_own = |name: &String| {
             resolve::is_aggregate(name)
                 || resolve::is_window(name)

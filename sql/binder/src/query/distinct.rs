@@ -3,7 +3,6 @@
 //! Equal values need not look the same (`1.5` and `1.50`), so rows are distinguished by the keys of
 //! their values (`resolve::group_key_expr`), and the first of several equal ones is shown.
 
-use functions::context::CastContext;
 use std::sync::Arc;
 
 use common::sqlstate::SqlState;
@@ -13,6 +12,7 @@ use datafusion::logical_expr::{
     Aggregate, Distinct, Expr, LogicalPlan, LogicalPlanBuilder, Projection, Union,
 };
 use functions::collation::Derivation;
+use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use syntax::ast::{Query, SetOperator};

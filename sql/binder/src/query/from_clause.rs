@@ -1,11 +1,8 @@
 //! FROM items.
 
-use crate::context::system_columns;
-use crate::incremental;
-use crate::schema::ROW_XMIN;
-use arrow::datatypes::DataType;
 use std::sync::Arc;
 
+use arrow::datatypes::DataType;
 use common::composites::{Attribute, RowDefinition, RowType, row_type_oids};
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -24,8 +21,11 @@ use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::{Output, Relation, one_row};
 use crate::context::scope::{Scope, ScopeColumn, ScopeRow, ScopeTable, Source, rename_scope};
+use crate::context::system_columns;
 use crate::error::{BindError, Result};
+use crate::incremental;
 use crate::query::set_returning::FunctionItem;
+use crate::schema::ROW_XMIN;
 use crate::schema::{CatalogView, ROW_KEY, RelationInfo, RelationKind, ViewInfo};
 
 impl Binder<'_> {
@@ -101,7 +101,7 @@ impl Binder<'_> {
         }
     }
 
-    fn aliased(&self, relation: Relation, alias: &Alias) -> Result<Source> {
+    pub(super) fn aliased(&self, relation: Relation, alias: &Alias) -> Result<Source> {
         let relation = Self::with_effects(self.settled(relation)?)?;
         let mut table = ScopeTable {
             name: alias.name.name.clone(),

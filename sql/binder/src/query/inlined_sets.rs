@@ -49,6 +49,9 @@ impl Binder<'_> {
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<(Source, bool)> {
+        if let Some(source) = self.json_table(item, outer, ctes)? {
+            return Ok((source, true));
+        }
         let scope = Scope::default();
         let inlined = self.inlined_set(item, &Environment::new(&scope, outer, ctes, IN_FROM));
         if let Some(source) = inlined {

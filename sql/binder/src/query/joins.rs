@@ -15,7 +15,6 @@ use crate::context::relation::filter;
 use crate::context::scope::{Scope, ScopeColumn, ScopeTable, Source};
 use crate::error::{BindError, Result};
 use crate::expr::positions::at_column;
-
 use crate::query::set_returning::FunctionItem;
 
 /// What stands left of a lateral item, as messages call it.

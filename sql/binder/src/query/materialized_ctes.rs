@@ -13,10 +13,9 @@
 //! A locking query runs once wherever it is bound ([`crate::bound::LockingOrigin`]). One that was
 //! bound only to be checked or measured does not run.
 
-use common::error::Report;
-
 use std::rc::Rc;
 
+use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use datafusion::common::TableReference;
@@ -212,19 +211,8 @@ impl Binder<'_> {
         let statement = self
             .change(&tree.query.body, Some(ctes))?
             .ok_or_else(|| Report::internal("a query among the changes"))?;
-        let returned = match &statement {
-            BoundStatement::Insert(insert) => insert.returning.as_ref(),
-            BoundStatement::Update(update) => update.returning.as_ref(),
-            BoundStatement::Delete(delete) => delete.returning.as_ref(),
-            _ => {
-                return Err(BindError::new(
-                    SqlState::FEATURE_NOT_SUPPORTED,
-                    "MERGE not supported in WITH query",
-                ));
-            }
-        };
         let rows = self.unique("part");
-        let columns = returned.map(|r| r.columns.clone());
+        let columns = statement.returning().map(|r| r.columns.clone());
         let types: Vec<SqlType> = columns.iter().flatten().map(|c| c.ty).collect();
         let null = |ty: SqlType| resolve::literal(&common::datum::Datum::Null, ty);
         let outputs = columns.map(|columns| {

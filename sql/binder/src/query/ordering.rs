@@ -11,7 +11,6 @@ use crate::context::Binder;
 use crate::context::relation::{Output, Relation, filter};
 use crate::error::{BindError, Result};
 use crate::expr::positions::at_beginning;
-
 use crate::query::select::{Expressions, OrderItem};
 use crate::query::sorted;
 

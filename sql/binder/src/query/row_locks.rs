@@ -6,18 +6,18 @@
 //! statement's own plan a scan of [`LockedRows`] stands for the result. One that needs rows of the
 //! statement is called by its plan instead.
 
-use common::composites::{RowDefinition, RowType};
-use common::ids::{FIRST_USER_OID, Oid};
-use functions::effects::plan_has_part;
-use functions::resolve::{self, SetReturning};
-use functions::routines::as_call;
 use std::sync::Arc;
 
+use common::composites::{RowDefinition, RowType};
+use common::ids::{FIRST_USER_OID, Oid};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder, TableSource};
+use functions::effects::plan_has_part;
+use functions::resolve::{self, SetReturning};
+use functions::routines::as_call;
 use functions::typed_expr::TypedExpr;
 use syntax::ast::{
     Alias, Body, FromItem, LockClause, LockPolicy, ObjectName, Query, RowLockStrength, Select,

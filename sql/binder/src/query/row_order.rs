@@ -6,13 +6,13 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use syntax::ast::visit::reading::{Visitor, walk_expr};
 
 use common::types::Scalar;
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, Filter, Limit, LogicalPlan, Projection, Sort, SortExpr};
 use functions::resolve::SortKey;
 use functions::typed_expr::TypedExpr;
+use syntax::ast::visit::reading::{Visitor, walk_expr};
 use syntax::ast::{Expr as Tree, Ident, Query, Select};
 
 use crate::context::Binder;

@@ -27,7 +27,6 @@ use crate::context::sort_keys::{depends_on_order, direction, sorted_by};
 use crate::error::{BindError, Result};
 use crate::expr::positions::at_beginning;
 use crate::query::grouping::Grouping;
-
 use crate::query::row_order::called;
 
 /// One ORDER BY item, bound: an output column by index, or an expression of its own.

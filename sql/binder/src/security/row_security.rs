@@ -135,13 +135,13 @@ impl Binder<'_> {
     }
 
     /// The condition of a clause of MERGE, with what the policies say of the row that it changes
-    /// (`old`) and of the row that it makes.
+    /// (`old`) and of the row that it makes, for each of the commands.
     pub(crate) fn checked_clause(
         &self,
         info: &RelationInfo,
         condition: Expr,
         old: Option<(&[TypedExpr], char)>,
-        new: Option<(&[Expr], char)>,
+        new: Option<(&[Expr], &[char])>,
     ) -> Result<Expr> {
         if !self.is_secured(info)? {
             return Ok(condition);
@@ -150,13 +150,15 @@ impl Binder<'_> {
         if let Some((old, command)) = old {
             demands.extend(self.demands(info, old, command, Purpose::Check("target", true))?);
         }
-        if let Some((new, command)) = new {
+        if let Some((new, commands)) = new {
             let new: Vec<TypedExpr> = new
                 .iter()
                 .zip(&info.columns)
                 .map(|(v, column)| TypedExpr::new(v.clone(), column.ty))
                 .collect();
-            demands.extend(self.demands_in_plan(info, &new, command)?);
+            for command in commands {
+                demands.extend(self.demands_in_plan(info, &new, *command)?);
+            }
         }
         Ok(demanded(condition, demands))
     }

@@ -99,6 +99,7 @@ pub struct Merge {
     pub source: FromItem,
     pub on: Expr,
     pub clauses: Vec<MergeClause>,
+    pub returning: Vec<Output>,
 }
 
 /// A WHEN clause of MERGE.
@@ -115,6 +116,8 @@ pub enum MergeMatch {
     Matched,
     /// A row of the source without one of the target.
     NotMatched,
+    /// A row of the target without one of the source.
+    NotMatchedBySource,
 }
 
 /// What follows THEN.

@@ -1,6 +1,6 @@
 //! Expressions.
 
-use crate::ast::{Ident, ObjectName, OperatorName, Query, TypeName};
+use crate::ast::{Ident, JsonClauses, JsonFunction, ObjectName, OperatorName, Query, TypeName};
 use crate::position::Span;
 
 /// An expression.
@@ -164,8 +164,13 @@ pub enum Special {
     IsNormalized,
     /// The zone, and the value.
     AtTimeZone,
+    AtLocal,
     Overlaps,
     CollationFor,
+    /// The value, its kind as a string, and whether keys must be unique.
+    IsJson,
+    /// `value FORMAT JSON`, an argument of a function of SQL/JSON.
+    FormatJson,
 }
 
 /// A call of a function, an aggregate or a window function. COALESCE, NULLIF, GREATEST, LEAST and
@@ -183,6 +188,8 @@ pub struct Call {
     pub within_group: Vec<SortItem>,
     pub filter: Option<Expr>,
     pub over: Option<Over>,
+    /// Those of a function of SQL/JSON, if it has any.
+    pub json: Option<Box<JsonClauses>>,
 }
 
 /// An argument of a call.
@@ -325,7 +332,9 @@ impl Special {
             Self::TrimTrailing => "rtrim",
             Self::Normalize => "normalize",
             Self::IsNormalized => "is_normalized",
-            Self::AtTimeZone => "timezone",
+            Self::AtTimeZone | Self::AtLocal => "timezone",
+            Self::IsJson => "is json",
+            Self::FormatJson => "json",
             Self::Overlaps => "overlaps",
             Self::CollationFor => "pg_collation_for",
         }
@@ -333,6 +342,11 @@ impl Special {
 }
 
 impl Call {
+    /// The function of SQL/JSON that it may mean.
+    pub fn json_function(&self) -> Option<JsonFunction> {
+        JsonFunction::named(&self.name.single()?.name)
+    }
+
     /// The values of its arguments.
     pub fn values(&self) -> impl ExactSizeIterator<Item = &Expr> + Clone {
         self.arguments.iter().map(|argument| &argument.value)

@@ -142,10 +142,43 @@ macro_rules! walks {
             walk_order(v, &$($mutable)? call.order_by)?;
             walk_order(v, &$($mutable)? call.within_group)?;
             each(v, &$($mutable)? call.filter)?;
+            call.json.$iter().try_for_each(|clauses| walk_json(v, clauses))?;
             match &$($mutable)? call.over {
                 Some(Over::Window(window)) => walk_window(v, window),
                 Some(Over::Named(_)) | None => Continue(()),
             }
+        }
+
+        fn walk_json<V: Visitor>(
+            v: &mut V,
+            json: &$($mutable)? JsonClauses,
+        ) -> ControlFlow<V::Break> {
+            json.query.$iter().try_for_each(|query| v.query(query))?;
+            each(v, json.passing.$iter().map(|(value, _)| value))?;
+            walk_json_columns(v, &$($mutable)? json.columns)?;
+            walk_json_result(v, &$($mutable)? json.result)
+        }
+
+        fn walk_json_columns<V: Visitor>(
+            v: &mut V,
+            columns: &$($mutable)? [JsonColumn],
+        ) -> ControlFlow<V::Break> {
+            columns.$iter().try_for_each(|column| match column {
+                JsonColumn::Ordinality(_) => Continue(()),
+                JsonColumn::Value { result, .. } => walk_json_result(v, result),
+                JsonColumn::Nested { columns, .. } => walk_json_columns(v, columns),
+            })
+        }
+
+        fn walk_json_result<V: Visitor>(
+            v: &mut V,
+            JsonResult { ty, on_empty, on_error, .. }: &$($mutable)? JsonResult,
+        ) -> ControlFlow<V::Break> {
+            ty.$iter().try_for_each(|ty| v.type_name(ty))?;
+            on_empty.$iter().chain(on_error).try_for_each(|behavior| match behavior {
+                JsonBehavior::Default(value) => v.expr(value),
+                JsonBehavior::Fixed(_) => Continue(()),
+            })
         }
 
         fn walk_order<V: Visitor>(
@@ -320,7 +353,8 @@ macro_rules! walks {
                         each(v, values)
                     }
                 }
-            })
+            })?;
+            walk_outputs(v, &$($mutable)? merge.returning)
         }
 
         fn walk_columns<V: Visitor>(

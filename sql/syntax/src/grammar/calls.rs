@@ -33,6 +33,9 @@ impl Parser<'_> {
                 return Ok(());
             }
             let quantifier = parser.choice(&[("distinct", true), ("all", false)]);
+            if let (Some(function), None) = (call.json_function(), quantifier) {
+                return parser.json_arguments(function, &mut call);
+            }
             call.is_distinct = quantifier == Some(true);
             while call.arguments.is_empty() || !call.is_variadic && parser.take(",") {
                 call.is_variadic = quantifier.is_none() && parser.take("variadic");
@@ -47,7 +50,7 @@ impl Parser<'_> {
         matches!(self.text(1), "=>" | ":=") && self.is_function_name(0)
     }
 
-    fn argument(&mut self) -> Parsed<Argument> {
+    pub(super) fn argument(&mut self) -> Parsed<Argument> {
         let name = self.is_named_argument().then(|| self.label()).transpose()?;
         if name.is_some() {
             self.advance();

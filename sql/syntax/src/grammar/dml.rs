@@ -122,12 +122,14 @@ impl Parser<'_> {
         while self.is("when") {
             clauses.push(self.merge_clause()?);
         }
-        Ok(Merge { target, source, on, clauses })
+        Ok(Merge { target, source, on, clauses, returning: self.returning()? })
     }
 
     fn merge_clause(&mut self) -> Parsed<MergeClause> {
         let when = self.one_of(&[
             ("when matched", MergeMatch::Matched),
+            ("when not matched by source", MergeMatch::NotMatchedBySource),
+            ("when not matched by target", MergeMatch::NotMatched),
             ("when not matched", MergeMatch::NotMatched),
         ])?;
         let condition = self.after("and", Self::expression)?;

@@ -201,6 +201,9 @@ impl Parser<'_> {
                 self.advance();
                 Kind::Collate(left, self.qualified_name()?)
             }
+            Precedence::AtTimeZone if self.take("at local") => {
+                Kind::Special(Special::AtLocal, vec![*left])
+            }
             Precedence::AtTimeZone => {
                 self.expect("at time zone")?;
                 let zone = self.operand_of(precedence, context)?;
@@ -256,9 +259,13 @@ impl Parser<'_> {
             return Ok(Kind::Is { value, test, negated });
         }
         let span = value.span;
-        let arguments = [*value].into_iter().chain(self.normal_form()).collect();
-        self.expect("normalized")?;
-        let kind = Kind::Special(Special::IsNormalized, arguments);
+        let kind = if self.take("json") {
+            Kind::Special(Special::IsJson, [*value].into_iter().chain(self.json_test()).collect())
+        } else {
+            let arguments = [*value].into_iter().chain(self.normal_form()).collect();
+            self.expect("normalized")?;
+            Kind::Special(Special::IsNormalized, arguments)
+        };
         let span = self.since(span);
         Ok(if negated { Kind::Not(Box::new(Expr { kind, span, focus })) } else { kind })
     }

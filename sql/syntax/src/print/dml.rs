@@ -110,7 +110,8 @@ impl Display for Delete {
 impl Display for Merge {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "MERGE INTO {} USING {} ON {}", self.target, self.source, self.on)?;
-        self.clauses.iter().try_for_each(|clause| write!(f, " {clause}"))
+        self.clauses.iter().try_for_each(|clause| write!(f, " {clause}"))?;
+        clause(f, " RETURNING ", &self.returning)
     }
 }
 
@@ -119,6 +120,7 @@ impl Display for MergeClause {
         f.write_str(match self.when {
             MergeMatch::Matched => "WHEN MATCHED",
             MergeMatch::NotMatched => "WHEN NOT MATCHED",
+            MergeMatch::NotMatchedBySource => "WHEN NOT MATCHED BY SOURCE",
         })?;
         clause(f, " AND ", self.condition.as_slice())?;
         match &self.action {

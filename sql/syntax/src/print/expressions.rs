@@ -7,8 +7,8 @@ use types::text::quoting::quote_literal;
 
 use super::{clause, list, only_if};
 use crate::ast::{
-    Argument, Call, Case, Direction, Expr, Frame, FrameBound, FrameExclusion, FrameUnits, Kind,
-    Literal, Over, Pattern, SortItem, Special, Step, Window,
+    Argument, Call, Case, Direction, Expr, Frame, FrameBound, FrameExclusion, FrameUnits,
+    JsonFunction, Kind, Literal, Over, Pattern, SortItem, Special, Step, Window,
 };
 use crate::grammar::operators::Precedence;
 
@@ -26,7 +26,9 @@ fn precedence(expr: &Expr) -> Precedence {
         Kind::And(_) => Precedence::And,
         Kind::Not(_) => Precedence::Not,
         Kind::Is { .. } | Kind::IsDistinct { .. } => Precedence::Is,
-        Kind::Special(Special::IsNormalized | Special::Overlaps, _) => Precedence::Is,
+        Kind::Special(Special::IsNormalized | Special::IsJson | Special::Overlaps, _) => {
+            Precedence::Is
+        }
         Kind::Between { .. } | Kind::Like { .. } => Precedence::Like,
         Kind::InList { .. } | Kind::InQuery { .. } => Precedence::Like,
         Kind::Binary(_, operator, _) | Kind::Quantified { operator, .. } => {
@@ -35,7 +37,7 @@ fn precedence(expr: &Expr) -> Precedence {
         Kind::Prefix(operator, _) if operator.is("+") || operator.is("-") => Precedence::Sign,
         Kind::Prefix(..) => Precedence::Other,
         Kind::Literal(Literal::Number(digits)) if digits.starts_with('-') => Precedence::Sign,
-        Kind::Special(Special::AtTimeZone, _) => Precedence::AtTimeZone,
+        Kind::Special(Special::AtTimeZone | Special::AtLocal, _) => Precedence::AtTimeZone,
         Kind::Collate(..) => Precedence::Collate,
         Kind::Cast(..) => Precedence::Cast,
         _ => Precedence::Operand,
@@ -205,6 +207,19 @@ fn special_call(f: &mut Formatter<'_>, special: Special, arguments: &[Expr]) -> 
             let own = Precedence::AtTimeZone;
             write!(f, "{} AT TIME ZONE {}", left_of(own, value), above(own, zone))
         }
+        (Special::AtLocal, [value]) => {
+            write!(f, "{} AT LOCAL", left_of(Precedence::AtTimeZone, value))
+        }
+        (Special::IsJson, [value, kind, is_unique]) => {
+            let unique = only_if(*is_unique == true.into(), " WITH UNIQUE KEYS");
+            write!(
+                f,
+                "{} IS JSON {}{unique}",
+                above(Precedence::Is, value),
+                word(kind).to_uppercase()
+            )
+        }
+        (Special::FormatJson, [value]) => write!(f, "{value} FORMAT JSON"),
         (Special::Overlaps, [a, b, c, d]) => write!(f, "({a}, {b}) OVERLAPS ({c}, {d})"),
         (Special::CollationFor, _) => write!(f, "COLLATION FOR ({})", list(arguments)),
         _ => write!(f, "pg_catalog.{}({})", special.function(), list(arguments)),
@@ -283,9 +298,17 @@ impl Display for Call {
         write!(f, "({}{}", only_if(self.is_star, "*"), only_if(self.is_distinct, "DISTINCT "))?;
         for (at, argument) in self.arguments.iter().enumerate() {
             let variadic = only_if(self.is_variadic && at + 1 == self.arguments.len(), "VARIADIC ");
-            write!(f, "{}{variadic}{argument}", only_if(at > 0, ", "))?;
+            let is_value = at % 2 == 1
+                && self.json.is_some()
+                && self.json_function().is_some_and(JsonFunction::has_pairs);
+            write!(
+                f,
+                "{}{variadic}{argument}",
+                if is_value { " : " } else { only_if(at > 0, ", ") }
+            )?;
         }
         clause(f, " ORDER BY ", &self.order_by)?;
+        self.json.iter().try_for_each(|json| json.fmt(f))?;
         f.write_str(")")?;
         if !self.within_group.is_empty() {
             write!(f, " WITHIN GROUP (ORDER BY {})", list(&self.within_group))?;

@@ -1,10 +1,10 @@
 //! Schemas, and DROP and COMMENT of the objects that a name identifies.
 
-use crate::clause::object_kind::ObjectKind;
 use common::error::Report;
 use common::sqlstate::SqlState;
 
 use crate::ast::{Ident, ObjectName};
+use crate::clause::object_kind::ObjectKind;
 use crate::clause::role_name::RoleName;
 use crate::clause::role_name::role_name;
 use crate::parser::{Level, Parsed, Parser};

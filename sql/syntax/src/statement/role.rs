@@ -1,11 +1,11 @@
 //! Roles: CREATE, ALTER and DROP ROLE, USER and GROUP; and who owns what: OWNER TO, REASSIGN OWNED,
 //! DROP OWNED. What they may do is in [`crate::statement::grant`].
 
-use crate::clause::role_name::{RoleName, reserved, role_name};
 use common::sqlstate::SqlState;
 
 use crate::ast::ObjectName;
 use crate::clause::object_kind::ObjectKind;
+use crate::clause::role_name::{RoleName, reserved, role_name};
 use crate::parser::{Parsed, Parser, error_at, invalid};
 use crate::statement::grant::{DefaultPrivilegesStatement, Grant, GrantRole};
 use crate::statement::operator_and_cast::OperatorSignature;

@@ -1,9 +1,9 @@
 //! EXPLAIN, prepared statements, DISCARD, notifications and LOCK.
 
-use crate::clause::execute::execute;
 use std::sync::Arc;
 
 use crate::ast::RelationName;
+use crate::clause::execute::execute;
 use crate::clause::options::{bare_options, command_options};
 use crate::parser::{Parsed, Parser};
 use crate::statement::{self, Statement};

@@ -97,12 +97,15 @@ pub struct Exclusion {
 pub(super) fn begins_table_constraint(parser: &Parser<'_>) -> bool {
     matches!(
         (parser.text(0), parser.text(1)),
-        ("constraint" | "check" | "unique" | "primary" | "foreign", _) | ("exclude", "(" | "using")
+        ("constraint" | "check" | "unique" | "primary" | "foreign", _)
+            | ("exclude", "(" | "using")
+            | ("not", "null")
     )
 }
 
 pub(crate) fn table_constraint(parser: &mut Parser<'_>) -> Parsed<Constraint> {
     let (span, name) = (parser.span(), parser.after("constraint", Parser::name)?);
+    parser.refuse("not null", "NOT NULL as a constraint of a table")?;
     let kinds = ["check", "unique", "primary key", "foreign key", "exclude"];
     let words = parser.one_of(&kinds.map(|kind| (kind, kind)))?;
     let kind = match words {
@@ -122,6 +125,7 @@ pub(crate) fn table_constraint(parser: &mut Parser<'_>) -> Parsed<Constraint> {
 pub(crate) fn attributes(parser: &mut Parser<'_>, kind: &str) -> Parsed<Attributes> {
     let (mut attributes, mut said) = (Attributes::default(), SaidTiming::default());
     loop {
+        parser.refuse("not enforced", "NOT ENFORCED")?;
         if parser.take("not valid") {
             attributes.is_not_valid = true;
         } else if parser.clause("no inherit")? {
@@ -222,6 +226,7 @@ pub(super) fn column_constraints(
         };
         let is_check = matches!(kind, ConstraintKind::Check(_));
         let is_no_inherit = is_check && parser.clause("no inherit")?;
+        parser.refuse("not enforced", "NOT ENFORCED")?;
         let mut said = SaidTiming::default();
         let may_defer = matches!(kind, ConstraintKind::Key(_) | ConstraintKind::ForeignKey(_));
         while may_defer && said.read(parser, true)? {}
@@ -267,6 +272,7 @@ fn generated(parser: &mut Parser<'_>) -> Parsed<ConstraintKind> {
         return Ok(ConstraintKind::Identity { is_always, options: identity(parser)? });
     }
     let value = parser.enclosed(Parser::expression)?;
+    parser.refuse("virtual", "a virtual generated column")?;
     parser.expect("stored")?;
     if !is_always {
         return Err(invalid("for a generated column, GENERATED ALWAYS must be specified", when));
@@ -296,7 +302,10 @@ fn key(parser: &mut Parser<'_>, is_primary: bool, column: Option<&Ident>) -> Par
     key.nulls_not_distinct = !is_primary && nulls_not_distinct(parser)?;
     key.columns = match column {
         Some(column) => vec![column.clone()],
-        None => parser.enclosed_list(Parser::name)?,
+        None => parser.enclosed_list(|parser| {
+            let name = parser.name()?;
+            parser.refuse("without overlaps", "WITHOUT OVERLAPS").map(|()| name)
+        })?,
     };
     (key.include, key.options) = index_parameters(parser)?;
     Ok(key)

@@ -4,11 +4,10 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 
 use crate::ast::{Ident, ObjectName, Persistence, Query, TypeName};
-use crate::parser::{Parsed, Parser, once};
-
 use crate::clause::execute::Execute;
 use crate::clause::execute::execute;
 use crate::clause::options::{Parameter, parameters};
+use crate::parser::{Parsed, Parser, once};
 use crate::table::constraint::{
     Constraint, begins_table_constraint, column_constraints, table_constraint,
 };

@@ -18,6 +18,13 @@ use syntax::table::partition_clause::parse_splits;
 /// Expressions and queries that have a syntax of their own.
 pub(crate) const FORMS: &[&str] = &[
     "a ISNULL",
+    "a AT LOCAL IS NOT JSON OBJECT WITH UNIQUE",
+    "json_object('a' : b FORMAT JSON, c VALUE 1 ABSENT ON NULL WITH UNIQUE RETURNING text)",
+    "json_object('{a}', '{b}') || json_array(RETURNING jsonb) || json_array(SELECT 1)",
+    "json_arrayagg(a ORDER BY b NULL ON NULL) FILTER (WHERE c)",
+    "json_query(a, '$' PASSING 1 AS x WITH WRAPPER EMPTY ON EMPTY DEFAULT '1' ON ERROR)",
+    "EXISTS (SELECT FROM json_table(a, '$' AS p COLUMNS (n FOR ORDINALITY, b int EXISTS, \
+     NESTED '$.c' COLUMNS (c text FORMAT JSON PATH '$' OMIT QUOTES ERROR ON EMPTY))))",
     "isnull(a, 1) AND isnull(b, 2)",
     "a NOT BETWEEN SYMMETRIC - 1 AND - b ^ 2",
     "substring(a SIMILAR 'x' ESCAPE '#')",

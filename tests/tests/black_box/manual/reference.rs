@@ -72,7 +72,8 @@ fn the_reference_has_every_storage_parameter() {
 }
 
 /// Partita's own syntax is what its parser knows and psql's help for PostgreSQL does not: an action
-/// of ALTER TABLE, or a keyword in any statement.
+/// of ALTER TABLE, or a keyword in any statement. The keywords of later versions of PostgreSQL have
+/// a page of their own.
 #[test]
 fn the_reference_has_every_clause_and_statement() {
     let sections = subsections("Clauses and statements");
@@ -101,7 +102,7 @@ fn the_reference_has_every_clause_and_statement() {
     let own_keywords = &keywords - &words(&postgres);
     assert!(own_keywords.contains("SPLIT"), "{own_keywords:?}");
     let page: String = sections.into_iter().map(|(_, text)| text).collect();
-    let missing = &own_keywords - &words(&page);
+    let missing = &own_keywords - &words(&(page + &read("docs/sql/later-versions.md")));
     assert!(missing.is_empty(), "docs/reference.md lacks the keywords {missing:?}");
 }
 

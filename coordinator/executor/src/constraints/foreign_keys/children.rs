@@ -3,7 +3,6 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use syntax::parse::ParsedStatement;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt64Type;
@@ -25,6 +24,7 @@ use schema::isolation::concurrent_change;
 use schema::names::collation_name;
 use schema::target_table::TargetTable;
 use syntax::ast::{Expr, ObjectName, Query, RelationName};
+use syntax::parse::ParsedStatement;
 
 use super::ATTEMPTS_MAX;
 use super::parents::{self, ParentKey};
