@@ -58,7 +58,7 @@ impl Writer<'_, '_> {
             Kind::Cast(value, ty) => {
                 let named = named_type(ty, &self.binder.settings)?;
                 match &value.kind {
-                    Kind::Array(elements) if named.ty.is_array => {
+                    Kind::Array(elements) if named.ty.is_array && !value.is_enclosed() => {
                         self.array(elements, Some(named.ty), level, indent)
                     }
                     _ => self.cast(part(value)?, &named),

@@ -11,7 +11,7 @@ use crate::position::Span;
 
 impl From<Kind> for Expr {
     fn from(kind: Kind) -> Self {
-        Self { kind, span: Span::NONE, focus: Span::NONE }
+        Self { kind, span: Span::NONE, focus: Span::NONE, parentheses: Span::NONE }
     }
 }
 
@@ -30,7 +30,7 @@ impl From<bool> for Expr {
 impl From<Call> for Expr {
     fn from(call: Call) -> Self {
         let span = call.name.span();
-        Self { kind: Kind::Call(Box::new(call)), span, focus: span }
+        Self { kind: Kind::Call(Box::new(call)), span, focus: span, parentheses: Span::NONE }
     }
 }
 

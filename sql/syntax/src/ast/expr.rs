@@ -12,6 +12,16 @@ pub struct Expr {
     pub span: Span,
     /// The operator or keyword between its operands, or else its first token. Errors point here.
     pub focus: Span,
+    /// Those around it, if it was written in any.
+    pub parentheses: Span,
+}
+
+impl Expr {
+    /// Whether it was written in parentheses. That changes no result, but a definition that is
+    /// restored from a dump must be printed as the dump has it.
+    pub fn is_enclosed(&self) -> bool {
+        self.parentheses.end() > 0
+    }
 }
 
 /// The kinds of expression.

@@ -113,6 +113,8 @@ impl Parser<'_> {
         self.expect(")")?;
         if matches!(first.kind, Kind::Subquery(_)) {
             first = self.node(start, first.kind);
+        } else {
+            first.parentheses = self.since(start);
         }
         self.with_steps(start, first)
     }

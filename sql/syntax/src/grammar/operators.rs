@@ -77,7 +77,7 @@ impl Parser<'_> {
 
     /// A node that begins with its focus, and ends at the last token taken.
     pub(crate) fn node(&self, start: Span, kind: Kind) -> Expr {
-        Expr { kind, span: self.since(start), focus: start }
+        Expr { kind, span: self.since(start), focus: start, parentheses: Span::NONE }
     }
 
     /// An expression whose operators bind more closely than `outer`.
@@ -88,7 +88,7 @@ impl Parser<'_> {
             while let Some(precedence) = parser.infix_ahead(context).filter(|next| *next > outer) {
                 let (first, focus) = (left.span, parser.span());
                 let kind = parser.infix(left, precedence, context)?;
-                left = Expr { kind, span: parser.since(start).positioned(first), focus };
+                left = Expr { span: parser.since(start).positioned(first), focus, ..kind.into() };
             }
             Ok(left)
         })
@@ -219,13 +219,16 @@ impl Parser<'_> {
         })
     }
 
-    /// AND or OR. The operands of a chain share one node.
+    /// AND or OR. The operands of a chain share one node, but `((a) AND (b)) AND c` keeps its
+    /// group: a dump has that for BETWEEN and IN.
     fn logical(&mut self, left: Expr, precedence: Precedence, context: Context) -> Parsed<Kind> {
         self.advance();
         let is_and = precedence == Precedence::And;
+        let is_enclosed = left.is_enclosed();
+        let goes_on = |operands: &[Expr]| !(is_enclosed && operands.iter().all(Expr::is_enclosed));
         let mut operands = match left.kind {
-            Kind::And(operands) if is_and => operands,
-            Kind::Or(operands) if !is_and => operands,
+            Kind::And(operands) if is_and && goes_on(&operands) => operands,
+            Kind::Or(operands) if !is_and && goes_on(&operands) => operands,
             _ => self.deepen(Level::Operator).map(|()| vec![left])?,
         };
         operands.push(self.operand_of(precedence, context)?);
@@ -267,7 +270,7 @@ impl Parser<'_> {
             Kind::Special(Special::IsNormalized, arguments)
         };
         let span = self.since(span);
-        Ok(if negated { Kind::Not(Box::new(Expr { kind, span, focus })) } else { kind })
+        Ok(if negated { Kind::Not(Box::new(Expr { span, focus, ..kind.into() })) } else { kind })
     }
 
     /// BETWEEN, IN, LIKE, ILIKE and SIMILAR TO.

@@ -47,6 +47,13 @@ fn precedence(expr: &Expr) -> Precedence {
 /// An expression, in parentheses if the flag is set.
 pub(super) struct Operand<'a>(&'a Expr, bool);
 
+impl Operand<'_> {
+    /// Also in parentheses if it was written in them.
+    fn as_written(&self) -> Self {
+        Self(self.0, self.1 || self.0.is_enclosed())
+    }
+}
+
 impl Display for Operand<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.1 { write!(f, "({})", self.0) } else { self.0.fmt(f) }
@@ -95,7 +102,8 @@ impl Display for Expr {
                 write!(f, "{} {operator} {}", left_of(own, left), above(own, right))
             }
             Kind::And(operands) | Kind::Or(operands) => {
-                let operands: Vec<_> = operands.iter().map(|operand| above(own, operand)).collect();
+                let operands: Vec<_> =
+                    operands.iter().map(|it| above(own, it).as_written()).collect();
                 super::Joined(&operands, if own == Precedence::And { " AND " } else { " OR " })
                     .fmt(f)
             }
@@ -118,7 +126,7 @@ impl Display for Expr {
                 )
             }
             Kind::Case(case) => case.fmt(f),
-            Kind::Cast(value, ty) => write!(f, "{}::{ty}", left_of(own, value)),
+            Kind::Cast(value, ty) => write!(f, "{}::{ty}", left_of(own, value).as_written()),
             Kind::Collate(value, name) => write!(f, "{} COLLATE {name}", left_of(own, value)),
             Kind::Call(call) => call.fmt(f),
             Kind::Special(special, arguments) => special_call(f, *special, arguments),
