@@ -313,9 +313,10 @@ impl Guard {
         // Who ends a connection ends its statement too.
         if self.limits.end.is_raised() {
             ConnectionError::Fatal(shut_down()).into()
-        } else if let Some(deadline) = self.limits.deadline.filter(|it| it.has_ended_transaction())
+        } else if report.sqlstate == SqlState::TRANSACTION_TIMEOUT
+            && self.limits.deadline.is_some_and(Deadline::has_ended_transaction)
         {
-            ConnectionError::Fatal(deadline.error()).into()
+            ConnectionError::Fatal(report).into()
         } else {
             report.into()
         }

@@ -418,6 +418,7 @@ impl Attempt<'_> {
                 break;
             };
             if let Some(changed) = changed {
+                // After the action's name comes the row's table, which is known only now.
                 if let (Some(table), Some(Scalar::Oid)) =
                     (given.last_mut(), from.last().map(|ty| ty.scalar))
                 {
