@@ -93,6 +93,10 @@ impl Stamps<'_> {
                 continue;
             }
             self.add(contents.privileges.stamp(&oid));
+            contents
+                .rules
+                .keys_of(Term::table(oid))
+                .for_each(|rule| self.add(contents.rules.stamp(rule)));
             if contents.tables.contains_key(&oid) {
                 self.add_table(oid);
                 waiting.extend(contents.tables.keys_of(Term::parent(oid)));

@@ -23,6 +23,7 @@ pub mod backup;
 pub mod client;
 pub mod dependencies;
 pub mod error;
+pub mod format_12;
 pub mod objects;
 pub mod oracle;
 pub mod partition_value;

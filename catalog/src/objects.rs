@@ -11,6 +11,7 @@
 pub mod backups;
 pub mod databases;
 pub mod declarative_partitions;
+
 pub mod layouts;
 pub mod operators;
 pub mod placements;
@@ -19,6 +20,7 @@ pub mod privileges;
 pub mod rebalancing;
 pub mod roles;
 pub mod routines;
+
 pub mod statistics;
 pub mod storage_hints;
 pub mod streams;
@@ -36,7 +38,9 @@ mod tables;
 mod views;
 
 pub use columns::{Column, Generated, Inheritance};
-pub use constraints::{Check, Enforcement, ForeignKey, ReferentialAction, UniqueConstraint};
+pub use constraints::{
+    Check, Enforcement, ForeignKey, ReferentialAction, TemporalKey, UniqueConstraint,
+};
 pub use indexes::{
     Damage, Index, IndexColumn, IndexScope, IndexState, Maintenance, RowComputation,
 };
@@ -50,4 +54,5 @@ pub use partitioning::{
 pub use schemas::{Comment, Schema, SchemaOwner};
 pub use sequences::{Sequence, SequenceOwner, SequencePosition, SequenceRestart};
 pub use tables::{AUTO_SALT, EXPIRE_AT, MAINTENANCE, Mirroring, OnCommit, REFERENCE, Table};
-pub use views::{Materialized, View, ViewQuery, ViewUse};
+pub use triggers::event_triggers;
+pub use views::{Materialized, View, ViewQuery, ViewUse, rules};

@@ -29,6 +29,7 @@
 
 pub(crate) mod apply;
 mod backups;
+pub mod changed_objects;
 pub mod changes;
 pub mod claims;
 pub(crate) mod cluster;

@@ -20,6 +20,9 @@ const FIRST_LOCALE_OID: u32 = 12342;
 const PG_CATALOG: Oid = Oid(11);
 /// The collation `default`, which stands for the database's.
 pub const DEFAULT: Oid = Oid(100);
+/// The collation `pg_c_utf8`.
+pub const C_UTF8: Oid = Oid(811);
+
 /// The oid of the first collation of [`SYSTEM_LOCALES`].
 const FIRST_SYSTEM_OID: u32 = 15000;
 
@@ -138,13 +141,18 @@ static BUILT_IN: LazyLock<BuiltIn> = LazyLock::new(|| {
         .flat_map(|name| [name.to_owned(), format!("{name}.utf8")]);
     let of_system =
         (FIRST_SYSTEM_OID..).zip(names).map(|(oid, name)| (oid, name.clone(), system_tag(&name)));
-    let all: Vec<Collation> = by_bytes.chain(by_rules).chain(of_system).map(define).collect();
+    let all: Vec<Collation> = by_bytes
+        .chain(by_rules)
+        .chain(of_system)
+        .chain([(C_UTF8.0, "pg_c_utf8".to_owned(), None)])
+        .map(define)
+        .collect();
     let by_name =
         all.iter().map(|collation| (collation.definition().name.as_str(), *collation)).collect();
     BuiltIn { all, by_name }
 });
 
-/// The collations that the server is born with, by oid.
+/// The collations that the server is born with.
 pub fn built_in() -> &'static [Collation] {
     &BUILT_IN.all
 }
@@ -155,11 +163,14 @@ pub fn built_in_named(name: &str) -> Option<Collation> {
 }
 
 /// What a name without a schema means, given the user-defined collation of that name in the search
-/// path. That one precedes an operating system's locale, for which it may have been a substitute.
+/// path. That one precedes an operating system's locale and `pg_c_utf8`, for which it may have
+/// been a substitute.
 pub fn unqualified(name: &str, user_defined: Option<Collation>) -> Option<Collation> {
     let built_in = built_in_named(name);
     built_in
-        .filter(|found| found.definition().system_locale.is_none())
+        .filter(|found| {
+            found.definition().system_locale.is_none() && found.definition().oid != C_UTF8
+        })
         .or(user_defined)
         .or(built_in)
 }

@@ -16,6 +16,23 @@ pub struct Interval {
 }
 
 impl Interval {
+    /// Longer than every other, or with `is_positive` false shorter. These are PostgreSQL's bits.
+    pub const fn infinity(is_positive: bool) -> Self {
+        match is_positive {
+            true => Self { months: i32::MAX, days: i32::MAX, micros: i64::MAX },
+            false => Self { months: i32::MIN, days: i32::MIN, micros: i64::MIN },
+        }
+    }
+
+    /// For an infinite interval, whether it is positive.
+    pub const fn infinite_sign(self) -> Option<bool> {
+        match (self.months, self.days, self.micros) {
+            (i32::MAX, i32::MAX, i64::MAX) => Some(true),
+            (i32::MIN, i32::MIN, i64::MIN) => Some(false),
+            _ => None,
+        }
+    }
+
     /// Microseconds, counting 30 days a month and 24 hours a day: the order of intervals.
     pub fn total_micros(self) -> i128 {
         const DAY: i128 = 86_400_000_000;

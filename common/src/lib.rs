@@ -26,13 +26,10 @@ pub mod numeric;
 pub mod ranges;
 pub mod row;
 pub mod simulation;
-pub mod spare_memory;
+
 pub mod sqlstate;
 pub mod tasks;
 pub mod type_aliases;
 pub mod types;
 pub mod user_types;
-
-/// What `server_version` reports: PostgreSQL's number, for clients that ask which features there
-/// are, and our own.
-pub const SERVER_VERSION: &str = "15.18 (Partita 0.1)";
+pub mod version;

@@ -1,5 +1,7 @@
 //! What Linux allows this process, and what it has used. Elsewhere nothing is known.
 
+pub mod spare_memory;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -412,6 +412,7 @@ impl<'a> RowReader<'a> {
             | Scalar::Json
             | Scalar::Jsonb
             | Scalar::Jsonpath
+            | Scalar::Xml
             | Scalar::Unknown
             | Scalar::Bit
             | Scalar::Varbit => {

@@ -7,7 +7,7 @@
 //! | bool, int2/4/8, float4/8 | Boolean, Int16/32/64, Float32/64 | |
 //! | numeric(p,s), p <= 38, 0 <= s <= p | Decimal128(p, s) | NaN is the largest value, [`crate::numeric::Numeric::UNSCALED_NAN`] |
 //! | numeric, any other | Binary | [`crate::numeric::Numeric::to_sortable`]: byte order is numeric order |
-//! | text, varchar, bpchar, name, "char", json, jsonb, jsonpath, cstring, unknown | Utf8 | bpchar is blank-padded; jsonb and jsonpath are canonical text |
+//! | text, varchar, bpchar, name, "char", json, jsonb, jsonpath, xml, cstring, unknown | Utf8 | bpchar is blank-padded; jsonb and jsonpath are canonical text |
 //! | bytea | Binary | |
 //! | record, row types | Binary | see [`crate::composites`] |
 //! | timetz, inet, cidr, macaddr, macaddr8, pg_lsn, tid, xid8, ranges, multiranges | Binary | byte order is their order (but see [`crate::ranges`]); see the crate `types` |
@@ -136,6 +136,7 @@ pub enum Scalar {
     Ltxtquery,
     /// The pseudo-type that input functions take and output functions return.
     Cstring,
+    Xml,
 }
 
 /// The types of geometry.
@@ -212,6 +213,7 @@ pub const SCALARS: &[ScalarRow] = &[
     (Scalar::Text, 25, 1009, "text", "text", -1, 'S', true),
     (Scalar::Oid, 26, 1028, "oid", "oid", 4, 'N', true),
     (Scalar::Json, 114, 199, "json", "json", -1, 'U', false),
+    (Scalar::Xml, 142, 143, "xml", "xml", -1, 'U', false),
     (Scalar::Float4, 700, 1021, "float4", "real", 4, 'N', false),
     (Scalar::Float8, 701, 1022, "float8", "double precision", 8, 'N', true),
     (Scalar::Unknown, 705, 0, "unknown", "unknown", -2, 'X', false),
@@ -666,6 +668,7 @@ impl SqlType {
             | Scalar::Json
             | Scalar::Jsonb
             | Scalar::Jsonpath
+            | Scalar::Xml
             | Scalar::Unknown
             | Scalar::Bit
             | Scalar::Varbit => DataType::Utf8,

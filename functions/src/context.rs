@@ -18,6 +18,7 @@ use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use common::user_types::UserTypes;
 use common::user_types::extensions::{Extension, Extensions};
+use common::version::PostgresVersion;
 use datafusion::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionOptions};
 use datafusion::error::{DataFusionError, Result as DataFusionResult};
 use serde::{Deserialize, Serialize};
@@ -54,6 +55,10 @@ pub struct SessionSettings {
     pub trigger_depth: i32,
     /// `transform_null_equals`: whether `= NULL` means IS NULL.
     pub null_equals: bool,
+    /// Whether `session_replication_role` is `replica`; only a coordinator knows it.
+    pub is_replica: bool,
+    /// `partita.postgres_version`, likewise.
+    pub version: PostgresVersion,
     /// The `xmin` that the statement [stamps](common::row::stamp) its rows with; only a coordinator
     /// knows it.
     pub stamp: Option<u32>,
@@ -102,6 +107,8 @@ impl Default for SessionSettings {
             backend_pid: 0,
             trigger_depth: 0,
             null_equals: false,
+            is_replica: false,
+            version: PostgresVersion::default(),
             stamp: None,
             search: SearchSettings::default(),
             types: Arc::default(),
@@ -131,6 +138,9 @@ struct WireSettings {
     transaction_micros: i64,
     statement_micros: i64,
     backend_pid: i32,
+    /// Absent for 15, which is what nodes of protocol 13 can read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    version: Option<PostgresVersion>,
 }
 
 /// The name by which every session knows the schema of its temporary objects.
@@ -211,6 +221,7 @@ impl SessionSettings {
             transaction_micros: self.transaction_micros,
             statement_micros: self.statement_micros,
             backend_pid: self.backend_pid,
+            version: Some(self.version).filter(|version| *version != PostgresVersion::V15),
         };
         rmp_serde::to_vec(&wire).expect("plain data always serialises")
     }
@@ -248,6 +259,8 @@ impl SessionSettings {
             backend_pid: wire.backend_pid,
             trigger_depth: 0,
             null_equals: false,
+            is_replica: false,
+            version: wire.version.unwrap_or_default(),
             stamp: None,
             search: SearchSettings::default(),
             types: Arc::default(),

@@ -28,6 +28,8 @@ pub(crate) mod text;
 pub(crate) mod text_search;
 mod uuids;
 
+mod xml;
+
 use crate::definition::Definition;
 
 pub(crate) fn definitions() -> Vec<Definition> {
@@ -76,6 +78,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
         mathematics::definitions(),
         random::definitions(),
         uuids::definitions(),
+        xml::definitions(),
         json::standard::definitions(),
         container::reordering::definitions(),
         text::regexps::definitions(),

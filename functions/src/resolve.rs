@@ -297,14 +297,17 @@ pub fn function_takes(cx: &ExprContext<'_>, name: &str, types: &[SqlType]) -> Op
     overloads::takes(cx.casts(), &registry::named(name, cx.extensions()), types)
 }
 
-/// Whether a built-in function with so many arguments is of a PostgreSQL after 15. Users' functions
-/// of its name hide it, since programs may have defined them before there was one.
+/// Whether a built-in function with so many arguments came after the first releases. Users'
+/// functions of its name hide it, since programs may have defined them before there was one.
 pub fn is_newer(name: &str, arguments: usize) -> bool {
     const NAMES: &str = "any_value array_reverse array_sample array_shuffle array_sort crc32 \
         date_add date_subtract erf erfc gamma json_agg_strict json_object_agg_strict \
         json_object_agg_unique json_object_agg_unique_strict jsonb_agg_strict \
         jsonb_object_agg_strict jsonb_object_agg_unique jsonb_object_agg_unique_strict lgamma \
-        random_normal to_bin to_oct uuid_extract_timestamp uuid_extract_version uuidv4 uuidv7";
+        random_normal to_bin to_oct uuid_extract_timestamp uuid_extract_version uuidv4 uuidv7 \
+        casefold pg_get_sequence_data pg_input_error_info pg_input_is_valid xml_is_well_formed \
+        xml_is_well_formed_content xml_is_well_formed_document xmlagg xmlcomment xmlconcat2 \
+        xmltext xpath xpath_exists";
     matches!((name, arguments), ("random", 2) | ("timezone", 1))
         || NAMES.split(' ').any(|it| it == name)
 }

@@ -132,6 +132,10 @@ fn timestamps(args: &Args<'_>) -> Result<Datum, ValueError> {
     let (stop, step) = (args.timestamp(1)?, args.interval(2)?);
     let zone = (args.call.result.scalar == Scalar::Timestamptz)
         .then_some(args.settings().format.time_zone);
+    if step.infinite_sign().is_some() {
+        return fail(SqlState::INVALID_PARAMETER_VALUE, "step size cannot be infinite");
+    }
+
     let sign = step.cmp(&Interval::default());
     if sign == Ordering::Equal {
         return zero_step();

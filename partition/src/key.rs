@@ -28,14 +28,11 @@
 //! The value bytes (not the marker) of a descending column are inverted.
 
 use common::array::{Array, Dimension};
-use common::composites;
 use common::datum::Datum;
-use common::floats;
 use common::interval::Interval;
 use common::numeric::Numeric;
-use common::ranges;
 use common::types::{Scalar, SqlType};
-use common::{byte_form, object_name};
+use common::{byte_form, composites, floats, object_name, ranges};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{KEY_BYTES_MAX, KeyError};
@@ -72,6 +69,7 @@ impl KeyColumn {
             self.ty.scalar,
             Scalar::Json
                 | Scalar::Jsonpath
+                | Scalar::Xml
                 | Scalar::Void
                 | Scalar::Unknown
                 | Scalar::Geometry(_)
@@ -220,7 +218,7 @@ fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Result<(), Key
             json_key::encode(v, out).ok_or(KeyError::WrongValue(ty))?
         }
         Datum::Text(v)
-            if matches!(ty.scalar, Scalar::Json | Scalar::Jsonpath)
+            if matches!(ty.scalar, Scalar::Json | Scalar::Jsonpath | Scalar::Xml)
                 || v.as_bytes().contains(&0) =>
         {
             return Err(KeyError::NotOrdered(ty));
@@ -366,7 +364,12 @@ fn decode_value(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
             let (text, used) = json_key::decode(bytes)?;
             (Datum::Text(text), used)
         }
-        Scalar::Json | Scalar::Jsonpath | Scalar::Unknown | Scalar::Void | Scalar::Array(_) => {
+        Scalar::Json
+        | Scalar::Jsonpath
+        | Scalar::Xml
+        | Scalar::Unknown
+        | Scalar::Void
+        | Scalar::Array(_) => {
             return None;
         }
     })

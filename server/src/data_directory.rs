@@ -19,7 +19,7 @@ use crate::error::ServerError;
 /// The file's name.
 const MARK: &str = "PARTITA";
 /// The format of the directory as a whole; its parts have their own.
-const FORMAT: u32 = 11;
+const FORMAT: u32 = 12;
 /// The line that follows the first complete start.
 const COMPLETE: &str = "complete";
 /// Only the owner gets in: the directory holds all rows and the roles' password hashes.
@@ -271,7 +271,7 @@ mod tests {
         drop(claimed);
         DataDirectory::claim(&path, Kind::Start).unwrap();
         let error = DataDirectory::claim(&path, Kind::Worker).unwrap_err().to_string();
-        assert!(error.ends_with("says \"partita start 11\", not \"partita worker 11\""), "{error}");
+        assert!(error.ends_with("says \"partita start 12\", not \"partita worker 12\""), "{error}");
     }
 
     #[test]
@@ -282,7 +282,7 @@ mod tests {
         let claimed = DataDirectory::claim(root.path(), Kind::Worker).unwrap();
         assert_eq!(
             std::fs::read_to_string(root.path().join(MARK)).unwrap(),
-            "partita worker 11\ncomplete\n"
+            "partita worker 12\ncomplete\n"
         );
         assert_eq!(root.path().metadata().unwrap().permissions().mode() & 0o777, 0o700);
         assert!(matches!(

@@ -18,9 +18,9 @@
 //! # How much is kept
 //!
 //! All blocks of an engine share one limit ([`ColumnCache`]), and beyond it borrow [spare
-//! memory](common::spare_memory). When there is none, blocks that were not used for long give up
-//! their columns; if there are none, new columns are not kept, so that a scan of a table that is
-//! larger than the cache finds at least a part of it the next time.
+//! memory](common::machine::spare_memory). When there is none, blocks that were not used for long
+//! give up their columns; if there are none, new columns are not kept, so that a scan of a table
+//! that is larger than the cache finds at least a part of it the next time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -29,7 +29,7 @@ use std::sync::{Arc, Weak};
 use arrow::array::{Array, ArrayRef, BinaryArray};
 use common::datum::Datum;
 use common::ids::{RelationId, Timestamp};
-use common::spare_memory::{Borrower, Spare};
+use common::machine::spare_memory::{Borrower, Spare};
 use common::types::SqlType;
 use parking_lot::Mutex;
 

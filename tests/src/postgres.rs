@@ -150,3 +150,11 @@ pub fn program(name: &str) -> PathBuf {
     let debian = Path::new(DEBIAN_PROGRAMS).join(name);
     if debian.exists() { debian } else { PathBuf::from(name) }
 }
+
+/// The folder of PostgreSQL 18's programs.
+pub fn newer_programs() -> PathBuf {
+    let caches = [PathBuf::from("/var/cache/partita"), crate::cache()];
+    let installed =
+        caches.iter().map(|cache| cache.join("postgresql-18/bin")).find(|it| it.is_dir());
+    installed.expect("`tests/install full` installs PostgreSQL 18")
+}

@@ -31,6 +31,9 @@ pub struct CopyOptions {
     pub delimiter: u8,
     /// What stands for NULL.
     pub null: String,
+
+    /// What stands for the column's default in input.
+    pub default: Option<String>,
     pub header: bool,
     /// Whether the header has to name the columns, in their order.
     pub header_must_match: bool,
@@ -55,6 +58,8 @@ impl CopyOptions {
             format,
             delimiter,
             null: null.to_owned(),
+
+            default: None,
             header: false,
             header_must_match: false,
             quote: b'"',

@@ -90,10 +90,29 @@ fn add_calendar(local: i64, months: i32, days: i32) -> Option<i64> {
     (day + i64::from(days)).checked_mul(DAY)?.checked_add(time)
 }
 
+fn infinite_sign(timestamp: i64) -> Option<bool> {
+    (!is_finite_timestamp(timestamp)).then_some(timestamp > 0)
+}
+
+/// `timestamp + interval`, if either is infinite.
+fn infinite_sum(timestamp: i64, span: Interval) -> Option<Result<i64, ValueError>> {
+    let sign = interval::infinite_sum(infinite_sign(timestamp), span.infinite_sign())?;
+    Some(
+        sign.map(|is_positive| if is_positive { i64::MAX } else { i64::MIN })
+            .ok_or_else(timestamp_out_of_range),
+    )
+}
+
+/// `a - b`, if either timestamp is infinite. PostgreSQL 15 has an error there.
+pub fn infinite_difference(a: i64, b: i64) -> Option<Result<Interval, ValueError>> {
+    let sign = interval::infinite_sum(infinite_sign(a), infinite_sign(b).map(|sign| !sign))?;
+    Some(sign.map(Interval::infinity).ok_or_else(|| overflow("interval out of range")))
+}
+
 /// `timestamp + interval`.
 pub fn add_interval(timestamp: i64, span: Interval) -> Result<i64, ValueError> {
-    if !is_finite_timestamp(timestamp) {
-        return Ok(timestamp);
+    if let Some(sum) = infinite_sum(timestamp, span) {
+        return sum;
     }
     let moved = checked(add_calendar(timestamp, span.months, span.days))?;
     checked(moved.checked_add(span.micros))
@@ -110,8 +129,8 @@ pub fn add_interval_tz(
     span: Interval,
     time_zone: TimeZone,
 ) -> Result<i64, ValueError> {
-    if !is_finite_timestamp(timestamp) {
-        return Ok(timestamp);
+    if let Some(sum) = infinite_sum(timestamp, span) {
+        return sum;
     }
     let mut moved = timestamp;
     for (months, days) in [(span.months, 0), (0, span.days)] {
@@ -482,7 +501,11 @@ pub fn cast(
             Ok(TimeTz::from_bytes(v).map_or(Datum::Null, |v| Datum::Time(v.time)))
         }
         (Datum::Time(v), _, Scalar::Interval) => Ok(Datum::Interval(time_to_interval(*v))),
-        (Datum::Interval(v), _, Scalar::Time) => Ok(Datum::Time(interval_to_time(*v))),
+        (Datum::Interval(v), _, Scalar::Time) => {
+            interval::finite(*v, "cannot convert infinite interval to time")
+                .map(interval_to_time)
+                .map(Datum::Time)
+        }
         (value, scalar, to) if scalar == to => Ok(value.clone()),
         _ => return None,
     })

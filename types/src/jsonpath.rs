@@ -5,6 +5,8 @@
 //! quotes, spaces around operators, parentheses where precedence needs them.
 
 mod evaluator;
+
+mod conversions;
 mod execute;
 mod items;
 mod lexer;
@@ -18,6 +20,8 @@ use std::sync::Arc;
 
 pub use execute::{Options, exists, query, test};
 pub use requirements::Requirement;
+
+use conversions::Conversion;
 
 use crate::error::ValueError;
 use crate::json::parse::{Json, write_string};
@@ -119,6 +123,8 @@ enum Step {
     Method(Method),
     /// `.datetime("template")`
     Datetime(Option<String>),
+    /// A method that converts to an SQL type, with the type's modifiers.
+    Convert(Conversion, Vec<i32>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -344,6 +350,11 @@ impl Step {
                 f.write_str(")")
             }
             Self::Method(method) => write!(f, ".{}()", method.name()),
+            Self::Convert(conversion, modifiers) => {
+                let modifiers: Vec<String> = modifiers.iter().map(i32::to_string).collect();
+                write!(f, ".{}({})", conversion.name, modifiers.join(","))
+            }
+
             Self::Datetime(template) => {
                 write!(f, ".datetime({})", template.as_deref().map(quoted).unwrap_or_default())
             }

@@ -38,3 +38,5 @@ pub mod text;
 pub mod text_search;
 pub mod value;
 mod wire;
+
+pub mod xml;

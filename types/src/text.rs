@@ -8,6 +8,7 @@
 
 pub mod ascii_fold;
 pub mod bits;
+pub mod booleans;
 pub mod bytes;
 pub mod character_sets;
 pub mod collation;

@@ -34,9 +34,35 @@ pub struct Column {
     pub collation: Option<Collation>,
     #[serde(default)]
     pub inheritance: Inheritance,
+    /// A generated column that was declared VIRTUAL. Its values are stored all the same.
+    #[serde(default)]
+    pub is_virtual: bool,
+    /// The name that was given to its NOT NULL constraint.
+    #[serde(default)]
+    pub not_null_name: Option<String>,
 }
 
 impl Column {
+    /// A nullable column without a default.
+    pub fn new(attnum: i16, name: impl Into<String>, ty: SqlType) -> Self {
+        Self {
+            attnum,
+            name: name.into(),
+            ty,
+            not_null: false,
+            default: None,
+            missing: Datum::Null,
+            dropped: false,
+            hidden: false,
+            domain: None,
+            generated: None,
+            collation: None,
+            inheritance: Inheritance::default(),
+            is_virtual: false,
+            not_null_name: None,
+        }
+    }
+
     /// Whether its values may identify something, so that a layout may take it as a key.
     pub fn may_identify(&self) -> bool {
         use Scalar::{Bpchar, Citext, Date, Int2, Int4, Int8, Text, Uuid, Varchar};

@@ -20,6 +20,12 @@ pub struct Check {
     pub no_inherit: bool,
     #[serde(default)]
     pub inheritance: Inheritance,
+    /// NOT ENFORCED: no row is checked. It is then also `not_valid`.
+    #[serde(default)]
+    pub not_enforced: bool,
+    /// It is a NOT NULL constraint that was added as NOT VALID. Validation moves it to the column.
+    #[serde(default)]
+    pub is_not_null: bool,
 }
 
 /// A PRIMARY KEY, UNIQUE or EXCLUDE constraint.
@@ -35,9 +41,24 @@ pub struct UniqueConstraint {
     /// conflict.
     #[serde(default)]
     pub operators: Vec<String>,
+    /// Of an exclusion constraint that was declared as a key with WITHOUT OVERLAPS.
+    #[serde(default)]
+    pub temporal: Option<TemporalKey>,
+}
+
+/// A key whose last column is a range, which is never empty.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum TemporalKey {
+    Primary,
+    Unique,
 }
 
 impl UniqueConstraint {
+    /// Whether it was declared as the PRIMARY KEY.
+    pub fn is_declared_primary(&self) -> bool {
+        self.is_primary || self.temporal == Some(TemporalKey::Primary)
+    }
+
     /// Whether it is an EXCLUDE constraint.
     pub fn is_exclusion(&self) -> bool {
         !self.operators.is_empty()
@@ -97,4 +118,10 @@ pub struct ForeignKey {
     /// cascaded.
     #[serde(default)]
     pub is_action_disabled: bool,
+    /// NOT ENFORCED: it has no checks and no actions, and is not validated.
+    #[serde(default)]
+    pub not_enforced: bool,
+    /// PERIOD: the last column is a range, which the referenced rows must cover together.
+    #[serde(default)]
+    pub has_period: bool,
 }

@@ -68,6 +68,9 @@ pub struct IndexColumn {
     /// The [`COLLATOR_VERSION`] of those sort keys.
     #[serde(default = "first_collator_version")]
     pub collator_version: u32,
+    /// The parameters of the operator class as given. They have no effect.
+    #[serde(default)]
+    pub class_parameters: Vec<(String, String)>,
 }
 
 fn first_collator_version() -> u32 {
@@ -108,6 +111,7 @@ impl IndexColumn {
             nulls_first: false,
             expression: None,
             operator_class: None,
+            class_parameters: Vec::new(),
             collation: None,
             classes: None,
             collator_version: COLLATOR_VERSION,

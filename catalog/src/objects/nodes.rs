@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use common::ids::{GroupId, ReplicaId, WorkerId};
+use common::version::PostgresVersion;
 use rpc::host_api::{Members, Replica};
 use rpc::route::Locality;
 use serde::{Deserialize, Serialize};
@@ -256,6 +257,9 @@ pub struct ClusterSettings {
     /// How far the nodes' times of day differ at most; 0 if nothing is to rely on that.
     #[serde(default)]
     pub max_clock_offset_ms: u32,
+    /// What sessions see, unless their database, role or connection says otherwise.
+    #[serde(default)]
+    pub postgres_version: PostgresVersion,
     /// Counts the changes. A proposal has the revision that it started from, so that it cannot undo
     /// a change that it has not seen.
     #[serde(default)]
@@ -285,6 +289,7 @@ impl Default for ClusterSettings {
             stream_size_kb: default_stream_size(),
             expiry_rate: default_expiry_rate(),
             max_clock_offset_ms: 0,
+            postgres_version: PostgresVersion::default(),
             revision: 0,
         }
     }

@@ -14,7 +14,7 @@ pub const PUBLIC: Oid = Oid(0);
 pub struct Privileges(u16);
 
 /// Each privilege with its letter in an access list and its name in SQL, in PostgreSQL's order.
-pub const PRIVILEGES: [(Privileges, char, &str); 14] = [
+pub const PRIVILEGES: [(Privileges, char, &str); 15] = [
     (Privileges::INSERT, 'a', "INSERT"),
     (Privileges::SELECT, 'r', "SELECT"),
     (Privileges::UPDATE, 'w', "UPDATE"),
@@ -29,6 +29,7 @@ pub const PRIVILEGES: [(Privileges, char, &str); 14] = [
     (Privileges::CONNECT, 'c', "CONNECT"),
     (Privileges::SET, 's', "SET"),
     (Privileges::ALTER_SYSTEM, 'A', "ALTER SYSTEM"),
+    (Privileges::MAINTAIN, 'm', "MAINTAIN"),
 ];
 
 impl Privileges {
@@ -47,6 +48,8 @@ impl Privileges {
     pub const CONNECT: Self = Self(1 << 11);
     pub const SET: Self = Self(1 << 12);
     pub const ALTER_SYSTEM: Self = Self(1 << 13);
+    /// On tables. It is not among [`ObjectClass::all`], since an owner always has it.
+    pub const MAINTAIN: Self = Self(1 << 14);
 
     /// What is in one of them.
     #[must_use]

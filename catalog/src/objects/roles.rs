@@ -38,6 +38,8 @@ pub const SIGNAL_BACKEND: Oid = Oid(4200);
 
 /// `pg_checkpoint`
 pub const CHECKPOINT: Oid = Oid(4544);
+/// `pg_maintain`: its members have the privilege MAINTAIN on all tables.
+pub const MAINTAIN: Oid = Oid(6337);
 
 /// The first oid of an object that users made.
 pub const FIRST_USER_OID: Oid = Oid(16_384);
@@ -100,6 +102,19 @@ pub struct Member {
     pub grantor: Oid,
     /// Whether it may let others in.
     pub admin: bool,
+    /// Whether it has the role's privileges without SET ROLE; `None`: as its attribute says.
+    #[serde(default)]
+    pub inherit: Option<bool>,
+    /// It may not become the role by SET ROLE.
+    #[serde(default)]
+    pub no_set: bool,
+}
+
+impl Member {
+    /// One without options.
+    pub fn new(role: Oid, grantor: Oid) -> Self {
+        Self { role, grantor, admin: false, inherit: None, no_set: false }
+    }
 }
 
 /// Who owns an object, and who else may use it.

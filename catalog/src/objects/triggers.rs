@@ -1,5 +1,7 @@
 //! Triggers: functions that run with the changes of a table.
 
+pub mod event_triggers;
+
 use common::ids::Oid;
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +61,27 @@ pub enum TriggerFiring {
     Always,
 }
 
+impl TriggerFiring {
+    /// Whether it holds in a session that is a replica, or in one that is not.
+    pub fn applies(self, is_replica: bool) -> bool {
+        match self {
+            Self::Origin => !is_replica,
+            Self::Replica => is_replica,
+            Self::Always => true,
+        }
+    }
+
+    /// As the catalogs show it; `None` is disabled.
+    pub fn code(firing: Option<Self>) -> &'static str {
+        match firing {
+            None => "D",
+            Some(Self::Origin) => "O",
+            Some(Self::Replica) => "R",
+            Some(Self::Always) => "A",
+        }
+    }
+}
+
 /// When a constraint's trigger runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ConstraintTiming {
@@ -105,22 +128,12 @@ impl Trigger {
 
     /// Whether it fires in a session that is a replica, or in one that is not.
     pub fn is_active(&self, is_replica: bool) -> bool {
-        self.is_enabled
-            && match self.firing {
-                TriggerFiring::Origin => !is_replica,
-                TriggerFiring::Replica => is_replica,
-                TriggerFiring::Always => true,
-            }
+        self.is_enabled && self.firing.applies(is_replica)
     }
 
     /// As `pg_trigger.tgenabled` shows it.
     pub fn enabled_code(&self) -> &'static str {
-        match self.firing {
-            _ if !self.is_enabled => "D",
-            TriggerFiring::Origin => "O",
-            TriggerFiring::Replica => "R",
-            TriggerFiring::Always => "A",
-        }
+        TriggerFiring::code(self.is_enabled.then_some(self.firing))
     }
 
     /// Whether it runs after the changes.

@@ -1,5 +1,7 @@
 //! Views and materialized views.
 
+pub mod rules;
+
 use common::ids::Oid;
 use common::types::SqlType;
 use serde::{Deserialize, Serialize};

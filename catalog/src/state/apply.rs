@@ -1,6 +1,9 @@
 //! The pure step from one catalog state to the next: what each [`Change`] does to the contents.
 
-use crate::state::cluster;
+use crate::state::{
+    CatalogState, backups, cluster, comment_key, databases, pending, rebalancing, roles, row_types,
+    statistics, streams,
+};
 use common::ids::{Oid, RelationId, Timestamp};
 use common::user_types::UserType;
 
@@ -10,10 +13,6 @@ use crate::objects::{Comment, Index, Mirroring, PartitionMap, Schema, Sequence, 
 use crate::state::changes::Change;
 use crate::state::contents::Contents;
 use crate::state::terms::Term;
-use crate::state::{
-    CatalogState, backups, comment_key, databases, pending, rebalancing, roles, row_types,
-    statistics, streams,
-};
 
 /// Dropped key spaces that are remembered for workers that were away.
 const DROPPED_MAX: usize = 100_000;
@@ -91,10 +90,8 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         Change::RenameSchema(oid, name) => rename_schema(next, *oid, name)?,
         Change::PutRoutine(routine) => put_routine(next, routine)?,
         Change::DropRoutine(oid) => require(next.routines.remove(oid).is_some(), *oid)?,
-        Change::PutOperator(_)
-        | Change::DropOperator(_)
-        | Change::PutCast(_)
-        | Change::DropCast(_) => apply_to_operators(next, change)?,
+        Change::PutOperator(_) | Change::DropOperator(_) => apply_to_operators(next, change)?,
+        Change::PutCast(_) | Change::DropCast(_) => apply_to_operators(next, change)?,
         Change::PutStatistics(_) | Change::DropStatistics(_) => statistics::apply(next, change)?,
         Change::OfRoles(change) => roles::apply(next, change)?,
         Change::OfPlans(change) => rebalancing::apply(next, change)?,
@@ -124,11 +121,14 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         | Change::DropSubscription(_)
         | Change::PutPublication(_)
         | Change::DropPublication(_)
+        | Change::PutRule(_)
+        | Change::DropRule(_)
+        | Change::PutEventTrigger(_)
+        | Change::DropEventTrigger(_)
         | Change::PutSearchObject(_)
         | Change::DropSearchObject(_) => apply_to_plain_objects(next, change)?,
-        Change::CreateType(_) | Change::AlterType(_) | Change::DropType(_) => {
-            apply_to_types(next, change)?
-        }
+        Change::CreateType(_) | Change::AlterType(_) => apply_to_types(next, change)?,
+        Change::DropType(oid) => require(next.types.remove(oid).is_some(), *oid)?,
     }
     Ok(())
 }
@@ -207,6 +207,13 @@ fn apply_to_plain_objects(next: &mut Contents, change: &Change) -> Result<(), Ca
         }
         Change::PutSubscription(it) => drop(next.subscriptions.insert(it.oid, (**it).clone())),
         Change::DropSubscription(oid) => require(next.subscriptions.remove(oid).is_some(), *oid)?,
+        Change::PutRule(rule) => drop(next.rules.insert(rule.oid, (**rule).clone())),
+        Change::DropRule(oid) => {
+            next.rules.remove(oid);
+            next.comments.remove_all(Term::within(*oid));
+        }
+        Change::PutEventTrigger(it) => drop(next.event_triggers.insert(it.oid, it.clone())),
+        Change::DropEventTrigger(oid) => drop(next.event_triggers.remove(oid)),
         Change::PutPublication(it) => drop(next.publications.insert(it.oid, it.clone())),
         Change::DropPublication(oid) => require(next.publications.remove(oid).is_some(), *oid)?,
         Change::DropSearchObject(oid) => {
@@ -231,9 +238,7 @@ fn apply_to_types(next: &mut Contents, change: &Change) -> Result<(), CatalogErr
             put_type(next, ty)?;
             row_types::take_on(next, ty)?;
         }
-        Change::DropType(oid) => {
-            next.types.remove(oid).ok_or(CatalogError::MissingObject(*oid))?;
-        }
+
         _ => {}
     }
     Ok(())

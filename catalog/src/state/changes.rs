@@ -13,11 +13,13 @@ use serde::{Deserialize, Serialize};
 use crate::error::CatalogError;
 use crate::objects::backups::{Hold, Restore};
 use crate::objects::databases::Database;
+use crate::objects::event_triggers::EventTrigger;
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::placements::Placement;
 use crate::objects::policies::Policy;
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
+use crate::objects::rules::Rule;
 use crate::objects::statistics::Statistics;
 use crate::objects::streams::Publication;
 use crate::objects::subscriptions::Subscription;
@@ -145,6 +147,12 @@ pub enum Change {
     PlaceDatabase(Oid, Option<Arc<Placement>>),
     /// The region that a group's clients are in.
     FollowClients(GroupId, String),
+    /// A new rule, or a new definition of one.
+    PutRule(Box<Rule>),
+    DropRule(Oid),
+    /// A new event trigger, or a new definition of one.
+    PutEventTrigger(EventTrigger),
+    DropEventTrigger(Oid),
 }
 
 impl Change {
@@ -190,6 +198,7 @@ impl Change {
                 | Self::DropDatabase(_)
                 | Self::DropSubscription(_)
                 | Self::DropPublication(_)
+                | Self::DropEventTrigger(_)
         )
     }
 

@@ -175,6 +175,8 @@ impl<'a> Step<'a> {
             subscriptions WRITES "subscriptions", |known| (known.database, &known.name);
             publications WRITES "publications", |known| (known.database, &known.name);
             policies WRITES "policies", |policy| (policy.table, &policy.name);
+            rules WRITES "rules", |rule| (rule.relation, &rule.name);
+            event_triggers WRITES "event triggers", |known| (known.database, &known.name);
             default_privileges WRITES "defaults", |of| (of.database, (of.role, of.schema, of.class));
         }
         self.tables();
@@ -263,7 +265,9 @@ impl<'a> Step<'a> {
         let of_policies = policies
             .filter_map(|changed| changed.new)
             .flat_map(|policy| policy.using.iter().chain(&policy.check));
-        for used in of_views.chain(of_policies).flat_map(|query| &query.uses) {
+        let rules = self.changed(|contents| &contents.rules).into_iter();
+        let of_rules = rules.filter_map(|changed| changed.new).flat_map(|rule| &rule.uses);
+        for used in of_views.chain(of_policies).flat_map(|query| &query.uses).chain(of_rules) {
             self.object(used.relation, USES);
         }
     }
@@ -359,5 +363,5 @@ fn has_object(contents: &Contents, oid: Oid) -> bool {
     }
     any!(tables, schemas, indexes, views, sequences, types, routines, roles, databases, policies)
         || any!(collations, extensions, text_search, operators, casts, statistics)
-        || any!(default_privileges, subscriptions, publications)
+        || any!(default_privileges, subscriptions, publications, rules, event_triggers)
 }

@@ -13,11 +13,13 @@ use imbl::OrdMap;
 
 use crate::objects::backups::{Hold, Restore};
 use crate::objects::databases::Database;
+use crate::objects::event_triggers::EventTrigger;
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::policies::Policy;
 use crate::objects::rebalancing::{Handover, Plan, PlanId, RetiredPartition, Steps};
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
+use crate::objects::rules::Rule;
 use crate::objects::statistics::Statistics;
 use crate::objects::streams::{Publication, Slot, StreamMember};
 use crate::objects::subscriptions::Subscription;
@@ -61,6 +63,10 @@ pub(crate) struct Contents {
     pub(crate) slots: Collection<String, Slot>,
     pub(crate) stream_members: Collection<GroupId, StreamMember>,
     pub(crate) policies: Collection<Oid, Policy>,
+    /// Those of all databases are in each database's part.
+    pub(crate) rules: Collection<Oid, Rule>,
+    /// Likewise.
+    pub(crate) event_triggers: Collection<Oid, EventTrigger>,
     /// By object and column, as `16384.2`.
     pub(crate) comments: Collection<String, Comment>,
     pub(crate) roles: Collection<Oid, Role>,
@@ -166,7 +172,11 @@ impl Contents {
     pub(crate) fn uses_row_type(&self, relation: Oid) -> bool {
         let term = Term::mentions(common::composites::row_type_oids(relation).0);
         let of_relations = self.tables.has(term) || self.indexes.has(term) || self.views.has(term);
-        of_relations || self.types.has(term) || self.routines.has(term) || self.policies.has(term)
+        of_relations
+            || self.types.has(term)
+            || self.routines.has(term)
+            || self.policies.has(term)
+            || self.rules.has(term)
     }
 
     /// Forgets a key space's map, and remembers that its rows must go.

@@ -102,6 +102,12 @@ impl CatalogState {
         for publication in part.publications() {
             changes.push(Change::PutPublication(own.renumbered(&**publication)?));
         }
+        for rule in part.rules().filter(|rule| own.knows(rule.relation)) {
+            changes.push(Change::PutRule(Box::new(own.renumbered(&**rule)?)));
+        }
+        for trigger in part.event_triggers() {
+            changes.push(Change::PutEventTrigger(own.renumbered(&**trigger)?));
+        }
         for comment in part.comments().filter(|comment| own.knows(comment.object)) {
             changes.push(Change::PutComment(own.renumbered(&**comment)?));
         }
@@ -230,6 +236,7 @@ pub(crate) fn drop(next: &mut Contents, database: Oid) -> Result<(), CatalogErro
     next.databases.remove(&database).ok_or(CatalogError::MissingObject(database))?;
     let mut gone = vec![database];
     gone.extend(next.publications.remove_all(Term::within(database)).iter().map(|it| it.oid));
+    gone.extend(next.event_triggers.remove_all(Term::within(database)).iter().map(|it| it.oid));
     next.slots.remove_all(Term::within(database));
     for schema in next.schemas.remove_all(Term::within(database)) {
         let term = Term::within(schema.oid);
@@ -264,6 +271,7 @@ pub(crate) fn drop(next: &mut Contents, database: Oid) -> Result<(), CatalogErro
     for oid in gone {
         next.comments.remove_all(Term::within(oid));
         next.policies.remove_all(Term::table(oid));
+        next.rules.remove_all(Term::table(oid));
         next.privileges.remove(&oid);
     }
     Ok(())

@@ -104,7 +104,8 @@ kinds! {
     "handover" handovers, "former" retired_partitions,
     "hold" holds, "restore" restores, "extension" extensions, "text_search" text_search,
     "subscription" subscriptions, "publication" publications, "slot" slots,
-    "stream_member" stream_members
+    "stream_member" stream_members,
+    "rule" rules, "event_trigger" event_triggers
 }
 
 fn between(from: &Contents, to: &Contents) -> Delta {

@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::objects::event_triggers::EventTrigger;
+use crate::objects::rules::Rule;
 use crate::objects::subscriptions::{PROGRESS, Subscription};
 use common::collations::CollationDefinition;
 use common::ids::{GroupId, Oid};
@@ -19,14 +21,15 @@ use crate::state::CatalogState;
 use crate::state::terms::Term;
 
 impl Table {
-    /// The names of its check, key and foreign key constraints.
-    pub(crate) fn constraint_names(&self) -> impl Iterator<Item = &String> {
+    /// The names that its constraints store.
+    pub fn constraint_names(&self) -> impl Iterator<Item = &String> {
         let keys = self
             .uniques
             .iter()
             .map(|unique| &unique.name)
             .chain(self.foreign_keys.iter().map(|key| &key.name));
-        self.checks.iter().map(|check| &check.name).chain(keys)
+        let not_null = self.columns.iter().filter_map(|column| column.not_null_name.as_ref());
+        self.checks.iter().map(|check| &check.name).chain(keys).chain(not_null)
     }
 }
 
@@ -147,6 +150,29 @@ impl CatalogState {
     /// The same for policies.
     pub fn policies_mentioning(&self, object: Oid) -> impl Iterator<Item = &Arc<Policy>> {
         self.contents().policies.find(Term::mentions(object))
+    }
+
+    /// The same for rules.
+    pub fn rules_mentioning(&self, object: Oid) -> impl Iterator<Item = &Arc<Rule>> {
+        self.contents().rules.find(Term::mentions(object))
+    }
+
+    /// The rules of this database.
+    pub fn rules(&self) -> impl Iterator<Item = &Arc<Rule>> {
+        let is_here = |oid: Oid| self.table_ref(oid).is_some() || self.view_ref(oid).is_some();
+        self.contents().rules.values().filter(move |rule| is_here(rule.relation))
+    }
+
+    /// The rules of a relation, in the order of their names, in which they apply.
+    pub fn rules_of(&self, relation: Oid) -> Vec<&Arc<Rule>> {
+        let mut found: Vec<_> = self.contents().rules.find(Term::table(relation)).collect();
+        found.sort_by_key(|rule| &rule.name);
+        found
+    }
+
+    /// The event triggers of this database.
+    pub fn event_triggers(&self) -> impl Iterator<Item = &Arc<EventTrigger>> {
+        self.contents().event_triggers.find(Term::within(self.own_database()))
     }
 
     /// The tables with a plain PARTITION BY that have never had a declarative partition.

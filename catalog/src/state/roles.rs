@@ -19,7 +19,7 @@ use crate::state::terms::{CLUSTER, Term};
 use crate::state::{CatalogState, PUBLIC_SCHEMA};
 
 /// The roles of PostgreSQL besides [`BOOTSTRAP`], with its oids.
-const PREDEFINED: [(u32, &str); 12] = [
+const PREDEFINED: [(u32, &str); 13] = [
     (3373, "pg_monitor"),
     (3374, "pg_read_all_settings"),
     (3375, "pg_read_all_stats"),
@@ -32,6 +32,7 @@ const PREDEFINED: [(u32, &str); 12] = [
     (6171, "pg_database_owner"),
     (6181, "pg_read_all_data"),
     (6182, "pg_write_all_data"),
+    (6337, "pg_maintain"),
 ];
 
 /// What `pg_monitor` is a member of.
@@ -49,11 +50,8 @@ pub(crate) fn complete(contents: &mut Contents) {
         members: Vec::new(),
     };
     let predefined = PREDEFINED.into_iter().map(|(oid, name)| {
-        let monitor = OF_MONITOR.contains(&oid).then_some(Member {
-            role: Oid(PREDEFINED[0].0),
-            grantor: BOOTSTRAP,
-            admin: false,
-        });
+        let monitor =
+            OF_MONITOR.contains(&oid).then_some(Member::new(Oid(PREDEFINED[0].0), BOOTSTRAP));
         Role { members: monitor.into_iter().collect(), ..role(Oid(oid), name, Attributes::PLAIN) }
     });
     for role in predefined.chain([role(BOOTSTRAP, "postgres", Attributes::ALL)]) {
@@ -132,8 +130,8 @@ fn drop_role(next: &mut Contents, oid: Oid) -> Result<(), CatalogError> {
     Ok(())
 }
 
-/// Forgets the privileges, comments, policies and default privileges of objects that have gone
-/// since `start`.
+/// Forgets the privileges, comments, policies, rules and default privileges of objects that have
+/// gone since `start`.
 pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
     let mut changed: Vec<Oid> = Vec::new();
     macro_rules! keys {
@@ -154,6 +152,7 @@ pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
         databases,
         subscriptions,
         publications,
+        event_triggers,
         privileges
     );
     // An object may have been created and dropped since.
@@ -165,9 +164,12 @@ pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
             .differences(&start.default_privileges)
             .filter_map(|defaults| Some(defaults.new?.schema)),
     );
+    changed
+        .extend(next.rules.differences(&start.rules).filter_map(|rule| Some(rule.new?.relation)));
     changed.retain(|oid| *oid != Oid(0) && !is_there(next, *oid));
     for oid in changed {
         next.policies.remove_all(Term::table(oid));
+        next.rules.remove_all(Term::table(oid));
         next.default_privileges.remove_all(Term::within(oid));
         if oid >= FIRST_USER_OID {
             next.privileges.remove(&oid);
@@ -191,6 +193,7 @@ fn is_there(contents: &Contents, oid: Oid) -> bool {
         || contents.databases.contains_key(&oid)
         || contents.subscriptions.contains_key(&oid)
         || contents.publications.contains_key(&oid)
+        || contents.event_triggers.contains_key(&oid)
 }
 
 fn settings_key(database: Oid, role: Oid) -> String {
@@ -221,17 +224,25 @@ impl CatalogState {
     /// The role itself and all that it is in, directly or not; `inheriting`: as far as it has their
     /// privileges.
     pub fn memberships(&self, member: Oid, inheriting: bool) -> Vec<Oid> {
+        let inherits = |member: &Member| {
+            member.inherit.unwrap_or_else(|| {
+                self.role(member.role).is_none_or(|role| role.attributes.inherit)
+            })
+        };
+        self.reachable_roles(member, |member| !inheriting || inherits(member))
+    }
+
+    /// A role and those that it is in through the memberships that `count`.
+    fn reachable_roles(&self, member: Oid, count: impl Fn(&Member) -> bool) -> Vec<Oid> {
         let mut found = vec![member];
         let mut at = 0;
-        while at < found.len() {
-            let own = found[at];
+        while let Some(own) = found.get(at).copied() {
             at += 1;
-            if inheriting && self.role(own).is_some_and(|role| !role.attributes.inherit) {
-                continue;
-            }
-            let groups = self.contents().roles.keys_of(Term::member(own)).copied();
-            let owned = Some(DATABASE_OWNER).filter(|_| self.database_owner() == own);
-            for group in groups.chain(owned) {
+            let groups = self.contents().roles.find(Term::member(own));
+            let groups =
+                groups.filter(|group| group.members.iter().any(|it| it.role == own && count(it)));
+            let owns = self.database_owner() == own && count(&Member::new(own, BOOTSTRAP));
+            for group in groups.map(|group| group.oid).chain(owns.then_some(DATABASE_OWNER)) {
                 if !found.contains(&group) {
                     found.push(group);
                 }
@@ -240,12 +251,18 @@ impl CatalogState {
         found
     }
 
+    /// Whether a role may become another one by SET ROLE, or give it an object.
+    pub fn may_become(&self, member: Oid, role: Oid) -> bool {
+        self.is_superuser(member)
+            || self.reachable_roles(member, |member| !member.no_set).contains(&role)
+    }
+
     /// Who owns the database.
     pub fn database_owner(&self) -> Oid {
         self.owner(self.own_database())
     }
 
-    /// Whether a role may become another one.
+    /// Whether a role is in another one, directly or not.
     pub fn is_member_of(&self, member: Oid, role: Oid) -> bool {
         member == role
             || self.is_superuser(member)
@@ -373,10 +390,7 @@ mod tests {
     use crate::state::changes::Change;
 
     fn role(oid: u32, inherit: bool, members: &[u32]) -> Change {
-        let members = members
-            .iter()
-            .map(|member| Member { role: Oid(*member), grantor: BOOTSTRAP, admin: false })
-            .collect();
+        let members = members.iter().map(|member| Member::new(Oid(*member), BOOTSTRAP)).collect();
         let attributes = Attributes { inherit, ..Attributes::PLAIN };
         let role = Role {
             oid: Oid(oid),

@@ -14,11 +14,13 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::objects::backups::{Hold, Restore};
 use crate::objects::databases::Database;
+use crate::objects::event_triggers::EventTrigger;
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::policies::Policy;
 use crate::objects::rebalancing::{Handover, Plan, RetiredPartition, Steps};
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
+use crate::objects::rules::Rule;
 use crate::objects::statistics::Statistics;
 use crate::objects::streams::{Publication, Slot, StreamMember};
 use crate::objects::subscriptions::Subscription;
@@ -264,6 +266,22 @@ impl Indexed for Policy {
             .map(Term::mentions)
             .chain([Term::table(self.table)])
             .collect()
+    }
+}
+
+impl Indexed for Rule {
+    fn terms(&self) -> Vec<Term> {
+        renumbering::mentioned(self)
+            .into_iter()
+            .map(Term::mentions)
+            .chain([Term::table(self.relation)])
+            .collect()
+    }
+}
+
+impl Indexed for EventTrigger {
+    fn terms(&self) -> Vec<Term> {
+        vec![Term::within(self.database)]
     }
 }
 

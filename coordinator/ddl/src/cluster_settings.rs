@@ -1,5 +1,6 @@
 //! ALTER SYSTEM, for the settings of the whole cluster.
 
+use catalog::format_12;
 use catalog::objects::{Group, placements};
 use catalog::state::changes::Change;
 use common::error::Report;
@@ -40,6 +41,9 @@ pub(crate) async fn alter(session: &SessionState, change: &SettingChange) -> Res
         }
         if settings.max_clock_offset_ms != before.max_clock_offset_ms {
             state.require_protocol(placements::FIRST_PROTOCOL, &name)?;
+        }
+        if settings.postgres_version != before.postgres_version {
+            state.require_protocol(format_12::FIRST_PROTOCOL, &name)?;
         }
         // It depends on no schema, so no version is too old for it.
         match coordinator

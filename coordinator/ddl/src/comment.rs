@@ -10,9 +10,9 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use schema::built_in::lookup;
-use schema::built_in::objects;
+use schema::built_in::{lookup, objects};
 use schema::names::split_name;
+use schema::not_null;
 use syntax::ast::ObjectName;
 use syntax::clause::object_kind::ObjectKind;
 use syntax::statement::object::{Commented, ObjectType};
@@ -95,6 +95,9 @@ fn of_table(context: &DdlContext, name: &ObjectName, constraint: &str) -> Result
     let keys = table.foreign_keys.iter().map(|key| (&key.name, key.oid));
     let found =
         checks.chain(uniques).chain(keys).find(|(name, _)| *name == constraint).map(|(_, oid)| oid);
+    let not_null = not_null::named(&context.state, &table, constraint, context.settings.version);
+    let found = found.or(not_null.map(|column| not_null::oid_of(&table, column)));
+
     let missing =
         || format!("constraint \"{constraint}\" for table \"{}\" does not exist", table.name);
     found.ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, missing()))

@@ -7,30 +7,31 @@
 use std::sync::Arc;
 
 use common::datum::Datum;
-use common::error::ErrorKind;
-use common::error::Report;
+use common::error::{ErrorKind, Report};
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use executor::transaction_control::end_implicit;
 use syntax::statement::Statement;
 use syntax::statement::role::RoleStatement;
 use syntax::table::action::TableAction;
 
 use crate::change::transaction::{end_alone, refuse_in_block};
-use crate::database::databases;
-use crate::database::extension;
 use crate::database::schemas::{create_schema, rename_schema};
+use crate::database::{databases, extension};
 use crate::dispatch::drop_owned::drop_objects;
+use crate::event_trigger::Command;
 use crate::index::create_index;
-use crate::maintenance;
 use crate::permissions::statement_checks;
 use crate::role::roles;
 use crate::routine::routines;
-use crate::statistics;
 use crate::table::{create_table, split_merge, truncate};
 use crate::user_type::type_statements;
 use crate::view::{materialized, views};
-use crate::{comment, publication, sequence, subscription, trigger};
+use crate::{
+    comment, event_trigger, maintenance, publication, rule, sequence, statistics, subscription,
+    trigger,
+};
 
 mod alter_relation;
 mod drop;
@@ -40,6 +41,39 @@ mod rename;
 
 /// Runs a statement that changes the catalog, or a maintenance command.
 pub async fn execute(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    tree: &Statement,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
+    let Some(tag) = Command::tag(session, prepared, tree) else {
+        return execute_plain(session, prepared, tree, parameters).await;
+    };
+    // An error in an event trigger undoes the statement, unless that commits step by step.
+    let is_alone = !commits_in_steps(session, tree) && session.open_block(true);
+    let work = async {
+        let command = Command::start(session, tag).await?;
+        let done = execute_plain(session, prepared, tree, parameters).await?;
+        command.end(session).await.map(|()| done)
+    };
+    let done = Box::pin(work).await;
+    let ended = if is_alone { end_implicit(session, done.is_ok()).await } else { Ok(()) };
+    done.and_then(|done| ended.map(|()| done))
+}
+
+fn commits_in_steps(session: &SessionState, tree: &Statement) -> bool {
+    match tree {
+        Statement::CreateIndex(create) => create.concurrently,
+        Statement::AlterTable(alter) => {
+            alter_relation::is_online(session, alter)
+                || matches!(alter.actions.as_slice(), [TableAction::SplitOrMerge { .. }])
+        }
+        other => matches!(other, Statement::Subscription(_)),
+    }
+}
+
+/// The same without event triggers.
+async fn execute_plain(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     tree: &Statement,
@@ -189,6 +223,8 @@ async fn execute_open(
         Statement::Statistics(statement) => statistics::execute(session, statement).await,
         Statement::Extension(statement) => extension::execute(session, statement).await,
         Statement::Trigger(statement) => trigger::execute(session, statement).await,
+        Statement::Rule(statement) => Box::pin(rule::execute(session, statement)).await,
+        Statement::EventTrigger(statement) => event_trigger::execute(session, statement).await,
         _ => Err(Report::internal("the statement does not change the schema")),
     }
 }

@@ -10,6 +10,7 @@
 //! | `expression/` | defaults, index expressions and queries in their stored form |
 //! | `dependency/` | what depends on an object, and what CASCADE drops with it |
 //! | `sequence`, `trigger`, `statistics`, `comment`, `cluster_settings` | sequences, triggers, CREATE STATISTICS, COMMENT ON, ALTER SYSTEM |
+//! | `rule`, `event_trigger` | rules; event triggers, and when they fire |
 //! | `definition/` | from a table or index as written to its catalog objects |
 //! | `role/`, `routine/` | roles, grants, owners and policies; functions, aggregates, operators and casts |
 //! | `index/` | CREATE INDEX, REINDEX |
@@ -48,6 +49,7 @@ mod database;
 mod definition;
 mod dependency;
 mod dispatch;
+mod event_trigger;
 mod expression;
 mod index;
 mod lookup;
@@ -56,6 +58,7 @@ mod permissions;
 mod publication;
 mod role;
 mod routine;
+mod rule;
 mod sequence;
 mod statistics;
 mod subscription;

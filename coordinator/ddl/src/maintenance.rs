@@ -17,6 +17,7 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use query::statistics::Urgency;
 use schema::names::split_name;
+use schema::privileges::may_maintain;
 use schema::settings::auto_explain::is_built_in_library;
 use syntax::ast::{Ident, ObjectName};
 use syntax::statement::maintenance::{MaintenanceStatement, TableColumns};
@@ -28,7 +29,7 @@ use crate::index::reindex;
 use crate::lookup::columns::column_index;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{Relation, find_relation, no_table};
-use crate::permissions::privileges::must_own;
+use crate::permissions::privileges::must_maintain;
 
 /// Runs a maintenance command.
 pub(crate) async fn execute(
@@ -105,10 +106,10 @@ fn check_tables(
     let (context, role) = (DdlContext::of(session), session.role());
     let state = &context.state;
     let owns = |object: Oid| state.has_privileges_of(role, state.owner(object));
-    let may = |table: Oid| owns(state.own_database()) || owns(table);
+    let may = |table: Oid| owns(state.own_database()) || may_maintain(state, role, table);
     if tables.is_empty() {
         found.extend(state.tables().filter(|table| may(table.oid)).cloned());
-        return Ok(owns(state.own_database()) || state.tables().any(|table| owns(table.oid)));
+        return Ok(owns(state.own_database()) || state.tables().any(|table| may(table.oid)));
     }
     let mut is_any_left = false;
     for TableColumns { table: name, columns } in tables {
@@ -152,12 +153,14 @@ fn cluster(session: &SessionState, name: &ObjectName, index: Option<&Ident>) -> 
     let (context, bare) = (DdlContext::of(session), split_name(name)?.1);
     match find_relation(&context, name)? {
         Relation::Table(table) => {
-            must_own(&context.state, session.role(), table.oid, "table", &bare)?;
+            must_maintain(&context.state, session.role(), table.oid, "table", &bare)?;
             index.map_or(Ok(()), |index| {
                 ignored_options::check_cluster_index(&context.state, &table, index)
             })
         }
-        Relation::Catalog(oid) => must_own(&context.state, session.role(), oid, "table", &bare),
+        Relation::Catalog(oid) => {
+            must_maintain(&context.state, session.role(), oid, "table", &bare)
+        }
         Relation::Other => Err(no_table(&bare)),
     }
 }

@@ -160,7 +160,7 @@ async fn set_owner(
     let (owner, owner_name) = Work::of(session).role(role).map(|it| (it.oid, it.name.clone()))?;
     if !state.is_superuser(own) {
         let refused = |message| Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message);
-        if !state.is_member_of(own, owner) {
+        if !state.may_become(own, owner) {
             return Err(refused(format!("must be member of role \"{owner_name}\"")));
         }
         may_create_schemas(&state, owner, &session.settings)?;

@@ -11,11 +11,13 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::split_name;
 use syntax::ast::{Expr, Ident, ObjectName};
+use syntax::clause::role_name::RoleName;
 use syntax::statement::statistics::StatisticsStatement;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::comment;
+use crate::database::schemas::new_owner;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
 
@@ -44,6 +46,19 @@ pub(crate) async fn execute(
     Err(too_many_attempts())
 }
 
+/// Statistics belong to the owner of their table, whom dumps name again.
+fn keep_owner(
+    session: &SessionState,
+    context: &DdlContext,
+    name: &ObjectName,
+    to: &RoleName,
+) -> Result<Vec<Change>, Report> {
+    match new_owner(session, to)?.oid == context.state.owner(existing(context, name)?.table) {
+        true => Ok(Vec::new()),
+        false => Err(Report::unsupported("statistics with another owner than their table's")),
+    }
+}
+
 async fn changes(
     session: &mut SessionState,
     context: &DdlContext,
@@ -58,17 +73,12 @@ async fn changes(
         StatisticsStatement::Create { if_not_exists, name, kinds, columns, table } => {
             let table = context.table(table)?.ok_or_else(|| missing_relation(table))?;
             let (schema, name) = context.new_name(name, false)?;
-            if context
-                .state
-                .statistics()
-                .any(|known| known.schema == schema.oid && known.name == name)
-            {
+            let mut all = context.state.statistics();
+            if all.any(|known| known.schema == schema.oid && known.name == name) {
                 let message = format!("statistics object \"{name}\" already exists");
                 if *if_not_exists {
-                    session.notices.push(Report::new(
-                        SqlState::SUCCESSFUL_COMPLETION,
-                        format!("{message}, skipping"),
-                    ));
+                    let message = format!("{message}, skipping");
+                    session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
                     return Ok(Vec::new());
                 }
                 return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
@@ -111,6 +121,7 @@ async fn changes(
                 statistics.target = (*target >= 0).then_some((*target).min(TARGET_MAX))
             })
         }
+        StatisticsStatement::SetOwner { name, to } => keep_owner(session, context, name, to),
         StatisticsStatement::Comment { name, text } => {
             Ok(vec![comment::change(existing(context, name)?.oid, 0, text.as_deref())])
         }

@@ -20,7 +20,7 @@ use syntax::ast::{Expr, ObjectName, Query};
 use syntax::parse::parse_table;
 use syntax::statement::subscription::{Action, SubscriptionStatement};
 
-use self::options::{KEPT, Options};
+use self::options::{Options, SETTABLE};
 use crate::change::ids::Ids;
 use crate::change::proposal::propose_now;
 use crate::change::transaction::{end_alone, refuse_in_block};
@@ -109,7 +109,7 @@ impl Run<'_> {
     async fn create(&mut self, connection: &str, publications: &[String]) -> Result<(), Report> {
         let (name, state) = (&self.statement.name, self.session.state());
         let own = ["connect", "create_slot", "enabled", "copy_data", "two_phase"];
-        let options = Options::new(&self.statement.options, &[&own[..], &KEPT].concat())?;
+        let options = Options::new(&self.statement.options, &[&own[..], &SETTABLE].concat())?;
         self.require_superuser("must be superuser to create subscriptions".to_owned())?;
         self.require_free(name)?;
         if options.flag("two_phase")? == Some(true) {
@@ -197,7 +197,7 @@ impl Run<'_> {
             }
             Action::SetEnabled(is_enabled) => subscription.is_enabled = *is_enabled,
             Action::SetOptions => {
-                Options::new(given, &KEPT)?.apply(&mut subscription)?;
+                Options::new(given, &SETTABLE)?.apply(&mut subscription)?;
                 if subscription.is_enabled && subscription.slot.is_none() {
                     return Err(not_ready("cannot set slot_name = NONE for enabled subscription"));
                 }

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use binder::pinning::pinned_text;
 use catalog::objects::routines::RoutineType;
-use catalog::objects::triggers::SEARCH_TRIGGERS;
-use catalog::objects::triggers::{ConstraintTiming, Trigger, TriggerEvents, TriggerFiring};
+use catalog::objects::triggers::{
+    ConstraintTiming, SEARCH_TRIGGERS, Trigger, TriggerEvents, TriggerFiring,
+};
 use catalog::objects::{Table, View};
 use catalog::state::changes::Change;
 use common::error::{Report, SqlError};
@@ -109,11 +110,7 @@ pub(crate) async fn switch(
     state: TriggerState,
 ) -> Result<(), Report> {
     let is_enabled = state != TriggerState::Disabled;
-    let firing = match state {
-        TriggerState::Disabled | TriggerState::Enabled => TriggerFiring::Origin,
-        TriggerState::Replica => TriggerFiring::Replica,
-        TriggerState::Always => TriggerFiring::Always,
-    };
+    let firing = firing_of(state).unwrap_or_default();
     if *which == TriggerChoice::All {
         switch_foreign_keys(session, oid, !is_enabled).await?;
     }
@@ -527,4 +524,14 @@ fn function_of(context: &DdlContext, name: &ObjectName) -> Result<Oid, Report> {
     }
     may_call(context, found.oid, name)?;
     Ok(found.oid)
+}
+
+/// When something fires after ENABLE; `None` after DISABLE.
+pub(crate) fn firing_of(state: TriggerState) -> Option<TriggerFiring> {
+    match state {
+        TriggerState::Disabled => None,
+        TriggerState::Enabled => Some(TriggerFiring::Origin),
+        TriggerState::Replica => Some(TriggerFiring::Replica),
+        TriggerState::Always => Some(TriggerFiring::Always),
+    }
 }

@@ -34,7 +34,7 @@ use crate::session::definer::prepare_again;
 use crate::stale_map::{self, Routed};
 use crate::triggers::Written;
 use crate::usage::sampling::SampledCall;
-use crate::write::{insert, instead_of, modifying_ctes, update_delete};
+use crate::write::{insert, instead_of, modifying_ctes, rules, update_delete};
 use crate::{cursors, explain, transaction_control, triggers};
 
 /// Who runs a statement.
@@ -249,6 +249,18 @@ pub(crate) fn execute_inside_with<'a>(
     Box::pin(execute(session, prepared, parameters, Origin::Nested))
 }
 
+/// One attempt at a step of a statement, with its triggers and constraints. It is the whole
+/// statement that starts again after a stale partition map.
+pub(crate) fn execute_step(
+    session: &mut SessionState,
+    step: Arc<Prepared>,
+    parameters: Vec<Datum>,
+) -> BoxFuture<'_, Result<StatementResult, Report>> {
+    Box::pin(async move {
+        Running::new(session, step, parameters, Origin::Nested).attempt(session).await
+    })
+}
+
 /// One attempt at a statement, without its triggers and constraints.
 pub(crate) fn execute_once(
     session: &mut SessionState,
@@ -360,6 +372,9 @@ pub(crate) async fn execute_by_plan(
                 parameters,
             ))
             .await
+        }
+        BoundStatement::Rules(bound) => {
+            Box::pin(rules::execute(session, prepared, bound, parameters)).await
         }
         BoundStatement::Explain { analyze, statement, format, .. } => {
             Box::pin(explain::execute(

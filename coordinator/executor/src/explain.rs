@@ -18,8 +18,7 @@ use crate::point::PointPlan;
 use crate::prepared::Prepared;
 use crate::read::by_rows::{self, ByRows, Wanted};
 use crate::read::local_rows::PlanInputs;
-use crate::read::select::statement_context;
-use crate::read::select::with_transition_tables;
+use crate::read::select::{statement_context, with_transition_tables};
 use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
@@ -58,6 +57,9 @@ pub(crate) async fn execute(
             &values,
         ))
         .await;
+    }
+    if let BoundStatement::Rules(_) = statement {
+        return Err(Report::unsupported("EXPLAIN of a statement that rules apply to"));
     }
     if let BoundStatement::Parts(parts) = statement {
         if analyze {

@@ -26,6 +26,7 @@ use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::SessionState;
 use crate::triggers::firing::Firing;
+use crate::triggers::schema_events::EventFiring;
 
 /// The implementations that a session uses.
 pub struct Hosts {
@@ -122,6 +123,14 @@ pub trait RoutineHost: Send + Sync {
         session: &'a mut SessionState,
         firing: &'a Firing<'a>,
     ) -> Running<'a, Option<Vec<Datum>>>;
+
+    /// Calls an event trigger's function.
+    fn fire_event<'a>(
+        &'a self,
+        session: &'a mut SessionState,
+        function: Oid,
+        firing: Arc<EventFiring>,
+    ) -> Running<'a, ()>;
 
     /// Checks the body of a routine that is being created.
     fn validate(&self, session: &mut SessionState, routine: Routine) -> Result<(), Report>;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-use binder::bound::{Bound, BoundStatement, OutputColumn};
+use binder::bound::{Bound, BoundRules, BoundStatement, OutputColumn};
 use catalog::objects::Table;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
@@ -79,6 +79,8 @@ pub struct Binding {
     /// See [`Prepared::variant`].
     variants: Mutex<Vec<(Vec<u8>, Arc<Self>)>>,
     pub(crate) equalities: OnceLock<Option<Equalities>>,
+    /// See [`Prepared::steps`].
+    steps: OnceLock<Vec<Arc<Self>>>,
     pub(crate) has_triggers: bool,
     /// The role whose privileges it is bound with.
     pub role: Oid,
@@ -134,6 +136,7 @@ impl Binding {
                 .collect(),
             variants: Mutex::default(),
             equalities: OnceLock::new(),
+            steps: OnceLock::new(),
             around_locked_value: None,
             role: session.role(),
             denied,
@@ -173,6 +176,7 @@ impl Binding {
             incremental_views: Vec::new(),
             variants: Mutex::default(),
             equalities: OnceLock::new(),
+            steps: OnceLock::new(),
             around_locked_value: None,
             statement: self.statement.clone(),
             bound,
@@ -261,6 +265,21 @@ impl Prepared {
         self.derived(statement, Arc::clone(&self.row_plans))
     }
 
+    /// The steps that rules have made of it, each as a statement with plans of its own.
+    pub(crate) fn steps(&self, rules: &BoundRules) -> impl Iterator<Item = Self> {
+        let binding = |step: &BoundStatement| {
+            let bound = self.derived(step.clone(), Arc::default()).bound.clone();
+            let columns = result_columns(step).into();
+            Arc::new(Binding {
+                columns,
+                has_triggers: true,
+                ..self.binding.derived(bound, Arc::default())
+            })
+        };
+        let steps = self.binding.steps.get_or_init(|| rules.steps.iter().map(binding).collect());
+        steps.iter().map(|step| Self::new(Arc::clone(&self.view), Arc::clone(step)))
+    }
+
     /// The same statement without the plans that are kept with it, for plans that differ from its
     /// own only in their constants.
     pub(crate) fn without_plans(&self) -> Self {
@@ -347,7 +366,8 @@ pub(crate) fn result_columns(statement: &BoundStatement) -> Vec<OutputColumn> {
         BoundStatement::Insert(_)
         | BoundStatement::Update(_)
         | BoundStatement::Delete(_)
-        | BoundStatement::Merge(_) => {
+        | BoundStatement::Merge(_)
+        | BoundStatement::Rules(_) => {
             statement.returning().map(|list| list.columns.clone()).unwrap_or_default()
         }
         BoundStatement::Parts(parts) => result_columns(&parts.main),

@@ -48,6 +48,7 @@ fn writing_command(statement: &BoundStatement) -> Option<String> {
             .iter()
             .find_map(|part| writing_command(&part.statement))
             .or_else(|| writing_command(&bound.main)),
+        BoundStatement::Rules(rules) => Some(rules.change.keyword().into()),
         BoundStatement::Explain { analyze: true, statement, .. } => writing_command(statement),
         BoundStatement::Utility(tree) => utility_command(tree),
         _ => None,
@@ -72,7 +73,8 @@ fn database_command(statement: &DatabaseStatement) -> &'static str {
     }
 }
 
-fn utility_command(statement: &Statement) -> Option<String> {
+/// The command tag of a utility statement that writes, unless it is about routines.
+pub fn utility_command(statement: &Statement) -> Option<String> {
     let fixed = match statement {
         Statement::AlterTable(alter) => return Some(format!("ALTER {}", alter.kind.keyword())),
         Statement::Drop(drop) => return Some(format!("DROP {}", drop.kind.keyword())),
@@ -100,6 +102,8 @@ fn utility_command(statement: &Statement) -> Option<String> {
             StatisticsStatement::Comment { .. } => "COMMENT",
             _ => "ALTER STATISTICS",
         },
+        Statement::Rule(statement) => statement.tag(),
+        Statement::EventTrigger(statement) => statement.tag(),
         Statement::Publication(statement) => statement.tag(),
         Statement::Subscription(statement) => statement.tag(),
         Statement::Role(statement) => role_command(statement),

@@ -13,7 +13,7 @@ pub mod temporary_tables;
 mod transaction;
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use catalog::state::CatalogState;
 use common::error::Report;
@@ -43,6 +43,7 @@ use crate::session::call_stack::CallStack;
 use crate::session::prepared_statements::PreparedStatements;
 use crate::session::statement_state::StatementState;
 use crate::triggers::firing::TransitionTables;
+use crate::triggers::schema_events::EventFiring;
 
 /// Receives the plan that ran, for a caller that reports it.
 pub type ObservedPlan = Arc<Mutex<Option<Vec<String>>>>;
@@ -97,6 +98,8 @@ pub struct SessionState {
     pub statement: StatementState,
     /// The tables that the trigger's function that runs has besides those of the catalog.
     pub transition_tables: TransitionTables,
+    /// The event whose trigger is running.
+    pub schema_event: Weak<EventFiring>,
     /// The schema of its temporary objects, once there was one.
     pub temporary_schema: Option<Arc<str>>,
     /// Whether the end of the transaction has something to do with temporary tables.
@@ -142,6 +145,7 @@ impl SessionState {
             schema_marks: Vec::new(),
             statement: StatementState::default(),
             transition_tables: TransitionTables::default(),
+            schema_event: Weak::new(),
             temporary_schema: None,
             temporary_work: false,
             entered: Vec::new(),

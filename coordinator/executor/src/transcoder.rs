@@ -104,7 +104,8 @@ impl Conversion<'_> {
             | Scalar::Enum(_)
             | Scalar::Json
             | Scalar::Jsonb
-            | Scalar::Jsonpath => self.value(rest, None),
+            | Scalar::Jsonpath
+            | Scalar::Xml => self.value(rest, None),
             Scalar::Range(kind) => {
                 self.copy(&mut rest, 1);
                 self.each(rest, kind.element())

@@ -17,6 +17,7 @@
 
 pub(crate) mod before_row;
 pub mod firing;
+pub mod schema_events;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,8 +27,7 @@ use catalog::objects::View;
 use catalog::objects::triggers::Trigger;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::IdMap;
-use common::ids::Oid;
+use common::ids::{IdMap, Oid};
 use functions::context::SessionSettings;
 use schema::schema_view::SchemaView;
 use schema::target_table::{self, TargetTable, watchers};

@@ -2,11 +2,14 @@
 //! results is in `functions::library::system::catalog_information`.
 //!
 //! An object that does not exist answers NULL unless PostgreSQL makes it an error. Kinds of objects
-//! that do not exist here (rules, statistics) answer NULL to whatever is asked of them.
+//! that do not exist here answer NULL to whatever is asked of them.
 
 mod definitions;
 mod descriptions;
+mod event_triggers;
 mod identities;
+
+mod inputs;
 mod monitoring;
 mod partitions;
 mod privileges;
@@ -71,6 +74,7 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
         }
         "pg_get_constraintdef" => definitions::constraint_definition(system, &args),
         "pg_get_triggerdef" => definitions::trigger_definition(system, &args),
+        "pg_get_ruledef" => definitions::rule_definition(system, &args),
         "pg_get_serial_sequence" => sequences::serial_sequence(system, &args),
         _ if name.starts_with("pg_get_function") => {
             Ok(text(definitions::about_function(system, name, Oid(args.oid(0)?))))
@@ -176,6 +180,7 @@ fn other_object(
         "current_query" => Ok(text(system.query())),
         // Statistics are read when they are asked for.
         "pg_stat_clear_snapshot" => Ok(Datum::Null),
+        _ if name.starts_with("pg_event_trigger_") => event_triggers::call(system, name),
         _ => return monitoring::call(system, name, args),
     })
 }
@@ -201,6 +206,15 @@ fn relation_property(
             Ok(exists(system, args)?.map_or(Datum::Null, |oid| Datum::Bool(may(oid))))
         }
         "pg_get_replica_identity_index" => Ok(identity_index(system, Oid(args.oid(0)?))),
+        "pg_get_sequence_data" => sequences::data(system, Oid(args.oid(0)?)),
+
+        "pg_input_is_valid" | "pg_input_error_info" => {
+            inputs::call(system, name, args.text(0)?, args.text(1)?)
+        }
+        "pg_get_publication_tables_18" => {
+            rows::pg_catalog::publications::tables_of_each(system, args.value(0))
+        }
+
         "pg_get_publication_tables" => {
             rows::pg_catalog::publications::tables_of(system, args.text(0)?)
         }
@@ -225,7 +239,7 @@ fn relation_property(
 
 /// Functions of objects that do not exist here: there is nothing that they could be called for.
 fn is_about_absent_objects(name: &str) -> bool {
-    matches!(name, "pg_get_partkeydef" | "pg_get_ruledef" | "pg_relation_filepath")
+    matches!(name, "pg_get_partkeydef" | "pg_relation_filepath")
 }
 
 /// The arguments of one call; a value of another kind than the function's signature promises is a

@@ -2,6 +2,8 @@
 //! resolves names of relations and types.
 
 use binder::expr::type_name::STANDARD_DOMAINS;
+use common::version::PostgresVersion;
+use executor::triggers::schema_events::EventFiring;
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
@@ -36,6 +38,9 @@ use types::text::quoting::quote_ident;
 use crate::matched_tids::MatchedTids;
 use crate::sizes::StatementSizes;
 
+/// A system relation with the columns of one version.
+pub(super) type RelationForm = (Oid, Option<PostgresVersion>);
+
 /// A session's view of the catalog while one statement runs.
 pub(crate) struct SystemContext {
     pub(super) catalog: Arc<CatalogState>,
@@ -66,17 +71,19 @@ pub(crate) struct SystemContext {
     pub(super) cursors: Arc<Cursors>,
     pub(super) prepared: PreparedStatements,
     pub(super) sizes: StatementSizes,
-    /// `pg_class` with the sizes of all relations, once it has been read.
-    pub(super) measured_classes: OnceLock<Arc<SystemRows>>,
+    /// `pg_class` with the sizes of all relations, once it has been read, for each version.
+    pub(super) measured_classes: [OnceLock<Arc<SystemRows>>; 2],
     pub(super) matched_tids: MatchedTids,
     /// The system relations whose rows the statement has computed.
-    pub(super) computed: parking_lot::Mutex<Vec<(Oid, Arc<SystemRows>)>>,
+    pub(super) computed: parking_lot::Mutex<Vec<(RelationForm, Arc<SystemRows>)>>,
     /// What the session notifies.
     pub(super) notifications: Arc<Pending>,
     pub(super) notices: SharedNotices,
     /// The session's advisory locks, and how it waits for more of them.
     pub(super) locks: Option<Arc<SessionLocks>>,
     pub(super) wait: LockWait,
+    /// The event whose trigger runs the statement.
+    pub(super) schema_event: Option<Arc<EventFiring>>,
     /// The settings that the statement's last user-defined function has left.
     pub(crate) after_calls: parking_lot::Mutex<Option<Settings>>,
 }
@@ -108,13 +115,14 @@ impl SystemContext {
             cursors: Arc::clone(&session.cursors),
             prepared: session.prepared.clone(),
             sizes: StatementSizes::default(),
-            measured_classes: OnceLock::new(),
+            measured_classes: Default::default(),
             matched_tids: MatchedTids::default(),
             computed: parking_lot::Mutex::default(),
             notifications: Arc::clone(&session.notifications),
             notices: Arc::clone(&session.shared_notices),
             locks: Some(Arc::clone(&session.locks)),
             wait: session.lock_wait(),
+            schema_event: session.schema_event.upgrade(),
             after_calls: parking_lot::Mutex::default(),
         }
     }
@@ -148,13 +156,14 @@ impl SystemContext {
             cursors: Arc::default(),
             prepared: PreparedStatements::default(),
             sizes: StatementSizes::default(),
-            measured_classes: OnceLock::new(),
+            measured_classes: Default::default(),
             matched_tids: MatchedTids::default(),
             computed: parking_lot::Mutex::default(),
             notifications: Arc::default(),
             notices: Arc::default(),
             locks: None,
             wait: LockWait::FOREVER,
+            schema_event: None,
             after_calls: parking_lot::Mutex::default(),
         }
     }

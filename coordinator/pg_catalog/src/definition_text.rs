@@ -4,14 +4,16 @@
 use binder::deparse::{DOMAIN, Definition, Deparser, Rows};
 use binder::pinning::readable;
 use catalog::objects::triggers::Trigger;
-use catalog::objects::{ForeignKey, Index, IndexColumn, ReferentialAction, Table};
+use catalog::objects::{
+    ForeignKey, Index, IndexColumn, ReferentialAction, Table, UniqueConstraint,
+};
 use catalog::state::CatalogState;
 use common::ids::{Oid, REFERENCE};
 use common::types::{Scalar, SqlType};
 use common::user_types::UserTypeKind;
 use schema::built_in::objects::{ListedIndex, schema_name};
+use schema::built_in::operator_classes;
 use schema::names::qualified;
-use schema::operator_classes;
 use schema::privileges::visible_parameters;
 use schema::storage_parameters::{OF_INDEXES, PARTITIONS};
 use syntax::statement::user_type::VALUE;
@@ -288,21 +290,18 @@ pub(super) fn index_column(
 }
 
 /// `PRIMARY KEY (…)` or `UNIQUE (…)`.
-pub(super) fn unique(
-    table: &Table,
-    is_primary: bool,
-    columns: &[i16],
-    index: Option<&Index>,
-) -> String {
-    let kind = match (is_primary, index.is_some_and(|index| index.nulls_not_distinct)) {
-        (true, _) => "PRIMARY KEY",
-        (false, true) => "UNIQUE NULLS NOT DISTINCT",
-        (false, false) => "UNIQUE",
-    };
+pub(super) fn unique(table: &Table, key: &UniqueConstraint, index: Option<&Index>) -> String {
+    let kind =
+        match (key.is_declared_primary(), index.is_some_and(|index| index.nulls_not_distinct)) {
+            (true, _) => "PRIMARY KEY",
+            (false, true) => "UNIQUE NULLS NOT DISTINCT",
+            (false, false) => "UNIQUE",
+        };
     let include = index
         .filter(|index| !index.include.is_empty())
         .map(|index| format!(" INCLUDE ({})", names(table, &index.include)));
-    format!("{kind} ({}){}", names(table, columns), include.unwrap_or_default())
+    let temporal = if key.temporal.is_some() { " WITHOUT OVERLAPS" } else { "" };
+    format!("{kind} ({}{temporal}){}", names(table, &key.columns), include.unwrap_or_default())
 }
 
 /// `EXCLUDE USING gist (… WITH &&)`
@@ -376,8 +375,14 @@ pub(super) fn foreign_key(
     key: &ForeignKey,
 ) -> Option<String> {
     let parent = system.catalog.table(key.referenced)?;
+    let listed = |table, columns: &[i16]| match columns.split_last().filter(|_| key.has_period) {
+        Some((last, others)) => {
+            format!("{}, PERIOD {}", names(table, others), names(table, &[*last]))
+        }
+        None => names(table, columns),
+    };
     let (columns, referenced) =
-        (names(table, &key.columns), names(&parent, &key.referenced_columns));
+        (listed(table, &key.columns), listed(&parent, &key.referenced_columns));
     let mut text = format!(
         "FOREIGN KEY ({columns}) REFERENCES {}({referenced})",
         system.relation_name(parent.oid)?
@@ -404,7 +409,8 @@ pub(super) fn foreign_key(
     for (is_said, words) in [
         (key.is_deferrable, " DEFERRABLE"),
         (key.initially_deferred, " INITIALLY DEFERRED"),
-        (!key.is_validated, " NOT VALID"),
+        (key.not_enforced, " NOT ENFORCED"),
+        (!key.is_validated && !key.not_enforced, " NOT VALID"),
     ] {
         if is_said {
             text.push_str(words);
@@ -447,13 +453,22 @@ fn column(
         !class.contains("pattern")
             && operator_classes::named(method, class).is_none_or(|class| class.is_default)
     };
-    if let Some(class) = column.operator_class.as_deref().filter(|class| !is_usual(class)) {
+    if let Some(class) = column
+        .operator_class
+        .as_deref()
+        .filter(|class| !is_usual(class) || !column.class_parameters.is_empty())
+    {
         let schema = operator_classes::named(method, class)
             .and_then(|class| system.settings.types.schema_of(class.extension?));
         text.push_str(&format!(
             " {}",
             schema.map_or_else(|| class.to_owned(), |schema| system.shown_in(schema, class))
         ));
+    }
+    let parameters =
+        column.class_parameters.iter().map(|(name, value)| format!("{name}='{value}'"));
+    if !column.class_parameters.is_empty() {
+        text.push_str(&format!(" ({})", parameters.collect::<Vec<_>>().join(", ")));
     }
     if column.descending {
         text.push_str(" DESC");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use binder::schema::{ColumnInfo, RelationInfo, RelationKind};
 use catalog::objects::Sequence;
 use common::types::Scalar;
+use common::version::PostgresVersion;
 use datafusion::datasource::provider_as_source;
 use executor::hosts::CatalogFunctions;
 use executor::session::SessionState;
@@ -21,8 +22,8 @@ use crate::{provider, sequence_row};
 pub struct PgCatalog;
 
 impl SystemCatalog for PgCatalog {
-    fn relation(&self, schema: &str, name: &str) -> Option<RelationInfo> {
-        let relation = definitions::named(schema, name)?;
+    fn relation(&self, schema: &str, name: &str, version: PostgresVersion) -> Option<RelationInfo> {
+        let relation = definitions::named(schema, name)?.in_version(version);
         let columns = relation.columns.iter().zip(1..).map(|(column, attnum)| ColumnInfo {
             name: column.name.to_owned(),
             ty: column.ty,

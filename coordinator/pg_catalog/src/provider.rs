@@ -4,6 +4,7 @@
 mod awaiting;
 mod class_sizes;
 pub(super) mod kept;
+mod later;
 pub(super) mod narrowing;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use common::columns::array_from;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::{Scalar, SqlType};
+use common::version::PostgresVersion;
 use datafusion::error::{DataFusionError, Result};
 use futures::future::BoxFuture;
 use query::context::StatementContext;
@@ -47,17 +49,21 @@ pub(super) fn rows_for_function(
     if let Some(rows) = computed_before(system, relation) {
         return Ok(rows);
     }
-    let (view, reading) = (SystemView::new(relation), Reading::new(&system.catalog, system));
+    let (view, reading) =
+        (SystemView::new(relation), Reading::new(&system.catalog, system).of(relation));
     let rows = txn::sequences::wait(async {
         view.computed(reading, &[]).await.map_err(|error| query::errors::report(&error))
     })?;
-    system.computed.lock().push((relation.oid, Arc::clone(&rows)));
+    system.computed.lock().push(((relation.oid, relation.version), Arc::clone(&rows)));
     Ok(rows)
 }
 
 fn computed_before(system: &SystemContext, relation: &SystemRelation) -> Option<Arc<SystemRows>> {
     let computed = system.computed.lock();
-    computed.iter().find(|(oid, _)| *oid == relation.oid).map(|(_, rows)| Arc::clone(rows))
+    computed
+        .iter()
+        .find(|(oid, _)| *oid == (relation.oid, relation.version))
+        .map(|(_, rows)| Arc::clone(rows))
 }
 
 struct SystemView {
@@ -105,10 +111,11 @@ impl SystemSource for SystemView {
             let system = system.ok_or_else(|| {
                 DataFusionError::Internal("a system view is read outside of a coordinator".into())
             })?;
-            let (state, reading) = (&statement.catalog, Reading::new(&statement.catalog, system));
+            let (state, reading) =
+                (&statement.catalog, Reading::new(&statement.catalog, system).of(self.relation));
             let has_sizes = class_sizes::are_read(self.relation, columns);
             let known = if has_sizes {
-                system.measured_classes.get().cloned()
+                system.measured_classes[reading.version as usize].get().cloned()
             } else {
                 computed_before(system, self.relation)
             };
@@ -123,11 +130,11 @@ impl SystemSource for SystemView {
             if let Some(only) = narrowing::relations(self.relation, state, sought) {
                 let rows =
                     pg_catalog::relations::pg_class(&Reading { only: Some(&only), ..reading });
-                return class_sizes::measured(system, state, self.in_columns(&rows)?).await;
+                return class_sizes::measured(system, state, self.in_columns(rows)?).await;
             }
             let all =
                 class_sizes::measured(system, state, self.computed(reading, &[]).await?).await?;
-            Ok(Arc::clone(system.measured_classes.get_or_init(|| all)))
+            Ok(Arc::clone(system.measured_classes[reading.version as usize].get_or_init(|| all)))
         })
     }
 }
@@ -141,8 +148,11 @@ impl SystemView {
         Self { relation, schema: Arc::new(Schema::new(fields)), source }
     }
 
-    fn in_columns(&self, rows: &[Row]) -> Result<Arc<SystemRows>> {
-        batch(self.relation, &self.schema, rows).map(|batch| Arc::new(SystemRows::new(batch)))
+    fn in_columns(&self, mut rows: Vec<Row>) -> Result<Arc<SystemRows>> {
+        if self.relation.version == Some(PostgresVersion::V18) {
+            later::convert(self.relation, &mut rows);
+        }
+        batch(self.relation, &self.schema, &rows).map(|batch| Arc::new(SystemRows::new(batch)))
     }
 
     async fn computed(
@@ -150,8 +160,8 @@ impl SystemView {
         reading: Reading<'_>,
         sought: &[Sought<'_>],
     ) -> Result<Arc<SystemRows>> {
-        let (system, oid) = (reading.system, self.relation.oid);
-        let of = |rows: Vec<Row>| self.in_columns(&rows);
+        let (system, oid) = (reading.system, (self.relation.oid, self.relation.version));
+        let of = |rows: Vec<Row>| self.in_columns(rows);
         let compute = match self.source {
             RowSource::Empty => return of(Vec::new()),
             RowSource::Asked(rows) => {

@@ -15,9 +15,11 @@ use catalog::objects::Table;
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;
+use common::version::PostgresVersion;
 use futures::future::BoxFuture;
 use rpc::host_api::Rumour;
 use rpc::statistics::{Statistics, StatisticsCall};
+use schema::built_in::definitions::SystemRelation;
 use schema::built_in::objects::{self, Listed, ListedIndex};
 use txn::maintenance::load::Load;
 use txn::replicas::Survey;
@@ -38,12 +40,23 @@ pub(super) struct Reading<'a> {
     pub(super) only: Option<&'a [Oid]>,
     /// The tables that await their first partition, in order.
     pub(super) awaiting: &'a [Oid],
+    /// The release of PostgreSQL whose rows are wanted.
+    pub(super) version: PostgresVersion,
 }
 
 impl<'a> Reading<'a> {
     /// One of all rows.
     pub(super) fn new(catalog: &'a Arc<CatalogState>, system: &'a SystemContext) -> Self {
-        Self { catalog, system, only: None, awaiting: &[] }
+        Self { catalog, system, only: None, awaiting: &[], version: system.settings.version }
+    }
+
+    /// The same for a relation, which a view may read in another version than the session's.
+    pub(super) fn of(self, relation: &SystemRelation) -> Self {
+        Self { version: relation.version.unwrap_or(self.version), ..self }
+    }
+
+    fn is_18(&self) -> bool {
+        self.version == PostgresVersion::V18
     }
 
     /// Whether a table is shown as a partitioned one.

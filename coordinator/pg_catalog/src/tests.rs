@@ -34,6 +34,8 @@ const INDEX: Oid = Oid(16387);
 
 fn column(attnum: i16, name: &str, ty: SqlType) -> Column {
     Column {
+        is_virtual: false,
+        not_null_name: None,
         attnum,
         name: name.into(),
         ty,
@@ -92,6 +94,8 @@ fn table() -> Table {
         partitioning: partitioning(PartitionMethod::Range, 1, Scalar::Timestamptz.into()),
         colocated_with: None,
         checks: vec![Check {
+            is_not_null: false,
+            not_enforced: false,
             oid: CHECK,
             name: "positive".into(),
             expression: "n > 0".into(),
@@ -100,6 +104,7 @@ fn table() -> Table {
             inheritance: Inheritance::default(),
         }],
         uniques: vec![UniqueConstraint {
+            temporal: None,
             operators: Vec::new(),
             oid: KEY,
             name: "t_pkey".into(),
@@ -188,12 +193,12 @@ fn a_later_transaction_gets_the_rows_that_were_kept() {
             &PgCatalog,
         );
         let reading = Reading::new(&system.catalog, &system);
-        if provider::kept::find(TABLE, &reading).is_none() {
+        if provider::kept::find((TABLE, None), &reading).is_none() {
             computed += 1;
             let rows = query::system::SystemRows::new(arrow::array::RecordBatch::new_empty(
                 Arc::new(Schema::empty()),
             ));
-            provider::kept::keep(TABLE, &reading, &Arc::new(rows));
+            provider::kept::keep((TABLE, None), &reading, &Arc::new(rows));
         }
     }
     assert_eq!(computed, 1);

@@ -33,6 +33,7 @@ mod conversion;
 mod cursors;
 mod domains;
 mod evaluate;
+mod event_trigger;
 mod expressions;
 mod in_place;
 pub mod inline;

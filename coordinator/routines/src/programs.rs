@@ -13,10 +13,12 @@ use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::triggers::firing::Firing;
+use executor::triggers::schema_events::EventFiring;
 use functions::routines::Invocation;
 use parking_lot::Mutex;
 
 use crate::call::{self, Ready};
+use crate::event_trigger;
 use crate::trigger::{self, ReadyTrigger};
 
 /// Functions, and triggers, that a session keeps compiled.
@@ -66,6 +68,15 @@ impl RoutineHost for Programs {
         firing: &'a Firing<'a>,
     ) -> Running<'a, Option<Vec<Datum>>> {
         trigger::run(self, session, firing)
+    }
+
+    fn fire_event<'a>(
+        &'a self,
+        session: &'a mut SessionState,
+        function: Oid,
+        firing: Arc<EventFiring>,
+    ) -> Running<'a, ()> {
+        Box::pin(event_trigger::run(session, function, firing))
     }
 
     fn validate(&self, session: &mut SessionState, routine: Routine) -> Result<(), Report> {

@@ -7,4 +7,5 @@ pub mod definitions;
 pub mod functions;
 pub mod lookup;
 pub mod objects;
+pub mod operator_classes;
 pub mod pg_type;

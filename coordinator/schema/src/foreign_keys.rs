@@ -281,7 +281,7 @@ impl TableKeys {
         settings: &SessionSettings,
     ) -> Result<Option<Self>, Report> {
         let mut keys = Self::default();
-        for definition in &table.foreign_keys {
+        for definition in table.foreign_keys.iter().filter(|key| !key.not_enforced) {
             keys.references.push(Arc::new(CompiledKey::new(state, table, definition, settings)?));
         }
         // The rows of a partitioned table are in its partitions, which have copies of its foreign
@@ -291,7 +291,9 @@ impl TableKeys {
             .into_iter()
             .filter(|(_, child)| !child.is_declaratively_partitioned())
         {
-            for definition in child.foreign_keys.iter().filter(|key| key.referenced == named) {
+            for definition in
+                child.foreign_keys.iter().filter(|key| key.referenced == named && !key.not_enforced)
+            {
                 let mut key = CompiledKey::new(state, child, definition, settings)?;
                 let attnums = key.referenced_in(table)?;
                 key.parent_columns

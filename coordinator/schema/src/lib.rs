@@ -14,7 +14,7 @@
 //! - Access control: [`privileges`], [`session_roles`] and [`passwords`].
 //! - Configuration: [`settings`] (PostgreSQL's GUCs) and [`isolation`] (transaction modes).
 //! - Objects: [`built_in`] (PostgreSQL's types, functions and system relations),
-//!   [`operator_classes`], [`routine_signatures`] and [`names`].
+//!   [`routine_signatures`] and [`names`].
 //! - [`storage_parameters`]: partitioning as `pg_class.reloptions`, so that pg_dump preserves it.
 //!
 //! Invariants:
@@ -36,13 +36,14 @@ pub mod foreign_keys;
 pub mod isolation;
 pub mod mirror;
 pub mod names;
+pub mod not_null;
 pub mod notes;
-pub mod operator_classes;
 pub mod partition_routing;
 pub mod passwords;
 pub mod privileges;
 pub mod rerouting;
 pub mod routine_signatures;
+pub mod rules;
 pub mod schema_view;
 pub mod session_roles;
 pub mod settings;

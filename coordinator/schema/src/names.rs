@@ -90,6 +90,22 @@ pub fn collation_name(state: &CatalogState, collation: Collation) -> ObjectName 
     ObjectName::new([schema, &collation.name])
 }
 
+/// PostgreSQL's limit for a name, in bytes.
+const NAME_BYTES_MAX: usize = 63;
+
+/// `table_columns_label`, the longer of the first two truncated until it fits.
+pub fn generated_name(table: &str, columns: &str, label: &str) -> String {
+    let (mut table, mut columns) = (table.to_owned(), columns.to_owned());
+    let lines = if columns.is_empty() { 1 } else { 2 };
+    while table.len() + columns.len() + label.len() + lines > NAME_BYTES_MAX {
+        let longer = if table.len() > columns.len() { &mut table } else { &mut columns };
+        if longer.pop().is_none() {
+            break;
+        }
+    }
+    if lines == 1 { format!("{table}_{label}") } else { format!("{table}_{columns}_{label}") }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

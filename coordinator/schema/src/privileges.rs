@@ -14,7 +14,7 @@ use binder::bound::Bound;
 use binder::schema::{RowPolicy, RowSecurity};
 use catalog::objects::policies::Policy;
 use catalog::objects::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
-use catalog::objects::roles::{BOOTSTRAP, FIRST_USER_OID, READ_ALL_DATA, WRITE_ALL_DATA};
+use catalog::objects::roles::{BOOTSTRAP, FIRST_USER_OID, MAINTAIN, READ_ALL_DATA, WRITE_ALL_DATA};
 use catalog::objects::{Table, ViewQuery};
 use catalog::state::CatalogState;
 use common::error::Report;
@@ -110,12 +110,19 @@ pub fn allowed(
     match class {
         ObjectClass::Table | ObjectClass::Sequence => found
             .and(by_role(READ_ALL_DATA, Privileges::SELECT))
-            .and(by_role(WRITE_ALL_DATA, writes)),
+            .and(by_role(WRITE_ALL_DATA, writes))
+            .and(by_role(MAINTAIN, Privileges::MAINTAIN))
+            .and(by_role(state.owner(object), Privileges::MAINTAIN)),
         ObjectClass::Schema => found
             .and(by_role(READ_ALL_DATA, Privileges::USAGE))
             .and(by_role(WRITE_ALL_DATA, Privileges::USAGE)),
         _ => found,
     }
+}
+
+/// Whether a role may vacuum, analyze, cluster, reindex or refresh a table.
+pub fn may_maintain(state: &CatalogState, role: Oid, table: Oid) -> bool {
+    !allowed(state, role, ObjectClass::Table, table, Privileges::MAINTAIN).is_empty()
 }
 
 /// Which of `wanted` a role may do with a column, by what was said of the column alone.

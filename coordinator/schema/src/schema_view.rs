@@ -5,18 +5,19 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use arrow::datatypes::{Field, Schema};
+use binder::accesses::AccessKind;
 use binder::schema::{
     CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo, RelationKind, RowSecurity,
-    UniqueKey, ViewInfo, ViewUse,
+    RuleInfo, UniqueKey, ViewInfo,
 };
 use catalog::dependencies::Dependencies;
 use catalog::objects::roles::BOOTSTRAP;
 use catalog::objects::{Enforcement, Generated, Sequence, Table, View, ViewQuery};
 use catalog::state::CatalogState;
 use common::error::Report;
-use common::ids::IdMap;
-use common::ids::{FIRST_USER_OID, Oid};
+use common::ids::{FIRST_USER_OID, IdMap, Oid};
 use common::user_types::{Lookup, LookupLog};
+use common::version::PostgresVersion;
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::TableSource;
@@ -32,7 +33,7 @@ use crate::partition_routing::PartitionRouter;
 use crate::privileges::{self, barred_schemas};
 use crate::target_table::TargetTable;
 use crate::target_tree::TargetTree;
-use crate::{routine_signatures, settings};
+use crate::{routine_signatures, rules, settings};
 
 /// The numbers of databases' views, above those of single sessions.
 const DATABASES: u64 = 1 << 63;
@@ -47,7 +48,7 @@ type SchemaNames = Arc<[String]>;
 /// The relations whose rows are computed rather than stored. The crate `pg_catalog` implements it.
 pub trait SystemCatalog: Sync {
     /// A relation of `pg_catalog`, `information_schema` or `partita`.
-    fn relation(&self, schema: &str, name: &str) -> Option<RelationInfo>;
+    fn relation(&self, schema: &str, name: &str, version: PostgresVersion) -> Option<RelationInfo>;
 
     /// A sequence as a relation of one row.
     fn sequence_relation(&self, sequence: &Sequence, schema: &str) -> RelationInfo;
@@ -59,7 +60,7 @@ pub struct SchemaView {
     state: Arc<CatalogState>,
     number: u64,
     relations: Mutex<HashMap<Oid, Arc<RelationInfo>>>,
-    system: Mutex<HashMap<(String, String), Arc<RelationInfo>>>,
+    system: Mutex<HashMap<(String, String, PostgresVersion), Arc<RelationInfo>>>,
     targets: Mutex<IdMap<Oid, Arc<TargetTable>>>,
     /// Those with [`MANY_REFERENCES`], shared with earlier and later views.
     kept_targets: Arc<Mutex<HashMap<Oid, KeptTarget>>>,
@@ -310,7 +311,12 @@ impl SchemaView {
             },
             columns: columns.collect(),
             unique_keys: self.unique_keys(table),
-            checks: table.checks.iter().map(|c| (c.name.clone(), c.expression.clone())).collect(),
+            checks: table
+                .checks
+                .iter()
+                .filter(|c| !c.not_enforced)
+                .map(|c| (c.name.clone(), c.expression.clone()))
+                .collect(),
             view: table.materialized.as_ref().map(|materialized| {
                 Arc::new(ViewInfo {
                     is_populated: materialized.is_populated,
@@ -325,14 +331,6 @@ impl SchemaView {
         self.relations.lock().insert(table.oid, Arc::clone(&info));
         info
     }
-}
-
-fn uses_of(query: &ViewQuery) -> Vec<ViewUse> {
-    query
-        .uses
-        .iter()
-        .map(|u| ViewUse { relation: u.relation, name: u.name.clone(), columns: u.columns.clone() })
-        .collect()
 }
 
 /// What WITH CHECK OPTION says.
@@ -368,15 +366,7 @@ pub fn has_option(view: &View, option: &str) -> bool {
 
 /// A query that the catalog keeps, as a view's.
 pub fn query_info(query: &ViewQuery) -> ViewInfo {
-    ViewInfo {
-        query: query.text.clone(),
-        uses: uses_of(query),
-        check_option: None,
-        instead: InsteadOf::default(),
-        is_populated: true,
-        is_barrier: false,
-        is_incremental: false,
-    }
+    ViewInfo::new(query.text.clone(), rules::uses_of(&query.uses))
 }
 
 /// What SQL sees of a view.
@@ -444,13 +434,29 @@ impl CatalogView for SchemaView {
             return Some(Arc::new(self.system_catalog.sequence_relation(&sequence, schema)));
         }
         if let Some(view) = self.state.view_named(schema, name) {
-            return Some(Arc::new(view_info(&view, schema)));
+            let mut info = view_info(&view, schema);
+            info.view =
+                info.view.map(|own| rules::with_replaced_changes(&self.state, view.oid, own));
+            return Some(Arc::new(info));
         }
-        let key = (schema.to_owned(), name.to_owned());
+        self.system_relation(schema, name, PostgresVersion::V15)
+    }
+
+    fn rules(&self, relation: Oid, change: AccessKind, is_replica: bool) -> Vec<RuleInfo> {
+        rules::active(&self.state, relation, change, is_replica)
+    }
+
+    fn system_relation(
+        &self,
+        schema: &str,
+        name: &str,
+        version: PostgresVersion,
+    ) -> Option<Arc<RelationInfo>> {
+        let key = (schema.to_owned(), name.to_owned(), version);
         if let Some(found) = self.system.lock().get(&key) {
             return Some(Arc::clone(found));
         }
-        let info = Arc::new(self.system_catalog.relation(schema, name)?);
+        let info = Arc::new(self.system_catalog.relation(schema, name, version)?);
         self.system.lock().insert(key, Arc::clone(&info));
         Some(info)
     }
@@ -510,6 +516,20 @@ impl CatalogView for LoggedView<'_> {
     fn relation(&self, schema: &str, name: &str) -> Option<Arc<RelationInfo>> {
         self.log.add_name(schema, name);
         self.view.relation(schema, name)
+    }
+
+    fn rules(&self, relation: Oid, change: AccessKind, is_replica: bool) -> Vec<RuleInfo> {
+        self.log.add(Lookup::Relation(relation));
+        self.view.rules(relation, change, is_replica)
+    }
+
+    fn system_relation(
+        &self,
+        schema: &str,
+        name: &str,
+        version: PostgresVersion,
+    ) -> Option<Arc<RelationInfo>> {
+        self.view.system_relation(schema, name, version)
     }
 
     fn schema_exists(&self, schema: &str) -> bool {

@@ -169,7 +169,7 @@ impl SessionRoles {
             };
             let role = (value != "none").then(|| named(value)).transpose()?;
             return match &role {
-                Some(role) if !state.is_member_of(self.session.oid, role.oid) => {
+                Some(role) if !state.may_become(self.session.oid, role.oid) => {
                     denied("role", &role.name)
                 }
                 _ => Ok(Self { role, ..self.clone() }),

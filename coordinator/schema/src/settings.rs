@@ -13,6 +13,7 @@ pub mod planning;
 mod registry;
 pub mod scope;
 mod values;
+mod version;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -27,10 +28,11 @@ use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::user_types::UserTypes;
+use common::version::PostgresVersion;
 use functions::routines::Routines;
 
 use binder::accesses::Accesses;
-pub use common::SERVER_VERSION;
+
 use functions::context::{SearchSettings, SessionSettings};
 use query::freshness::IndexFreshness;
 use types::format_settings::FormatSettings;
@@ -76,6 +78,7 @@ pub struct Settings {
     keepalive: Keepalive,
     database: Arc<str>,
     revision: Revision,
+    version: PostgresVersion,
 }
 
 /// Identifies a state of the settings: equal revisions have equal values, also across copies and
@@ -188,6 +191,7 @@ impl Settings {
             keepalive: Keepalive::default(),
             database: database.into(),
             revision: Revision::next(),
+            version: PostgresVersion::default(),
         };
         settings
             .refresh("search_path", "\"$user\", public")
@@ -219,6 +223,8 @@ impl Settings {
             backend_pid,
             trigger_depth: 0,
             null_equals: self.null_equals,
+            is_replica: self.is_replica,
+            version: self.version,
             search: self.search.clone(),
             types: Arc::clone(types),
             routines: Arc::clone(routines),
@@ -421,8 +427,11 @@ impl Settings {
         if let Some(shown) = self.shown_roles(name) {
             return Ok(shown);
         }
-        let known = definition(name);
+        let known = definition(name).filter(|known| self.has(known));
         let key = known.map_or_else(|| name.to_ascii_lowercase(), |d| d.name.to_owned());
+        if known.is_none() && !key.contains('.') {
+            return Err(unknown(name));
+        }
         let own = self.values.get(&key).or_else(|| self.defaults.get(&key)).cloned();
         if let Some(shown) = own.or_else(|| cluster::shown(self.cluster.as_ref()?, &key)) {
             return Ok(shown);
@@ -432,12 +441,15 @@ impl Settings {
 
     /// (name, value, description) of all settings, in order.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, String, &'static str)> + '_ {
-        REGISTRY.iter().map(|d| (d.name, self.show(d.name).unwrap_or_default(), d.description))
+        REGISTRY
+            .iter()
+            .filter(|d| self.has(d))
+            .map(|d| (d.name, self.show(d.name).unwrap_or_default(), d.description))
     }
 
     /// All settings as pg_settings lists them.
     pub fn described(&self) -> impl Iterator<Item = DescribedSetting> + '_ {
-        REGISTRY.iter().map(|d| {
+        REGISTRY.iter().filter(|d| self.has(d)).map(|d| {
             let plain = |shown: &str| without_unit(d, shown);
             let value = self.show(d.name).unwrap_or_default();
             DescribedSetting {
@@ -522,12 +534,24 @@ impl Settings {
 
     /// Sets what RESET goes back to: the client's startup parameters.
     pub fn set_default(&mut self, name: &str, value: &str) -> Result<(), Report> {
+        if name.eq_ignore_ascii_case(version::SETTING) {
+            return version::parse(value).map(|version| self.set_version(version));
+        }
         self.set(name, value)?;
         let key = definition(name).map_or_else(|| name.to_ascii_lowercase(), |d| d.name.to_owned());
         if let Some(value) = Arc::make_mut(&mut self.values).remove(&key) {
             Arc::make_mut(&mut self.defaults).insert(key, value);
         }
         Ok(())
+    }
+
+    /// Checks what ALTER ROLE or ALTER DATABASE is to store; `None` is RESET.
+    pub fn check_stored(&self, name: &str, value: Option<&str>) -> Result<(), Report> {
+        match value {
+            Some(value) => self.clone().set_default(name, value),
+            None if name.eq_ignore_ascii_case(version::SETTING) => Ok(()),
+            None => self.clone().reset(name),
+        }
     }
 
     /// Back to the default.

@@ -32,6 +32,7 @@ use types::format_settings::FormatSettings;
 use crate::capture::Captured;
 use crate::foreign_keys::TableKeys;
 use crate::mirror::Mirror;
+use crate::not_null;
 use crate::partition_routing::Membership;
 use crate::sync_index::SyncIndex;
 use crate::write_set::Destination;
@@ -145,7 +146,7 @@ impl TargetTable {
                 .map(|compiled| (compiled, bound.expr))
         };
         let mut checks = Vec::with_capacity(table.checks.len());
-        for check in &table.checks {
+        for check in table.checks.iter().filter(|check| !check.not_enforced) {
             let (condition, bound) = compile(&check.expression, Scalar::Bool.into())?;
             checks.push(CompiledCheck { name: check.name.clone(), condition, bound });
         }
@@ -386,7 +387,9 @@ impl TargetTable {
             check_domain(guard, &visible[*at])?;
         }
         for (column, value) in self.table.visible_columns().zip(visible) {
-            if column.not_null && value.is_null() {
+            if value.is_null()
+                && (column.not_null || not_null::unvalidated(&self.table, column).is_some())
+            {
                 let mut report = Report::new(
                     SqlState::NOT_NULL_VIOLATION,
                     format!(

@@ -125,7 +125,7 @@ async fn delete(keys: &[Vec<Value>], target: &mut Target, local: &mut Local) -> 
                 target: ast::Target { relation: target.only.clone(), alias: Some(Ident::new("t")) },
                 using: vec![Source::query(Select::of(lists)).named("u").into()],
                 filter: Some(Expr::all(equal)),
-                returning: Vec::new(),
+                returning: Default::default(),
             };
             Body::Delete(Box::new(delete)).into()
         }

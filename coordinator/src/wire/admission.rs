@@ -135,10 +135,14 @@ async fn check_connection_limits(
 fn settings(state: &CatalogState, login: &Login, database: Oid) -> Result<Settings, Report> {
     // Stored settings are applied as a superuser: privileges were checked when they were stored.
     let mut settings = Settings::new(&login.role.name, &login.database);
+    settings.set_version(state.cluster_settings().postgres_version);
     let mut roles = SessionRoles::of_login(Identity::of(&login.role));
     if let Some(database) = state.database(database) {
         settings.set_fixed("lc_collate", database.collate.clone());
         settings.set_fixed("lc_ctype", database.ctype.clone());
+    }
+    if login.has_password {
+        settings.set_fixed("partita.system_user", format!("scram-sha-256:{}", login.role.name));
     }
     settings.set_fixed("ssl", if login.offers_tls { "on" } else { "off" }.to_owned());
     let mut set = |settings: &mut Settings, name: &str, value: &str| {

@@ -47,14 +47,14 @@ impl Access {
         Self { policy, tls, throttle: Throttle::default() }
     }
 
-    /// Returns the role that the client has proved to be.
+    /// Returns the role that the client has proved to be, and whether a password was its proof.
     pub(super) async fn authenticate(
         &self,
         coordinator: &Coordinator,
         connection: &mut Connection,
         attempt: &Attempt<'_>,
         handshake: Option<&Handshake>,
-    ) -> Result<Arc<Role>, ConnectionError> {
+    ) -> Result<(Arc<Role>, bool), ConnectionError> {
         learn_newest_roles(coordinator).await;
         let state = coordinator.cache.current();
         let requirement = match self.policy.load().requirement(&state, attempt) {
@@ -86,7 +86,7 @@ impl Access {
                 format!("role \"{}\" does not exist", attempt.user),
             )
         };
-        Ok(role.ok_or_else(missing)?)
+        Ok((role.ok_or_else(missing)?, requirement.method != Method::Trust))
     }
 
     /// `verifier` is the role's, or the reason why no password can be right; then the exchange uses

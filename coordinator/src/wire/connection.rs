@@ -152,12 +152,22 @@ impl Connection {
         }
         self.put(&PgWireBackendMessage::SslResponse(SslResponse::Accept));
         self.flush().await?;
-        let (stream, handshake) = tls.accept(self.socket.clone()).await.inspect_err(|error| {
-            // A health check leaves without a word.
-            if error.kind() == io::ErrorKind::InvalidData {
-                tracing::warn!(client = self.client_name(), %error, "TLS handshake failed");
-            }
-        })?;
+        self.shake_hands(tls, false).await
+    }
+
+    /// `is_direct`: no SSLRequest has come before.
+    pub(super) async fn shake_hands(
+        &mut self,
+        tls: &Tls,
+        is_direct: bool,
+    ) -> Result<Handshake, ConnectionError> {
+        let (stream, handshake) =
+            tls.accept(self.socket.clone(), is_direct).await.inspect_err(|error| {
+                // A health check leaves without a word.
+                if error.kind() == io::ErrorKind::InvalidData {
+                    tracing::warn!(client = self.client_name(), %error, "TLS handshake failed");
+                }
+            })?;
         self.stream = Either::Right(stream);
         Ok(handshake)
     }

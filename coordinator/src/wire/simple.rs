@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use binder::bound::BoundStatement;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -67,7 +68,11 @@ impl Client {
                 }
                 prepared => prepared,
             }?;
-            if !prepared.bound.parameters.is_empty() {
+            let is_generic = matches!(
+                prepared.bound.statement,
+                BoundStatement::Explain { is_generic: true, .. }
+            );
+            if !prepared.bound.parameters.is_empty() && !is_generic {
                 return Err(
                     Report::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1").into()
                 );

@@ -100,6 +100,18 @@ impl Socket {
         self.ends.map(|[client, _]| client.ip().to_canonical())
     }
 
+    /// Waits for the client's first byte, and says whether it begins a TLS handshake.
+    pub(super) async fn begins_with_tls(&self) -> io::Result<bool> {
+        const HANDSHAKE: u8 = 0x16;
+        let mut first = [0];
+        std::future::poll_fn(|cx| match &*self.stream.lock() {
+            Either::Left(tcp) => tcp.poll_peek(cx, &mut ReadBuf::new(&mut first)),
+            Either::Right(_) => Poll::Ready(Ok(0)),
+        })
+        .await?;
+        Ok(first == [HANDSHAKE])
+    }
+
     /// The addresses of the client and of the server as texts; empty for a Unix socket.
     pub(super) fn ends(&self) -> [String; 2] {
         self.ends.map(|ends| ends.map(|end| end.to_string())).unwrap_or_default()

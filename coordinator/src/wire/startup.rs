@@ -24,10 +24,15 @@ const GSS_REQUEST: u32 = 80_877_104;
 /// The protocol's version, 3.0: the major number in the upper half.
 const PROTOCOL: u32 = 3 << 16;
 
+/// 3.2, which differs only in that a cancel key may have any length.
+const NEWEST_PROTOCOL: u32 = PROTOCOL + 2;
+
 /// A client that has proved who it is.
 pub(super) struct Login {
     pub(super) role: Arc<Role>,
     pub(super) database: String,
+    /// Whether it has proved that with a password.
+    pub(super) has_password: bool,
     /// Of the startup packet.
     pub(super) parameters: BTreeMap<String, String>,
     pub(super) tls: Option<SessionTls>,
@@ -43,6 +48,12 @@ pub(super) async fn start(
     connection: &mut Connection,
 ) -> Result<Option<Login>, ConnectionError> {
     let (mut asked_for_ssl, mut asked_for_gss, mut handshake) = (false, false, None);
+    if let Some(tls) = access.tls.load_full()
+        && connection.socket().begins_with_tls().await?
+    {
+        (asked_for_ssl, handshake) =
+            (true, Some(Box::pin(connection.shake_hands(&tls, true)).await?));
+    }
     let parameters = loop {
         let Some(packet) = connection.receive_startup().await? else { return Ok(None) };
         match packet[4..].first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes)) {
@@ -82,11 +93,12 @@ pub(super) async fn start(
     let is_encrypted = handshake.is_some() || connection.socket().is_encrypted;
     let attempt =
         Attempt { address: connection.socket().client(), is_encrypted, user, database: &database };
-    let role = access.authenticate(coordinator, connection, &attempt, handshake.as_ref()).await?;
+    let (role, has_password) =
+        access.authenticate(coordinator, connection, &attempt, handshake.as_ref()).await?;
     connection.put(&PgWireBackendMessage::Authentication(Authentication::Ok));
     let (tls, offers_tls) =
         (handshake.map(|handshake| handshake.shown), access.tls.load().is_some());
-    Ok(Some(Login { role, database, parameters, tls, offers_tls }))
+    Ok(Some(Login { role, database, has_password, parameters, tls, offers_tls }))
 }
 
 async fn decline(connection: &mut Connection) -> std::io::Result<()> {
@@ -111,9 +123,10 @@ fn negotiate(
     }
     let (extensions, parameters): (BTreeMap<_, _>, BTreeMap<_, _>) =
         parameters(body)?.into_iter().partition(|(name, _)| name.starts_with("_pq_."));
-    if version != PROTOCOL || !extensions.is_empty() {
+    let spoken = if version >= NEWEST_PROTOCOL { NEWEST_PROTOCOL } else { PROTOCOL };
+    if version != spoken || !extensions.is_empty() {
         let message =
-            NegotiateProtocolVersion::new(PROTOCOL.cast_signed(), extensions.into_keys().collect());
+            NegotiateProtocolVersion::new(spoken.cast_signed(), extensions.into_keys().collect());
         connection.put(&PgWireBackendMessage::NegotiateProtocolVersion(message));
     }
     Ok(parameters)

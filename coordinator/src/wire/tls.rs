@@ -35,6 +35,8 @@ pub struct TlsFiles {
 /// The contents of [`TlsFiles`], ready for handshakes.
 pub struct Tls {
     acceptor: TlsAcceptor,
+    /// For clients that begin with the handshake, which must name the protocol.
+    direct: TlsAcceptor,
     end_point: Option<Vec<u8>>,
 }
 
@@ -80,7 +82,9 @@ impl Tls {
         // certificate again.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        Ok(Self { acceptor: Arc::new(config).into(), end_point })
+        let mut direct = config.clone();
+        direct.alpn_protocols = vec![b"postgresql".to_vec()];
+        Ok(Self { acceptor: Arc::new(config).into(), direct: Arc::new(direct).into(), end_point })
     }
 
     /// For another port with the same certificate.
@@ -91,9 +95,14 @@ impl Tls {
     pub(super) async fn accept(
         &self,
         socket: Socket,
+        is_direct: bool,
     ) -> io::Result<(Box<TlsStream<Socket>>, Handshake)> {
-        let stream = Box::new(self.acceptor.accept(socket).await?);
+        let acceptor = if is_direct { &self.direct } else { &self.acceptor };
+        let stream = Box::new(acceptor.accept(socket).await?);
         let connection = stream.get_ref().1;
+        if is_direct && connection.alpn_protocol().is_none() {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "direct TLS without ALPN"));
+        }
         let presented = connection.peer_certificates().and_then(<[_]>::first);
         let client = presented.and_then(|certificate| X509Certificate::from_der(certificate).ok());
         let client_dn =

@@ -213,6 +213,11 @@ impl SchemaChanges {
         self.changes.lock().made.len()
     }
 
+    /// Those after the first `length`.
+    pub fn since(&self, length: usize) -> Vec<Change> {
+        self.changes.lock().made.iter().skip(length).cloned().collect()
+    }
+
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.len() == 0

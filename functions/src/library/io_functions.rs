@@ -17,7 +17,8 @@ const PREFIXES: &str = "array_ bit_ bool box_ bpchar bytea cash_ char cid cidr_ 
      line_ lseg_ macaddr8_ macaddr_ multirange_ name numeric_ oid oidvector path_ pg_lsn_ \
      pg_snapshot_ point_ poly_ range_ record_ regclass regcollation regconfig regdictionary \
      regnamespace regoper regoperator regproc regprocedure regrole regtype text tid time_ \
-     timestamp_ timestamptz_ timetz_ tsquery tsvector txid_snapshot_ uuid_ varbit_ varchar xid xid8";
+     timestamp_ timestamptz_ timetz_ tsquery tsvector txid_snapshot_ uuid_ varbit_ varchar xid xid8 \
+    xml_";
 
 /// The types that take modifiers.
 const MODIFIED: &str =

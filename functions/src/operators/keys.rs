@@ -78,7 +78,7 @@ pub fn check_equality(ty: SqlType) -> Result<()> {
 
 /// Whether values of a type are neither compared nor sorted.
 fn is_unordered(scalar: Scalar) -> bool {
-    use Scalar::{Geometry, Json, Jsonpath, Lquery, Ltxtquery, Snapshot, TxidSnapshot, Void};
+    use Scalar::{Geometry, Json, Jsonpath, Lquery, Ltxtquery, Snapshot, TxidSnapshot, Void, Xml};
     match scalar {
         Scalar::Cstring => true,
         Scalar::Array(of) => is_unordered(of.definition().base.scalar),
@@ -87,7 +87,14 @@ fn is_unordered(scalar: Scalar) -> bool {
         }
         _ => matches!(
             scalar,
-            Json | Jsonpath | Lquery | Ltxtquery | Void | Geometry(_) | Snapshot | TxidSnapshot
+            Json | Jsonpath
+                | Xml
+                | Lquery
+                | Ltxtquery
+                | Void
+                | Geometry(_)
+                | Snapshot
+                | TxidSnapshot
         ),
     }
 }

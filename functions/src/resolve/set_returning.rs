@@ -7,6 +7,7 @@ use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use common::user_types::extensions::Extensions;
+use common::version::PostgresVersion;
 
 use crate::context::{CastContext, ExprContext};
 use crate::definition::{Definition, parse_type};
@@ -251,13 +252,19 @@ fn catalog_record(
     name: &str,
     args: &[TypedExpr],
 ) -> Option<Result<SetReturning>> {
-    let record = catalog_records::named(name)?;
+    let is_variadic =
+        name == "pg_get_publication_tables" && cx.settings.version == PostgresVersion::V18;
+    let record =
+        catalog_records::named(if is_variadic { catalog_records::PUBLISHED_18 } else { name })?;
     let undefined = || FunctionError::UndefinedFunction(format!("{name}({})", type_list(args)));
     let (mut all, count) = (args.to_vec(), record.arguments.len());
     if (count - record.optional_flags()..count).contains(&all.len()) {
         all.resize(count, literal(&Datum::Bool(false), Scalar::Bool.into()));
     }
-    if record.decodes() && all.len() + 1 >= count && !all.last().is_some_and(|it| it.ty.is_array) {
+    if (is_variadic || record.decodes())
+        && all.len() + 1 >= count
+        && !all.last().is_some_and(|it| it.ty.is_array)
+    {
         let options = match all.split_off(count - 1) {
             none if none.is_empty() => Ok(null(SqlType::array_of(Scalar::Text.into()))),
             options => crate::resolve::array_constructor(cx, options),
@@ -274,7 +281,8 @@ fn catalog_record(
     Some(given.collect::<Result<Vec<TypedExpr>>>().map(|given| {
         let result = SqlType::array_of(Scalar::Record.into());
         let (types, values) = given.into_iter().map(|value| (value.ty, value.expr)).unzip();
-        let expr = TypedExpr::new(call_hidden(&defined_key(name), types, result, values), result);
+        let expr =
+            TypedExpr::new(call_hidden(&defined_key(record.name), types, result, values), result);
         let columns =
             record.columns.iter().map(|(name, ty)| ((*name).to_owned(), ty.ty())).collect();
         SetReturning { expr, columns, of_records: true, as_row: None }

@@ -56,6 +56,7 @@ fn has_one_form(scalar: Scalar) -> bool {
             | Scalar::Json
             | Scalar::Jsonb
             | Scalar::Jsonpath
+            | Scalar::Xml
             | Scalar::Void
             | Scalar::Array(_)
     );

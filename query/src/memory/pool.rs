@@ -4,13 +4,13 @@
 //! count twice: sorting and writing out what they hold takes as much again, and the operators that
 //! cannot spill need the room.
 //!
-//! Caches may [borrow](common::spare_memory) three quarters of the pool, less twice what is
-//! reserved.
+//! Caches may [borrow](common::machine::spare_memory) three quarters of the pool, less twice what
+//! is reserved.
 //!
 //! A request is also an interruption point: a sort that merges its batches for a spill file calls
 //! no other code of ours until it has finished.
 
-use common::spare_memory::SPARE;
+use common::machine::spare_memory::SPARE;
 use std::cell::Cell;
 use std::fmt;
 

@@ -13,6 +13,18 @@ pub enum AccessKind {
     Delete,
 }
 
+impl AccessKind {
+    /// The statement that makes such an access.
+    pub fn keyword(self) -> &'static str {
+        match self {
+            Self::Select => "SELECT",
+            Self::Insert => "INSERT",
+            Self::Update => "UPDATE",
+            Self::Delete => "DELETE",
+        }
+    }
+}
+
 /// One use of a relation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Access {

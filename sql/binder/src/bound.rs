@@ -1,12 +1,16 @@
 //! Bound statements: the output of the binder.
 
+use std::sync::LazyLock;
+
 use common::collations::Collation;
 use common::ids::Oid;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use syntax::ast::{LockPolicy, Query, RowLockStrength};
 use syntax::statement::Statement;
 use syntax::statement::cursor::Movement;
+
+use crate::accesses::AccessKind;
 
 /// How EXPLAIN writes the plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -46,9 +50,24 @@ pub struct BoundReturning {
     /// Types of the `from.<i>` columns, which stand at the end of the source's rows; of an INSERT
     /// into a partitioned table the oid of the row's partition.
     pub from_types: Vec<SqlType>,
+    /// It reads the row before and after the change: the columns `old.<i>` and `new.<i>`, and then
+    /// `present.0` and `present.1`, which are NULL where there is no such row.
+    pub has_versions: bool,
     /// With a subquery among the expressions: the list as a plan over the rows named
-    /// [`WRITTEN_ROWS`], which are the columns `t.<i>` and then `from.<i>`.
+    /// [`WRITTEN_ROWS`], which are the columns `t.<i>`, `from.<i>` and those of the versions.
     pub plan: Option<LogicalPlan>,
+}
+
+impl BoundReturning {
+    /// The qualifiers that its expressions use, each with the types of its columns.
+    pub fn inputs<'a>(&'a self, own: &'a [SqlType]) -> Vec<(&'static str, &'a [SqlType])> {
+        static PRESENT: LazyLock<[SqlType; 2]> = LazyLock::new(|| [Scalar::Bool.into(); 2]);
+        let mut inputs = vec![("t", own), ("from", self.from_types.as_slice())];
+        if self.has_versions {
+            inputs.extend([("old", own), ("new", own), ("present", PRESENT.as_slice())]);
+        }
+        inputs
+    }
 }
 
 /// The [`crate::given_rows::GivenRows`] that plans of RETURNING and ON CONFLICT read.
@@ -190,6 +209,18 @@ pub struct BoundParts {
     pub main: Box<BoundStatement>,
 }
 
+/// What rules have made of an INSERT, an UPDATE or a DELETE.
+#[derive(Clone, Debug)]
+pub struct BoundRules {
+    pub change: AccessKind,
+    /// They run in order, and each sees what those before it have done.
+    pub steps: Vec<BoundStatement>,
+    /// The step whose count is in the command tag.
+    pub counted: Option<usize>,
+    /// The step whose RETURNING list is the result.
+    pub returned: Option<usize>,
+}
+
 /// A WITH query that is carried out by itself, once.
 #[derive(Clone, Debug)]
 pub struct BoundPart {
@@ -267,6 +298,18 @@ impl BoundStatement {
             Self::Update(update) => update.returning.as_ref(),
             Self::Delete(delete) => delete.returning.as_ref(),
             Self::Merge(merge) => merge.returning.as_ref(),
+            Self::Rules(rules) => rules.steps[rules.returned?].returning(),
+            _ => None,
+        }
+    }
+
+    /// The same, to be changed.
+    pub(crate) fn returning_mut(&mut self) -> Option<&mut BoundReturning> {
+        match self {
+            Self::Insert(insert) => insert.returning.as_mut(),
+            Self::Update(update) => update.returning.as_mut(),
+            Self::Delete(delete) => delete.returning.as_mut(),
+            Self::Merge(merge) => merge.returning.as_mut(),
             _ => None,
         }
     }
@@ -283,14 +326,7 @@ impl BoundStatement {
             _ => &mut [],
         };
         checks.iter_mut().try_for_each(|check| act(&mut check.plan))?;
-        let returning = match self {
-            Self::Insert(insert) => insert.returning.as_mut(),
-            Self::Update(update) => update.returning.as_mut(),
-            Self::Delete(delete) => delete.returning.as_mut(),
-            Self::Merge(merge) => merge.returning.as_mut(),
-            _ => None,
-        };
-        if let Some(plan) = returning.and_then(|returning| returning.plan.as_mut()) {
+        if let Some(plan) = self.returning_mut().and_then(|returning| returning.plan.as_mut()) {
             act(plan)?;
         }
         match self {
@@ -308,6 +344,9 @@ impl BoundStatement {
             Self::Parts(parts) => {
                 parts.parts.iter_mut().try_for_each(|part| part.statement.for_each_plan(act))?;
                 parts.main.for_each_plan(act)
+            }
+            Self::Rules(rules) => {
+                rules.steps.iter_mut().try_for_each(|step| step.for_each_plan(act))
             }
             Self::Explain { statement, .. } => statement.for_each_plan(act),
             Self::Cursor(cursor) => match cursor.as_mut() {
@@ -327,18 +366,21 @@ impl BoundStatement {
             Self::Delete(delete) => Some(Some(vec![delete.target])),
             Self::Merge(merge) => Some(Some(vec![merge.target])),
             Self::Parts(bound) => {
-                let all =
-                    bound.parts.iter().map(|part| &part.statement).chain([bound.main.as_ref()]);
-                let written: Vec<Option<Vec<Oid>>> = all.filter_map(Self::written_tables).collect();
-                (!written.is_empty()).then(|| {
-                    written.into_iter().collect::<Option<Vec<_>>>().map(|tables| tables.concat())
-                })
+                written_by(bound.parts.iter().map(|part| &part.statement).chain([&*bound.main]))
             }
+            Self::Rules(rules) => written_by(rules.steps.iter()).or(Some(Some(Vec::new()))),
             Self::Explain { analyze: true, statement, .. } => statement.written_tables(),
             Self::Utility(_) => Some(None),
             _ => None,
         }
     }
+}
+
+/// [`BoundStatement::written_tables`] of several statements together.
+fn written_by<'a>(all: impl Iterator<Item = &'a BoundStatement>) -> Option<Option<Vec<Oid>>> {
+    let written: Vec<Option<Vec<Oid>>> = all.filter_map(BoundStatement::written_tables).collect();
+    (!written.is_empty())
+        .then(|| written.into_iter().collect::<Option<Vec<_>>>().map(|tables| tables.concat()))
 }
 
 /// A statement, bound. Statements without expressions stay as the parser left them: whoever
@@ -353,8 +395,11 @@ pub enum BoundStatement {
     Delete(Box<BoundDelete>),
     Merge(Box<BoundMerge>),
     Parts(Box<BoundParts>),
+    Rules(Box<BoundRules>),
     /// EXPLAIN of a statement.
     Explain {
+        /// GENERIC_PLAN: the statement may have parameters without values.
+        is_generic: bool,
         analyze: bool,
         verbose: bool,
         format: ExplainFormat,

@@ -41,7 +41,7 @@ use settings::ActiveSettings;
 use syntax::position::Span;
 use syntax::variables::Names;
 
-use crate::accesses::Accesses;
+use crate::accesses::{AccessKind, Accesses};
 use crate::bound::{BoundLocking, BoundPart};
 use crate::schema::{CatalogView, ViewInfo};
 
@@ -105,6 +105,9 @@ pub(crate) struct Binder<'a> {
     pub(crate) steps_left: Cell<usize>,
     /// How often a WITH query, or a query inside a view, has been bound.
     pub(crate) expansions: Cell<usize>,
+    /// The rules whose actions are being bound, the innermost last: the relation, its change, and
+    /// the rows that are `old` and `new`.
+    pub(crate) rules: RefCell<Vec<(common::ids::Oid, AccessKind, scope::Source)>>,
 }
 
 /// A part that is bound in several ways to find out what it means, with such parts inside, takes
@@ -150,6 +153,7 @@ impl<'a> Binder<'a> {
             with_row_keys: Cell::new(false),
             steps_left: Cell::new(STEPS_MAX + length),
             expansions: Cell::new(0),
+            rules: RefCell::default(),
         }
     }
 

@@ -174,6 +174,7 @@ impl Deparser<'_> {
         });
         let items = items.collect();
         let level = Level {
+            is_bare: false,
             env: &Environment::new(&scope, None, None, BY_ITSELF),
             items,
             outer: None,
@@ -246,6 +247,9 @@ struct Level<'e> {
     outer: Option<&'e Level<'e>>,
     /// Names that items of queries inside must not have.
     taken: Vec<String>,
+    /// Whether its own expressions name columns without their table, as PostgreSQL 18 writes the
+    /// outermost query over one table.
+    is_bare: bool,
 }
 
 /// What surrounds a query.

@@ -364,6 +364,12 @@ impl Binder<'_> {
                 self.note_location(&value.expr, ident.span, env);
                 Ok(value)
             }
+            // It is no keyword, so that it stays usable as a name.
+            None if name == "system_user" => {
+                let setting = Tree::call("current_setting", [Tree::string("partita.system_user")]);
+                let is_known = setting.clone().binary("<>", Tree::string(""));
+                self.expression(&Tree::when(is_known, setting, None), env)
+            }
             None => self.whole_row(name, env)?.ok_or_else(|| self.missing_column(None, name, env)),
         }
     }

@@ -11,6 +11,7 @@
 //! | `query` | SELECT, set operations, WITH, cursors |
 //! | `view` | views in FROM, and as targets of DML |
 //! | `dml` | INSERT, UPDATE, DELETE, MERGE |
+//! | [`rules`] | the statements that rules add to a change, or put in its place |
 //! | `security` | privileges, row-level security, security barriers |
 //! | [`pinning`] | makes the text of a stored definition independent of session settings |
 //! | [`deparse`] | prints stored definitions as PostgreSQL does |
@@ -46,6 +47,7 @@ pub mod given_rows;
 pub mod incremental;
 pub mod pinning;
 mod query;
+pub mod rules;
 pub mod schema;
 mod security;
 mod statement;

@@ -6,8 +6,11 @@ use common::collations::Collation;
 use common::error::Report;
 use common::ids::{Oid, REFERENCE};
 use common::types::SqlType;
+use common::version::PostgresVersion;
 use datafusion::logical_expr::TableSource;
 use functions::context::SessionSettings;
+
+use crate::accesses::AccessKind;
 
 /// A column of a relation, as SQL sees it.
 #[derive(Clone, Debug)]
@@ -74,7 +77,22 @@ pub struct ViewInfo {
     pub is_incremental: bool,
 }
 
-/// Which changes of a view its INSTEAD OF triggers carry out.
+impl ViewInfo {
+    /// One without options.
+    pub fn new(query: String, uses: Vec<ViewUse>) -> Self {
+        Self {
+            query,
+            uses,
+            check_option: None,
+            instead: InsteadOf::default(),
+            is_populated: true,
+            is_barrier: false,
+            is_incremental: false,
+        }
+    }
+}
+
+/// Which changes of a view its INSTEAD OF triggers or its rules carry out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct InsteadOf {
     pub insert: bool,
@@ -160,10 +178,44 @@ pub struct RowPolicy {
     pub check: Option<Arc<ViewInfo>>,
 }
 
+/// A rule of a relation.
+#[derive(Clone, Debug)]
+pub struct RuleInfo {
+    pub is_instead: bool,
+    /// SQL text of `SELECT WHERE condition`.
+    pub condition: Option<String>,
+    pub actions: Vec<RuleAction>,
+    pub uses: Vec<ViewUse>,
+}
+
+/// What a rule does.
+#[derive(Clone, Debug)]
+pub enum RuleAction {
+    /// SQL text, as that of a view.
+    Statement(String),
+    Notify {
+        channel: String,
+        payload: String,
+    },
+}
+
 /// A catalog at one version.
 pub trait CatalogView: Send + Sync {
     /// The relation of that name in that schema.
     fn relation(&self, schema: &str, name: &str) -> Option<Arc<RelationInfo>>;
+    /// A system relation with the columns that it has in a version; [`Self::relation`] has 15's.
+    fn system_relation(
+        &self,
+        schema: &str,
+        name: &str,
+        _version: PostgresVersion,
+    ) -> Option<Arc<RelationInfo>> {
+        self.relation(schema, name)
+    }
+    /// The rules that apply to a change of a relation, in order.
+    fn rules(&self, _relation: Oid, _change: AccessKind, _is_replica: bool) -> Vec<RuleInfo> {
+        Vec::new()
+    }
     /// The policies of a table that count for the current user, or for the owner of the view
     /// through which it is read; `None` where none does. 42501 when they are not to be applied.
     fn row_security(

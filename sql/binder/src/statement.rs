@@ -84,7 +84,13 @@ impl Binder<'_> {
             Statement::Explain { options, statement } => {
                 let (analyze, verbose, format) = explain_options(options)?;
                 let statement = Box::new(self.statement(statement)?);
-                BoundStatement::Explain { analyze, verbose, format, statement }
+                BoundStatement::Explain {
+                    analyze,
+                    verbose,
+                    format,
+                    is_generic: is_generic(options)?,
+                    statement,
+                }
             }
             other => {
                 if let Statement::CreateTable(create) = other {
@@ -120,11 +126,30 @@ fn explain_options(options: &[CommandOption]) -> Result<(bool, bool, ExplainForm
             "analyze" => analyze = option.flag()?,
             "verbose" => verbose = option.flag()?,
             "format" => format = explain_format(option.value.as_deref())?,
-            "costs" | "settings" | "buffers" | "wal" | "timing" | "summary" => _ = option.flag()?,
+            "costs" | "settings" | "buffers" | "wal" | "timing" | "summary" | "memory" => {
+                _ = option.flag()?
+            }
+            "generic_plan" | "serialize" => {}
             _ => return Err(option.unrecognized("EXPLAIN").into()),
         }
     }
-    Ok((analyze, verbose, format))
+    let invalid = |message: &str| Err(BindError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    if is_generic(options)? && analyze {
+        return invalid("EXPLAIN options ANALYZE and GENERIC_PLAN cannot be used together");
+    }
+    let serialize = options.iter().rfind(|it| it.name == "serialize").map(|it| it.value.as_deref());
+    match serialize.map(|it| it.unwrap_or("text")) {
+        Some("text" | "binary") if !analyze => invalid("EXPLAIN option SERIALIZE requires ANALYZE"),
+        None | Some("text" | "binary" | "none" | "off") => Ok((analyze, verbose, format)),
+        Some(other) => {
+            invalid(&format!("unrecognized value for EXPLAIN option \"serialize\": \"{other}\""))
+        }
+    }
+}
+
+fn is_generic(options: &[CommandOption]) -> Result<bool> {
+    let option = options.iter().rfind(|it| it.name == "generic_plan");
+    Ok(option.map(CommandOption::flag).transpose()? == Some(true))
 }
 
 fn explain_format(given: Option<&str>) -> Result<ExplainFormat> {

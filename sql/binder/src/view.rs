@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use common::ids::{Oid, REFERENCE};
 use common::sqlstate::SqlState;
+use common::version::PostgresVersion;
 use datafusion::logical_expr::LogicalPlan;
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::resolve;
@@ -20,7 +21,7 @@ use crate::context::Binder;
 use crate::context::relation::Output;
 use crate::context::scope::{ADDED_LATER, ScopeColumn, ScopeTable};
 use crate::error::{BindError, Result};
-use crate::schema::{CatalogView, RelationInfo, ViewInfo};
+use crate::schema::{CatalogView, RelationInfo, RelationKind, ViewInfo};
 
 /// How deep views may stand in views.
 const NESTING_MAX: usize = 64;
@@ -72,6 +73,27 @@ impl Binder<'_> {
         let plan =
             if view.is_barrier { self.security_barrier(relation.plan)? } else { relation.plan };
         Ok((plan, table))
+    }
+
+    /// A system relation with the columns of the session's version of PostgreSQL. In a view it
+    /// keeps those that it had for the view's creator.
+    pub(crate) fn in_version(&self, info: Arc<RelationInfo>) -> Arc<RelationInfo> {
+        if info.kind != RelationKind::SystemView {
+            return info;
+        }
+        let views = self.views.borrow();
+        let used =
+            views.last().and_then(|view| view.uses.iter().find(|it| it.relation == info.oid));
+        if used.is_none() && self.settings.version == PostgresVersion::V15 {
+            return info;
+        }
+        let later = self.view.system_relation(&info.schema, &info.name, PostgresVersion::V18);
+        let is_meant = |later: &Arc<RelationInfo>| {
+            used.is_none_or(|used| {
+                used.columns.iter().map(|it| &it.1).eq(later.columns.iter().map(|it| &it.name))
+            })
+        };
+        later.filter(is_meant).unwrap_or(info)
     }
 
     /// Gives a relation that a view's text names the names that it had when the view was made.

@@ -30,13 +30,8 @@ pub fn scalar_named(name: &str) -> Option<Scalar> {
 
 /// The error for a name that means no type.
 pub fn unknown(name: &str) -> Report {
-    /// Types that PostgreSQL has.
-    const MISSING: [&str; 2] = ["xml", "aclitem"];
-    let element = name.trim_end_matches("[]");
-    if let Some(missing) =
-        MISSING.iter().find(|it| **it == element.trim_start_matches("pg_catalog."))
-    {
-        return Report::unsupported(format!("the type {missing}"));
+    if name.trim_end_matches("[]").trim_start_matches("pg_catalog.") == "aclitem" {
+        return Report::unsupported("the type aclitem");
     }
     Report::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
         .with_kind(ErrorKind::UndefinedType)

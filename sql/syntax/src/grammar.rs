@@ -19,3 +19,4 @@ pub(crate) mod operators;
 mod queries;
 mod type_names;
 mod windows;
+mod xml;

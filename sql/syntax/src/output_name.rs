@@ -1,7 +1,6 @@
 //! The names that PostgreSQL gives to output columns without an alias.
 
-use crate::ast::Special;
-use crate::ast::{Body, Expr, Kind, Output, Query, Step};
+use crate::ast::{Body, Expr, Kind, Output, Query, Special, Step};
 
 /// The name of an expression's column.
 pub fn of(expr: &Expr) -> &str {
@@ -18,6 +17,8 @@ fn strong(expr: &Expr) -> Option<&str> {
     match &expr.kind {
         Kind::Column(name) | Kind::Star(name) => name.0.last().map(|last| last.name.as_str()),
         Kind::Call(call) => Some(call.name.last()),
+        Kind::Special(Special::Xml(function), _) => Some(function.names().0),
+
         Kind::Special(special, _) if *special != Special::IsJson => Some(special.function()),
         Kind::SessionValue(name, _) => Some(name),
         Kind::Subquery(query) => query_name(query),

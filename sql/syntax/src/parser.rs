@@ -154,11 +154,6 @@ impl<'a> Parser<'a> {
         tokens.split(' ').enumerate().all(|(ahead, token)| self.text(ahead) == token)
     }
 
-    /// Fails with 0A000 and the name of a feature, if the tokens that begin it come next.
-    pub(crate) fn refuse(&self, tokens: &str, feature: &str) -> Parsed<()> {
-        if self.is(tokens) { Err(self.span().locate(Report::unsupported(feature))) } else { Ok(()) }
-    }
-
     /// Takes all of these tokens, or none.
     pub(crate) fn take(&mut self, tokens: &str) -> bool {
         let found = self.is(tokens);

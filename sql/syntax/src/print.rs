@@ -7,6 +7,7 @@ mod dml;
 mod expressions;
 mod json;
 mod queries;
+mod xml;
 
 use std::fmt::{self, Display, Formatter};
 

@@ -4,6 +4,7 @@
 //! | module | statements |
 //! | --- | --- |
 //! | `relation`, [`view`], [`user_type`], [`trigger`], [`statistics`] | CREATE and ALTER of these |
+//! | [`rule`], [`event_trigger`] | as named |
 //! | [`object`] | schemas; DROP and COMMENT of objects that a name identifies |
 //! | [`role`], [`grant`], [`policy`] | roles, owners, privileges and row security |
 //! | [`routine`], [`aggregate`], [`operator_and_cast`] | functions, procedures, CALL and DO |
@@ -14,6 +15,7 @@ pub mod aggregate;
 pub mod copy;
 pub mod cursor;
 pub mod database;
+pub mod event_trigger;
 pub mod extension;
 pub mod grant;
 pub mod maintenance;
@@ -25,6 +27,7 @@ pub mod publication;
 mod relation;
 pub mod role;
 pub mod routine;
+pub mod rule;
 
 pub mod session;
 pub mod setting;
@@ -145,6 +148,8 @@ pub enum Statement {
     /// Of a type, a domain or a collation.
     Type(Box<TypeStatement>),
     Trigger(TriggerStatement),
+    Rule(Box<rule::RuleStatement>),
+    EventTrigger(Box<event_trigger::EventTriggerStatement>),
     /// Of roles, owners, privileges and policies.
     Role(Box<RoleStatement>),
     Statistics(Box<StatisticsStatement>),
@@ -172,11 +177,10 @@ enum Verb {
 }
 
 /// Kinds of object that PostgreSQL has and Partita lacks.
-const MISSING_OBJECTS: [&str; 19] = [
+const MISSING_OBJECTS: [&str; 17] = [
     "access method",
     "conversion",
     "default conversion",
-    "event trigger",
     "foreign data wrapper",
     "foreign table",
     "language",
@@ -184,7 +188,6 @@ const MISSING_OBJECTS: [&str; 19] = [
     "operator class",
     "operator family",
     "procedural language",
-    "rule",
     "server",
     "tablespace",
     "text search parser",
@@ -268,7 +271,9 @@ fn about_object(parser: &mut Parser<'_>, verb: Verb) -> Parsed<Statement> {
         (Verb::Create | Verb::Alter | Verb::Drop, _) if is_trigger => {
             Statement::Trigger(trigger::parse(parser, verb, or_replace)?)
         }
+        (_, "rule") => Statement::Rule(Box::new(rule::parse(parser, verb, or_replace)?)),
         _ if or_replace => create_relation(parser, true)?,
+        (_, "event") => Statement::EventTrigger(Box::new(event_trigger::parse(parser, verb)?)),
         (_, "operator" | "cast") => operator_and_cast::parse(parser, verb)?,
         (_, "database") => Statement::Database(database::parse(parser, verb)?),
         (_, "statistics") => Statement::Statistics(Box::new(statistics::parse(parser, verb)?)),

@@ -41,7 +41,7 @@ impl BaseFiles {
     pub(crate) fn offline(disk: Arc<dyn Disk>, data_directory: &Path, id: u64) -> Self {
         let (directory, columns) = (
             data_directory.join(directory::BASE),
-            ColumnCache::new(0, 0, &common::spare_memory::SPARE),
+            ColumnCache::new(0, 0, &common::machine::spare_memory::SPARE),
         );
         Self {
             disk,

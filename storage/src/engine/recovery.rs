@@ -59,7 +59,7 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
     let columns = ColumnCache::new(
         options.column_cache_bytes,
         options.column_block_rows,
-        &common::spare_memory::SPARE,
+        &common::machine::spare_memory::SPARE,
     );
     let bases = BaseFiles {
         page_bytes: options.page_bytes(),

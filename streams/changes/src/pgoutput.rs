@@ -76,8 +76,8 @@ impl PgOutput {
                 _ => return Err(invalid(format!("unrecognized pgoutput option: {name}"))),
             }
         }
-        if !(1..=3_u32).contains(&version) {
-            let message = format!("client sent proto_version={version} but we support 1 to 3");
+        if !(1..=4_u32).contains(&version) {
+            let message = format!("client sent proto_version={version} but we support 1 to 4");
             return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         if publications.is_empty() {

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::client::{Address, Client};
-use crate::postgres::program;
+use crate::postgres::{newer_programs, program};
 use crate::process::Process;
 
 /// Begins the line of a logic test whose dump PostgreSQL cannot restore to the same either; the
@@ -69,11 +69,13 @@ pub fn run_script(address: &Address, file: &Path) -> Result<(), String> {
     })
 }
 
-/// Runs one of PostgreSQL's client programs on a database.
+/// Runs one of PostgreSQL's client programs on a database, in the version that this reports.
 pub fn run(name: &str, address: &Address, arguments: &[&str]) -> Result<(), String> {
     let log = tempfile::NamedTempFile::new().unwrap();
+    let is_newer = query(address, "SHOW server_version")?.concat().starts_with("18.");
+    let program = if is_newer { newer_programs().join(name) } else { program(name) };
     let mut process = Process::start(
-        Command::new(program(name)).args(["-d", &address.dsn()]).args(arguments),
+        Command::new(program).args(["-d", &address.dsn()]).args(arguments),
         log.path(),
     );
     match process.wait_or_kill(PROGRAM_LIMIT) {

@@ -270,10 +270,16 @@ fn conversations_are_as_with_postgresql() {
 fn a_later_protocol_is_negotiated_down() {
     let (partita, _directory) = start();
     let mut raw = Raw::connect(partita.address().port);
-    raw.write(&message(0, b"\0\x03\0\x02user\0postgres\0_pq_.new\0on\0\0")[1..]);
+    raw.write(&message(0, b"\0\x03\0\x07user\0postgres\0_pq_.new\0on\0\0")[1..]);
     let answers = raw.until_ready();
-    assert_eq!(answers[0], Message { kind: 'v', body: b"\0\x03\0\0\0\0\0\x01_pq_.new\0".to_vec() });
+    assert_eq!(
+        answers[0],
+        Message { kind: 'v', body: b"\0\x03\0\x02\0\0\0\x01_pq_.new\0".to_vec() }
+    );
     assert_eq!(answers.last().unwrap().kind, 'Z');
+    let mut raw = Raw::connect(partita.address().port);
+    raw.write(&message(0, b"\0\x03\0\x02user\0postgres\0\0")[1..]);
+    assert_eq!(raw.until_ready()[0].kind, 'R');
 }
 
 #[test]

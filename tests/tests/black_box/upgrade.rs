@@ -11,7 +11,7 @@ use tests::process::{Process, Signal};
 
 use crate::replication::{await_rows, run};
 
-pub(crate) const FORMATS: [&str; 11] = [
+pub(crate) const FORMATS: [&str; 12] = [
     "format-1",
     "format-2",
     "format-3",
@@ -23,6 +23,7 @@ pub(crate) const FORMATS: [&str; 11] = [
     "format-9",
     "format-10",
     "format-11",
+    "format-12",
 ];
 
 fn fixtures() -> PathBuf {

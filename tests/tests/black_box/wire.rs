@@ -279,6 +279,28 @@ fn copy_skips_rows_with_bad_values_on_request_and_nothing_else() {
 }
 
 #[test]
+fn copy_takes_a_marker_for_the_default() {
+    let (server, directory) = (Server::start(), tempfile::tempdir().unwrap());
+    let mut client = server.connect();
+    client.execute("CREATE TABLE marked (a serial, b text DEFAULT 'usual', c int)").unwrap();
+    let mut copy = |data: &str, options: &str| {
+        let file = directory.path().join("rows");
+        std::fs::write(&file, data).unwrap();
+        match client.execute(&format!("COPY marked FROM '{}' ({options})", file.display())) {
+            Ok(answer) => answer.count().to_string(),
+            Err(ClientError::Server(report)) => report.code,
+            Err(other) => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(copy("?,?,1\n?,\"?\",2\n", "FORMAT csv, DEFAULT '?'"), "2");
+    assert_eq!(copy("9\t\\D\t3\n", r"DEFAULT '\D'"), "1");
+    assert_eq!(copy("1,x,?\n", "FORMAT csv, DEFAULT '?'"), "22P04");
+    assert_eq!(copy("", "FORMAT csv, DEFAULT ''"), "0A000");
+    let all = client.execute("SELECT string_agg(marked::text, '' ORDER BY c) FROM marked").unwrap();
+    assert_eq!(all.rows[0][0].as_deref(), Some("(1,usual,1)(2,?,2)(9,usual,3)"));
+}
+
+#[test]
 fn a_bound_parameter_of_the_wrong_length_is_refused() {
     let server = Server::start();
     for (length, code) in [(3, b"C08P01"), (5, b"C22P03")] {

@@ -31,6 +31,7 @@ use tests::logic::{Engine, dump, run_file, update_file};
 use tests::nodes::Nodes;
 use tests::partita::Partita;
 use tests::pending::{Pending, pending};
+use tests::postgres::{Postgres, newer_programs};
 use tests::sqlite_corpus;
 
 use crate::{files, postgres};
@@ -43,6 +44,9 @@ const DUMPED: u32 = 3;
 const FALLBACK: &str = "plan_fallback";
 /// The directory of what PostgreSQL does not have.
 const PARTITA_ONLY: &str = "partita/";
+
+/// The directory whose files run on PostgreSQL 18, and on a Partita that reports that version.
+const VERSION_18: &str = "version_18/";
 
 /// Directories whose files place their rows themselves, or show the order in which triggers,
 /// policies and cursors meet them.
@@ -64,15 +68,14 @@ pub(crate) fn suite() -> Vec<Trial> {
 }
 
 fn updates(files: &BTreeMap<String, PathBuf>) -> Vec<Trial> {
-    let on_postgres = files.iter().filter(|(name, _)| !name.starts_with(PARTITA_ONLY));
+    let shared = files.iter().filter(|(name, _)| !name.starts_with(PARTITA_ONLY));
     let update = |(name, path): (&String, &PathBuf)| {
         let (name, path) = (name.clone(), path.clone());
         Trial::test(format!("update::{name}"), move || {
-            let address = postgres().create_database(&name);
-            Ok(update_file(&path, &address)?)
+            Ok(on_postgres(&name, |address| update_file(&path, address))?)
         })
     };
-    on_postgres.map(update).collect()
+    shared.map(update).collect()
 }
 
 fn trials(files: BTreeMap<String, PathBuf>) -> Vec<Trial> {
@@ -99,11 +102,26 @@ fn trials(files: BTreeMap<String, PathBuf>) -> Vec<Trial> {
     trials
 }
 
+/// Runs something in a new database of the PostgreSQL that a file is for.
+fn on_postgres<T>(name: &str, run: impl FnOnce(&Address) -> T) -> T {
+    if !name.starts_with(VERSION_18) {
+        return run(&postgres().create_database(name));
+    }
+    let newer = Postgres::start_with(|program| newer_programs().join(program), &[]);
+    run(&newer.create_database(name))
+}
+
+/// Makes a server report the version that a file is for.
+fn choose_version(path: &Path, address: &Address) {
+    if is_below(path, &[VERSION_18]) {
+        dump::query(address, "ALTER SYSTEM SET partita.postgres_version = 18").unwrap();
+    }
+}
+
 fn postgres_trial(name: &str, path: PathBuf) -> Trial {
     let database = name.to_owned();
     Trial::test(format!("postgresql::{name}"), move || {
-        let address = postgres().create_database(&database);
-        passed(&run_file(&path, &address, Engine::Postgresql))
+        passed(&on_postgres(&database, |address| run_file(&path, address, Engine::Postgresql)))
     })
 }
 
@@ -120,6 +138,8 @@ fn replicated_trial(name: &str, path: PathBuf, known: usize) -> Trial {
         for _ in 0..REPLICATED_ATTEMPTS {
             let directory = tempfile::Builder::new().prefix("partita-tests-").tempdir().unwrap();
             let nodes = Nodes::new(directory.path()).grown_to(3);
+            choose_version(&path, nodes.address(2));
+
             differences = run_file(&path, nodes.address(2), engine(&path, 3));
             if !differences.iter().any(|difference| difference.contains("40001")) {
                 break;
@@ -215,6 +235,8 @@ fn on_partita(
     let executor = forced_executor()
         .or((workers > 1).then_some("batch"))
         .filter(|_| !is_below(path, &[PARTITA_ONLY]));
+    choose_version(path, partita.address());
+
     let mut differences = run(&Address { executor, ..partita.address().clone() })?;
     let fallbacks =
         std::fs::read_to_string(directory.path().join("log")).unwrap().matches(FALLBACK).count();

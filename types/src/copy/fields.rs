@@ -33,6 +33,8 @@ impl Splitter<'_> {
             let field = &line[from..to];
             let span = if field == null {
                 Span::Null
+            } else if self.is_default(field) {
+                Span::Default
             } else if unescape {
                 let start = self.unescaped.len();
                 unescape_text(field, self.unescaped);
@@ -46,6 +48,10 @@ impl Splitter<'_> {
             }
             from = to + 1;
         }
+    }
+
+    fn is_default(&self, field: &[u8]) -> bool {
+        self.options.default.as_ref().is_some_and(|marker| marker.as_bytes() == field)
     }
 
     pub(super) fn csv(&mut self) -> Result<(), ValueError> {
@@ -71,6 +77,9 @@ impl Splitter<'_> {
         let step = memchr2(delimiter, quote, rest);
         if step.is_none_or(|at| rest[at] == delimiter) {
             let to = from + step.unwrap_or(rest.len());
+            if self.is_default(&line[from..to]) {
+                return Ok((Span::Default, to));
+            }
             let is_null = &line[from..to] == null && !flag(&self.options.force_not_null);
             return Ok((if is_null { Span::Null } else { Span::Plain(from, to) }, to));
         }
@@ -79,7 +88,7 @@ impl Splitter<'_> {
             None => self.quoted(from)?,
         };
         let bytes = match span {
-            Span::Null => return Ok((span, to)),
+            Span::Null | Span::Default => return Ok((span, to)),
             Span::Plain(a, b) => &line[a..b],
             Span::Unescaped(a, b) => &self.unescaped[a..b],
         };

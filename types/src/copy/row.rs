@@ -8,6 +8,7 @@ use crate::text::utf8::read_text;
 /// Where a field of a row is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Span {
+    Default,
     Null,
     /// In the row as it came.
     Plain(usize, usize),
@@ -35,11 +36,16 @@ impl<'a> CopyRow<'a> {
         self.spans.is_empty()
     }
 
+    /// Whether a field is the marker of the option DEFAULT.
+    pub fn is_default(&self, field: usize) -> bool {
+        matches!(self.spans.get(field), Some(Span::Default))
+    }
+
     /// The bytes of a field; `None` for NULL and for a field that is not there.
     #[inline]
     pub fn bytes(&self, field: usize) -> Option<&'a [u8]> {
         match self.spans.get(field)? {
-            Span::Null => None,
+            Span::Null | Span::Default => None,
             Span::Plain(from, to) => self.line.get(*from..*to),
             Span::Unescaped(from, to) => self.unescaped.get(*from..*to),
         }

@@ -89,6 +89,22 @@ fn count_from_one(year: i64, length: i64) -> i64 {
     year_for_people((year - 1).div_euclid(length) + 1)
 }
 
+/// Whether an infinite interval has the field.
+fn grows_with_interval(found: Field) -> bool {
+    matches!(
+        found,
+        Field::Epoch
+            | Field::Unit(
+                Unit::Hour
+                    | Unit::Day
+                    | Unit::Year
+                    | Unit::Decade
+                    | Unit::Century
+                    | Unit::Millennium
+            )
+    )
+}
+
 /// `extract(field from value)`; `None` is NULL: a field that an infinite value does not have.
 pub fn extract(
     name: &str,
@@ -128,7 +144,14 @@ pub fn extract(
             of_timetz(found, value).map(Some).ok_or_else(|| not_supported(&lower, scalar))
         }
         Datum::Interval(span) => {
-            of_interval(found, *span).map(Some).ok_or_else(|| not_supported(&lower, scalar))
+            let value = of_interval(found, *span).ok_or_else(|| not_supported(&lower, scalar))?;
+            Ok(match span.infinite_sign() {
+                None => Some(value),
+                Some(_) if !grows_with_interval(found) => None,
+                Some(is_positive) => {
+                    Some(if is_positive { Numeric::Infinity } else { Numeric::NegativeInfinity })
+                }
+            })
         }
         _ => Err(not_recognized(&lower, scalar)),
     }
@@ -298,9 +321,11 @@ impl FieldReader {
         known.then_some(reader)
     }
 
-    /// Whether an infinite value's field is infinite; the other fields are NULL then. Intervals and
-    /// times are finite.
+    /// Whether an infinite value's field is infinite; the other fields are NULL then.
     pub fn grows(self) -> bool {
+        if self.ty == Scalar::Interval {
+            return grows_with_interval(self.field);
+        }
         matches!(self.ty, Scalar::Date | Scalar::Timestamp | Scalar::Timestamptz)
             && matches!(of_infinity(self.field, true, false), Some(Some(_)))
     }

@@ -2,6 +2,7 @@
 //! downwards.
 
 use common::interval::Interval;
+use common::sqlstate::SqlState;
 
 use crate::datetime::calendar::{DAY, HOUR, MINUTE, SECOND};
 use crate::datetime::interval_text::out_of_range;
@@ -10,8 +11,28 @@ use crate::error::ValueError;
 const DAYS_IN_MONTH: i32 = 30;
 const SECONDS_IN_DAY: f64 = 86_400.0;
 
+fn is_finite(span: &Interval) -> bool {
+    span.infinite_sign().is_none()
+}
+
+/// Of terms with these infinite signs: `None` if both are finite, and then the sum's sign unless
+/// they contradict each other.
+pub(crate) fn infinite_sum(a: Option<bool>, b: Option<bool>) -> Option<Option<bool>> {
+    a.or(b).map(|sign| (b != Some(!sign)).then_some(sign))
+}
+
+/// The interval, for what cannot be done with an infinite one.
+pub fn finite(span: Interval, message: &str) -> Result<Interval, ValueError> {
+    Some(span)
+        .filter(is_finite)
+        .ok_or_else(|| ValueError::new(SqlState::DATETIME_FIELD_OVERFLOW, message))
+}
+
 /// `a + b`.
 pub fn add(a: Interval, b: Interval) -> Result<Interval, ValueError> {
+    if let Some(sum) = infinite_sum(a.infinite_sign(), b.infinite_sign()) {
+        return sum.map(Interval::infinity).ok_or_else(out_of_range);
+    }
     let sum = || {
         Some(Interval {
             months: a.months.checked_add(b.months)?,
@@ -19,11 +40,14 @@ pub fn add(a: Interval, b: Interval) -> Result<Interval, ValueError> {
             micros: a.micros.checked_add(b.micros)?,
         })
     };
-    sum().ok_or_else(out_of_range)
+    sum().filter(is_finite).ok_or_else(out_of_range)
 }
 
 /// `a - b`.
 pub fn sub(a: Interval, b: Interval) -> Result<Interval, ValueError> {
+    if let Some(sum) = infinite_sum(a.infinite_sign(), b.infinite_sign().map(|sign| !sign)) {
+        return sum.map(Interval::infinity).ok_or_else(out_of_range);
+    }
     let difference = || {
         Some(Interval {
             months: a.months.checked_sub(b.months)?,
@@ -31,7 +55,7 @@ pub fn sub(a: Interval, b: Interval) -> Result<Interval, ValueError> {
             micros: a.micros.checked_sub(b.micros)?,
         })
     };
-    difference().ok_or_else(out_of_range)
+    difference().filter(is_finite).ok_or_else(out_of_range)
 }
 
 /// `-a`.
@@ -53,6 +77,14 @@ pub fn div(a: Interval, divisor: f64) -> Result<Interval, ValueError> {
 }
 
 fn scaled(a: Interval, scale: impl Fn(f64) -> f64) -> Result<Interval, ValueError> {
+    if let Some(is_positive) = a.infinite_sign() {
+        let product = scale(if is_positive { f64::INFINITY } else { f64::NEG_INFINITY });
+        return if product.is_nan() {
+            Err(out_of_range())
+        } else {
+            Ok(Interval::infinity(product > 0.0))
+        };
+    }
     let whole = |value: f64| -> Result<i32, ValueError> {
         let fits = value > f64::from(i32::MIN) - 1.0 && value < f64::from(i32::MAX) + 1.0;
         if fits { Ok(value as i32) } else { Err(out_of_range()) }
@@ -80,12 +112,18 @@ fn scaled(a: Interval, scale: impl Fn(f64) -> f64) -> Result<Interval, ValueErro
 
 /// `justify_hours`: 24 hours are a day.
 pub fn justify_hours(a: Interval) -> Result<Interval, ValueError> {
+    if !is_finite(&a) {
+        return Ok(a);
+    }
     let (days, micros) = carry(i128::from(a.days) * i128::from(DAY) + i128::from(a.micros), DAY)?;
     Ok(Interval { days, micros, ..a })
 }
 
 /// `justify_days`: 30 days are a month.
 pub fn justify_days(a: Interval) -> Result<Interval, ValueError> {
+    if !is_finite(&a) {
+        return Ok(a);
+    }
     let (months, days) = carry(
         i128::from(a.months) * i128::from(DAYS_IN_MONTH) + i128::from(a.days),
         i64::from(DAYS_IN_MONTH),
@@ -95,6 +133,9 @@ pub fn justify_days(a: Interval) -> Result<Interval, ValueError> {
 
 /// `justify_interval`: both, and one sign for all.
 pub fn justify_interval(a: Interval) -> Result<Interval, ValueError> {
+    if !is_finite(&a) {
+        return Ok(a);
+    }
     const MONTH: i64 = DAYS_IN_MONTH as i64 * DAY;
     let total = |micros: i64| {
         i128::from(a.months) * i128::from(MONTH)

@@ -65,6 +65,11 @@ pub(crate) fn out_of_range() -> ValueError {
 /// Reads an interval. `typmod` is the type's modifier (-1 for none); it also determines what a
 /// number without a unit means.
 pub fn parse(text: &str, typmod: i32, style: IntervalStyle) -> Result<Interval, ValueError> {
+    let word = text.trim_ascii();
+    if word.strip_prefix(['+', '-']).unwrap_or(word).eq_ignore_ascii_case("infinity") {
+        return Ok(Interval::infinity(!word.starts_with('-')));
+    }
+
     let range = if typmod < 0 { RANGE_FULL } else { (typmod >> 16) & RANGE_FULL };
     let context = terms::Context {
         default_unit: default_unit(range),
@@ -86,7 +91,7 @@ pub fn parse(text: &str, typmod: i32, style: IntervalStyle) -> Result<Interval, 
 
 /// Drops fields that the modifier leaves out, and rounds the seconds.
 pub fn apply_typmod(value: Interval, typmod: i32) -> Result<Interval, ValueError> {
-    if typmod < 0 {
+    if typmod < 0 || value.infinite_sign().is_some() {
         return Ok(value);
     }
     let mut value = value;

@@ -116,6 +116,10 @@ pub fn date_trunc_tz(name: &str, timestamp: i64, time_zone: TimeZone) -> Result<
 pub fn date_trunc_interval(name: &str, span: Interval) -> Result<Interval, ValueError> {
     let lower = name.to_ascii_lowercase();
     let (_, to) = trunc_unit(name, Scalar::Interval)?;
+
+    if span.infinite_sign().is_some() {
+        return Ok(span);
+    }
     let months = |unit: i32| Interval { months: span.months / unit * unit, days: 0, micros: 0 };
     let clock = |unit: i64| Interval { micros: span.micros / unit * unit, ..span };
     Ok(match to {

@@ -106,7 +106,7 @@ pub fn timestamptz_to_char(
 
 /// `to_char(interval, text)`; `None` is NULL: for an empty template.
 pub fn interval_to_char(span: Interval, template: &str) -> Result<Option<String>, ValueError> {
-    if template.is_empty() {
+    if template.is_empty() || span.infinite_sign().is_some() {
         return Ok(None);
     }
     write(&Fields::of_interval(span), template).map(Some)

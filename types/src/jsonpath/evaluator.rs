@@ -11,6 +11,7 @@
 use std::borrow::Cow;
 
 use bigdecimal::ToPrimitive;
+use common::error::SqlError;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
 use common::tasks::interrupt;
@@ -39,6 +40,15 @@ type Truth = Option<bool>;
 
 fn error(sqlstate: SqlState, message: impl Into<String>) -> Stop {
     Stop::Error(ValueError::new(sqlstate, message))
+}
+
+/// The need for a time zone is never suppressed.
+fn stop_of(error: ValueError) -> Stop {
+    if error.sqlstate() == SqlState::FEATURE_NOT_SUPPORTED {
+        Stop::Fatal(error)
+    } else {
+        Stop::Error(error)
+    }
 }
 
 /// `None` for an error that a predicate suppresses.
@@ -279,6 +289,10 @@ impl<'a> Evaluator<'a> {
             (Step::Datetime(template), json) => {
                 items::datetime(json, template.as_deref()).map_err(Stop::Error)?
             }
+            (Step::Convert(to, modifiers), json) => {
+                to.apply(json, modifiers, self.time_zone).map_err(stop_of)?
+            }
+
             (Step::Method(Method::Type), json) => type_of(json),
             (Step::Method(Method::Size), Json::Array(elements)) => number(elements.len() as i64),
             (Step::Method(Method::Size), _) if self.is_lax => number(1_i64),

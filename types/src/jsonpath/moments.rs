@@ -74,6 +74,19 @@ impl Moment {
         }
     }
 
+    /// The zone for a conversion that needs one.
+    pub(super) fn zone_for(self, to: &str, zone: Option<TimeZone>) -> Result<TimeZone, ValueError> {
+        zone.ok_or_else(|| ValueError::Other {
+            sqlstate: SqlState::FEATURE_NOT_SUPPORTED,
+            message: format!(
+                "cannot convert value from {} to {to} without time zone usage",
+                self.short_name()
+            ),
+            detail: None,
+            hint: Some("Use *_tz() function for time zone support.".to_owned()),
+        })
+    }
+
     /// The order of two; `None` where they cannot be compared. Only with a zone is one without an
     /// offset compared to one with it.
     pub(super) fn order(
@@ -81,17 +94,7 @@ impl Moment {
         other: Self,
         zone: Option<TimeZone>,
     ) -> Result<Option<Ordering>, ValueError> {
-        let in_zone = |from: Self, to: &str| {
-            zone.ok_or_else(|| ValueError::Other {
-                sqlstate: SqlState::FEATURE_NOT_SUPPORTED,
-                message: format!(
-                    "cannot convert value from {} to {to} without time zone usage",
-                    from.short_name()
-                ),
-                detail: None,
-                hint: Some("Use *_tz() function for time zone support.".to_owned()),
-            })
-        };
+        let in_zone = |from: Self, to: &str| from.zone_for(to, zone);
         Ok(Some(match (self, other) {
             (Self::Date(a), Self::Date(b)) => a.cmp(&b),
             (Self::Time(a), Self::Time(b)) | (Self::Timestamp(a), Self::Timestamp(b)) => a.cmp(&b),

@@ -5,6 +5,7 @@
 
 use common::sqlstate::SqlState;
 
+use super::conversions::Conversion;
 use super::lexer::{Token, syntax_error, tokens};
 use super::{Arithmetic, Chain, Comparison, Head, Method, Path, Predicate, Regex, Step};
 use crate::error::ValueError;
@@ -353,6 +354,21 @@ impl Parser {
             self.expect(")")?;
             return Ok(Step::Datetime(template));
         }
+        if let Some(conversion) = Conversion::named(name) {
+            self.expect("(")?;
+            let mut modifiers = Vec::new();
+            while !self.take(")") {
+                if modifiers.len() == conversion.modifiers_max()
+                    || !modifiers.is_empty() && !self.take(",")
+                {
+                    return Err(self.unexpected());
+                }
+                let sign = if conversion.modifiers_max() > 1 && self.take("-") { -1 } else { 1 };
+                modifiers.push(sign * self.whole_number()?);
+            }
+            return Ok(Step::Convert(conversion, modifiers));
+        }
+
         match Method::ALL.into_iter().find(|method| method.name().eq_ignore_ascii_case(name)) {
             Some(method) => {
                 self.expect("(")?;
@@ -398,6 +414,13 @@ impl Parser {
         let last = if self.word("to") { self.level()? } else { first };
         self.expect("}")?;
         Ok(Step::AnyLevel { first, last })
+    }
+
+    fn whole_number(&mut self) -> Result<i32, ValueError> {
+        match self.next() {
+            Token::Number(digits) => digits.parse().map_err(|_| syntax_error(&digits)),
+            _ => Err(self.unexpected()),
+        }
     }
 
     fn level(&mut self) -> Result<Option<u32>, ValueError> {

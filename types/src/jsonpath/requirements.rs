@@ -51,7 +51,11 @@ fn of_items<'a>(
             Step::Key(key) => keys.iter_mut().for_each(|keys| keys.push(key.as_str())),
             Step::AnyElement | Step::Elements(_) => {}
             Step::Filter(condition) => required.push(of_condition(condition, &keys, depth + 1)),
-            Step::AnyKey | Step::AnyLevel { .. } | Step::Method(_) | Step::Datetime(_) => {
+            Step::AnyKey
+            | Step::AnyLevel { .. }
+            | Step::Method(_)
+            | Step::Datetime(_)
+            | Step::Convert(..) => {
                 keys = None;
             }
         }

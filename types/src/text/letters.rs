@@ -32,6 +32,18 @@ impl Letters {
         }
     }
 
+    /// `casefold`: Unicode's simple folding.
+    pub fn fold(self, text: &str) -> String {
+        let mapper = CaseMapper::new();
+        text.chars()
+            .map(
+                |c| {
+                    if self == Self::Ascii { c.to_ascii_lowercase() } else { mapper.simple_fold(c) }
+                },
+            )
+            .collect()
+    }
+
     /// Each word with a capital first; words are made of letters and digits.
     pub fn initcap(self, text: &str) -> String {
         let mut inside = false;

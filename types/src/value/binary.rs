@@ -20,10 +20,8 @@ use crate::datetime::calendar::{
 };
 use crate::datetime::timetz::TimeTz;
 use crate::error::ValueError;
-use crate::geometry;
 use crate::hstore::Hstore;
 use crate::json::parse;
-use crate::ltree;
 use crate::network::{Inet, macaddr8};
 use crate::numeric::decimal;
 use crate::system::transaction_ids::Snapshot;
@@ -35,6 +33,7 @@ use crate::value::text_output::write_label;
 use crate::value::typmod::apply_typmod;
 use crate::value::{array, byte_forms, multirange, range, range_text, record_text, text_input};
 use crate::wire::{Input, incorrect, insufficient};
+use crate::{geometry, ltree};
 
 /// Before the text of a jsonb.
 const JSONB_VERSION: u8 = 1;
@@ -253,6 +252,8 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
             Datum::Text(parse::to_jsonb(versioned_text(input, "jsonb version number ")?)?)
         }
         Scalar::Jsonpath => Datum::Text(read_jsonpath(input)?),
+
+        Scalar::Xml => Datum::Text(crate::xml::parse(read_text(input.all())?, false)?),
         Scalar::Name => Datum::Text(text_input::truncate_name(read_text(input.all())?).to_owned()),
         Scalar::Text
         | Scalar::Varchar
@@ -266,7 +267,7 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
         Scalar::Inet | Scalar::Cidr => Datum::Bytea(
             Inet::read_binary(input.all(), ty.scalar == Scalar::Cidr)?.to_bytes().into(),
         ),
-        Scalar::Macaddr => Datum::Bytea(input.take::<6>()?.to_vec().into()),
+        Scalar::Macaddr | Scalar::Tid => Datum::Bytea(input.take::<6>()?.to_vec().into()),
         Scalar::Range(kind) => {
             Datum::Bytea(range::to_bytes(&range_text::read_binary(input.all(), kind)?).into())
         }
@@ -274,7 +275,6 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
             Datum::Bytea(multirange::to_bytes(&multirange::read_binary(input.all(), kind)?).into())
         }
         Scalar::PgLsn | Scalar::Xid8 => Datum::Bytea(input.take::<8>()?.to_vec().into()),
-        Scalar::Tid => Datum::Bytea(input.take::<6>()?.to_vec().into()),
         Scalar::Snapshot | Scalar::TxidSnapshot => {
             Datum::Bytea(Snapshot::read_binary(input.all())?.to_bytes().into())
         }

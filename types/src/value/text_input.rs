@@ -18,7 +18,7 @@ use crate::numeric::input::{parse_float4, parse_float8, parse_integer, parse_num
 use crate::numeric::money;
 use crate::system::transaction_ids;
 use crate::text::bits;
-use crate::text::whitespace::trim;
+use crate::text::booleans::parse_bool;
 use crate::value::byte_forms;
 use crate::value::typmod::apply_typmod;
 
@@ -78,6 +78,8 @@ fn parse_scalar(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Da
         }
         Scalar::Jsonb => Datum::Text(parse::to_jsonb(text)?),
         Scalar::Jsonpath => Datum::Text(Path::parse(text)?.to_string()),
+        Scalar::Xml => Datum::Text(crate::xml::parse(text, false)?),
+
         Scalar::Oid => Datum::Oid(parse_oid(text)?),
         object_name!() => Datum::Oid(crate::system::object_names::parse(text, ty.scalar)?),
         Scalar::Bit | Scalar::Varbit => Datum::Text(bits::parse(text)?),
@@ -107,20 +109,6 @@ pub fn parse_enum(text: &str, ty: EnumType) -> Result<Datum, ValueError> {
             format!("invalid input value for enum {}: \"{text}\"", definition.display_name);
         ValueError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
     })
-}
-
-/// `true`, `yes`, `on`, `1` and their opposites, also shortened as long as that is clear.
-pub fn parse_bool(text: &str) -> Result<bool, ValueError> {
-    let word = trim(text).to_ascii_lowercase();
-    let is_prefix = |full: &str| !word.is_empty() && full.starts_with(&word);
-    if is_prefix("true") || is_prefix("yes") || word == "on" || word == "1" {
-        Ok(true)
-    } else if is_prefix("false") || is_prefix("no") || word == "of" || word == "off" || word == "0"
-    {
-        Ok(false)
-    } else {
-        Err(ValueError::syntax("boolean", text))
-    }
 }
 
 /// The part of a text that fits into a name.

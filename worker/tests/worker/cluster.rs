@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use catalog::client::CatalogCache;
 use catalog::objects::{
-    Column, Index, IndexColumn, IndexScope, IndexState, Inheritance, Maintenance, PartitionMap,
-    PartitionMethod, PartitionPolicy, Partitioning, Table,
+    Column, Index, IndexColumn, IndexScope, IndexState, Maintenance, PartitionMap, PartitionMethod,
+    PartitionPolicy, Partitioning, Table,
 };
 use catalog::placement;
 use catalog::service::CatalogService;
@@ -263,18 +263,8 @@ impl Cluster {
         let first_id = self.service.allocate_ids(partitions as u32).await.unwrap();
         let map = placement::place(&self.state(), None, storage, &lowers, first_id).unwrap();
         let column = |attnum: i16, name: &str, ty: Scalar| Column {
-            attnum,
-            name: name.to_owned(),
-            ty: ty.into(),
             not_null: attnum == 1,
-            default: None,
-            missing: Datum::Null,
-            dropped: false,
-            hidden: false,
-            domain: None,
-            generated: None,
-            collation: None,
-            inheritance: Inheritance::default(),
+            ..Column::new(attnum, name, ty.into())
         };
         let table = Table {
             oid,

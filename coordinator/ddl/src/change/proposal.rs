@@ -3,6 +3,7 @@
 //! A proposal names the catalog version that it was computed from. If that is no longer the newest,
 //! the statement computes its changes again, at most [`ATTEMPTS_MAX`] times.
 
+use catalog::format_12;
 use catalog::objects::{PartitionMap, Table};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
@@ -25,6 +26,7 @@ pub(crate) async fn propose(
     base: CatalogVersion,
     changes: &[Change],
 ) -> Result<Option<CatalogVersion>, Report> {
+    format_12::require_support(&session.state(), changes)?;
     type_usage::check(session, &session.state(), changes)?;
     let changes = with_owners(session, &session.state(), changes);
     if let Some(own) = &session.schema_changes {

@@ -490,11 +490,7 @@ fn with_value(
     name: &str,
     value: Option<String>,
 ) -> Result<Database, Report> {
-    let mut checked = session.settings.clone();
-    match &value {
-        Some(value) => checked.set(name, value)?,
-        None => checked.reset(name)?,
-    }
+    session.settings.check_stored(name, value.as_deref())?;
     let name = schema::settings::Settings::canonical_name(name);
     let position = database.settings.iter().position(|(known, _)| *known == name);
     match (position, value) {

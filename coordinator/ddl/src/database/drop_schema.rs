@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::objects::operators::{Cast, CastMethod};
 use catalog::objects::{Schema, Table};
-use catalog::state::changes::{Change, RoleChange};
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -17,15 +17,14 @@ use syntax::ast::ObjectName;
 use crate::dependency::extension_dependents;
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
 use crate::dependency::relation_dependents::{
-    defaults_using, drop_view_change, heirs, policies_reading, views_reading,
+    attached_elsewhere, defaults_using, drop_view_change, heirs, views_reading,
 };
-use crate::dependency::routine_dependents::Removals;
-use crate::dependency::routine_dependents::{objects_built_on, triggers_calling};
+use crate::dependency::routine_dependents::{Removals, objects_built_on, triggers_calling};
 use crate::lookup::built_in_objects;
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{
-    cascades_to, describe_cast, describe_policy, describe_relation, operator_signature,
-    qualified_name, skipped_object,
+    cascades_to, describe_cast, describe_relation, operator_signature, qualified_name,
+    skipped_object,
 };
 use crate::lookup::type_names::range_of;
 
@@ -137,11 +136,10 @@ impl SchemaDependents<'_> {
             self.listed.extend(dependents.listed());
             self.changes.extend(dependents.dropped(context)?);
         }
-        for policy in policies_reading(&context.state, oid, None) {
-            if !self.gone.contains(&policy.table) && !self.gone.contains(&policy.oid) {
-                self.gone.push(policy.oid);
-                self.list(describe_policy(context, &policy), what);
-                self.changes.push(RoleChange::DropPolicy(policy.oid).into());
+        for (name, _, change) in attached_elsewhere(context, &self.gone, &[oid]) {
+            if !self.changes.contains(&change) {
+                self.list(name, what);
+                self.changes.push(change);
             }
         }
         for dependent in views_reading(&context.state, oid) {

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use catalog::objects::Schema;
-use catalog::objects::roles::ObjectPrivileges;
-use catalog::objects::roles::Role;
+use catalog::objects::roles::{ObjectPrivileges, Role};
 use catalog::state::changes::{Change, RoleChange};
 use common::error::Report;
 use common::ids::Oid;
@@ -180,7 +179,7 @@ fn turn(element: &Statement, schema: &str) -> Result<u8, Report> {
 }
 
 /// The role that is to own a schema or a database. The session must be a member of it.
-pub(super) fn new_owner(session: &SessionState, name: &RoleName) -> Result<Arc<Role>, Report> {
+pub(crate) fn new_owner(session: &SessionState, name: &RoleName) -> Result<Arc<Role>, Report> {
     let state = session.state();
     let (found, shown) = match name {
         RoleName::Current => (state.role(session.role()), "current_user"),
@@ -189,7 +188,7 @@ pub(super) fn new_owner(session: &SessionState, name: &RoleName) -> Result<Arc<R
         RoleName::Public => (None, "public"),
     };
     let owner = found.ok_or_else(|| roles::missing(shown))?;
-    if !state.is_member_of(session.role(), owner.oid) {
+    if !state.may_become(session.role(), owner.oid) {
         return Err(roles::denied(format!("must be member of role \"{}\"", owner.name)));
     }
     Ok(Arc::clone(owner))

@@ -4,21 +4,20 @@
 use std::sync::Arc;
 
 use binder::expr::type_name::{NamedType, named_type};
-use catalog::objects::Check;
 use catalog::objects::triggers::ConstraintTiming;
-use catalog::objects::{Column, Generated, Index, Inheritance, Table};
-use common::datum::Datum;
+use catalog::objects::{Check, Column, Generated, Index, Inheritance, Table, TemporalKey};
 use common::error::{ErrorKind, Report};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use common::version::PostgresVersion;
 use schema::storage_parameters::Parameter;
-use syntax::ast::{Expr, Ident, TypeName};
+use syntax::ast::{Expr, Ident, IndexElement, OperatorName, TypeName};
 use syntax::clause::sequence::SequenceOptions;
 use syntax::parse::parse_expression;
 use syntax::position::Span;
 use syntax::table::constraint;
-use syntax::table::constraint::{Constraint, ConstraintKind, Key, Timing};
+use syntax::table::constraint::{Attributes, Constraint, ConstraintKind, Key, Timing};
 use syntax::table::create::ColumnDefinition;
 
 use crate::definition::foreign_key::ForeignDraft;
@@ -47,6 +46,8 @@ pub(crate) struct UniqueDraft {
     /// The storage parameters of its index.
     pub(crate) parameters: Vec<Parameter>,
     pub(crate) exclusion: Option<Exclusion>,
+    /// Of one with WITHOUT OVERLAPS, which is an exclusion constraint.
+    pub(crate) temporal: Option<TemporalKey>,
     pub(crate) span: Span,
 }
 
@@ -56,6 +57,13 @@ pub(crate) enum Exclusion {
     Written(Box<constraint::Exclusion>),
     /// As a constraint of another table: that table, the index, the operators.
     Like(Arc<Table>, Arc<Index>, Vec<String>),
+}
+
+impl UniqueDraft {
+    /// Whether it is written as the PRIMARY KEY.
+    pub(crate) fn is_declared_primary(&self) -> bool {
+        self.is_primary || self.temporal == Some(TemporalKey::Primary)
+    }
 }
 
 /// When a deferrable constraint is looked at; `None` for one that always holds.
@@ -71,13 +79,37 @@ pub(crate) struct CheckDraft {
     pub(crate) no_inherit: bool,
     pub(crate) not_valid: bool,
     pub(crate) inheritance: Inheritance,
+    pub(crate) not_enforced: bool,
+    pub(crate) is_not_null: bool,
 }
 
 impl CheckDraft {
+    /// One of the table's own, with its attributes.
+    pub(crate) fn new(name: Option<String>, expression: Expr, attributes: Attributes) -> Self {
+        Self {
+            name,
+            expression,
+            no_inherit: attributes.is_no_inherit,
+            not_valid: false,
+            inheritance: Inheritance::default(),
+            not_enforced: attributes.is_enforced == Some(false),
+            is_not_null: false,
+        }
+    }
+
     /// A valid constraint like one that another table has.
     pub(crate) fn like(check: &Check, inheritance: Inheritance) -> Result<Self, Report> {
         let (name, expression) = (Some(check.name.clone()), parse_expression(&check.expression)?);
-        Ok(Self { name, expression, no_inherit: check.no_inherit, not_valid: false, inheritance })
+        let Check { no_inherit, not_enforced, is_not_null, .. } = *check;
+        Ok(Self {
+            name,
+            expression,
+            no_inherit,
+            not_valid: is_not_null,
+            inheritance,
+            not_enforced,
+            is_not_null,
+        })
     }
 }
 
@@ -93,6 +125,8 @@ pub(crate) struct TableDraft {
     pub(crate) foreign_keys: Vec<ForeignDraft>,
     /// Columns that are declared to be NULL.
     pub(crate) nulls: Vec<String>,
+    /// NOT NULL as a constraint of the table: the column, which may be inherited, and the name.
+    pub(crate) not_nulls: Vec<(String, Option<String>)>,
     /// Indexes of other tables that it is to have too, with their tables.
     pub(crate) indexes: Vec<(Arc<Table>, Arc<Index>)>,
     /// The type of CREATE TABLE … OF.
@@ -132,18 +166,10 @@ impl TableDraft {
         let ty = named.ty;
         refuse_pseudo_type(&name, ty)?;
         let mut column = Column {
-            attnum: attnum(self.columns.len())?,
-            name: name.clone(),
-            ty,
             not_null: serial.is_some(),
-            default: None,
-            missing: Datum::Null,
-            dropped: false,
-            hidden: false,
             domain: named.domain_oid(),
-            generated: None,
             collation: ty.domain_collation(),
-            inheritance: Inheritance::default(),
+            ..Column::new(attnum(self.columns.len())?, &name, ty)
         };
         if serial.is_some() {
             self.sequences.push(OwnedSequence {
@@ -197,14 +223,20 @@ impl TableDraft {
             ConstraintKind::NotNull if self.nulls.contains(&name) => {
                 return Err(here(conflicting_null(&name, table)));
             }
-            ConstraintKind::NotNull => column.not_null = true,
+            ConstraintKind::NotNull => {
+                // PostgreSQL 15 discards the name.
+                let given =
+                    tree.name.as_ref().filter(|_| context.settings.version == PostgresVersion::V18);
+                column.not_null = true;
+                self.not_nulls.extend(given.map(|given| (name, Some(given.name.clone()))));
+            }
             ConstraintKind::Default(expr) => {
                 refuse_second(column, ValueSource::Default, table).map_err(here)?;
                 column.default = column_default(expr, column, context)?;
             }
-            ConstraintKind::Generated(expr) => {
+            ConstraintKind::Generated { value: expr, is_virtual } => {
                 refuse_second(column, ValueSource::Generated, table).map_err(here)?;
-                column.generated = Some(Generated::Stored);
+                (column.generated, column.is_virtual) = (Some(Generated::Stored), *is_virtual);
                 // Bound when all columns are known.
                 let expr = unqualified(expr, table);
                 column.default = Some(expr.to_string());
@@ -251,6 +283,12 @@ impl TableDraft {
                     .span
                     .locate(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)));
             }
+            ConstraintKind::ColumnNotNull(column) => {
+                self.not_nulls.push((column.name.clone(), name))
+            }
+            ConstraintKind::Key(key) if key.without_overlaps => {
+                self.uniques.push(temporal(key, unique)?)
+            }
             ConstraintKind::Key(key) => self.uniques.push(UniqueDraft {
                 is_primary: key.is_primary,
                 columns: columns(&key.columns),
@@ -264,18 +302,14 @@ impl TableDraft {
                 exclusion: Some(Exclusion::Written(Box::new(exclusion.clone()))),
                 ..unique
             }),
-            ConstraintKind::Check(expression) => self.checks.push(CheckDraft {
-                name,
-                expression: expression.clone(),
-                no_inherit: attributes.is_no_inherit,
-                not_valid: false,
-                inheritance: Inheritance::default(),
-            }),
+            ConstraintKind::Check(expression) => {
+                self.checks.push(CheckDraft::new(name, expression.clone(), attributes))
+            }
             ConstraintKind::ForeignKey(key) => self.foreign_keys.push(ForeignDraft::of(
                 key,
                 name,
                 columns(&key.columns),
-                attributes.timing,
+                attributes,
             )),
             _ => return Err(Report::internal("a constraint of a column has no column")),
         }
@@ -290,6 +324,41 @@ impl TableDraft {
             + (self.uniques.len() + self.indexes.len()) * (4 + partitions)
             + partitions
     }
+}
+
+/// A key with WITHOUT OVERLAPS: equal values in the other columns exclude overlapping ranges.
+fn temporal(key: &Key, draft: UniqueDraft) -> Result<UniqueDraft, Report> {
+    if key.columns.len() < 2 {
+        return Err(Report::new(
+            SqlState::SYNTAX_ERROR,
+            "constraint using WITHOUT OVERLAPS needs at least two columns",
+        ));
+    }
+    let element = |(at, name): (usize, &Ident)| {
+        let value = Expr::column([&name.name]);
+        let element = IndexElement {
+            value,
+            collation: None,
+            class: None,
+            class_parameters: Vec::new(),
+            is_descending: None,
+            nulls_first: None,
+        };
+        (element, OperatorName::bare(if at + 1 < key.columns.len() { "=" } else { "&&" }))
+    };
+    let exclusion = constraint::Exclusion {
+        method: Some("gist".to_owned()),
+        elements: key.columns.iter().enumerate().map(element).collect(),
+        include: key.include.clone(),
+        options: Vec::new(),
+        predicate: None,
+    };
+    Ok(UniqueDraft {
+        columns: folded_names(&key.columns),
+        exclusion: Some(Exclusion::Written(Box::new(exclusion))),
+        temporal: Some(if key.is_primary { TemporalKey::Primary } else { TemporalKey::Unique }),
+        ..draft
+    })
 }
 
 fn conflicting_null(column: &str, table: &str) -> Report {

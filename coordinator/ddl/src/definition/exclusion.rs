@@ -3,7 +3,7 @@
 
 use catalog::objects::triggers::{Trigger, TriggerFiring};
 use catalog::objects::{
-    Enforcement, IndexColumn, IndexState, Maintenance, Table, UniqueConstraint,
+    Enforcement, IndexColumn, IndexState, Maintenance, Table, TemporalKey, UniqueConstraint,
 };
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -31,6 +31,7 @@ impl TableBuilder<'_> {
         state: IndexState,
     ) -> Result<(), Report> {
         let table = &new.table;
+        require_range(table, draft)?;
         let (mut index, operators) = match exclusion {
             Exclusion::Written(tree) => self.written_exclusion(table, tree)?,
             Exclusion::Like(from, index, operators) => {
@@ -39,11 +40,13 @@ impl TableBuilder<'_> {
         };
         let shown: Vec<String> =
             index.columns.iter().filter_map(|column| index_column_name(table, column)).collect();
-        index.name = self.constraint_name(
-            draft.name.clone(),
-            &shown.iter().map(String::as_str).collect::<Vec<_>>(),
-            "excl",
-        );
+        let shown: Vec<&str> = shown.iter().map(String::as_str).collect();
+        let (shown, suffix) = match draft.temporal {
+            None => (shown.as_slice(), "excl"),
+            Some(TemporalKey::Unique) => (shown.as_slice(), "key"),
+            Some(TemporalKey::Primary) => (&[][..], "pkey"),
+        };
+        index.name = self.constraint_name(draft.name.clone(), shown, suffix);
         let (index, map) = self.index(table, index)?;
         let index = with_tokens(self.state, table, &index).unwrap_or(index);
         let index = catalog::objects::Index {
@@ -69,6 +72,7 @@ impl TableBuilder<'_> {
             columns,
             enforced_by,
             operators,
+            temporal: draft.temporal,
         });
         new.table.triggers.push(Trigger {
             firing: TriggerFiring::Always,
@@ -165,5 +169,22 @@ impl TableBuilder<'_> {
             .with_detail("Only commutative operators can be used in exclusion constraints."));
         }
         Ok(symbol.to_owned())
+    }
+}
+
+/// 42804 unless the column before WITHOUT OVERLAPS is a range or a multirange.
+fn require_range(table: &Table, draft: &UniqueDraft) -> Result<(), Report> {
+    let last = draft.temporal.and(draft.columns.last()).and_then(|name| table.column_named(name));
+    match last.filter(|it| {
+        it.ty.is_array || !matches!(it.ty.scalar, Scalar::Range(_) | Scalar::Multirange(_))
+    }) {
+        Some(column) => Err(Report::new(
+            SqlState::DATATYPE_MISMATCH,
+            format!(
+                "column \"{}\" in WITHOUT OVERLAPS is not a range or multirange type",
+                column.name
+            ),
+        )),
+        None => Ok(()),
     }
 }

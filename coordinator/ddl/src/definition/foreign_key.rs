@@ -10,13 +10,13 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::foreign_keys::comparison;
-use schema::names::split_name;
+use schema::names::{generated_name, split_name};
 use syntax::ast::ObjectName;
-use syntax::table::constraint::{self, ReferentialAction as ActionTree, Timing};
+use syntax::table::constraint::{self, Attributes, ReferentialAction as ActionTree};
 
+use super::table_builder::sorted;
 use crate::definition::table_builder::{NewTable, TableBuilder};
 use crate::lookup::columns::folded_names;
-use crate::lookup::new_names::{constraint_names, generated_name};
 use crate::lookup::relations::missing_relation;
 
 /// A FOREIGN KEY constraint as written.
@@ -33,6 +33,8 @@ pub(crate) struct ForeignDraft {
     set_columns: Vec<String>,
     is_deferrable: bool,
     initially_deferred: bool,
+    not_enforced: bool,
+    has_period: bool,
 }
 
 impl ForeignDraft {
@@ -42,7 +44,7 @@ impl ForeignDraft {
         tree: &constraint::ForeignKey,
         name: Option<String>,
         columns: Vec<String>,
-        timing: Timing,
+        Attributes { timing, is_enforced, .. }: Attributes,
     ) -> Self {
         Self {
             name,
@@ -55,6 +57,8 @@ impl ForeignDraft {
             set_columns: folded_names(&tree.set_columns),
             is_deferrable: timing.is_deferrable,
             initially_deferred: timing.is_deferred,
+            not_enforced: is_enforced == Some(false),
+            has_period: tree.has_period,
         }
     }
 }
@@ -96,7 +100,10 @@ impl TableBuilder<'_> {
             );
             return Err(Report::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
-        let (referenced_columns, unique) = self.referenced_key(new, &parent, draft)?;
+        let (referenced_columns, unique) = match temporal_key(&parent, draft)? {
+            Some(found) => found,
+            None => self.referenced_key(new, &parent, draft)?,
+        };
         let attnums = columns.iter().filter_map(|attnum| table.column(*attnum));
         refuse_generated(attnums, draft)?;
         if columns.len() != referenced_columns.len() {
@@ -117,7 +124,9 @@ impl TableBuilder<'_> {
             set_columns,
             is_deferrable: draft.is_deferrable,
             initially_deferred: draft.initially_deferred,
-            is_validated: true,
+            is_validated: !draft.not_enforced,
+            not_enforced: draft.not_enforced,
+            has_period: draft.has_period,
             is_check_disabled: false,
             is_action_disabled: false,
         };
@@ -217,7 +226,7 @@ impl TableBuilder<'_> {
     /// schema has.
     fn foreign_key_name(&mut self, table: &Table, draft: &ForeignDraft) -> Result<String, Report> {
         if let Some(name) = &draft.name {
-            if constraint_names(table).any(|taken| taken == name) {
+            if table.constraint_names().any(|taken| taken == name) {
                 let message =
                     format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
                 return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
@@ -229,7 +238,7 @@ impl TableBuilder<'_> {
         loop {
             let label = if number == 0 { "fkey".to_owned() } else { format!("fkey{number}") };
             let name = generated_name(&table.name, &columns, &label);
-            let is_taken = constraint_names(table).any(|taken| *taken == name)
+            let is_taken = table.constraint_names().any(|taken| *taken == name)
                 || self.state.tables_with_constraint(table.schema, &name).next().is_some();
             if !is_taken {
                 return Ok(name);
@@ -237,6 +246,37 @@ impl TableBuilder<'_> {
             number += 1;
         }
     }
+}
+
+/// The columns and the index of the key with WITHOUT OVERLAPS that is referenced, if one is.
+fn temporal_key(parent: &Table, draft: &ForeignDraft) -> Result<Option<(Vec<i16>, Oid)>, Report> {
+    let invalid = |message: &str| Err(Report::new(SqlState::INVALID_FOREIGN_KEY, message));
+    let wanted = constraint_columns(parent, &draft.referenced_columns)?;
+    let found = parent.uniques.iter().filter(|key| key.temporal.is_some()).find(|key| match wanted
+        .last()
+    {
+        None => key.is_declared_primary(),
+        last => key.columns.last() == last && sorted(&key.columns) == sorted(&wanted),
+    });
+    let Some((key, Enforcement::Index(index))) = found.map(|key| (key, key.enforced_by)) else {
+        let message = format!(
+            "there is no key using WITHOUT OVERLAPS for referenced table \"{}\"",
+            parent.name
+        );
+        return if draft.has_period { invalid(&message) } else { Ok(None) };
+    };
+    if !draft.has_period {
+        return invalid(
+            "foreign key must use PERIOD when referencing a primary key using WITHOUT OVERLAPS",
+        );
+    }
+    let actions = [("UPDATE", draft.on_update), ("DELETE", draft.on_delete)];
+    if let Some((event, _)) = actions.iter().find(|it| it.1 != ReferentialAction::NoAction) {
+        let message =
+            format!("unsupported ON {event} action for foreign key constraint using PERIOD");
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    Ok(Some((if wanted.is_empty() { key.columns.clone() } else { wanted }, index)))
 }
 
 fn constraint_columns(table: &Table, names: &[String]) -> Result<Vec<i16>, Report> {

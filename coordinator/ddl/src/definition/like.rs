@@ -12,8 +12,7 @@ use schema::privileges::{allowed, denied, relation_kind};
 use syntax::clause::sequence::SequenceOptions;
 use syntax::table::create::Like;
 
-use crate::definition::draft::Exclusion;
-use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
+use crate::definition::draft::{CheckDraft, Exclusion, TableDraft, UniqueDraft};
 use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
@@ -129,6 +128,7 @@ pub(crate) fn take_indexes(draft: &mut TableDraft, other: &Arc<Table>, context: 
             nulls_not_distinct,
             timing,
             exclusion,
+            temporal: unique.temporal,
             ..UniqueDraft::default()
         });
     }
@@ -145,13 +145,14 @@ fn copied(
         attnum: attnum(draft.columns.len())?,
         default: None,
         generated: None,
+        is_virtual: false,
         missing: Datum::Null,
         inheritance: Inheritance::default(),
         ..column.clone()
     };
     match column.generated {
         Some(Generated::Stored) if included.generated => {
-            copy.generated = column.generated;
+            (copy.generated, copy.is_virtual) = (column.generated, column.is_virtual);
             copy.default.clone_from(&column.default);
         }
         Some(generated) if generated.is_identity() && included.identity => {

@@ -1,9 +1,8 @@
 //! The columns that CREATE TABLE … OF takes from a composite type.
 
 use binder::expr::type_name::named_type;
-use catalog::objects::{Column, Inheritance};
+use catalog::objects::Column;
 use common::composites::RowDefinition;
-use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use syntax::ast::TypeName;
@@ -20,18 +19,8 @@ impl TableDraft {
         self.of_type = Some(of.oid);
         for (_, attribute) in of.visible() {
             self.columns.push(Column {
-                attnum: attnum(self.columns.len())?,
-                name: attribute.name.clone(),
-                ty: attribute.ty,
-                not_null: false,
-                default: None,
-                missing: Datum::Null,
-                dropped: false,
-                hidden: false,
                 domain: attribute.domain,
-                generated: None,
-                collation: None,
-                inheritance: Inheritance::default(),
+                ..Column::new(attnum(self.columns.len())?, &attribute.name, attribute.ty)
             });
         }
         Ok(())

@@ -6,8 +6,8 @@ use binder::pinning::pinned_text;
 use bytes::Bytes;
 use catalog::objects::triggers::Trigger;
 use catalog::objects::{
-    Check, Column, Enforcement, Index, IndexColumn, IndexState, Inheritance, PartitionMap,
-    PartitionMethod, PartitionPolicy, Partitioning, Sequence, Table, UniqueConstraint,
+    Check, Column, Enforcement, Index, IndexColumn, IndexState, PartitionMap, PartitionMethod,
+    PartitionPolicy, Partitioning, Sequence, Table, UniqueConstraint,
 };
 use catalog::placement;
 use catalog::state::CatalogState;
@@ -19,6 +19,7 @@ use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
 use partition::hash::buckets_for;
 use partition::key::{KeyColumn, KeySchema};
+use schema::names::generated_name;
 use schema::storage_parameters::{IndexShape, colocation};
 use syntax::ast::Expr;
 use syntax::table::partition_clause::{Method, PartitionClause};
@@ -32,9 +33,9 @@ use crate::definition::split_points::{hash_lowers, partition_columns, range_lowe
 use crate::definition::storage_parameters::index_placement;
 use crate::expression::defaults::check_generated;
 use crate::expression::stored_expression;
-use crate::lookup::columns::attnum;
+use crate::lookup::columns::{attnum, column_index};
 use crate::lookup::context::DdlContext;
-use crate::lookup::new_names::{constraint_names, generated_name, is_name_taken};
+use crate::lookup::new_names::is_name_taken;
 use crate::sequence::{self, OwnedSequence};
 
 /// The name of the hidden row id of tables without a primary key.
@@ -99,34 +100,10 @@ impl<'a> TableBuilder<'a> {
         let primary = storage_key(&mut draft)?;
         let (partitioning, lowers) = self.partitioning(&mut draft, primary.as_deref())?;
         let map = self.table_map(storage, &partitioning, &lowers)?;
-        let mut table = Table {
-            oid,
-            schema: self.schema,
-            name: self.name.to_owned(),
-            storage,
-            columns: draft.columns,
-            partitioning,
-            colocated_with: self
-                .wish
-                .colocate_with
-                .as_ref()
-                .map(|other| colocation::root(self.state, other)),
-            checks: Vec::new(),
-            uniques: Vec::new(),
-            indexes: Vec::new(),
-            options,
-            foreign_keys: Vec::new(),
-            on_commit: None,
-            of_type: None,
-            materialized: None,
-            triggers: Vec::new(),
-            parents: Vec::new(),
-            partition_key: None,
-            partition_bound: None,
-            mirroring: None,
-            published: Vec::new(),
-            hints: Default::default(),
-        };
+        let mut table = self.table((oid, storage), draft.columns, partitioning, options);
+        for (column, name) in std::mem::take(&mut draft.not_nulls) {
+            name_not_null(&mut table, &column, name)?;
+        }
         check_generated(&mut table.columns, |_| true, &draft.generated, self.settings)?;
         let sequences = draft
             .sequences
@@ -157,6 +134,42 @@ impl<'a> TableBuilder<'a> {
         Ok(new)
     }
 
+    /// A table without constraints.
+    fn table(
+        &self,
+        (oid, storage): (Oid, RelationId),
+        columns: Vec<Column>,
+        partitioning: Partitioning,
+        options: Vec<(String, String)>,
+    ) -> Table {
+        let colocated_with =
+            self.wish.colocate_with.as_ref().map(|other| colocation::root(self.state, other));
+        Table {
+            oid,
+            schema: self.schema,
+            name: self.name.to_owned(),
+            storage,
+            columns,
+            partitioning,
+            colocated_with,
+            checks: Vec::new(),
+            uniques: Vec::new(),
+            indexes: Vec::new(),
+            options,
+            foreign_keys: Vec::new(),
+            on_commit: None,
+            of_type: None,
+            materialized: None,
+            triggers: Vec::new(),
+            parents: Vec::new(),
+            partition_key: None,
+            partition_bound: None,
+            mirroring: None,
+            published: Vec::new(),
+            hints: Default::default(),
+        }
+    }
+
     /// Assigns the partitions of a new table to groups.
     fn table_map(
         &mut self,
@@ -183,7 +196,7 @@ impl<'a> TableBuilder<'a> {
     }
 
     fn refuse_second_primary_key(&self, draft: &TableDraft) -> Result<(), Report> {
-        if let Some(second) = draft.uniques.iter().filter(|u| u.is_primary).nth(1) {
+        if let Some(second) = draft.uniques.iter().filter(|u| u.is_declared_primary()).nth(1) {
             let message =
                 format!("multiple primary keys for table \"{}\" are not allowed", self.name);
             return Err(second
@@ -334,7 +347,10 @@ impl<'a> TableBuilder<'a> {
 
     /// A CHECK constraint over the table's columns.
     pub(crate) fn check(&mut self, table: &Table, draft: CheckDraft) -> Result<Check, Report> {
-        let CheckDraft { name, expression, no_inherit, not_valid, inheritance } = draft;
+        let CheckDraft {
+            name, expression, no_inherit, inheritance, not_enforced, is_not_null, ..
+        } = draft;
+        let not_valid = draft.not_valid || not_enforced;
         let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
         let tree = stored_expression::unqualified(&expression, &table.name);
         binder::bind_check(&tree, &columns, self.settings)?;
@@ -351,7 +367,7 @@ impl<'a> TableBuilder<'a> {
             .collect();
         let only = if used.len() == 1 { used } else { Vec::new() };
         let is_taken = |name: &String| {
-            self.taken.contains(name) || constraint_names(table).any(|taken| taken == name)
+            self.taken.contains(name) || table.constraint_names().any(|taken| taken == name)
         };
         if let Some(name) = name.as_ref().filter(|name| is_taken(name)) {
             let message = if self.taken.contains(name) {
@@ -363,7 +379,16 @@ impl<'a> TableBuilder<'a> {
         }
         self.taken.extend(table.checks.iter().map(|c| c.name.clone()));
         let name = self.constraint_name(name, &only, "check");
-        Ok(Check { oid: self.ids.oid()?, name, expression, not_valid, no_inherit, inheritance })
+        Ok(Check {
+            oid: self.ids.oid()?,
+            name,
+            expression,
+            not_valid,
+            no_inherit,
+            inheritance,
+            not_enforced,
+            is_not_null,
+        })
     }
 
     /// A key or uniqueness constraint, enforced by the table's own key, a local index, or a
@@ -439,6 +464,7 @@ impl<'a> TableBuilder<'a> {
             columns,
             enforced_by,
             operators: Vec::new(),
+            temporal: None,
         });
         new.table.triggers.extend(draft.timing.map(|timing| Trigger::of_key(oid, timing)));
         Ok(())
@@ -491,18 +517,10 @@ pub(crate) fn sorted(attnums: &[i16]) -> Vec<i16> {
 /// The hidden row id of a table without a primary key.
 pub(crate) fn row_id(attnum: i16) -> Column {
     Column {
-        attnum,
-        name: ROW_ID.to_owned(),
-        ty: Scalar::Int8.into(),
         not_null: true,
-        default: None,
         missing: Datum::Int8(0),
-        dropped: false,
         hidden: true,
-        domain: None,
-        generated: None,
-        collation: None,
-        inheritance: Inheritance::default(),
+        ..Column::new(attnum, ROW_ID, Scalar::Int8.into())
     }
 }
 
@@ -580,10 +598,34 @@ pub(crate) fn key_schema(
 
 /// Makes the columns of the primary key NOT NULL, and returns them if rows can be stored by them.
 fn storage_key(draft: &mut TableDraft) -> Result<Option<Vec<i16>>, Report> {
-    let Some(key) = draft.uniques.iter().find(|unique| unique.is_primary) else { return Ok(None) };
+    let Some(key) = draft.uniques.iter().find(|unique| unique.is_declared_primary()) else {
+        return Ok(None);
+    };
     let columns = attnums(&draft.columns, &key.columns, true).map_err(|it| key.span.locate(it))?;
     for attnum in &columns {
         draft.columns[usize::try_from(attnum - 1).unwrap_or(0)].not_null = true;
     }
-    Ok(Some(columns).filter(|it| key.timing.is_none() && compare_bytes(&draft.columns, it)))
+    Ok(Some(columns)
+        .filter(|it| key.is_primary && key.timing.is_none() && compare_bytes(&draft.columns, it)))
+}
+
+/// Makes a column NOT NULL, under a name if one is given.
+pub(crate) fn name_not_null(
+    table: &mut Table,
+    column: &str,
+    name: Option<String>,
+) -> Result<(), Report> {
+    let at = column_index(table, column)?;
+    table.columns[at].not_null = true;
+    let Some(name) = name.filter(|name| table.columns[at].not_null_name.as_ref() != Some(name))
+    else {
+        return Ok(());
+    };
+    if table.constraint_names().any(|taken| *taken == name) {
+        let message =
+            format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
+        return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
+    }
+    table.columns[at].not_null_name = Some(name);
+    Ok(())
 }

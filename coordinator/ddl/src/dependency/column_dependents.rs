@@ -3,11 +3,9 @@
 
 use std::sync::Arc;
 
-use catalog::objects::EXPIRE_AT;
-use catalog::objects::Enforcement;
 use catalog::objects::streams::Published;
 use catalog::objects::triggers::Trigger;
-use catalog::objects::{Column, Index, Table, View};
+use catalog::objects::{Column, EXPIRE_AT, Enforcement, Index, Table, View};
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
@@ -86,7 +84,7 @@ pub(crate) fn without_column(table: &mut Table, number: i16, context: &DdlContex
     changes.extend(gone.into_iter().map(Change::DropIndex));
     if let Some(column) = table.columns.iter_mut().find(|c| c.attnum == number) {
         column.dropped = true;
-        column.not_null = false;
+        (column.not_null, column.not_null_name) = (false, None);
         column.default = None;
         column.generated = None;
         column.name = format!("........pg.dropped.{number}........");

@@ -16,7 +16,7 @@ use common::types::{SCALARS, SqlType};
 use common::user_types::extensions::Extension;
 use common::user_types::text_search::{SearchKind, SearchObject, Template};
 use functions::resolve;
-use schema::operator_classes;
+use schema::built_in::operator_classes;
 use syntax::ast::{Expr, Kind, ObjectName, Query, visit};
 use types::text_search::configurations::UNACCENT;
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use catalog::objects::policies::Policy;
+use catalog::objects::rules::Rule;
 use catalog::objects::{Table, View, ViewQuery, ViewUse};
 use catalog::state::CatalogState;
 use catalog::state::changes::{Change, RoleChange};
@@ -15,7 +16,7 @@ use types::text::quoting::quote_ident;
 
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::{cascades_to, describe_policy, describe_relation};
+use crate::lookup::descriptions::{cascades_to, describe_policy, describe_relation, describe_rule};
 
 /// A view that something depends on another relation through.
 pub(crate) struct DependentView {
@@ -94,20 +95,14 @@ pub(crate) fn drop_dependents(
             dropped.push(dependent.view);
         }
     }
-    let mut reading: Vec<Arc<Policy>> = Vec::new();
-    for relation in gone.iter().copied().chain(dropped.iter().map(|view| view.oid)) {
-        for policy in policies_reading(&context.state, relation, None) {
-            if !gone.contains(&policy.table) && !reading.iter().any(|known| known.oid == policy.oid)
-            {
-                lines.push(format!(
-                    "{} depends on {}",
-                    describe_policy(context, &policy),
-                    describe_relation(context, relation)
-                ));
-                reading.push(policy);
-            }
-        }
-    }
+    let relations: Vec<Oid> =
+        gone.iter().copied().chain(dropped.iter().map(|view| view.oid)).collect();
+    let attached = attached_elsewhere(context, gone, &relations);
+    lines.extend(
+        attached
+            .iter()
+            .map(|(name, on, _)| format!("{name} depends on {}", describe_relation(context, *on))),
+    );
     if lines.is_empty() {
         return Ok(());
     }
@@ -118,13 +113,50 @@ pub(crate) fn drop_dependents(
     let names = heir_names
         .chain(keys.iter().map(|key| key.described(context)))
         .chain(dropped.iter().map(|v| describe_relation(context, v.oid)));
-    let names = names.chain(reading.iter().map(|policy| describe_policy(context, policy)));
+    let names = names.chain(attached.iter().map(|(name, ..)| name.clone()));
     session.notices.push(cascades_to(&names.collect::<Vec<_>>()));
-    changes.extend(reading.iter().map(|policy| RoleChange::DropPolicy(policy.oid).into()));
+    changes.extend(attached.into_iter().map(|(.., change)| change));
     changes.extend(drop_foreign_keys(context, &keys)?);
     changes.extend(dropped.iter().map(|v| drop_view_change(&context.state, v.oid)));
     changes.extend(heirs.iter().map(|heir| Change::DropTable(*heir)));
     Ok(())
+}
+
+/// The policies and rules that use one of `relations`, and are not on a table that is `gone`: each
+/// with its name in messages, that relation, and the change that drops it.
+pub(crate) fn attached_elsewhere(
+    context: &DdlContext,
+    gone: &[Oid],
+    relations: &[Oid],
+) -> Vec<(String, Oid, Change)> {
+    let mut found: Vec<(String, Oid, Change)> = Vec::new();
+    for relation in relations {
+        let policies = policies_reading(&context.state, *relation, None)
+            .into_iter()
+            .filter(|it| !gone.contains(&it.table));
+        let policies = policies
+            .map(|it| (describe_policy(context, &it), RoleChange::DropPolicy(it.oid).into()));
+        let rules = rules_using(&context.state, *relation, None)
+            .into_iter()
+            .filter(|it| !relations.contains(&it.relation) && !gone.contains(&it.relation));
+        for (name, change) in
+            policies.chain(rules.map(|it| (describe_rule(context, &it), Change::DropRule(it.oid))))
+        {
+            if found.iter().all(|known| known.2 != change) {
+                found.push((name, *relation, change));
+            }
+        }
+    }
+    found
+}
+
+/// The rules that use a relation, or one column of it.
+pub(crate) fn rules_using(
+    state: &CatalogState,
+    relation: Oid,
+    column: Option<i16>,
+) -> Vec<Arc<Rule>> {
+    state.rules_mentioning(relation).filter(|rule| rule.needs(relation, column)).cloned().collect()
 }
 
 /// The error of a DROP without CASCADE. Each of `lines` describes one dependency.

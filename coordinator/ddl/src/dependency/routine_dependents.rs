@@ -18,13 +18,14 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::user_types::{UserType, UserTypeKind};
 use executor::session::SessionState;
+use types::text::quoting::quote_ident;
 
 use crate::dependency::column_dependents::drop_plain_column;
 use crate::dependency::relation_dependents::{drop_view_change, views_reading};
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{
-    cascades_to, describe_cast, describe_policy, describe_relation, operator_signature,
-    routine_signature,
+    cascades_to, describe_cast, describe_policy, describe_relation, describe_rule,
+    operator_signature, routine_signature,
 };
 
 /// Something that goes with a function.
@@ -36,6 +37,7 @@ pub(crate) enum Caller {
     Trigger(Arc<Table>, Oid),
     Index(Oid),
     Policy(Oid),
+    Rule(Oid),
     View(Oid),
     Type(Arc<UserType>),
     /// Of a domain.
@@ -162,6 +164,7 @@ impl Removals {
             }
             Caller::Index(index) => self.changes.push(Change::DropIndex(index)),
             Caller::Policy(policy) => self.changes.push(RoleChange::DropPolicy(policy).into()),
+            Caller::Rule(rule) => self.changes.push(Change::DropRule(rule)),
             Caller::View(view) => self.changes.push(drop_view_change(&context.state, view)),
             Caller::TypeCheck(ty, check) => {
                 let ty = self.types.entry(ty.oid).or_insert_with(|| UserType::clone(&ty));
@@ -272,6 +275,9 @@ pub(crate) fn users(
     {
         found.push((policy.oid, describe_policy(context, policy), Caller::Policy(policy.oid)));
     }
+    for rule in among!(rules_mentioning, rules).filter(|it| it.texts().any(|text| uses(text))) {
+        found.push((rule.oid, describe_rule(context, rule), Caller::Rule(rule.oid)));
+    }
     for ty in among!(types_mentioning, all_user_types) {
         let Some(domain) = ty.domain() else { continue };
         if domain.default.as_ref().is_some_and(|text| uses(text)) {
@@ -375,6 +381,10 @@ pub(crate) fn objects_built_on(
     }
     for cast in context.state.casts().filter(|cast| cast.method == CastMethod::Function(routine)) {
         found.push((cast.oid, describe_cast(cast), vec![Change::DropCast(cast.oid)]));
+    }
+    for trigger in context.state.event_triggers().filter(|it| it.function == routine) {
+        let name = format!("event trigger {}", quote_ident(&trigger.name));
+        found.push((trigger.oid, name, vec![Change::DropEventTrigger(trigger.oid)]));
     }
     for aggregate in aggregates_using(context, routine) {
         found.push((

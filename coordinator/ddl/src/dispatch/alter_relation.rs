@@ -256,7 +256,7 @@ fn pass(action: &TableAction) -> u8 {
         | TableAction::DropConstraint { .. }
         | TableAction::SetDefault { value: None, .. }
         | TableAction::SetNotNull { is_not_null: false, .. } => 0,
-        TableAction::SetType { .. } => 1,
+        TableAction::SetType { .. } | TableAction::SetExpression { .. } => 1,
         TableAction::AddColumn { .. } => 2,
         TableAction::SetNotNull { .. } => 3,
         TableAction::AddConstraint(added)

@@ -10,7 +10,7 @@ use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
 use functions::routines::{has_call, is_immutable};
 use query::stored_expression;
-use schema::operator_classes;
+use schema::built_in::operator_classes;
 use syntax::ast::{Expr, IndexElement, Kind, ObjectName};
 use syntax::parse::parse_expression;
 
@@ -50,9 +50,6 @@ fn element(
     taken: &[String],
     is_ordered: bool,
 ) -> Result<IndexColumn, Report> {
-    if !tree.class_parameters.is_empty() {
-        return Err(Report::unsupported("parameters of an operator class"));
-    }
     let descending = tree.is_descending == Some(true);
     let unqualified = unqualified(&tree.value, &table.name);
     let (expression, collation) = match &unqualified.kind {
@@ -70,6 +67,7 @@ fn element(
             .as_ref()
             .map(|name| if is_ordered { ordering_class(name) } else { bare_name(name) })
             .transpose()?,
+        class_parameters: class_parameters(tree)?,
         collation,
         ..IndexColumn::plain(0)
     };
@@ -85,6 +83,16 @@ fn element(
     let mut computation = computation(expression, &table.columns, IndexPart::Expression, settings)?;
     computation.name = free_name(name_of(expression), taken);
     Ok(IndexColumn { expression: Some(computation), ..plain })
+}
+
+/// The parameters of an element's operator class, which must be those that it has in PostgreSQL.
+fn class_parameters(tree: &IndexElement) -> Result<Vec<(String, String)>, Report> {
+    let class = tree.class.as_ref().map_or("", ObjectName::last);
+    let checked = |(name, value): &(String, Option<String>)| {
+        let value = value.clone().unwrap_or_else(|| "true".to_owned());
+        operator_classes::check_parameter(class, name, &value).map(|()| (name.clone(), value))
+    };
+    tree.class_parameters.iter().map(checked).collect()
 }
 
 /// The condition of a partial index.

@@ -2,6 +2,8 @@
 
 use std::ops::ControlFlow;
 
+use common::version::PostgresVersion;
+
 use binder::pinning::{columns_used, pinned_view};
 use catalog::objects::{ViewQuery, ViewUse};
 use catalog::state::CatalogState;
@@ -24,15 +26,22 @@ pub(crate) fn stored_query(
     context: &DdlContext,
     query: &Query,
 ) -> Result<ViewQuery, Report> {
-    let mut query = stored_expression::with_oids(query, context)?;
-    let mut references = References { context, uses: Vec::new(), known: Vec::new() };
-    if let ControlFlow::Break(report) = references.query(&mut query) {
-        return Err(report);
-    }
-    let uses = references.uses;
+    let mut uses = Vec::new();
+    let query = with_references(context, query, &mut uses)?;
     let info = query_info(&ViewQuery { text: String::new(), uses: uses.clone() });
     let query = pinned_view(&query, &info, session.view().as_ref(), &context.settings)?;
     Ok(with_needed_columns(session, ViewQuery { text: query.to_string(), uses }))
+}
+
+/// A statement that names relations by their oids. They are added to `uses`.
+pub(crate) fn with_references(
+    context: &DdlContext,
+    query: &Query,
+    uses: &mut Vec<ViewUse>,
+) -> Result<Query, Report> {
+    let mut query = stored_expression::with_oids(query, context)?;
+    let mut references = References { context, uses, known: Vec::new() };
+    references.query(&mut query).break_value().map_or(Ok(query), Err)
 }
 
 /// The query with exactly the columns that it depends on; as it is if it cannot be bound now.
@@ -67,9 +76,22 @@ pub(crate) fn needs_column(
 /// Replaces the names of relations with oids, except where they refer to a CTE.
 struct References<'a> {
     context: &'a DdlContext,
-    uses: Vec<ViewUse>,
+    uses: &'a mut Vec<ViewUse>,
     /// The names of the WITH queries that are visible.
     known: Vec<String>,
+}
+
+impl References<'_> {
+    fn replace(&mut self, name: &mut ObjectName) -> ControlFlow<Report> {
+        let found = found_relation(self.context, name);
+        if let Some(oid) = found.map_or_else(ControlFlow::Break, ControlFlow::Continue)? {
+            *name = ObjectName::of_oid(oid);
+            if !self.uses.iter().any(|u| u.relation == oid) {
+                self.uses.push(used(&self.context.state, oid, self.context.settings.version));
+            }
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 impl Visitor for References<'_> {
@@ -90,6 +112,9 @@ impl Visitor for References<'_> {
                 self.known.push(cte.alias.name.name.clone());
             }
         }
+        if let Some(target) = query.target_mut() {
+            self.replace(&mut target.relation.name)?;
+        }
         walk_after_with(self, query)?;
         self.known.truncate(outside);
         ControlFlow::Continue(())
@@ -98,13 +123,8 @@ impl Visitor for References<'_> {
     fn source(&mut self, source: &mut Source) -> ControlFlow<Report> {
         if let SourceKind::Relation(RelationName { name, .. }, _) = &mut source.kind
             && name.single().is_none_or(|only| !self.known.contains(&only.name))
-            && let Some(oid) = found_relation(self.context, name)
-                .map_or_else(ControlFlow::Break, ControlFlow::Continue)?
         {
-            *name = ObjectName::of_oid(oid);
-            if !self.uses.iter().any(|u| u.relation == oid) {
-                self.uses.push(used(&self.context.state, oid));
-            }
+            self.replace(name)?;
         }
         walk_source(self, source)
     }
@@ -130,7 +150,7 @@ fn found_relation(context: &DdlContext, name: &ObjectName) -> Result<Option<Oid>
 }
 
 /// A relation as it is now, with all columns needed.
-fn used(state: &CatalogState, oid: Oid) -> ViewUse {
+pub(crate) fn used(state: &CatalogState, oid: Oid, version: PostgresVersion) -> ViewUse {
     let (name, columns) = if let Some(table) = state.table(oid) {
         (table.name.clone(), table.visible_columns().map(|c| (c.attnum, c.name.clone())).collect())
     } else if let Some(view) = state.view(oid) {
@@ -145,7 +165,7 @@ fn used(state: &CatalogState, oid: Oid) -> ViewUse {
     } else {
         let named = lookup::name_of(state, oid).map(|(_, name)| name);
         let sequence = state.sequence(oid).map(|s| s.name.clone());
-        (named.or(sequence).unwrap_or_default(), lookup::column_names(state, oid))
+        (named.or(sequence).unwrap_or_default(), lookup::column_names(state, oid, version))
     };
     let columns: Vec<(i16, String)> = columns;
     let needed = columns.iter().map(|(attnum, _)| *attnum).collect();

@@ -22,7 +22,7 @@ use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
 use rpc::worker_api::LockMode;
 use schema::built_in::lookup;
-use schema::names::split_name;
+use schema::names::{generated_name, split_name};
 use syntax::ast::{Ident, ObjectName};
 use syntax::statement::maintenance::ReindexTarget;
 
@@ -38,9 +38,9 @@ use crate::definition::table_builder::TableBuilder;
 use crate::index::build::build_copy;
 use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
-use crate::lookup::new_names::{generated_name, is_name_taken};
+use crate::lookup::new_names::is_name_taken;
 use crate::lookup::relations::{Relation, find_relation, key_constraint, no_table};
-use crate::permissions::privileges::must_own;
+use crate::permissions::privileges::{must_maintain, must_own};
 
 /// A table, and one of its indexes or all.
 type Work = (Oid, Option<Oid>);
@@ -126,7 +126,8 @@ fn of_index(
     let (state, bare) = (&context.state, split_name(name)?.1);
     let Some(index) = context.index(name)? else {
         if let Some((table, _)) = key_constraint(context, name)? {
-            return must_own(state, session.role(), table.oid, "index", &bare).map(|()| Vec::new());
+            return must_maintain(state, session.role(), table.oid, "index", &bare)
+                .map(|()| Vec::new());
         }
         find_relation(context, name)?;
         return Err(Report::new(
@@ -134,7 +135,7 @@ fn of_index(
             format!("\"{bare}\" is not an index"),
         ));
     };
-    must_own(state, session.role(), index.table, "index", &bare)?;
+    must_maintain(state, session.role(), index.table, "index", &bare)?;
     let parts = state
         .table(index.table)
         .map(|table| partition_indexes::parts(context, &table, &index))
@@ -153,11 +154,11 @@ fn of_table(
     let table = match find_relation(context, name)? {
         Relation::Table(table) => table,
         Relation::Catalog(oid) => {
-            return must_own(state, session.role(), oid, "table", &bare).map(|()| Vec::new());
+            return must_maintain(state, session.role(), oid, "table", &bare).map(|()| Vec::new());
         }
         Relation::Other => return Err(no_table(&bare)),
     };
-    must_own(state, session.role(), table.oid, "table", &bare)?;
+    must_maintain(state, session.role(), table.oid, "table", &bare)?;
     if table.indexes.is_empty() && table.uniques.is_empty() && !table.is_declaratively_partitioned()
     {
         session.notices.push(Report::new(

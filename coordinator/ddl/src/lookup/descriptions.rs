@@ -4,6 +4,7 @@ use catalog::objects::Schema;
 use catalog::objects::operators::{Cast, Operator};
 use catalog::objects::policies::Policy;
 use catalog::objects::routines::{Routine, RoutineType};
+use catalog::objects::rules::Rule;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -48,6 +49,11 @@ pub(crate) fn describe_relation(context: &DdlContext, oid: Oid) -> String {
 /// `policy p on table t`
 pub(crate) fn describe_policy(context: &DdlContext, policy: &Policy) -> String {
     format!("policy {} on {}", quote_ident(&policy.name), describe_relation(context, policy.table))
+}
+
+/// `rule r on table t`
+pub(crate) fn describe_rule(context: &DdlContext, rule: &Rule) -> String {
+    format!("rule {} on {}", quote_ident(&rule.name), describe_relation(context, rule.relation))
 }
 
 /// A routine as messages name it.

@@ -67,3 +67,18 @@ pub(crate) fn may_truncate(context: &DdlContext, table: &Table) -> Result<(), Re
 pub(super) fn not_owned(kind: &str, name: &str) -> Report {
     Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("must be owner of {kind} {name}"))
 }
+
+/// 42501 unless a role may maintain a table.
+pub(crate) fn must_maintain(
+    state: &CatalogState,
+    role: Oid,
+    table: Oid,
+    kind: &str,
+    name: &str,
+) -> Result<(), Report> {
+    if schema::privileges::may_maintain(state, role, table) {
+        Ok(())
+    } else {
+        Err(not_owned(kind, name))
+    }
+}

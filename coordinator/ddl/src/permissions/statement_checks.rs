@@ -12,7 +12,7 @@ use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use schema::names::split_name;
 use schema::privileges::{
-    allowed, allowed_for_column, check_language, denied, relation_kind, routine_kind,
+    allowed, allowed_for_column, check_language, denied, may_maintain, relation_kind, routine_kind,
 };
 use schema::settings::Settings;
 use syntax::ast::{Ident, ObjectName, Persistence};
@@ -241,9 +241,9 @@ impl Checks<'_> {
             }),
             Statement::Type(statement) => self.user_type(statement),
             Statement::CreateSequence { temporary, name, .. } => self.creates(name, *temporary),
-            Statement::AlterSequence { name, .. } | Statement::Refresh { name, .. } => {
-                self.changes(name)
-            }
+            Statement::AlterSequence { name, .. } => self.changes(name),
+            Statement::Refresh { name, .. } => self.refreshes(name),
+            Statement::Rule(rule) => self.changes(&rule.relation),
             Statement::AlterTable(alter) => self.alters(alter),
             Statement::Trigger(trigger) => self.trigger(trigger),
             Statement::Statistics(statement) => match statement.as_ref() {
@@ -251,9 +251,18 @@ impl Checks<'_> {
                 _ => Ok(()),
             },
             // These check for themselves.
-            Statement::Role(_) | Statement::Publication(_) | Statement::Extension(_) => Ok(()),
+            Statement::Role(_)
+            | Statement::Publication(_)
+            | Statement::Extension(_)
+            | Statement::EventTrigger(_) => Ok(()),
             _ => Err(Report::internal("a statement has no check of its permissions")),
         }
+    }
+
+    fn refreshes(&self, name: &ObjectName) -> Result<(), Report> {
+        let may =
+            self.relation(name)?.is_some_and(|view| may_maintain(self.state(), self.role, view));
+        if may { Ok(()) } else { self.changes(name) }
     }
 
     fn table(&self, create: &CreateTable) -> Result<(), Report> {

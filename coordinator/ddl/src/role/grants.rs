@@ -9,6 +9,7 @@ use catalog::state::changes::RoleChange;
 use common::error::{Report, Severity};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::version::PostgresVersion;
 use schema::privileges::{self, denied};
 use syntax::clause::role_name::RoleName;
 use syntax::statement::grant::{
@@ -34,6 +35,17 @@ struct PrivilegeRequest {
 
 fn invalid(message: String) -> Report {
     Report::new(SqlState::INVALID_GRANT_OPERATION, message)
+}
+
+/// The privileges that a statement may name for an object.
+fn nameable(class: ObjectClass) -> Privileges {
+    if class == ObjectClass::Table { class.all().and(Privileges::MAINTAIN) } else { class.all() }
+}
+
+/// Under 15, GRANT ALL gives no more than it does in PostgreSQL 15.
+fn meant_by_all(work: &Work<'_>, class: ObjectClass, wanted: &PrivilegeRequest) -> Privileges {
+    let is_15 = work.session.settings.version() == PostgresVersion::V15;
+    if wanted.is_grant && is_15 { class.all() } else { nameable(class) }
 }
 
 /// The privileges of some names; `all` are those that fit.
@@ -118,12 +130,12 @@ pub(super) fn execute(work: &mut Work<'_>, grant: &Grant) -> Result<(), Report> 
 fn kind_of(target: &GrantTarget) -> Result<(Privileges, &'static str), Report> {
     Ok(match target {
         GrantTarget::Tables(_) => {
-            (ObjectClass::Table.all().and(ObjectClass::Sequence.all()), "relation")
+            (nameable(ObjectClass::Table).and(ObjectClass::Sequence.all()), "relation")
         }
         GrantTarget::Sequences(_) | GrantTarget::AllIn(ManyObjects::Sequences, _) => {
             (ObjectClass::Sequence.all(), "sequence")
         }
-        GrantTarget::AllIn(ManyObjects::Tables, _) => (ObjectClass::Table.all(), "relation"),
+        GrantTarget::AllIn(ManyObjects::Tables, _) => (nameable(ObjectClass::Table), "relation"),
         GrantTarget::Databases(_) => (ObjectClass::Database.all(), "database"),
         GrantTarget::Schemas(_) => (ObjectClass::Schema.all(), "schema"),
         GrantTarget::Languages(_) => (ObjectClass::Language.all(), "language"),
@@ -147,13 +159,13 @@ fn of_relation(
     wanted: &PrivilegeRequest,
     said_table: bool,
 ) -> Result<(), Report> {
-    let all = target.class.all();
+    let all = nameable(target.class);
     let mut privileges = match wanted.privileges {
         // ALL of some columns says nothing of the table.
         None if wanted.columns.is_empty()
             || wanted.columns.iter().all(|(which, _)| which.is_some()) =>
         {
-            all
+            meant_by_all(work, target.class, wanted)
         }
         None => Privileges::NONE,
         Some(privileges) => privileges,
@@ -393,7 +405,7 @@ pub(super) fn default_privileges(
     if statement.privileges.iter().any(|name| !name.columns.is_empty()) {
         return Err(invalid("default privileges cannot be set for columns".to_owned()));
     }
-    let privileges = named(&statement.privileges, class.all(), what)?;
+    let privileges = named(&statement.privileges, nameable(class), what)?;
     if class == ObjectClass::Schema && !statement.schemas.is_empty() {
         return Err(invalid(
             "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS".to_owned(),
@@ -450,7 +462,7 @@ fn put_defaults(
     let acl = changed(
         &before,
         wanted,
-        wanted.privileges.unwrap_or_else(|| class.all()),
+        wanted.privileges.unwrap_or_else(|| meant_by_all(work, class, wanted)),
         (role, role),
         &*work.state,
     )?

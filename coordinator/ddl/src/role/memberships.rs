@@ -8,7 +8,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use syntax::clause::role_name::RoleName;
-use syntax::statement::grant::GrantRole;
+use syntax::statement::grant::{GrantRole, MemberOptions};
 
 use crate::role::roles::{Work, denied, missing};
 
@@ -33,7 +33,7 @@ pub(super) fn grant_roles(work: &mut Work<'_>, grant: &GrantRole) -> Result<(), 
             work,
             group,
             &grant.members,
-            &MemberChange { adds: grant.is_grant, option: grant.option, grantor },
+            &MemberChange { adds: grant.is_grant, options: grant.options, grantor },
         )?;
     }
     Ok(())
@@ -42,8 +42,8 @@ pub(super) fn grant_roles(work: &mut Work<'_>, grant: &GrantRole) -> Result<(), 
 /// What happens to the members of a role.
 pub(super) struct MemberChange {
     pub(super) adds: bool,
-    /// ADMIN OPTION: it is given too, or it alone is taken away.
-    pub(super) option: bool,
+    /// They are set. With any of them, a REVOKE leaves the membership.
+    pub(super) options: MemberOptions,
     pub(super) grantor: Oid,
 }
 
@@ -104,18 +104,18 @@ fn add_member(
     }
     let mut role = Role::clone(&role);
     match role.members.iter_mut().find(|known| known.role == member.oid) {
-        Some(known) if known.admin || !change.option => {
+        Some(known) if with_options(*known, change.options) == *known => {
             let message =
                 format!("role \"{}\" is already a member of role \"{}\"", member.name, role.name);
             work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
             return Ok(());
         }
-        Some(known) => *known = Member { role: member.oid, grantor: change.grantor, admin: true },
-        None => role.members.push(Member {
-            role: member.oid,
-            grantor: change.grantor,
-            admin: change.option,
-        }),
+        Some(known) => {
+            *known = with_options(Member { grantor: change.grantor, ..*known }, change.options)
+        }
+        None => {
+            role.members.push(with_options(Member::new(member.oid, change.grantor), change.options))
+        }
     }
     work.make(RoleChange::Put(role))
 }
@@ -133,10 +133,19 @@ fn remove_member(
         work.notice(SqlState::WARNING, message);
         return Ok(());
     };
-    if change.option {
-        role.members[at].admin = false;
+    if change.options != MemberOptions::default() {
+        role.members[at] = with_options(role.members[at], change.options);
     } else {
         role.members.remove(at);
     }
     work.make(RoleChange::Put(role))
+}
+
+fn with_options(member: Member, options: MemberOptions) -> Member {
+    Member {
+        admin: options.admin.unwrap_or(member.admin),
+        inherit: options.inherit.or(member.inherit),
+        no_set: options.set.map_or(member.no_set, |may| !may),
+        ..member
+    }
 }

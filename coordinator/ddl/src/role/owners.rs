@@ -226,7 +226,7 @@ pub(crate) fn give(
     }
     if !work.is_superuser {
         must_own(&work.state, work.user, *first, kind, name)?;
-        if !work.state.is_member_of(work.user, to.oid) {
+        if !work.state.may_become(work.user, to.oid) {
             return Err(denied(format!("must be member of role \"{}\"", to.name)));
         }
         match schema {

@@ -16,6 +16,7 @@ use schema::built_in::lookup;
 use schema::passwords;
 use schema::settings::Settings;
 use syntax::clause::role_name::RoleName;
+use syntax::statement::grant::MemberOptions;
 use syntax::statement::role::{RoleOption, RoleStatement};
 use syntax::statement::setting::SettingChange;
 use types::value::text_input;
@@ -142,7 +143,8 @@ fn work_out(
         }
         RoleStatement::AlterMembers { group, adds, members } => {
             let group = work.role(group)?;
-            let change = MemberChange { adds: *adds, option: false, grantor: work.user };
+            let change =
+                MemberChange { adds: *adds, options: MemberOptions::default(), grantor: work.user };
             change_members(work, group.oid, members, &change)?;
             Ok("ALTER ROLE")
         }
@@ -250,7 +252,8 @@ fn create(work: &mut Work<'_>, name: &str, options: &[RoleOption], oid: Oid) -> 
             RoleOption::InRoles(groups) => {
                 for group in groups {
                     let group = work.role(group)?;
-                    let change = MemberChange { adds: true, option: false, grantor };
+                    let change =
+                        MemberChange { adds: true, options: MemberOptions::default(), grantor };
                     change_members(work, group.oid, &[RoleName::Named(name.to_owned())], &change)?;
                 }
             }
@@ -258,13 +261,17 @@ fn create(work: &mut Work<'_>, name: &str, options: &[RoleOption], oid: Oid) -> 
                 work,
                 oid,
                 members,
-                &MemberChange { adds: true, option: true, grantor },
+                &MemberChange {
+                    adds: true,
+                    options: MemberOptions { admin: Some(true), ..MemberOptions::default() },
+                    grantor,
+                },
             )?,
             RoleOption::Members(members) => change_members(
                 work,
                 oid,
                 members,
-                &MemberChange { adds: true, option: false, grantor },
+                &MemberChange { adds: true, options: MemberOptions::default(), grantor },
             )?,
             _ => {}
         }
@@ -360,7 +367,7 @@ fn alter(work: &mut Work<'_>, name: &RoleName, options: &[RoleOption]) -> Result
                 work,
                 role.oid,
                 members,
-                &MemberChange { adds: true, option: false, grantor },
+                &MemberChange { adds: true, options: MemberOptions::default(), grantor },
             )?;
         }
     }
@@ -522,11 +529,7 @@ fn change_values(
         SettingChange::Set { name, .. } => (name.clone(), change.assigned().and_then(|it| it.1)),
     };
     let canonical = Settings::canonical_name(&name);
-    if let Some(value) = &value {
-        settings.clone().set(&name, value)?;
-    } else {
-        settings.clone().reset(&name)?;
-    }
+    settings.check_stored(&name, value.as_deref())?;
     match (values.iter().position(|(known, _)| *known == canonical), value) {
         (Some(at), Some(value)) => values[at].1 = value,
         (Some(at), None) => {

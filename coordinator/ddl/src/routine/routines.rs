@@ -139,7 +139,7 @@ fn comment_change(
 }
 
 /// The command tag of a statement.
-fn tag(statement: &RoutineStatement) -> Result<String, Report> {
+pub(crate) fn tag(statement: &RoutineStatement) -> Result<String, Report> {
     Ok(match statement {
         RoutineStatement::Create(create) => format!("CREATE {}", kind_of(create).keyword()),
         RoutineStatement::CreateAggregate(_) => "CREATE AGGREGATE".to_owned(),

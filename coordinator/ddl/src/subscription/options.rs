@@ -6,9 +6,20 @@ use common::sqlstate::SqlState;
 use publisher::Lsn;
 use syntax::statement::extension::NamedOption;
 
-/// Those that a subscription keeps, and ALTER SUBSCRIPTION … SET changes.
-pub(super) const KEPT: [&str; 6] =
-    ["slot_name", "binary", "streaming", "synchronous_commit", "disable_on_error", "stop_at"];
+/// Those that ALTER SUBSCRIPTION … SET takes. The last four occur in dumps of PostgreSQL 16 and
+/// later, and are not kept.
+pub(super) const SETTABLE: [&str; 10] = [
+    "slot_name",
+    "binary",
+    "streaming",
+    "synchronous_commit",
+    "disable_on_error",
+    "stop_at",
+    "origin",
+    "failover",
+    "password_required",
+    "run_as_owner",
+];
 const SLOT_BYTES_MAX: usize = 63;
 
 /// What a statement has given.
@@ -62,14 +73,21 @@ impl<'a> Options<'a> {
         }
     }
 
-    /// Sets those of [`KEPT`].
+    /// Sets those of [`SETTABLE`].
     pub(super) fn apply(&self, to: &mut Subscription) -> Result<(), Report> {
         if let Some(slot) = self.text("slot_name") {
             to.slot = Some(slot).filter(|slot| slot != "none");
         }
         to.slot.as_deref().map_or(Ok(()), check_slot_name)?;
         to.is_binary = self.flag("binary")?.unwrap_or(to.is_binary);
-        to.is_streaming = self.flag("streaming")?.unwrap_or(to.is_streaming);
+        let is_parallel =
+            self.text("streaming").is_some_and(|it| it.eq_ignore_ascii_case("parallel"));
+        to.is_streaming = is_parallel || self.flag("streaming")?.unwrap_or(to.is_streaming);
+        if self.text("origin").is_some_and(|it| it != "any") || self.flag("failover")? == Some(true)
+        {
+            return Err(Report::unsupported("a subscription with origin = none or failover"));
+        }
+        self.flag("password_required").and_then(|_| self.flag("run_as_owner"))?;
         to.disables_on_error = self.flag("disable_on_error")?.unwrap_or(to.disables_on_error);
         to.stop_at = self.position("stop_at")?.unwrap_or(to.stop_at);
         if let Some(level) = self.text("synchronous_commit") {

@@ -13,6 +13,7 @@ use common::sqlstate::SqlState;
 use executor::constraints::exclusion;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
+use schema::names::generated_name;
 use schema::storage_parameters::{IndexShape, OF_INDEXES};
 
 use crate::change::ids::Ids;
@@ -26,7 +27,6 @@ use crate::definition::table_builder::{
 };
 use crate::index::build::{build, refuse_duplicates};
 use crate::lookup::context::DdlContext;
-use crate::lookup::new_names::generated_name;
 use crate::table::alter_column;
 use crate::table::rewrite::{Rewrite, rewrite};
 
@@ -42,13 +42,18 @@ pub(super) async fn add_unique(
         .table(table)
         .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
     refuse_new_key(&found, &unique)?;
-    if unique.is_primary {
-        if found.primary_key().is_some() {
+    if unique.is_declared_primary() {
+        if found.uniques.iter().any(UniqueConstraint::is_declared_primary) {
             let message =
                 format!("multiple primary keys for table \"{}\" are not allowed", found.name);
             return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
-        return add_primary_key(session, &found, unique).await;
+        if unique.is_primary {
+            return add_primary_key(session, &found, unique).await;
+        }
+        for column in &unique.columns {
+            alter_column::set_not_null(session, table, column).await?;
+        }
     }
     add_indexed(session, table, &unique).await
 }
@@ -74,6 +79,7 @@ async fn add_primary_key(
             columns: wanted.clone(),
             enforced_by: Enforcement::TableKey,
             operators: Vec::new(),
+            temporal: None,
         };
         return replace_row_id(session, table.oid, &wanted, Some(key)).await;
     }

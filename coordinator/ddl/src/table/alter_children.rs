@@ -16,15 +16,12 @@ use syntax::table::create::ColumnDefinition;
 
 use crate::change::proposal::redefine;
 use crate::change::table_locks::locked;
-use crate::definition::draft::serial_type;
-use crate::definition::draft::{CheckDraft, TableDraft};
+use crate::definition::draft::{CheckDraft, TableDraft, serial_type};
 use crate::definition::partition_key::refuse_new_key;
 use crate::lookup::columns::column_index;
-use crate::table::alter_column;
-use crate::table::alter_table;
 use crate::table::inherited_constraints::{add_check, drop_constraint, of_constraint};
 use crate::table::inherits::refuse_different;
-use crate::table::partitions;
+use crate::table::{alter_column, alter_foreign_key, alter_table, partitions};
 
 /// Carries out one action of an ALTER TABLE, on the table and those that inherit from it.
 pub(crate) async fn action(
@@ -35,6 +32,9 @@ pub(crate) async fn action(
 ) -> Result<(), Report> {
     let state = session.state();
     let table = state.table(oid).ok_or_else(gone)?;
+    if Box::pin(super::named_not_null::action(session, &table, action, only)).await? {
+        return Ok(());
+    }
     if table.parents.is_empty()
         && state.children(oid).next().is_none()
         && !table.is_declaratively_partitioned()
@@ -69,6 +69,11 @@ pub(crate) async fn action(
                 ));
             }
             of_all(session, &table, action).await
+        }
+        TableAction::AlterConstraint { name, attributes }
+            if table.is_declaratively_partitioned() =>
+        {
+            alter_foreign_key::alter_with_partitions(session, &table, &name.name, *attributes).await
         }
         TableAction::Storage {
             hint: StorageHint::Statistics(_) | StorageHint::Storage(_), ..
@@ -157,7 +162,9 @@ async fn plain(
         TableAction::RenameColumn { column, .. } => {
             rename_column(session, table, &column.name, action, only).await
         }
-        TableAction::SetDefault { .. } | TableAction::SetNotNull { .. } => {
+        TableAction::SetDefault { .. }
+        | TableAction::SetNotNull { .. }
+        | TableAction::SetExpression { .. } => {
             for heir in with_descendants(session, table, only) {
                 locked(session, heir.oid).await?;
                 alter_table::action(session, heir.oid, action).await?;

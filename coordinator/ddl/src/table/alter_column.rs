@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use binder::expr::type_name::named_type;
 use binder::pinning::type_name;
-use catalog::objects::EXPIRE_AT;
-use catalog::objects::{Column, ForeignKey, Generated, Table, View};
+use catalog::objects::{Column, EXPIRE_AT, ForeignKey, Generated, Table, View};
 use catalog::state::CatalogState;
 use catalog::state::changes::{Change, RoleChange};
 use common::datum::Datum;
@@ -15,7 +14,9 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use executor::inner_queries::has_row;
 use executor::session::SessionState;
+use executor::triggers::schema_events::Rewritten;
 use partition::key::KeySchema;
+use schema::not_null;
 use syntax::ast::{Expr, ObjectName, Source, Test, TypeName};
 use syntax::parse::parse_expression;
 use types::text::quoting::quote_ident;
@@ -23,21 +24,24 @@ use types::text::quoting::quote_ident;
 use crate::change::proposal::{propose, redefine, too_many_attempts};
 use crate::definition::foreign_key;
 use crate::definition::table_builder::key_schema;
-use crate::dependency::column_dependents::server_uses;
-use crate::dependency::column_dependents::{names_of, triggers_on_column, without_column};
+use crate::dependency::column_dependents::{
+    names_of, server_uses, triggers_on_column, without_column,
+};
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
-use crate::dependency::relation_dependents::{drop_view_change, policies_reading, views_reading};
+use crate::dependency::relation_dependents::{
+    drop_view_change, policies_reading, rules_using, views_reading,
+};
+use crate::event_trigger;
 use crate::expression::defaults::column_default;
 use crate::expression::stored_expression::{self, renamed_in};
 use crate::expression::stored_query::needs_column;
 use crate::lookup::collation_names::column_collation;
 use crate::lookup::columns::column_index;
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::{cascades_to, describe_policy, describe_relation};
-use crate::table::alter_foreign_key;
-use crate::table::collated_keys;
+use crate::lookup::descriptions::{cascades_to, describe_policy, describe_relation, describe_rule};
 use crate::table::drop_key::drop_key;
 use crate::table::rewrite::{Rewrite, rewrite};
+use crate::table::{alter_foreign_key, collated_keys};
 
 /// DROP NOT NULL.
 pub(super) async fn drop_not_null(
@@ -47,7 +51,12 @@ pub(super) async fn drop_not_null(
 ) -> Result<(), Report> {
     redefine(session, table, |table, _| {
         let at = column_index(table, name)?;
-        if table.primary_key().is_some_and(|k| k.columns.contains(&table.columns[at].attnum)) {
+        if table
+            .uniques
+            .iter()
+            .filter(|key| key.is_declared_primary())
+            .any(|key| key.columns.contains(&table.columns[at].attnum))
+        {
             return Err(Report::new(
                 SqlState::INVALID_TABLE_DEFINITION,
                 format!("column \"{name}\" is in a primary key"),
@@ -58,7 +67,9 @@ pub(super) async fn drop_not_null(
                 format!("column \"{name}\" of relation \"{}\" is an identity column", table.name);
             return Err(Report::new(SqlState::SYNTAX_ERROR, message));
         }
-        table.columns[at].not_null = false;
+        let unvalidated = not_null::unvalidated(table, &table.columns[at]).map(|check| check.oid);
+        table.checks.retain(|check| Some(check.oid) != unvalidated);
+        (table.columns[at].not_null, table.columns[at].not_null_name) = (false, None);
         Ok(Vec::new())
     })
     .await
@@ -107,6 +118,10 @@ pub(super) async fn set_not_null(
         let at = column_index(table, name)?;
         found = (table.name.clone(), table.columns[at].not_null);
         table.columns[at].not_null = true;
+        if let Some(check) = not_null::unvalidated(table, &table.columns[at]).cloned() {
+            table.checks.retain(|other| other.oid != check.oid);
+            table.columns[at].not_null_name = Some(check.name);
+        }
         Ok(Vec::new())
     })
     .await?;
@@ -165,6 +180,7 @@ pub(super) async fn set_type(
     }
     let (from, changed) = (column.ty, column.attnum);
     check_foreign_keys(session, &table, at, ty, using.is_some().then_some(&value)).await?;
+    event_trigger::before_rewrite(session, oid, Rewritten::Type).await?;
     let keyed = Box::pin(collated_keys::prepare(session, oid, at, collation)).await?;
     rewrite(session, oid, |_, old| {
         let mut table = Table { indexes: old.indexes.clone(), ..keyed };
@@ -253,7 +269,11 @@ async fn check_foreign_keys(
 }
 
 /// The foreign keys of a column and to it, with their tables.
-fn keys_of_column(state: &CatalogState, table: &Table, attnum: i16) -> Vec<(Oid, ForeignKey)> {
+pub(super) fn keys_of_column(
+    state: &CatalogState,
+    table: &Table,
+    attnum: i16,
+) -> Vec<(Oid, ForeignKey)> {
     let own = table
         .foreign_keys
         .iter()
@@ -322,17 +342,20 @@ fn refuse_views(
             describe_policy(context, policy)
         )));
     }
-    let Some(view) = dependent_views(session, table, attnum).into_iter().next() else {
+    let of_view =
+        |view: &Arc<View>| format!("rule _RETURN on {}", describe_relation(context, view.oid));
+    let of_rule = || {
+        Some(describe_rule(context, rules_using(&context.state, table.oid, Some(attnum)).first()?))
+    };
+    let Some(rule) = dependent_views(session, table, attnum).first().map(of_view).or_else(of_rule)
+    else {
         return Ok(());
     };
     Err(Report::new(
         SqlState::FEATURE_NOT_SUPPORTED,
         "cannot alter type of a column used by a view or rule",
     )
-    .with_detail(format!(
-        "rule _RETURN on {} depends on column \"{column}\"",
-        describe_relation(context, view.oid)
-    )))
+    .with_detail(format!("{rule} depends on column \"{column}\"")))
 }
 
 /// The views that depend on a column.
@@ -428,29 +451,28 @@ fn column_dependents(
             }
         }
     }
-    for used in server_uses(context, table, column.attnum) {
-        lines.push(format!("{used} depends on {what}"));
-        names.push(used);
-    }
     let reading = policies_reading(&context.state, table.oid, Some(column.attnum));
-    for policy in &reading {
-        let policy = describe_policy(context, policy);
-        lines.push(format!("{policy} depends on {what}"));
-        names.push(policy);
+    let rules = rules_using(&context.state, table.oid, Some(column.attnum));
+    let others = server_uses(context, table, column.attnum)
+        .into_iter()
+        .chain(reading.iter().map(|policy| describe_policy(context, policy)))
+        .chain(rules.iter().map(|rule| describe_rule(context, rule)));
+    for other in others {
+        lines.push(format!("{other} depends on {what}"));
+        names.push(other);
     }
     if !lines.is_empty() && !cascade {
-        return Err(Report::new(
-            SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-            format!("cannot drop {what} because other objects depend on it"),
-        )
-        .with_detail(lines.join("\n"))
-        .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        let message = format!("cannot drop {what} because other objects depend on it");
+        return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .with_detail(lines.join("\n"))
+            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
     if !names.is_empty() {
         session.notices.push(cascades_to(&names));
     }
     let mut changes = drop_foreign_keys(context, &keys)?;
     changes.extend(reading.iter().map(|policy| RoleChange::DropPolicy(policy.oid).into()));
+    changes.extend(rules.iter().map(|rule| Change::DropRule(rule.oid)));
     changes.extend(views.iter().map(|view| drop_view_change(&context.state, *view)));
     Ok(changes)
 }

@@ -11,22 +11,24 @@ use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use executor::constraints::foreign_keys::violation_of_existing;
+use executor::constraints::foreign_keys::{periods, violation_of_existing};
 use executor::inner_queries::rows_of;
 use executor::locks::lock_table::lock_table;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use rpc::worker_api::LockMode;
+use schema::foreign_keys::same_key;
 use schema::names::collation_name;
 use syntax::ast::{
     Expr, FromItem, Join, JoinCondition, JoinKind, ObjectName, Query, Select, Source, Test,
 };
-use syntax::table::constraint::Timing;
+use syntax::table::constraint::Attributes;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{
     ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs,
 };
+use crate::change::table_locks::locked;
 use crate::definition::foreign_key::ForeignDraft;
 use crate::definition::table_builder::{NewTable, TableBuilder};
 use crate::lookup::context::DdlContext;
@@ -55,6 +57,7 @@ pub(super) async fn add(
             sequences: Vec::new(),
         };
         let mut key = TableBuilder::of(&context, &table, &mut ids).foreign_key(&new, draft)?;
+        let is_validated = is_validated && !key.not_enforced;
         key.is_validated = is_validated;
         let parent = context.state.table(key.referenced).ok_or_else(gone)?;
         // What has been locked stays locked.
@@ -152,6 +155,14 @@ pub(super) async fn validate(
     name: &str,
 ) -> Result<(), Report> {
     let found = session.state().table(table).ok_or_else(gone)?;
+    let unenforced = found.checks.iter().any(|it| it.name == name && it.not_enforced)
+        || found.foreign_keys.iter().any(|it| it.name == name && it.not_enforced);
+    if unenforced {
+        return Err(Report::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "cannot validate NOT ENFORCED constraint",
+        ));
+    }
     let Some(key) = found.foreign_keys.iter().find(|key| key.name == name) else {
         if let Some(check) = found.checks.iter().find(|check| check.name == name) {
             if check.not_valid {
@@ -184,14 +195,22 @@ pub(super) async fn validate(
     set_validated(session, table, key.oid).await
 }
 
-/// ALTER CONSTRAINT: when it is checked.
+/// ALTER CONSTRAINT: when it is checked, and whether.
 pub(super) async fn alter(
     session: &mut SessionState,
     table: Oid,
     name: &str,
-    timing: Timing,
+    Attributes { timing, has_timing, is_enforced, .. }: Attributes,
 ) -> Result<(), Report> {
-    redefine(session, table, |table, _| {
+    let context = DdlContext::of(session);
+    let keys = context.state.table_ref(table).map_or(&[][..], |table| &table.foreign_keys);
+    let switched =
+        keys.iter().find(|key| key.name == name && is_enforced == Some(key.not_enforced));
+    let parent = switched.and_then(|key| context.state.table(key.referenced));
+    if let Some(parent) = &parent {
+        lock_referenced(session, &context, parent).await?;
+    }
+    redefine(session, table, |table, context| {
         let others = table
             .checks
             .iter()
@@ -207,10 +226,35 @@ pub(super) async fn alter(
         }
         let missing = alter_table::missing_constraint(table, name);
         let key = table.foreign_keys.iter_mut().find(|key| key.name == name).ok_or(missing)?;
-        (key.is_deferrable, key.initially_deferred) = (timing.is_deferrable, timing.is_deferred);
-        Ok(Vec::new())
+        if has_timing || is_enforced.is_none() {
+            (key.is_deferrable, key.initially_deferred) =
+                (timing.is_deferrable, timing.is_deferred);
+        }
+        let Some(parent) = &parent else { return Ok(Vec::new()) };
+        (key.not_enforced, key.is_validated) = (!key.not_enforced, false);
+        referenced_changes(context, &context.state.table(parent.oid).ok_or_else(gone)?, table.oid)
     })
-    .await
+    .await?;
+    if switched.is_some_and(|key| key.not_enforced) {
+        validate(session, table, name).await?;
+    }
+    Ok(())
+}
+
+/// The same for a partitioned table, whose partitions have copies of the key.
+pub(super) async fn alter_with_partitions(
+    session: &mut SessionState,
+    table: &Table,
+    name: &str,
+    attributes: Attributes,
+) -> Result<(), Report> {
+    alter(session, table.oid, name, attributes).await?;
+    for partition in session.state().descendants(table.oid) {
+        let Some(own) = same_key(table, name, &partition) else { continue };
+        locked(session, partition.oid).await?;
+        alter(session, partition.oid, own, attributes).await?;
+    }
+    Ok(())
 }
 
 /// The violation of a row that is there, if there is one.
@@ -219,6 +263,9 @@ pub(super) async fn validate_rows(
     table: Oid,
     key: &ForeignKey,
 ) -> Result<(), Report> {
+    if key.not_enforced {
+        return Ok(());
+    }
     let state = session.state();
     let child = state.table(table).ok_or_else(gone)?;
     let parent = state.table(key.referenced).ok_or_else(gone)?;
@@ -245,6 +292,10 @@ pub(super) async fn check_rows(
     (child, child_source): (&Arc<Table>, Source),
     (parent, parent_source): (&Arc<Table>, Source),
 ) -> Result<(), Report> {
+    if key.has_period {
+        let session = &mut *AsOwner::of(session, child.oid)?;
+        return periods::validate(session, child, key, (child_source, parent_source)).await;
+    }
     let state = session.state();
     let own = key.columns.iter().filter_map(|attnum| child.column(*attnum));
     let own: Vec<Expr> = own.map(|column| Expr::column(["fk", &column.name])).collect();

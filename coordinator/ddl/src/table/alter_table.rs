@@ -10,6 +10,7 @@ use common::types::SqlType;
 use executor::inner_queries::has_row;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
+use executor::triggers::schema_events::Rewritten;
 use query::row_expression::RowExpression;
 use schema::target_table::{check_domain, guard};
 use syntax::ast::{ObjectName, Source, TypeName};
@@ -22,23 +23,22 @@ use crate::change::proposal::{
     ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs,
 };
 use crate::definition::draft::{CheckDraft, TableDraft};
-use crate::definition::table_builder::TableBuilder;
+use crate::definition::table_builder::{TableBuilder, name_not_null};
 use crate::dependency::key_dependents::{cascade_to_foreign_keys, referencing_keys};
 use crate::expression::defaults::check_generated;
 use crate::expression::index_expression;
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::describe_relation;
-use crate::lookup::new_names::{constraint_names, refuse_taken_name};
+use crate::lookup::new_names::refuse_taken_name;
 use crate::role::{owners, policies, roles};
 use crate::sequence::OwnedSequence;
 use crate::table::add_key::add_unique;
 use crate::table::drop_key::drop_key;
-use crate::table::inherited_constraints;
 use crate::table::{
-    alter_column, alter_foreign_key, identity, inherits, partitions, rewrite, storage_hints,
-    typed_tables, using_index,
+    alter_column, alter_foreign_key, identity, inherited_constraints, inherits, partitions,
+    rewrite, storage_hints, typed_tables, using_index,
 };
-use crate::trigger;
+use crate::{event_trigger, rule, trigger};
 
 /// Carries out an action on one table alone.
 pub(crate) async fn action(
@@ -108,8 +108,11 @@ async fn other_action(
         TableAction::DropExpression { column, if_exists } => {
             identity::drop_generated(session, table, &column.name, *if_exists, false).await
         }
-        TableAction::AlterConstraint { name, timing } => {
-            alter_foreign_key::alter(session, table, &name.name, *timing).await
+        TableAction::SetExpression { column, value } => {
+            super::set_expression::set(session, table, &column.name, value).await
+        }
+        TableAction::AlterConstraint { name, attributes } => {
+            alter_foreign_key::alter(session, table, &name.name, *attributes).await
         }
         TableAction::Inherit { parent, inherits } => {
             inherits::alter(session, table, parent, *inherits).await
@@ -138,13 +141,7 @@ async fn other_action(
         TableAction::Options(_) | TableAction::Storage { .. } => {
             storage_hints::alter(session, table, action).await
         }
-        TableAction::Rule(name) => {
-            let table =
-                session.state().table(table).map(|table| table.name.clone()).unwrap_or_default();
-            let message =
-                format!("rule \"{}\" for relation \"{table}\" does not exist", name.name.clone());
-            Err(Report::new(SqlState::UNDEFINED_OBJECT, message))
-        }
+        TableAction::Rule { name, state } => rule::switch(session, table, &name.name, *state).await,
         other => Err(Report::internal(format!("{} is no action beside others", other.words()))),
     }
 }
@@ -176,6 +173,12 @@ pub(super) async fn constrain_column(
     table: Oid,
     draft: TableDraft,
 ) -> Result<(), Report> {
+    for (column, name) in draft.not_nulls {
+        redefine(session, table, |table, _| {
+            name_not_null(table, &column, name.clone()).map(|()| Vec::new())
+        })
+        .await?;
+    }
     for unique in draft.uniques {
         add_unique(session, table, unique).await?;
     }
@@ -196,7 +199,10 @@ fn rename_column(
     new: &str,
 ) -> Result<Vec<Change>, Report> {
     let indexes = match table.column_named(old) {
-        Some(column) => index_expression::with_new_name(context, table, column, new)?,
+        Some(column) => {
+            rule::refuse_rename(context, table.oid, column.attnum)?;
+            index_expression::with_new_name(context, table, column, new)?
+        }
         None => Vec::new(),
     };
     alter_column::rename(table, old, new)?;
@@ -210,7 +216,7 @@ fn rename_constraint(
     old: &str,
     new: String,
 ) -> Result<Vec<Change>, Report> {
-    if constraint_names(table).any(|taken| *taken == new) {
+    if table.constraint_names().any(|taken| *taken == new) {
         let message =
             format!("constraint \"{new}\" for relation \"{}\" already exists", table.name);
         return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
@@ -353,8 +359,7 @@ pub(super) async fn add_column(
         if is_computed {
             context.refuse_used_rows(&table)?;
             add_computed(session, &table, column, &draft.sequences, &context).await?;
-            (out.uniques, out.checks, out.foreign_keys) =
-                (draft.uniques, draft.checks, draft.foreign_keys);
+            *out = draft;
             return Ok(());
         }
         column.missing = default_now(session, &column.default, column.ty, &context)?;
@@ -374,8 +379,7 @@ pub(super) async fn add_column(
         let epochs = with_next_epochs(&context.state, &table)?;
         let changes = [Change::AlterTable(table), Change::PutPartitionMap(epochs)];
         if propose(session, context.state.version(), &changes).await?.is_some() {
-            (out.uniques, out.checks, out.foreign_keys) =
-                (draft.uniques, draft.checks, draft.foreign_keys);
+            *out = draft;
             return Ok(());
         }
     }
@@ -407,6 +411,7 @@ async fn add_computed(
         .map(|owned| builder.owned_sequence(&mut new, owned))
         .collect::<Result<Vec<_>, _>>()?;
     check_generated(&mut new.columns, |column| column.attnum == attnum, &[], &context.settings)?;
+    event_trigger::before_rewrite(session, table.oid, Rewritten::Default).await?;
     // The sequence is there before the rows ask it.
     if !made.is_empty() {
         let changes: Vec<Change> = made.iter().cloned().map(Change::PutSequence).collect();

@@ -1,5 +1,7 @@
 //! CREATE TABLE and CREATE TABLE AS.
 
+mod as_execute;
+
 use std::sync::Arc;
 
 use binder::bound::BoundStatement;
@@ -25,22 +27,17 @@ use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::temporary_schema::prepare_temporary_schema;
 use crate::definition::draft::{self, TableDraft};
-use crate::definition::expiry;
 use crate::definition::inverted::unused_warning;
-use crate::definition::like;
 use crate::definition::partition_key::partition_key;
-use crate::definition::partition_triggers;
 use crate::definition::storage_parameters::{self, partition_options, table_parameters};
-use crate::definition::switches;
 use crate::definition::table_builder::{NewTable, PartitionOptions, TableBuilder};
+use crate::definition::{expiry, like, partition_triggers, switches};
 use crate::expression::stored_query::stored_query;
 use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::is_name_taken;
 use crate::lookup::relations::missing_relation;
-use crate::table::partition_bounds;
-use crate::table::storage_hints;
-use crate::table::{create_as_execute, inherits, partitions};
+use crate::table::{inherits, partition_bounds, partitions, storage_hints};
 
 pub(crate) async fn execute(
     session: &mut SessionState,
@@ -51,7 +48,7 @@ pub(crate) async fn execute(
     let resolved;
     let create = match &create.contents {
         Some(TableContents { source: TableSource::Execute(named), with_data }) => {
-            let source = TableSource::Query(Box::new(create_as_execute::resolved(session, named)?));
+            let source = TableSource::Query(Box::new(as_execute::resolved(session, named)?));
             resolved = CreateTable {
                 contents: Some(TableContents { source, with_data: *with_data }),
                 ..create.clone()
@@ -332,18 +329,9 @@ fn draft(
             }
             draft::refuse_pseudo_type(&shown, column.ty)?;
             draft.columns.push(Column {
-                attnum: attnum(at)?,
-                name: shown,
-                ty: column.ty,
-                not_null: false,
-                default: None,
-                missing: Datum::Null,
-                dropped: false,
-                hidden: false,
                 domain: column.ty.alias_oid(),
-                generated: None,
                 collation: column.collation,
-                inheritance: Inheritance::default(),
+                ..Column::new(attnum(at)?, shown, column.ty)
             });
         }
         return Ok(draft);

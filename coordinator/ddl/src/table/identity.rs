@@ -128,7 +128,7 @@ pub(super) async fn drop_generated(
             }
             return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
-        table.columns[at].generated = None;
+        (table.columns[at].generated, table.columns[at].is_virtual) = (None, false);
         table.columns[at].default = None;
         let attnum = table.columns[at].attnum;
         let owned = context

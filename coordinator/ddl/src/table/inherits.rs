@@ -142,6 +142,7 @@ pub(super) fn merge(
         inherited.domain = inherited.domain.or(column.domain);
         if column.default.is_some() || column.generated.is_some() {
             (inherited.default, inherited.generated) = (column.default, column.generated);
+            inherited.is_virtual = column.is_virtual;
         }
     }
     if let Some(name) = conflicting.first() {

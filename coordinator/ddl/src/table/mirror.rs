@@ -2,7 +2,7 @@
 //!
 //! 1. A *mirror* gets the new key and indexes. From then on, whoever writes or locks a row does the
 //!    same there ([`schema::mirror`]).
-//! 2. When the transactions from before that have ended, all rows are [copied](super::mirror_fill).
+//! 2. When the transactions from before that have ended, all rows are [copied](fill).
 //! 3. Table and mirror exchange their key spaces in one change of the catalog. No lock is needed:
 //!    each open transaction has all its writes and locks in both. Writers go on writing both, so a
 //!    group that has not heard of the exchange yet has no outdated row.
@@ -11,6 +11,8 @@
 //!
 //! The mirror is in a temporary schema of its own, so it is dropped whatever ends the statement or
 //! its coordinator.
+
+mod fill;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +35,6 @@ use txn::maintenance::transient::SchemaLease;
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, too_many_attempts};
 use crate::change::table_locks::locked_in;
-use crate::table::mirror_fill;
 use crate::table::rewrite::{Hidden, Rewrite, hidden};
 
 /// How long the exchange waits for the transactions that began before the mirror was complete.
@@ -182,7 +183,7 @@ impl Exchange {
         // Its partitions stay where they are meanwhile, as the table's do.
         locked_in(session, self.mirror.0, LockMode::ShareUpdateExclusive).await?;
         coordinator.await_users(&session.state(), old.storage).await?;
-        mirror_fill::copy(session, old).await?;
+        fill::copy(session, old).await?;
         let complete_from = coordinator.timestamp().await?;
         fail_point::reached("mirror.filled");
         await_old_snapshots(session, caller).await;

@@ -16,6 +16,7 @@ use common::types::SqlType;
 use executor::inner_queries::rows_of;
 use executor::session::SessionState;
 use schema::foreign_keys::same_key;
+use schema::names::generated_name;
 use schema::partition_routing::Membership;
 use syntax::ast::{Expr, ObjectName, Select, Source};
 use syntax::table::partition_clause;
@@ -24,18 +25,15 @@ use crate::change::ids::Ids;
 use crate::change::proposal::{redefine, with_next_epochs};
 use crate::change::table_locks::locked;
 use crate::definition::draft::{TableDraft, UniqueDraft};
-use crate::definition::like;
 use crate::definition::partition_key::{locale_orders, refuse_keys, refuse_unique_index};
-use crate::definition::partition_triggers;
+use crate::definition::{like, partition_triggers};
 use crate::index::create_index;
 use crate::lookup::context::DdlContext;
-use crate::lookup::new_names::{constraint_names, generated_name};
 use crate::lookup::relations::missing_relation;
 use crate::table::add_key::add_unique;
-use crate::table::alter_foreign_key;
 use crate::table::alter_table::has_rows;
-use crate::table::inherits;
 use crate::table::partition_bounds::{bound, condition, has_row_now};
+use crate::table::{alter_foreign_key, inherits};
 
 /// The partitioned table of a new partition, locked, with nothing in the way of its having one.
 pub(super) async fn prepare(session: &mut SessionState, table: Oid) -> Result<Arc<Table>, Report> {
@@ -229,7 +227,7 @@ pub(super) async fn add_missing(
         .into_iter()
         .filter(|key| same_key(parent, &key.name, table).is_none())
     {
-        if constraint_names(table).any(|taken| *taken == key.name) {
+        if table.constraint_names().any(|taken| *taken == key.name) {
             key.name = generated_name(&table.name, &key.name, "fkey");
         }
         alter_foreign_key::add_copy(session, table.oid, key).await?;

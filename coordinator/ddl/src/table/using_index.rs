@@ -69,6 +69,7 @@ pub(super) async fn add(
             columns,
             enforced_by,
             operators: Vec::new(),
+            temporal: None,
         });
         Ok(vec![Change::AlterIndex(Index { name: name.clone(), ..Index::clone(&index) })])
     })

@@ -142,7 +142,7 @@ fn subtype(
             "subtype_diff" => difference = Some(option.object_name()?),
             "subtype_opclass" => {
                 let name = split_name(&option.object_name()?)?.1;
-                if schema::operator_classes::named("btree", &name).is_none() {
+                if schema::built_in::operator_classes::named("btree", &name).is_none() {
                     let message = format!(
                         "operator class \"{name}\" does not exist for access method \"btree\""
                     );
@@ -195,7 +195,8 @@ fn check_subtype(subtype: SqlType) -> Result<(), Report> {
             format!("range subtype cannot be {}", subtype.plain_name()),
         ));
     }
-    if schema::operator_classes::default_of("btree", subtype).is_none() && !subtype.scalar.is_row()
+    if schema::built_in::operator_classes::default_of("btree", subtype).is_none()
+        && !subtype.scalar.is_row()
     {
         let message = format!(
             "data type {} has no default operator class for access method \"btree\"",

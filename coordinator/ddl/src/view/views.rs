@@ -25,8 +25,10 @@ use crate::definition::storage_parameters::table_parameters;
 use crate::dependency::relation_dependents::views_reading;
 use crate::expression::defaults::default_text;
 use crate::expression::stored_query::stored_query;
+use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{missing_relation, unsupported_action};
+use crate::rule;
 
 pub(crate) async fn create(
     session: &mut SessionState,
@@ -119,6 +121,7 @@ pub(crate) async fn alter(
             }
             TableAction::RenameColumn { column: old_column_name, to: new_column_name } => {
                 let at = column_position(&view, old_column_name)?;
+                rule::refuse_rename(&context, view.oid, attnum(at)?)?;
                 let to = new_column_name.name.clone();
                 if column_position(&view, new_column_name).is_ok() {
                     let message =

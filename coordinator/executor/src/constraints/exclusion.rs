@@ -30,6 +30,8 @@ use syntax::ast::{
 };
 use syntax::parse::parse_expression;
 use syntax::position::Span;
+use types::format_settings::FormatSettings;
+use types::value::text_output::to_text;
 
 use crate::inner_queries::{index_part, rows_with};
 use crate::locks::lock_rows::lock_keys;
@@ -106,7 +108,7 @@ pub(crate) async fn keeps_out(
     for definition in among(&target.table, arbiter) {
         let constraint = Constraint::new(session, target, definition)?;
         let Some(values) = constraint.values(row)? else { continue };
-        constraint.lock(session, std::slice::from_ref(&values)).await?;
+        constraint.lock(session, std::slice::from_ref(&values), LockMode::ForUpdate).await?;
         if constraint.has_more_conflicts(session, values, 0).await? {
             return Ok(true);
         }
@@ -129,7 +131,8 @@ pub(super) async fn check(
         let old = values(&row.old)?;
         written.extend(values(&row.new)?.filter(|new| Some(new) != old.as_ref()));
     }
-    constraint.lock(session, &written).await?;
+    constraint.lock(session, &written, LockMode::ForUpdate).await?;
+    constraint.refuse_empty(session, Some(&written)).await?;
     let mut found = None;
     if constraint.prefers_whole_table(session, written.len()).await? {
         found = constraint.any_conflict(session).await?;
@@ -152,6 +155,7 @@ pub async fn validate(session: &mut SessionState, table: Oid, index: Oid) -> Res
     };
     let Some(definition) = among(&target.table, Some(index)).next() else { return Ok(()) };
     let constraint = Constraint::new(session, &target, definition)?;
+    constraint.refuse_empty(session, None).await?;
     let Some((later, earlier)) = constraint.any_conflict(session).await? else { return Ok(()) };
     Err(constraint.violation(
         format!("could not create exclusion constraint \"{}\"", definition.name),
@@ -160,19 +164,43 @@ pub async fn validate(session: &mut SessionState, table: Oid, index: Oid) -> Res
     ))
 }
 
+/// Takes the lock that the writers of a row with these values take under an index's constraint.
+pub(super) async fn lock_equal(
+    session: &mut SessionState,
+    target: &TargetTable,
+    index: Oid,
+    value_of: impl Fn(i16) -> Datum,
+    mode: LockMode,
+) -> Result<(), Report> {
+    for definition in among(&target.table, Some(index)) {
+        let values = definition.columns.iter().copied().map(&value_of).collect();
+        Constraint::new(session, target, definition)?.lock(session, &[values], mode).await?;
+    }
+    Ok(())
+}
+
+/// The rows of a query in the newest state, whatever the transaction's snapshot.
+pub(super) async fn rows_in_newest(
+    session: &mut SessionState,
+    query: Query,
+    parameters: Vec<(SqlType, Datum)>,
+    types: &[SqlType],
+) -> Result<Vec<Vec<Datum>>, Report> {
+    let snapshot = session.transaction.exchange_snapshot(None);
+    let events = std::mem::take(&mut session.statement.row_events);
+    let rows = rows_with(session, query, parameters, types).await;
+    session.transaction.exchange_snapshot(snapshot);
+    session.statement.row_events = events;
+    rows
+}
+
 /// The first row of a query of two texts, in the newest state.
 async fn newest(
     session: &mut SessionState,
     query: Query,
     parameters: Vec<(SqlType, Datum)>,
 ) -> Result<Option<Conflict>, Report> {
-    let (snapshot, events) = (
-        session.transaction.exchange_snapshot(None),
-        std::mem::take(&mut session.statement.row_events),
-    );
-    let rows = rows_with(session, query, parameters, &[Scalar::Text.into(); 2]).await;
-    session.transaction.exchange_snapshot(snapshot);
-    session.statement.row_events = events;
+    let rows = rows_in_newest(session, query, parameters, &[Scalar::Text.into(); 2]).await;
     Ok(match rows?.first().map(Vec::as_slice) {
         Some([Datum::Text(one), Datum::Text(other)]) => Some((one.clone(), other.clone())),
         _ => None,
@@ -233,7 +261,12 @@ impl<'a> Constraint<'a> {
     }
 
     /// The keys are those of no row, and are spread over the table's partitions.
-    async fn lock(&self, session: &mut SessionState, written: &[Vec<Datum>]) -> Result<(), Report> {
+    async fn lock(
+        &self,
+        session: &mut SessionState,
+        written: &[Vec<Datum>],
+        mode: LockMode,
+    ) -> Result<(), Report> {
         let is_keyed = |element: &Element<'_>| {
             element.operator == "=" && KeyColumn::ascending(element.ty).is_ordered()
         };
@@ -264,16 +297,40 @@ impl<'a> Constraint<'a> {
             Report::internal("an exclusion constraint is checked outside of a transaction")
         })?;
         let (target, keys) = (self.target, keys.into_iter().collect());
-        lock_keys(
-            transaction,
-            target.version,
-            target.destination(),
-            keys,
-            LockMode::ForUpdate,
-            wait,
-        )
-        .await
-        .map(drop)
+        lock_keys(transaction, target.version, target.destination(), keys, mode, wait)
+            .await
+            .map(drop)
+    }
+
+    /// 23514 for an empty range in a key with WITHOUT OVERLAPS: among the written values, or else
+    /// in the table.
+    async fn refuse_empty(
+        &self,
+        session: &mut SessionState,
+        written: Option<&[Vec<Datum>]>,
+    ) -> Result<(), Report> {
+        let Some(range) = self.definition.temporal.and(self.elements.last()) else { return Ok(()) };
+        let is_found = match written {
+            Some(written) => {
+                let is_empty = |value: &Datum| {
+                    matches!(&*to_text(value, range.ty, &FormatSettings::default()), "empty" | "{}")
+                };
+                written.iter().filter_map(|values| values.last()).any(is_empty)
+            }
+            None => {
+                let empty =
+                    self.select(no_keys()).filtered(Expr::call("isempty", [range.value.clone()]));
+                newest(session, Query::from(empty).limited(1), Vec::new()).await?.is_some()
+            }
+        };
+        if !is_found {
+            return Ok(());
+        }
+        let message = format!(
+            "empty WITHOUT OVERLAPS value found in column \"{}\" in relation \"{}\"",
+            range.name, self.target.table.name
+        );
+        Err(Report::new(SqlState::CHECK_VIOLATION, message))
     }
 
     /// A condition for each element and the parameter that has its value.

@@ -42,8 +42,7 @@ use catalog::objects::{ForeignKey, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::IdMap;
-use common::ids::Oid;
+use common::ids::{IdMap, Oid};
 use functions::context::SessionSettings;
 use schema::foreign_keys::CompiledKey;
 use schema::schema_view::SchemaView;
@@ -56,6 +55,7 @@ pub(crate) mod check;
 mod children;
 pub(crate) mod new_row;
 mod parents;
+pub mod periods;
 
 /// How often rows that others change meanwhile are looked for again.
 const ATTEMPTS_MAX: u32 = 100;
@@ -105,6 +105,8 @@ pub fn concerns(
         BoundStatement::Update(update) => has_keys(update.target),
         BoundStatement::Delete(delete) => has_keys(delete.target),
         BoundStatement::Merge(merge) => has_keys(merge.target),
+        // Its steps must be in one transaction.
+        BoundStatement::Rules(_) => Ok(true),
         BoundStatement::Parts(parts) => {
             for part in &parts.parts {
                 if concerns(&part.statement, view, settings)? {

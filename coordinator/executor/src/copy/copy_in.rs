@@ -103,6 +103,8 @@ struct RowDecoder {
     sources: Vec<Source>,
     /// For each field of the data: the name and type of its column.
     fields: Vec<(String, SqlType)>,
+    /// For each field, its column's default if the data may ask for it.
+    defaults: Vec<Option<RowExpression>>,
     /// Rows of which it is not true are left out.
     condition: Option<RowExpression>,
     /// Whether the next row has to name the columns.
@@ -147,6 +149,10 @@ pub fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> 
     // A header that is looked at comes as a row.
     let (header_is_due, null) = (options.header_must_match, options.null.clone());
     options.header &= !header_is_due;
+    let defaults = match options.default {
+        Some(_) => defaults_of_fields(&table, &settings, &lookup)?,
+        None => Vec::new(),
+    };
     let reader = CopyReader::new(options, fields.len());
     session.statement.row_events.clear();
     session.statement.found_keys.clear();
@@ -167,6 +173,7 @@ pub fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> 
         format,
         sources,
         fields,
+        defaults,
         condition,
         header_is_due,
         null,
@@ -246,6 +253,21 @@ fn sources(
         }
     }
     Ok((sources, batch))
+}
+
+/// The default of each field's column.
+fn defaults_of_fields(
+    table: &CopyTable,
+    settings: &SessionSettings,
+    lookup: &Arc<dyn CatalogLookup>,
+) -> Result<Vec<Option<RowExpression>>, Report> {
+    let no_fields = CopyTable { relation: Arc::clone(&table.relation), columns: Vec::new() };
+    let (mut all, _) = sources(&no_fields, settings, lookup, false)?;
+    let default = |at: &usize| match std::mem::replace(&mut all[*at], Source::Default(None)) {
+        Source::Default(default) => Ok(default),
+        _ => Err(Report::unsupported("COPY with DEFAULT and a user-defined function as a default")),
+    };
+    table.columns.iter().map(default).collect()
 }
 
 fn calls_routines(sources: &[Source]) -> bool {
@@ -540,6 +562,9 @@ impl RowDecoder {
         let mut visible = Vec::with_capacity(self.sources.len());
         for (at, source) in self.sources.iter().enumerate() {
             visible.push(match source {
+                Source::Field(field) if row.is_default(*field) => {
+                    self.default_of(*field).map_err(|report| Fault::new((report, None)))?
+                }
                 Source::Field(field) => {
                     let value = self.value(row, *field, settings).map_err(|error| error.report());
                     let checked = value.and_then(|value| match &self.target {
@@ -555,6 +580,18 @@ impl RowDecoder {
             });
         }
         Ok(visible)
+    }
+
+    fn default_of(&self, field: usize) -> Result<Datum, Report> {
+        let Some(Some(default)) = self.defaults.get(field) else {
+            let detail = format!("Column \"{}\" has no default value.", self.fields[field].0);
+            return Err(Report::new(
+                SqlState::BAD_COPY_FILE_FORMAT,
+                "unexpected default marker in COPY data",
+            )
+            .with_detail(detail));
+        };
+        default.evaluate(&[], &[])
     }
 
     #[inline]

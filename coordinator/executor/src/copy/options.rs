@@ -60,6 +60,12 @@ pub(crate) fn copy_options(
                 not_in_binary(option, read.format)?;
                 text(option)?.clone_into(&mut read.null);
             }
+            "default" if shape.is_from => {
+                not_in_binary(option, read.format)?;
+                read.default = Some(text(option)?.to_owned());
+            }
+            "default" => return Err(wrong("COPY DEFAULT cannot be used with COPY TO")),
+
             "quote" => read.quote = csv_byte(option, read.format)?,
             "escape" => escape = Some(csv_byte(option, read.format)?),
             "force_quote" => read.force_quote = chosen(option, read.format, shape)?,
@@ -303,5 +309,19 @@ fn check(options: &CopyOptions) -> Result<(), Report> {
     if options.format == CopyFormat::Csv && options.null.as_bytes().contains(&options.quote) {
         return Err(wrong("CSV quote character must not appear in the NULL specification"));
     }
-    Ok(())
+    match options.default.as_deref().map(str::as_bytes) {
+        Some(marker) if marker.iter().copied().any(line_end) => {
+            Err(invalid("COPY default representation cannot use newline or carriage return"))
+        }
+        Some(marker) if marker.contains(&options.delimiter) => {
+            Err(wrong("COPY delimiter character must not appear in the DEFAULT specification"))
+        }
+        Some(marker) if options.format == CopyFormat::Csv && marker.contains(&options.quote) => {
+            Err(wrong("CSV quote character must not appear in the DEFAULT specification"))
+        }
+        Some(marker) if marker == options.null.as_bytes() => {
+            Err(wrong("NULL specification and DEFAULT specification cannot be the same"))
+        }
+        _ => Ok(()),
+    }
 }

@@ -108,7 +108,15 @@ fn check_allowed(
         LockMode::RowExclusive => changes.and(Privileges::INSERT),
         _ => changes,
     };
-    if !privileges::allowed(state, role, ObjectClass::Table, table, any_of).is_empty() {
+    if !privileges::allowed(
+        state,
+        role,
+        ObjectClass::Table,
+        table,
+        any_of.and(Privileges::MAINTAIN),
+    )
+    .is_empty()
+    {
         return Ok(());
     }
     Err(privileges::denied(privileges::relation_kind(state, table), name))

@@ -65,7 +65,7 @@ impl Planner<'_> {
         types: &[SqlType],
     ) -> Result<Result<Option<Returning>, ()>, Report> {
         let Some(bound) = bound else { return Ok(Ok(None)) };
-        if !bound.expressions.iter().all(is_immutable) {
+        if bound.has_versions || !bound.expressions.iter().all(is_immutable) {
             return Ok(Err(()));
         }
         Returning::compile(bound, types, self.parameters, self.settings, None).map(|r| Ok(Some(r)))

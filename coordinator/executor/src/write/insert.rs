@@ -14,6 +14,7 @@ use schema::target_table::TargetTable;
 use schema::target_tree::TargetTree;
 use txn::transaction::{Committed, Transaction, WriteInFlight, commit_statement};
 
+use super::returning::Versions;
 use crate::constraints::foreign_keys;
 use crate::prepared::Prepared;
 use crate::read::local_rows::PlanInputs;
@@ -74,11 +75,16 @@ pub(crate) struct Added {
     pub table: Oid,
     /// The columns of the named table.
     pub row: Vec<Datum>,
-    /// It was there before, and has been changed.
-    pub is_updated: bool,
+    /// What it was before, if ON CONFLICT has changed it.
+    pub old: Option<Vec<Datum>>,
 }
 
 impl Added {
+    /// What RETURNING shows.
+    pub(crate) fn versions(&self) -> Versions<'_> {
+        [self.old.as_deref(), Some(&self.row)]
+    }
+
     /// What RETURNING is given beside the row ([`binder::bound::BoundReturning`]).
     pub(crate) fn given(&self, targets: &TargetTree) -> Vec<Datum> {
         targets
@@ -92,7 +98,7 @@ impl Added {
     /// PostgreSQL shows the transaction that has locked the old row; what counts is that it is
     /// not 0.
     pub(crate) fn xmax(&self) -> Datum {
-        Datum::Oid(u32::from(self.is_updated))
+        Datum::Oid(u32::from(self.old.is_some()))
     }
 }
 
@@ -120,7 +126,7 @@ pub(crate) async fn add_row(
     answering(session, target, |_| target.add_insert(writes, key.clone(), &stored)).await?;
     let is_all_visible = stored.len() == target.visible.len();
     let row = member.shown(if is_all_visible { stored } else { target.visible_of(&stored) });
-    Ok(Some(Added { table: target.table.oid, row, is_updated: false }))
+    Ok(Some(Added { table: target.table.oid, row, old: None }))
 }
 
 /// The writing half of a statement that adds rows: INSERT and COPY.
@@ -272,7 +278,7 @@ pub(crate) async fn execute(
                 if let Some(added) = writer.add(session, &checks, visible).await? {
                     let beside =
                         if returning.is_some() { added.given(&targets) } else { Vec::new() };
-                    returned.add(session, &added.row, &beside).await?;
+                    returned.add(session, added.versions(), &beside).await?;
                 }
             }
         }

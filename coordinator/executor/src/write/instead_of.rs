@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use binder::bound::{BoundReturning, BoundStatement, ROW_IDENTITY, RowCheck};
+use binder::bound::{BoundReturning, BoundStatement, MergeAction, ROW_IDENTITY, RowCheck};
 use catalog::objects::View;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::LogicalPlan;
 
+use super::merge::action_of;
 use crate::prepared::Prepared;
 use crate::read::local_rows::PlanInputs;
 use crate::read::select::statement_context;
@@ -21,7 +22,8 @@ use crate::write::row_checks::RowChecks;
 
 /// A change of a view's rows.
 pub(crate) struct Change<'a> {
-    event: Event,
+    /// `None` for MERGE, whose plan says it for each row.
+    event: Option<Event>,
     source: &'a LogicalPlan,
     returning: Option<&'a BoundReturning>,
     /// Of the views above it.
@@ -34,14 +36,25 @@ pub(crate) fn of<'a>(
     statement: &'a BoundStatement,
 ) -> Option<(Arc<View>, Change<'a>)> {
     let (target, event, source, returning, checks) = match statement {
-        BoundStatement::Insert(bound) => {
-            (bound.target, Event::Insert, &bound.source, &bound.returning, bound.checks.as_slice())
-        }
-        BoundStatement::Update(bound) => {
-            (bound.target, Event::Update, &bound.source, &bound.returning, bound.checks.as_slice())
-        }
+        BoundStatement::Insert(bound) => (
+            bound.target,
+            Some(Event::Insert),
+            &bound.source,
+            &bound.returning,
+            bound.checks.as_slice(),
+        ),
+        BoundStatement::Update(bound) => (
+            bound.target,
+            Some(Event::Update),
+            &bound.source,
+            &bound.returning,
+            bound.checks.as_slice(),
+        ),
         BoundStatement::Delete(bound) => {
-            (bound.target, Event::Delete, &bound.source, &bound.returning, &[][..])
+            (bound.target, Some(Event::Delete), &bound.source, &bound.returning, &[][..])
+        }
+        BoundStatement::Merge(bound) => {
+            (bound.target, None, &bound.source, &bound.returning, bound.checks.as_slice())
         }
         _ => return None,
     };
@@ -64,9 +77,10 @@ impl Change<'_> {
         let given = PlanInputs::new(context, prepared, parameters);
         let Outcome { count, rows } = self.carry_out(session, prepared, view, &given).await?;
         let tag = match self.event {
-            Event::Insert => format!("INSERT 0 {count}"),
-            Event::Update => format!("UPDATE {count}"),
-            Event::Delete | Event::Truncate => format!("DELETE {count}"),
+            Some(Event::Insert) => format!("INSERT 0 {count}"),
+            Some(Event::Update) => format!("UPDATE {count}"),
+            Some(Event::Delete | Event::Truncate) => format!("DELETE {count}"),
+            None => format!("MERGE {count}"),
         };
         Ok(finished(tag, prepared, self.returning.is_some(), rows))
     }
@@ -96,13 +110,19 @@ impl Change<'_> {
         let rows = given.rows(session, self.source, &self.types(&visible, &from)).await?;
         let mut returned = Returned::new(returning.as_ref(), given);
         let checks = RowChecks::new(session, &visible, self.checks, given)?;
-        for row in rows {
-            let (old, new, beside) = self.split(row, visible.len());
-            let Some(row) = instead_of(session, view, self.event, old, new).await? else {
+        for mut row in rows {
+            let Some(event) = self.event_of(&mut row, visible.len())? else { continue };
+            let (old, new, beside) = split(event, row, visible.len());
+            let Some(row) = instead_of(session, view, event, old.clone(), new).await? else {
                 continue;
             };
-            checks.view_violation(session, &row).await?.map_or(Ok(()), Err)?;
-            returned.add(session, &row, &beside).await?;
+            let is_deleted = event == Event::Delete;
+            if !is_deleted {
+                checks.view_violation(session, &row).await?.map_or(Ok(()), Err)?;
+            }
+            let versions =
+                if is_deleted { [Some(&row[..]), None] } else { [old.as_deref(), Some(&row[..])] };
+            returned.add(session, versions, &beside).await?;
         }
         returned.finish(session).await
     }
@@ -113,27 +133,38 @@ impl Change<'_> {
         let identity: [SqlType; ROW_IDENTITY] =
             [Scalar::Bytea.into(), Scalar::Int8.into(), Scalar::Oid.into()];
         match self.event {
-            Event::Insert => visible.to_vec(),
-            Event::Update => [&identity, visible, visible, from].concat(),
-            Event::Delete | Event::Truncate => [&identity, visible, from].concat(),
+            Some(Event::Insert) => visible.to_vec(),
+            Some(Event::Update) => [&identity, visible, visible, from].concat(),
+            Some(Event::Delete | Event::Truncate) => [&identity, visible, from].concat(),
+            None => [&identity, visible, &[Scalar::Int4.into()], visible, from].concat(),
         }
     }
 
-    /// The old row, the new one, and the columns of FROM or USING.
-    fn split(
-        &self,
-        mut row: Vec<Datum>,
-        width: usize,
-    ) -> (Option<Vec<Datum>>, Option<Vec<Datum>>, Vec<Datum>) {
-        if self.event == Event::Insert {
-            return (None, Some(row), Vec::new());
+    /// What is done with a row. That of a MERGE gets the form that its action has by itself.
+    fn event_of(&self, row: &mut Vec<Datum>, width: usize) -> Result<Option<Event>, Report> {
+        if self.event.is_some() {
+            return Ok(self.event);
         }
-        let mut rest = row.split_off(ROW_IDENTITY.min(row.len()));
-        let mut tail = rest.split_off(width.min(rest.len()));
-        if self.event == Event::Delete {
-            return (Some(rest), None, tail);
-        }
-        let beside = tail.split_off(width.min(tail.len()));
-        (Some(rest), Some(tail), beside)
+        let new = ROW_IDENTITY + width;
+        let (event, unused) = match action_of(&row.remove(new))? {
+            MergeAction::Nothing => return Ok(None),
+            MergeAction::Insert => (Event::Insert, 0..new),
+            MergeAction::Update => (Event::Update, 0..0),
+            MergeAction::Delete => (Event::Delete, new..new + width),
+        };
+        row.drain(unused);
+        Ok(Some(event))
     }
+}
+
+/// The old row, the new one, and the columns of FROM or USING.
+fn split(
+    event: Event,
+    mut row: Vec<Datum>,
+    width: usize,
+) -> (Option<Vec<Datum>>, Option<Vec<Datum>>, Vec<Datum>) {
+    let mut next = |width: usize| row.drain(..width.min(row.len())).collect::<Vec<_>>();
+    let old = (event != Event::Insert).then(|| next(ROW_IDENTITY + width).split_off(ROW_IDENTITY));
+    let new = (event != Event::Delete).then(|| next(width));
+    (old, new, row)
 }

@@ -18,7 +18,6 @@ use crate::read::parts::Part;
 use crate::session::SessionState;
 use crate::triggers::before_row::delete_row;
 use crate::write::found_rows::{FoundRows, RowToChange, SpooledRows, selected};
-use crate::write::insert::Added;
 use crate::write::row_checks::RowChecks;
 use crate::write::unsent::Unsent;
 use crate::write::update_delete::{add_removal, write_changed};
@@ -33,6 +32,9 @@ pub(crate) struct Merge {
     /// For each matched row, how many rows to insert the plan gave before it.
     pub inserted_before: Vec<usize>,
 }
+
+/// A row that was changed: its table, and its visible columns before and after.
+pub(crate) type Merged = (Oid, [Option<Vec<Datum>>; 2]);
 
 impl Merge {
     /// Runs the plan. `touch` is called with each row of the target that is to be changed.
@@ -79,28 +81,30 @@ impl Merge {
         Ok(Self { matched, new: SpooledRows::new(new, values), inserted_before })
     }
 
-    /// Adds the change of a locked row, and returns the row that RETURNING shows; `None`: a trigger
-    /// has left it as it is.
+    /// Adds the change of a locked row, and returns its table and the row before and after;
+    /// `None`: a trigger has left it as it is.
     pub(crate) async fn add(
         session: &mut SessionState,
         targets: &TargetTree,
         checks: &RowChecks<'_>,
         mut row: RowToChange,
         unsent: &mut Unsent,
-    ) -> Result<Option<Added>, Report> {
+    ) -> Result<Option<Merged>, Report> {
         let member = targets.member(row.table)?;
         let old = member.target.decode(&row.old)?;
         let new = row.values.split_off(1);
+        let shown = Some(member.shown(member.target.visible_of(&old)));
         if action_of(&row.values[0])? == MergeAction::Update {
-            return write_changed(session, targets, member, checks, (row.key, &old, new), unsent)
-                .await;
+            let added =
+                write_changed(session, targets, member, checks, (row.key, &old, new), unsent)
+                    .await?;
+            return Ok(added.map(|added| (added.table, [shown, Some(added.row)])));
         }
         if !delete_row(session, &member.target, (&row.key, &old), unsent).await? {
             return Ok(None);
         }
         add_removal(&member.target, session, &row.key, &old, &mut unsent.writes).await?;
-        let shown = member.shown(member.target.visible_of(&old));
-        Ok(Some(Added { table: row.table, row: shown, is_updated: false }))
+        Ok(Some((row.table, [shown, None])))
     }
 }
 
@@ -114,7 +118,7 @@ fn actions(batch: &RecordBatch, column: usize) -> Result<Vec<MergeAction>, Repor
     (0..batch.num_rows()).map(action).collect()
 }
 
-fn action_of(value: &Datum) -> Result<MergeAction, Report> {
+pub(super) fn action_of(value: &Datum) -> Result<MergeAction, Report> {
     match value {
         Datum::Int4(number) => Ok(MergeAction::of(*number)),
         _ => Err(Report::internal("the plan of a MERGE gives no action")),

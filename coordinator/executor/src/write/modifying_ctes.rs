@@ -340,7 +340,7 @@ impl Attempt<'_> {
                 if let Some(added) =
                     add_row(session, &targets, checks, &mut row_ids, row, &mut unsent).await?
                 {
-                    returned.add(session, &added.row, &added.given(&targets)).await?;
+                    returned.add(session, added.versions(), &added.given(&targets)).await?;
                 }
                 self.send_or_reserve(session, own, &mut unsent).await?;
             }
@@ -409,7 +409,9 @@ impl Attempt<'_> {
                 let (given, checks) =
                     (row.split_off(types.len()), (&checks, &RowCheckKind::Inserted));
                 inserted += 1;
-                (add_row(session, &targets, checks, &mut row_ids, row, &mut unsent).await?, given)
+                let added =
+                    add_row(session, &targets, checks, &mut row_ids, row, &mut unsent).await?;
+                (added.map(|added| (added.table, [None, Some(added.row)])), given)
             } else if due.next().is_some() {
                 let Some(mut row) = locked.next_row()? else { continue };
                 let given = row.values.split_off(1 + types.len());
@@ -417,14 +419,14 @@ impl Attempt<'_> {
             } else {
                 break;
             };
-            if let Some(changed) = changed {
+            if let Some((oid, [old, new])) = changed {
                 // After the action's name comes the row's table, which is known only now.
                 if let (Some(table), Some(Scalar::Oid)) =
                     (given.last_mut(), from.last().map(|ty| ty.scalar))
                 {
-                    *table = Datum::Oid(changed.table.0);
+                    *table = Datum::Oid(oid.0);
                 }
-                returned.add(session, &changed.row, &given).await?;
+                returned.add(session, [old.as_deref(), new.as_deref()], &given).await?;
             }
             self.send_or_reserve(session, own, &mut unsent).await?;
         }

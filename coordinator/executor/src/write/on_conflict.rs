@@ -181,7 +181,7 @@ impl Upsert<'_> {
             let Some(proposed) = tables.get_mut(&table) else { continue };
             let next = proposed.add_next(session, own.as_deref_mut(), unsent, touched);
             if let Some(added) = Box::pin(next).await? {
-                returned.add(session, &added.row, &added.given(self.targets)).await?;
+                returned.add(session, added.versions(), &added.given(self.targets)).await?;
             }
             unsent.writes.reserve()?;
         }
@@ -371,7 +371,7 @@ impl<'a> Proposed<'a> {
         writes.stamp = session.statement.stamp;
         answering(session, target, |_| target.add_insert(writes, key.clone(), stored)).await?;
         touched.insert((target.table.oid, key))?;
-        Ok(Added { table: target.table.oid, row: self.member.shown(visible), is_updated: false })
+        Ok(Added { table: target.table.oid, row: self.member.shown(visible), old: None })
     }
 
     /// Adds the change of a locked row that a stored one collides with; `None`: it stays as it is.
@@ -412,7 +412,11 @@ impl<'a> Proposed<'a> {
         let (checks, writes) = (self.upsert.checks, &mut unsent.writes);
         add_new_row(session, member, checks, (key, &old), &mut new, writes).await?;
         touched.insert(identity)?;
-        Ok(Some(Added { table: target.table.oid, row: member.shown(new), is_updated: true }))
+        Ok(Some(Added {
+            table: target.table.oid,
+            row: member.shown(new),
+            old: Some(member.shown(target.visible_of(&old))),
+        }))
     }
 }
 

@@ -22,9 +22,11 @@ use crate::volatility::is_immutable;
 /// A RETURNING list, ready to run.
 pub(crate) struct Returning {
     how: Evaluation,
-    /// Types of the visible columns, and then of those of FROM or USING.
+    /// The types of all [`BoundReturning::inputs`].
     inputs: Vec<SqlType>,
     outputs: Vec<SqlType>,
+    /// See [`BoundReturning::has_versions`].
+    has_versions: bool,
 }
 
 enum Evaluation {
@@ -58,13 +60,13 @@ impl Returning {
         settings: &SessionSettings,
         lookup: Option<Arc<dyn CatalogLookup>>,
     ) -> Result<Self, Report> {
-        let from = bound.from_types.as_slice();
-        let inputs = visible.iter().chain(from).copied().collect();
+        let (rows, has_versions) = (bound.inputs(visible), bound.has_versions);
+        let inputs = rows.iter().flat_map(|(_, types)| *types).copied().collect();
         let outputs = bound.columns.iter().map(|column| column.ty).collect();
         if let Some(plan) = &bound.plan {
-            return Ok(Self { how: Evaluation::Plan(plan.clone()), inputs, outputs });
+            return Ok(Self { how: Evaluation::Plan(plan.clone()), inputs, outputs, has_versions });
         }
-        let rows = [("t", visible), ("from", from)];
+
         let compiled =
             bound.expressions.iter().zip(&bound.columns).map(|(expr, column)| match &lookup {
                 Some(lookup) => RowExpression::compile_here(
@@ -77,7 +79,12 @@ impl Returning {
                 ),
                 None => RowExpression::compile(expr, &rows, parameters, column.ty, settings),
             });
-        Ok(Self { how: Evaluation::Rows(compiled.collect::<Result<_, _>>()?), inputs, outputs })
+        Ok(Self {
+            how: Evaluation::Rows(compiled.collect::<Result<_, _>>()?),
+            inputs,
+            outputs,
+            has_versions,
+        })
     }
 
     /// Whether it returns columns as they are, so that it cannot fail.
@@ -102,7 +109,29 @@ impl Returning {
             }
         }
     }
+
+    /// The same for a list that reads the row before and after its change.
+    fn row_of_versions(
+        &self,
+        [old, new]: Versions<'_>,
+        from: &[Datum],
+        parameters: &[Datum],
+    ) -> Result<Vec<Datum>, Report> {
+        let visible = new.or(old).unwrap_or_default();
+        let absent = vec![Datum::Null; visible.len()];
+        let present = [old, new].map(|row| row.map_or(Datum::Null, |_| Datum::Bool(true)));
+        let from = &from[..self.inputs.len() - 3 * visible.len() - present.len()];
+        let rows = [visible, from, old.unwrap_or(&absent), new.unwrap_or(&absent), &present];
+        match &self.how {
+            Evaluation::Rows(all) => all.iter().map(|it| it.evaluate(&rows, parameters)).collect(),
+            Evaluation::Plan(_) => Ok(rows.concat()),
+        }
+    }
 }
+
+/// A row before its change, and after it. The first may be left out of an update, unless
+/// [`Returned::wants_old`].
+pub(crate) type Versions<'a> = [Option<&'a [Datum]>; 2];
 
 /// The rows that a statement has written so far: their number, and what RETURNING makes of them.
 pub(crate) struct Returned<'a> {
@@ -130,16 +159,24 @@ impl<'a> Returned<'a> {
         Self { returning, given, count: 0, pending: Vec::new(), pending_bytes: 0, output }
     }
 
+    /// Whether RETURNING reads what an updated row was before.
+    pub(crate) fn wants_old(&self) -> bool {
+        self.returning.is_some_and(|list| list.has_versions)
+    }
+
     /// Counts a written row, with the columns of FROM or USING beside it.
     pub(crate) async fn add(
         &mut self,
         session: &mut SessionState,
-        visible: &[Datum],
+        [old, new]: Versions<'_>,
         from: &[Datum],
     ) -> Result<(), Report> {
         self.count += 1;
         let Some(returning) = self.returning else { return Ok(()) };
-        let row = returning.row(visible, from, self.given.parameters)?;
+        let row = match returning.has_versions {
+            true => returning.row_of_versions([old, new], from, self.given.parameters)?,
+            false => returning.row(new.or(old).unwrap_or_default(), from, self.given.parameters)?,
+        };
         self.pending_bytes += row_bytes(&row);
         self.pending.push(row);
         if self.pending_bytes >= batch_bytes() {

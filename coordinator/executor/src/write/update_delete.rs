@@ -253,7 +253,9 @@ impl<'a> Change<'a> {
         let old = target.decode(&row.old)?;
         let mut new = row.values;
         let mut from = new.split_off(new.len().saturating_sub(self.from.len()));
-        let shown = if self.is_update {
+        let shown = (!self.is_update || returned.wants_old())
+            .then(|| member.shown(target.visible_of(&old)));
+        let new = if self.is_update {
             let Some(written) =
                 write_changed(session, &self.targets, member, checks, (row.key, &old, new), unsent)
                     .await?
@@ -266,15 +268,15 @@ impl<'a> Change<'a> {
             {
                 *table = Datum::Oid(written.table.0);
             }
-            written.row
+            Some(written.row)
         } else {
             if !delete_row(session, target, (&row.key, &old), unsent).await? {
                 return Ok(());
             }
             add_removal(target, session, &row.key, &old, &mut unsent.writes).await?;
-            member.shown(target.visible_of(&old))
+            None
         };
-        returned.add(session, &shown, &from).await
+        returned.add(session, [shown.as_deref(), new.as_deref()], &from).await
     }
 }
 
@@ -295,11 +297,7 @@ pub(crate) async fn write_changed(
     };
     if !targets.is_declaratively_partitioned() || target.is_home_of(&new)? {
         add_new_row(session, member, checks, (key, old), &mut new, &mut unsent.writes).await?;
-        return Ok(Some(Added {
-            table: target.table.oid,
-            row: member.shown(new),
-            is_updated: true,
-        }));
+        return Ok(Some(Added { table: target.table.oid, row: member.shown(new), old: None }));
     }
     if !delete_row(session, target, (&key, old), unsent).await? {
         return Ok(None);

@@ -6,10 +6,13 @@ use common::error::Report;
 use common::ids::Oid;
 use common::types::SqlType;
 use common::user_types::DomainCheck;
-use schema::built_in;
+use common::version::PostgresVersion;
+use schema::{built_in, not_null};
+use types::text::quoting::quote_ident;
 
 use super::{Arguments, exists, index, text};
 use crate::context::SystemContext;
+use crate::rows::pg_catalog::rules;
 use crate::{definition_text, routine_text, view_text};
 
 /// An expression of a relation, which the catalog shows as SQL text.
@@ -105,12 +108,30 @@ pub(super) fn constraint_definition(
     system: &SystemContext,
     args: &Arguments<'_>,
 ) -> Result<Datum, Report> {
+    if let Some((_, column)) = not_null::by_oid(&system.catalog, Oid(args.oid(0)?)) {
+        return Ok(Datum::Text(format!("NOT NULL {}", quote_ident(&column.name))));
+    }
     Ok(match constraint(system, Oid(args.oid(0)?)) {
+        Some(Constraint::Check(table, check))
+            if system.settings.version == PostgresVersion::V18
+                && let Some(column) = not_null::column_of(table, check) =>
+        {
+            Datum::Text(format!("NOT NULL {} NOT VALID", quote_ident(&column.name)))
+        }
         Some(Constraint::Check(table, check)) => {
             let mut condition =
                 definition_text::table_check(system, table, &check.expression, args.is_true(1));
             condition.push_str(if check.no_inherit { " NO INHERIT" } else { "" });
-            Datum::Text(if check.not_valid { format!("{condition} NOT VALID") } else { condition })
+            Datum::Text(
+                condition
+                    + if check.not_enforced {
+                        " NOT ENFORCED"
+                    } else if check.not_valid {
+                        " NOT VALID"
+                    } else {
+                        ""
+                    },
+            )
         }
         Some(Constraint::Unique(table, unique)) => {
             let index = if let Enforcement::Index(oid) = unique.enforced_by {
@@ -118,7 +139,10 @@ pub(super) fn constraint_definition(
             } else {
                 None
             };
-            let mut text = match index.as_deref().filter(|_| unique.is_exclusion()) {
+            let mut text = match index
+                .as_deref()
+                .filter(|_| unique.is_exclusion() && unique.temporal.is_none())
+            {
                 Some(index) => definition_text::exclusion(
                     system,
                     table,
@@ -126,12 +150,7 @@ pub(super) fn constraint_definition(
                     &unique.operators,
                     args.is_true(1),
                 ),
-                None => definition_text::unique(
-                    table,
-                    unique.is_primary,
-                    &unique.columns,
-                    index.as_deref(),
-                ),
+                None => definition_text::unique(table, unique, index.as_deref()),
             };
             if let Some(timing) = table.timing_of(unique) {
                 text.push_str(if timing.initially_deferred {
@@ -152,6 +171,15 @@ pub(super) fn constraint_definition(
             }))
         }
     })
+}
+
+pub(super) fn rule_definition(
+    system: &SystemContext,
+    args: &Arguments<'_>,
+) -> Result<Datum, Report> {
+    let wanted = Oid(args.oid(0)?);
+    let rule = system.catalog.rules_mentioning(wanted).find(|rule| rule.oid == wanted);
+    Ok(text(rule.and_then(|rule| rules::definition(system, rule, args.is_true(1)))))
 }
 
 pub(super) fn trigger_definition(

@@ -16,11 +16,11 @@ use crate::context::SystemContext;
 use crate::{definition_text, roles};
 
 /// Kind, schema, name and identity.
-struct Identity {
-    kind: String,
-    schema: Option<String>,
-    name: Option<String>,
-    identity: String,
+pub(super) struct Identity {
+    pub(super) kind: String,
+    pub(super) schema: Option<String>,
+    pub(super) name: Option<String>,
+    pub(super) identity: String,
 }
 
 impl Identity {
@@ -109,7 +109,12 @@ fn missing(class: &str) -> Datum {
     )
 }
 
-fn identity(system: &SystemContext, class: &str, oid: Oid, number: i32) -> Option<Identity> {
+pub(super) fn identity(
+    system: &SystemContext,
+    class: &str,
+    oid: Oid,
+    number: i32,
+) -> Option<Identity> {
     let catalog = &system.catalog;
     match class {
         "pg_class" => relation(system, oid, number),
@@ -144,6 +149,16 @@ fn identity(system: &SystemContext, class: &str, oid: Oid, number: i32) -> Optio
                 format!("for {}.{}", qualified(system, table.oid)?, quote_ident(&column.name)),
             ))
         }),
+        "pg_rewrite" if let Some(rule) = catalog.rules_mentioning(oid).find(|it| it.oid == oid) => {
+            Some(Identity::bare(
+                "rule",
+                format!("{} on {}", quote_ident(&rule.name), qualified(system, rule.relation)?),
+            ))
+        }
+        "pg_extension" => catalog
+            .extensions()
+            .find(|it| it.oid == oid)
+            .map(|it| Identity::named("extension", it.extension.name())),
         "pg_rewrite" => catalog.views().find_map(|view| {
             (objects::rule_oid(view.oid) == oid).then_some(())?;
             Some(Identity::bare("rule", format!("\"_RETURN\" on {}", qualified(system, view.oid)?)))

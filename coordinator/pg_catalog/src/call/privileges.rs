@@ -229,6 +229,8 @@ fn is_in(system: &SystemContext, user: Oid, role_: &Datum, words: &str) -> Resul
         let word = word.trim().to_ascii_uppercase();
         if word.ends_with("OPTION") {
             state.is_admin_of(user, group)
+        } else if word == "SET" {
+            state.may_become(user, group)
         } else if word == "USAGE" {
             state.has_privileges_of(user, group)
         } else {
@@ -295,7 +297,7 @@ pub(super) fn defaults(system: &SystemContext, kind: &str, owner: Oid) -> Result
     let class = class.ok_or_else(|| {
         Report::internal(format!("unrecognized object type abbreviation: {kind}"))
     })?;
-    Ok(roles::shown_acl(&system.catalog, &class.default_acl(owner)))
+    Ok(roles::shown_acl(system, class, &class.default_acl(owner)))
 }
 
 /// `makeaclitem`.
@@ -317,7 +319,7 @@ pub(super) fn item(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum
         privileges: found,
         grantable,
     };
-    match roles::shown_acl(&system.catalog, &Acl(vec![item])) {
+    match roles::shown_acl(system, ObjectClass::Column, &Acl(vec![item])) {
         Datum::Array(items) => Ok(items.iter().next().cloned().unwrap_or(Datum::Null)),
         other => Ok(other),
     }

@@ -41,6 +41,23 @@ pub(super) fn call(
     }
 }
 
+/// `pg_get_sequence_data`: NULL for what is no sequence, or one that the user may not read.
+pub(super) fn data(system: &SystemContext, sequence: Oid) -> Result<Datum, Report> {
+    let is_readable = system.catalog.sequence(sequence).is_some()
+        && check_sequence_privileges(
+            &system.catalog,
+            system.settings.role,
+            sequence,
+            Privileges::SELECT,
+        )
+        .is_ok();
+    if !is_readable {
+        return Ok(Datum::Null);
+    }
+    let state = system.sequence_reader()?.standing_now(sequence)?;
+    Ok(Datum::Array(vec![Datum::Int8(state.last), Datum::Bool(state.is_called)].into()))
+}
+
 /// 42501 unless the user may do that with the sequence.
 fn check_sequence(system: &SystemContext, name: &str, sequence: Oid) -> Result<(), Report> {
     let any_of = match name {
@@ -91,7 +108,7 @@ pub(super) fn serial_sequence(
                 .catalog
                 .view(oid)
                 .is_some_and(|view| view.columns.iter().any(|(name, _)| name == column))
-                || built_in::lookup::column_names(&system.catalog, oid)
+                || built_in::lookup::column_names(&system.catalog, oid, system.settings.version)
                     .iter()
                     .any(|(_, name)| name == column)
         }

@@ -6,13 +6,13 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use common::ids::Oid;
 use functions::context::SessionSettings;
 use parking_lot::Mutex;
 use query::system::SystemRows;
 use schema::built_in::definitions::SystemRelation;
 use types::format_settings::FormatSettings;
 
+use crate::context::RelationForm;
 use crate::rows::Reading;
 
 /// Beside all of the information schema. The others are small, or report current activity.
@@ -51,7 +51,7 @@ const BYTES_MAX: usize = 64 << 20;
 static KEPT: Mutex<VecDeque<Entry>> = Mutex::new(VecDeque::new());
 
 struct Entry {
-    relation: Oid,
+    relation: RelationForm,
     stamp: u64,
     binding_key: Arc<str>,
     settings: SessionSettings,
@@ -62,7 +62,7 @@ struct Entry {
 impl Entry {
     /// Whether the rows are those that a statement would compute. Definitions are written for its
     /// search path and in its formats.
-    fn serves(&self, relation: Oid, reading: &Reading<'_>) -> bool {
+    fn serves(&self, relation: RelationForm, reading: &Reading<'_>) -> bool {
         let (own, other) = (&self.settings, &reading.system.settings);
         let timeless = |settings: &SessionSettings| FormatSettings {
             transaction_micros: 0,
@@ -89,7 +89,7 @@ pub(super) fn is_kept(relation: &SystemRelation) -> bool {
 }
 
 /// All rows of a relation that [`is_kept`], if they were computed for such a statement.
-pub(crate) fn find(relation: Oid, reading: &Reading<'_>) -> Option<Arc<SystemRows>> {
+pub(crate) fn find(relation: RelationForm, reading: &Reading<'_>) -> Option<Arc<SystemRows>> {
     let mut kept = KEPT.lock();
     let entry = kept
         .iter()
@@ -101,7 +101,7 @@ pub(crate) fn find(relation: Oid, reading: &Reading<'_>) -> Option<Arc<SystemRow
 }
 
 /// Keeps them, unless they are too large.
-pub(crate) fn keep(relation: Oid, reading: &Reading<'_>, rows: &Arc<SystemRows>) {
+pub(crate) fn keep(relation: RelationForm, reading: &Reading<'_>, rows: &Arc<SystemRows>) {
     let entry = Entry {
         relation,
         stamp: reading.catalog.stamp(),

@@ -16,6 +16,7 @@ pub(crate) mod publications;
 pub(crate) mod relations;
 pub(crate) mod roles;
 pub(crate) mod routines;
+pub(crate) mod rules;
 pub(crate) mod sequences;
 pub(crate) mod statistics;
 pub(crate) mod subscriptions;
@@ -41,6 +42,8 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_indexes" => relations::pg_indexes,
         "pg_statistic_ext" => statistics::pg_statistic_ext,
         "pg_rewrite" => relations::pg_rewrite,
+        "pg_rules" => rules::pg_rules,
+        "pg_event_trigger" => rules::pg_event_trigger,
         "pg_statio_all_indexes" | "pg_statio_user_indexes" => relations::pg_statio_user_indexes,
         "pg_am" => relations::pg_am,
         "pg_index" => constraints::pg_index,
@@ -82,9 +85,9 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_prepared_statements" => activity::pg_prepared_statements,
         "pg_stat_archiver" => activity::pg_stat_archiver,
         "pg_stat_bgwriter" => activity::pg_stat_bgwriter,
+        "pg_stat_checkpointer" => activity::pg_stat_checkpointer,
         "pg_stat_wal" => activity::uncounted,
-        "pg_timezone_abbrevs" => activity::pg_timezone_abbrevs,
-        "pg_timezone_names" => activity::pg_timezone_names,
+
         "pg_description" => comments::pg_description,
         "pg_sequence" => sequences::pg_sequence,
         "pg_statio_all_tables" | "pg_statio_user_tables" => relations::pg_statio_user_tables,
@@ -110,12 +113,14 @@ fn of_cluster(name: &str) -> RowSource {
         "pg_locks" => locks::pg_locks,
         "pg_sequences" => sequences::pg_sequences,
         "pg_stat_all_tables" | "pg_stat_user_tables" => usage::pg_stat_user_tables,
-        _ => return of_extensions(name),
+        _ => return of_installation(name),
     })
 }
 
-fn of_extensions(name: &str) -> RowSource {
+fn of_installation(name: &str) -> RowSource {
     RowSource::Computed(match name {
+        "pg_timezone_abbrevs" => activity::pg_timezone_abbrevs,
+        "pg_timezone_names" => activity::pg_timezone_names,
         "pg_available_extensions" => extensions::pg_available_extensions,
         "pg_available_extension_versions" => extensions::pg_available_extension_versions,
         "pg_extension" => extensions::pg_extension,

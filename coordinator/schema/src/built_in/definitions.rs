@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use common::ids::Oid;
 use common::types::{SCALARS, SqlType};
+use common::version::PostgresVersion;
 
 /// A schema that exists without being in the catalog state.
 pub struct SystemSchema {
@@ -30,6 +31,7 @@ pub const PG_CATALOG: Oid = Oid(11);
 pub const INFORMATION_SCHEMA: Oid = Oid(13_207);
 
 /// A column of a system relation.
+#[derive(Clone, Copy)]
 pub struct SystemColumn {
     pub name: &'static str,
     pub ty: SqlType,
@@ -46,6 +48,40 @@ pub struct SystemRelation {
     /// Whether PostgreSQL has a view of this name, not a table.
     pub is_view: bool,
     pub columns: Vec<SystemColumn>,
+    /// The version whose columns these are; `None` if they are the same in all.
+    pub version: Option<PostgresVersion>,
+    /// Its form in PostgreSQL 18, if that differs.
+    later: Option<Box<Self>>,
+}
+
+impl SystemRelation {
+    /// The form that it has in a version, given that of 15.
+    pub fn in_version(&'static self, version: PostgresVersion) -> &'static Self {
+        self.later.as_deref().filter(|_| version == PostgresVersion::V18).unwrap_or(self)
+    }
+
+    /// Adds a column of a list, which ends in `@15` or `@18` if only that version has it.
+    fn add(&mut self, text: &'static str) {
+        let (text, version) = text
+            .split_once(" @")
+            .map_or((text, None), |(text, major)| (text, PostgresVersion::named(major)));
+        if version.is_some() && self.later.is_none() {
+            let columns = self.columns.clone();
+            self.later = Some(Box::new(Self {
+                columns,
+                version: Some(PostgresVersion::V18),
+                later: None,
+                ..*self
+            }));
+            self.version = Some(PostgresVersion::V15);
+        }
+        if let Some(later) = self.later.as_mut().filter(|_| version != Some(PostgresVersion::V15)) {
+            later.columns.push(column(text));
+        }
+        if version != Some(PostgresVersion::V18) {
+            self.columns.push(column(text));
+        }
+    }
 }
 
 struct Relations {
@@ -81,8 +117,9 @@ fn read_list(schema: &'static SystemSchema) -> Vec<SystemRelation> {
     let mut relations: Vec<SystemRelation> = Vec::new();
     for line in schema.list.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
         if line.starts_with(' ') {
-            let columns = line.split(',').map(str::trim).filter(|c| !c.is_empty()).map(column);
-            relations.last_mut().expect(WELL_FORMED).columns.extend(columns);
+            let columns = line.split(',').map(str::trim).filter(|c| !c.is_empty());
+            let relation = relations.last_mut().expect(WELL_FORMED);
+            columns.for_each(|text| relation.add(text));
             continue;
         }
         let words: Vec<&'static str> = line.split(' ').collect();
@@ -93,6 +130,8 @@ fn read_list(schema: &'static SystemSchema) -> Vec<SystemRelation> {
             name,
             is_view: kind == "v",
             columns: Vec::new(),
+            version: None,
+            later: None,
         });
     }
     relations

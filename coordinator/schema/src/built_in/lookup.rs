@@ -4,6 +4,7 @@
 use catalog::state::CatalogState;
 use common::composites::row_type_oids;
 use common::ids::Oid;
+use common::version::PostgresVersion;
 use types::text::quoting::quote_ident;
 
 use super::{definitions, objects, pg_type};
@@ -106,9 +107,14 @@ pub fn name_of(state: &CatalogState, oid: Oid) -> Option<(String, String)> {
 }
 
 /// Number and name of each column of a system relation or a sequence.
-pub fn column_names(state: &CatalogState, oid: Oid) -> Vec<(i16, String)> {
+pub fn column_names(
+    state: &CatalogState,
+    oid: Oid,
+    version: PostgresVersion,
+) -> Vec<(i16, String)> {
     if let Some(relation) = definitions::by_oid(oid) {
         return relation
+            .in_version(version)
             .columns
             .iter()
             .zip(1..)

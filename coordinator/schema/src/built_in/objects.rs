@@ -281,6 +281,11 @@ pub fn default_oid(relation: Oid, attnum: i16) -> Oid {
     Oid(position | 1 << 31)
 }
 
+/// The relation that such an oid was derived from.
+pub fn relation_of_default(oid: Oid) -> Oid {
+    Oid((oid.0 & !(1 << 31)).saturating_sub(1) / 1_600)
+}
+
 /// The oid of the rule that a view is, likewise.
 pub fn rule_oid(view: Oid) -> Oid {
     default_oid(view, 0)

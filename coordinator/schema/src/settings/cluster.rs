@@ -7,8 +7,8 @@ use common::error::Report;
 use types::format_settings::FormatSettings;
 
 use super::registry::definition;
-use super::unknown;
 use super::values::{check, invalid, parse_duration, print_integer};
+use super::{unknown, version};
 
 const REPLICAS: &str = "partita.replicas";
 const PREFERRED_ZONE: &str = "partita.preferred_zone";
@@ -127,6 +127,7 @@ pub fn changed(
             cluster.verify_interval_ms =
                 parse_duration(&value).ok_or_else(|| invalid(name, &value))?
         }
+        version::SETTING => cluster.postgres_version = version::parse(&value)?,
         LOG_MIN_DURATION => cluster.log_min_duration_ms = parse_duration(&value),
         other => {
             let report = Report::unsupported(format!("ALTER SYSTEM for parameter \"{other}\""));
@@ -159,6 +160,7 @@ mod tests {
             verify_interval_ms: 1,
             log_min_duration_ms: Some(1),
             revision: 0,
+            postgres_version: common::version::PostgresVersion::V18,
         };
         assert_eq!(
             [
@@ -173,7 +175,8 @@ mod tests {
                 MAX_CLOCK_OFFSET,
                 TIMESTAMPS,
                 VERIFY_INTERVAL,
-                LOG_MIN_DURATION
+                LOG_MIN_DURATION,
+                version::SETTING
             ]
             .into_iter()
             .fold(other, reset),

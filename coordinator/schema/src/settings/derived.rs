@@ -88,10 +88,11 @@ impl Settings {
         Ok(())
     }
 
-    fn refresh_binding_key(&mut self) {
+    pub(super) fn refresh_binding_key(&mut self) {
         let format = &self.format;
         self.binding_key = format!(
-            "{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}",
+            "{}|{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}",
+            self.version.major(),
             self.roles.current().oid,
             self.row_security,
             self.null_equals,

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use common::SERVER_VERSION;
+use common::version::PostgresVersion;
 
 use super::values::{print_integer, print_real};
 
@@ -88,7 +88,7 @@ fn read(fields: &[&'static str]) -> Option<Definition> {
     let default = match kind {
         Kind::Integer(..) => print_integer(default.parse().ok()?, unit),
         Kind::Real(..) => print_real(default.parse().ok()?, unit),
-        _ if name == "server_version" => SERVER_VERSION.to_owned(),
+        _ if name == "server_version" => PostgresVersion::V15.server_version().to_owned(),
         _ => default.to_owned(),
     };
     Some(Definition { name, default, kind, unit, context, category, description })

@@ -59,7 +59,9 @@ fn made() -> Vec<Definition> {
         row("isfinite(timestamptz) bool", |a| {
             Ok(Datum::Bool(datetime::is_finite_timestamp(a.timestamp(0)?)))
         }),
-        row("isfinite(interval) bool", |a| a.interval(0).map(|_| Datum::Bool(true))),
+        row("isfinite(interval) bool", |a| {
+            Ok(Datum::Bool(a.interval(0)?.infinite_sign().is_none()))
+        }),
     ]
 }
 
@@ -105,25 +107,28 @@ fn make_interval(args: &Args<'_>) -> Result<Datum, ValueError> {
     interval::make_interval(of).map(Datum::Interval)
 }
 
+fn age(args: &Args<'_>, later: i64, earlier: i64) -> Result<Datum, ValueError> {
+    let finite = || match args.ty(0).scalar {
+        common::types::Scalar::Timestamp => datetime::age(later, earlier),
+        _ => datetime::age_tz(later, earlier, args.settings().format.time_zone),
+    };
+    super::operators::infinite_difference(args.settings(), later, earlier)
+        .unwrap_or_else(finite)
+        .map(Datum::Interval)
+}
+
 fn ages() -> Vec<Definition> {
     vec![
-        row("age(timestamp,timestamp) interval", |a| {
-            datetime::age(a.timestamp(0)?, a.timestamp(1)?).map(Datum::Interval)
-        }),
-        row("age(timestamptz,timestamptz) interval", |a| {
-            datetime::age_tz(a.timestamp(0)?, a.timestamp(1)?, a.settings().format.time_zone)
-                .map(Datum::Interval)
-        })
-        .stable(),
+        row("age(timestamp,timestamp) interval", |a| age(a, a.timestamp(0)?, a.timestamp(1)?)),
+        row("age(timestamptz,timestamptz) interval", |a| age(a, a.timestamp(0)?, a.timestamp(1)?))
+            .stable(),
         row("age(timestamp) interval", |a| {
-            datetime::age(datetime::date_to_timestamp(today(a))?, a.timestamp(0)?)
-                .map(Datum::Interval)
+            age(a, datetime::date_to_timestamp(today(a))?, a.timestamp(0)?)
         })
         .stable(),
         row("age(timestamptz) interval", |a| {
             let zone = a.settings().format.time_zone;
-            datetime::age_tz(datetime::date_to_timestamptz(today(a), zone)?, a.timestamp(0)?, zone)
-                .map(Datum::Interval)
+            age(a, datetime::date_to_timestamptz(today(a), zone)?, a.timestamp(0)?)
         })
         .stable(),
     ]

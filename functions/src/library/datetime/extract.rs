@@ -194,9 +194,16 @@ fn read<R: ArrowPrimitiveType>(
         Scalar::Time => unary_optional::<Time64MicrosecondType, R>(value, result, |t| {
             reader.of_time(t).map(convert)
         }),
-        Scalar::Interval => unary_optional::<IntervalMonthDayNanoType, R>(value, result, |span| {
-            reader.of_interval(interval_of(span)).map(convert)
-        }),
+        Scalar::Interval => {
+            unary_optional::<IntervalMonthDayNanoType, R>(value, result, |span| match interval_of(
+                span,
+            )
+            .infinite_sign()
+            {
+                None => reader.of_interval(interval_of(span)).map(convert),
+                Some(is_positive) => infinite(reader, is_positive),
+            })
+        }
         _ => unary_optional::<TimestampMicrosecondType, R>(value, result, |t| {
             if datetime::is_finite_timestamp(t) {
                 reader.of_timestamp(t, zone::offset_at(zone, t)).map(convert)

@@ -8,6 +8,8 @@ use std::cmp::Ordering;
 
 use common::columns::{arrow_interval, interval_of};
 use common::datum::Datum;
+use common::interval::Interval;
+use common::version::PostgresVersion;
 use datafusion::arrow::datatypes::{
     ArrowPrimitiveType, Date32Type, Float64Type, Int32Type, IntervalMonthDayNanoType,
     Time64MicrosecondType, TimestampMicrosecondType,
@@ -17,6 +19,7 @@ use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::datetime::{self, interval};
 use types::error::ValueError;
 
+use crate::context::SessionSettings;
 use crate::definition::{Args, Build, Call, Definition, build, columns, row};
 use crate::error::{FunctionError, Result, internal};
 use crate::family::Family;
@@ -174,9 +177,20 @@ fn timestamps() -> Vec<Definition> {
     ]
 }
 
+/// `a - b` if either is infinite, in the versions of PostgreSQL that have no error there.
+pub(super) fn infinite_difference(
+    settings: &SessionSettings,
+    a: i64,
+    b: i64,
+) -> Option<Result<Interval, ValueError>> {
+    datetime::infinite_difference(a, b).filter(|_| settings.version == PostgresVersion::V18)
+}
+
 fn difference(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
     two::<Instant, Instant, Span>(call, args, |a, b| {
-        datetime::sub_timestamps(a, b).map(arrow_interval)
+        infinite_difference(call.settings, a, b)
+            .unwrap_or_else(|| datetime::sub_timestamps(a, b))
+            .map(arrow_interval)
     })
 }
 
@@ -207,13 +221,31 @@ fn timestamps_with_zone() -> Vec<Definition> {
 fn times() -> Vec<Definition> {
     vec![
         columns("time_pl_interval(time,interval) time", |c, a| {
-            two::<Clock, Span, Clock>(c, a, |t, s| Ok(datetime::time_add(t, interval_of(s))))
+            two::<Clock, Span, Clock>(c, a, |t, s| {
+                Ok(datetime::time_add(
+                    t,
+                    interval::finite(interval_of(s), "cannot add infinite interval to time")?,
+                ))
+            })
         }),
         columns("interval_pl_time(interval,time) time", |c, a| {
-            two::<Span, Clock, Clock>(c, a, |s, t| Ok(datetime::time_add(t, interval_of(s))))
+            two::<Span, Clock, Clock>(c, a, |s, t| {
+                Ok(datetime::time_add(
+                    t,
+                    interval::finite(interval_of(s), "cannot add infinite interval to time")?,
+                ))
+            })
         }),
         columns("time_mi_interval(time,interval) time", |c, a| {
-            two::<Clock, Span, Clock>(c, a, |t, s| Ok(datetime::time_sub(t, interval_of(s))))
+            two::<Clock, Span, Clock>(c, a, |t, s| {
+                Ok(datetime::time_sub(
+                    t,
+                    interval::finite(
+                        interval_of(s),
+                        "cannot subtract infinite interval from time",
+                    )?,
+                ))
+            })
         }),
         columns("time_mi_time(time,time) interval", |c, a| {
             two::<Clock, Clock, Span>(c, a, |x, y| Ok(arrow_interval(datetime::sub_times(x, y))))

@@ -2,6 +2,7 @@
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
+use types::datetime::interval::finite;
 use types::datetime::timetz::TimeTz;
 use types::datetime::{self, overlap};
 use types::error::ValueError;
@@ -12,9 +13,22 @@ type Value = Result<Datum, ValueError>;
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
-        row("+(timetz,interval) timetz", |a| datum(value(a, 0)?.plus(a.interval(1)?))),
-        row("+(interval,timetz) timetz", |a| datum(value(a, 1)?.plus(a.interval(0)?))),
-        row("-(timetz,interval) timetz", |a| datum(value(a, 0)?.minus(a.interval(1)?))),
+        row("+(timetz,interval) timetz", |a| {
+            datum(
+                value(a, 0)?.plus(finite(a.interval(1)?, "cannot add infinite interval to time")?),
+            )
+        }),
+        row("+(interval,timetz) timetz", |a| {
+            datum(
+                value(a, 1)?.plus(finite(a.interval(0)?, "cannot add infinite interval to time")?),
+            )
+        }),
+        row("-(timetz,interval) timetz", |a| {
+            datum(
+                value(a, 0)?
+                    .minus(finite(a.interval(1)?, "cannot subtract infinite interval from time")?),
+            )
+        }),
         row("+(date,timetz) timestamptz", |a| {
             value(a, 1)?.on_date(a.date(0)?).map(Datum::Timestamp)
         }),

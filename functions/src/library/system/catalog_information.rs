@@ -118,6 +118,8 @@ const STABLE: &[&str] = &[
     "pg_get_statisticsobjdef_columns(oid) text",
     "pg_get_ruledef(oid) text",
     "pg_get_ruledef(oid,bool) text",
+    "pg_event_trigger_table_rewrite_oid() oid",
+    "pg_event_trigger_table_rewrite_reason() int4",
     "pg_get_triggerdef(oid) text",
     "pg_get_triggerdef(oid,bool) text",
     "pg_get_functiondef(oid) text",
@@ -147,6 +149,7 @@ const STABLE: &[&str] = &[
     "pg_relation_filepath(regclass) text",
     "pg_relation_is_publishable(regclass) bool",
     "pg_relation_is_updatable(regclass,bool) int4",
+    "pg_input_is_valid(text,text) bool",
     "pg_column_is_updatable(regclass,int2,bool) bool",
     "pg_tablespace_location(oid) text",
     "pg_sequence_last_value(regclass) int8",
@@ -215,7 +218,17 @@ fn call_of_cursor(signature: &'static str, ty: Scalar, cursor: &str, relation: O
 const PRIVILEGES: &[(&str, &[&str])] = &[
     (
         "table",
-        &["SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE", "REFERENCES", "TRIGGER", "RULE"],
+        &[
+            "SELECT",
+            "INSERT",
+            "UPDATE",
+            "DELETE",
+            "TRUNCATE",
+            "REFERENCES",
+            "TRIGGER",
+            "RULE",
+            "MAINTAIN",
+        ],
     ),
     ("sequence", &["USAGE", "SELECT", "UPDATE"]),
     ("any_column", &["SELECT", "INSERT", "UPDATE", "REFERENCES"]),
@@ -232,7 +245,7 @@ const PRIVILEGES: &[(&str, &[&str])] = &[
 ];
 
 /// The privileges that a member of a role has.
-const ROLE_PRIVILEGES: &[&str] = &["USAGE", "MEMBER"];
+const ROLE_PRIVILEGES: &[&str] = &["USAGE", "MEMBER", "SET"];
 
 static FAMILY: Family = Family::new(definitions);
 

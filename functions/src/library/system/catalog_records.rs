@@ -15,7 +15,7 @@ use crate::library::container::record_sets::{answer, defined_key, fields_of, lis
 
 /// Such a function.
 pub(crate) struct CatalogRecord {
-    name: &'static str,
+    pub(crate) name: &'static str,
     pub(crate) arguments: &'static [Given],
     pub(crate) columns: &'static [(&'static str, Given)],
     /// It answers any number of rows, and none for NULL.
@@ -67,6 +67,11 @@ const FILES: &[(&str, Given)] = &[
     ("modification", Given::One(Scalar::Timestamptz)),
 ];
 
+/// PostgreSQL 18's `pg_get_publication_tables`, which is variadic and has one column more.
+pub(crate) const PUBLISHED_18: &str = "pg_get_publication_tables_18";
+
+const TEXT: Given = Given::One(Scalar::Text);
+
 const SLOT: Given = Given::One(Scalar::Name);
 const LSN: Given = Given::One(Scalar::PgLsn);
 const FLAG: Given = Given::One(Scalar::Bool);
@@ -80,7 +85,30 @@ const fn decoding(name: &'static str, columns: &'static [(&'static str, Given)])
     CatalogRecord { name, arguments: DECODED, columns, is_set: true }
 }
 
-const RECORDS: [CatalogRecord; 28] = [
+const RECORDS: [CatalogRecord; 33] = [
+    CatalogRecord {
+        name: "pg_get_sequence_data",
+        arguments: &[Given::One(Scalar::Regclass)],
+        columns: &[("last_value", Given::One(Scalar::Int8)), ("is_called", FLAG)],
+        is_set: false,
+    },
+    CatalogRecord {
+        name: "pg_input_error_info",
+        arguments: &[TEXT, TEXT],
+        columns: &[("message", TEXT), ("detail", TEXT), ("hint", TEXT), ("sql_error_code", TEXT)],
+        is_set: false,
+    },
+    CatalogRecord {
+        name: PUBLISHED_18,
+        arguments: &[Given::Array(Scalar::Text)],
+        columns: &[
+            ("pubid", Given::One(Scalar::Oid)),
+            ("relid", Given::One(Scalar::Oid)),
+            ("attrs", Given::Vector("int2vector")),
+            ("qual", TEXT),
+        ],
+        is_set: true,
+    },
     decoding("pg_logical_slot_get_changes", TEXTS),
     decoding("pg_logical_slot_peek_changes", TEXTS),
     decoding("pg_logical_slot_get_binary_changes", BYTES),
@@ -208,6 +236,41 @@ const RECORDS: [CatalogRecord; 28] = [
             ("objsubid", Given::One(Scalar::Int4)),
         ],
         is_set: false,
+    },
+    CatalogRecord {
+        name: "pg_event_trigger_ddl_commands",
+        arguments: &[],
+        columns: &[
+            ("classid", Given::One(Scalar::Oid)),
+            ("objid", Given::One(Scalar::Oid)),
+            ("objsubid", Given::One(Scalar::Int4)),
+            ("command_tag", Given::One(Scalar::Text)),
+            ("object_type", Given::One(Scalar::Text)),
+            ("schema_name", Given::One(Scalar::Text)),
+            ("object_identity", Given::One(Scalar::Text)),
+            ("in_extension", Given::One(Scalar::Bool)),
+            ("command", Given::One(Scalar::Text)),
+        ],
+        is_set: true,
+    },
+    CatalogRecord {
+        name: "pg_event_trigger_dropped_objects",
+        arguments: &[],
+        columns: &[
+            ("classid", Given::One(Scalar::Oid)),
+            ("objid", Given::One(Scalar::Oid)),
+            ("objsubid", Given::One(Scalar::Int4)),
+            ("original", Given::One(Scalar::Bool)),
+            ("normal", Given::One(Scalar::Bool)),
+            ("is_temporary", Given::One(Scalar::Bool)),
+            ("object_type", Given::One(Scalar::Text)),
+            ("schema_name", Given::One(Scalar::Text)),
+            ("object_name", Given::One(Scalar::Text)),
+            ("object_identity", Given::One(Scalar::Text)),
+            ("address_names", Given::Array(Scalar::Text)),
+            ("address_args", Given::Array(Scalar::Text)),
+        ],
+        is_set: true,
     },
     CatalogRecord {
         name: "pg_get_keywords",
@@ -394,6 +457,11 @@ const ROWS: [ArrowTypeFn; RECORDS.len()] = [
     rows_of::<25>,
     rows_of::<26>,
     rows_of::<27>,
+    rows_of::<28>,
+    rows_of::<29>,
+    rows_of::<30>,
+    rows_of::<31>,
+    rows_of::<32>,
 ];
 
 fn rows_of<const AT: usize>(_: &[DataType]) -> DataType {

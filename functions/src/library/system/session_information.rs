@@ -1,11 +1,11 @@
 //! Session information functions: version, database, user, search path, types of values,
 //! encodings.
 
-use common::SERVER_VERSION;
 use common::datum::Datum;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use common::version::PostgresVersion;
 use datafusion::logical_expr::Expr;
 use types::error::ValueError;
 use types::numeric::size_text;
@@ -23,7 +23,7 @@ static FAMILY: Family = Family::new(definitions);
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
-        row("version() text", |_| text(version())).stable(),
+        row("version() text", |a| text(version(a.settings().version))).stable(),
         row("current_schema() name", current_schema).stable(),
         row("current_schemas(bool) name[]", current_schemas).stable(),
         row("pg_backend_pid() int4", |a| Ok(Datum::Int4(a.settings().backend_pid))).stable(),
@@ -126,9 +126,10 @@ fn column_size(_: &Build<'_>, mut args: Vec<TypedExpr>) -> crate::error::Result<
     Ok(TypedExpr::new(call, Scalar::Int4))
 }
 
-fn version() -> String {
+fn version(version: PostgresVersion) -> String {
     format!(
-        "PostgreSQL {SERVER_VERSION} on {}-{}, {}-bit",
+        "PostgreSQL {} on {}-{}, {}-bit",
+        version.server_version(),
         std::env::consts::ARCH,
         std::env::consts::OS,
         usize::BITS

@@ -85,6 +85,7 @@ fn positions() -> Vec<Definition> {
 
 fn changes() -> Vec<Definition> {
     vec![
+        row("casefold(text) text", |a| text(a.call.letters().fold(a.text(0)?))),
         row("initcap(text) text", |a| text(a.call.letters().initcap(a.text(0)?))),
         row("overlay(text,text,int4) text", |a| {
             text(strings::overlay(a.text(0)?, a.text(1)?, a.int4(2)?, None)?)

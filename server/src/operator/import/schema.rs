@@ -26,8 +26,9 @@ const MEMBERSHIPS: &str = "
         pg_get_userbyid(roleid), pg_get_userbyid(member),
         CASE WHEN admin_option THEN ' WITH ADMIN OPTION' END)
     FROM pg_auth_members";
-/// What dumps of PostgreSQL 17 and later begin with.
-const NEWER_SETTING: &str = "\nSET transaction_timeout = 0;\n";
+/// Makes the target's database report PostgreSQL 18, for programs that know a newer source.
+const REPORT_18: &str = "SELECT current_database() AS imported \\gset\n\
+    ALTER DATABASE :\"imported\" SET partita.postgres_version = 18;\n";
 /// What psql knows when no statement has failed.
 const NO_ERROR: &str = "00000";
 
@@ -67,7 +68,9 @@ impl Import {
         }
         let dump =
             String::from_utf8(output.stdout).map_err(|_| refused("the dump is not UTF-8"))?;
-        Ok(format!("\\set ECHO errors\n{}", dump.replacen(NEWER_SETTING, "\n", 1)))
+        let is_newer =
+            self.source.holds("current_setting('server_version_num')::int >= 160000").await?;
+        Ok(format!("\\set ECHO errors\n{}{dump}", if is_newer { REPORT_18 } else { "" }))
     }
 
     /// Runs the script past all errors, and rolls it back. Returns them.

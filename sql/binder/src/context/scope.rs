@@ -183,6 +183,7 @@ pub(crate) fn missing_from(table: &str) -> BindError {
 }
 
 /// A plan and the names that it gives.
+#[derive(Clone)]
 pub(crate) struct Source {
     pub(crate) plan: LogicalPlan,
     pub(crate) scope: Scope,

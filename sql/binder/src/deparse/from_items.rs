@@ -118,6 +118,7 @@ impl Writer<'_, '_> {
                         "JOIN conditions",
                     );
                     let here = Level {
+                        is_bare: false,
                         env: &env,
                         items: level.items[start..*at].to_vec(),
                         outer: level.outer,
@@ -260,7 +261,13 @@ impl Writer<'_, '_> {
             .flat_map(|(item, table)| item.columns.iter().zip(&table.columns));
         let is_renamed = names.any(|(shown, column)| *shown != quote_ident(&column.name));
         let env = Environment::new(&inner, level.env.outer, level.env.ctes, "FROM");
-        let here = Level { env: &env, items, outer: level.outer, taken: level.taken.clone() };
+        let here = Level {
+            is_bare: false,
+            env: &env,
+            items,
+            outer: level.outer,
+            taken: level.taken.clone(),
+        };
         let text = self.joined(join, &mut 0, &here, around, base)?;
         let item = &Item { is_renamed: is_renamed || item.is_renamed, ..item.clone() };
         let text = if self.pretty { format!("({text})") } else { text };

@@ -1,6 +1,7 @@
 //! Queries: each clause on a line of its own, the columns below each other.
 
 use common::types::SqlType;
+use common::version::PostgresVersion;
 use syntax::ast::{
     self, Body, Cte, Cycle, Expr as Tree, GroupItem, Ident, Kind, Literal, LockPolicy, Query,
     Search, Select, SortItem, With,
@@ -67,6 +68,7 @@ impl Writer<'_, '_> {
         let scope = crate::context::scope::Scope::default();
         let env = Environment::new(&scope, around.level.map(|level| level.env), ctes, "LIMIT");
         let level = Level {
+            is_bare: false,
             env: &env,
             items: Vec::new(),
             outer: around.level,
@@ -203,6 +205,7 @@ impl Writer<'_, '_> {
         let env =
             Environment::new(&scope, around.level.map(|level| level.env), around.ctes, "VALUES");
         let level = Level {
+            is_bare: false,
             env: &env,
             items: Vec::new(),
             outer: around.level,
@@ -240,7 +243,12 @@ impl Writer<'_, '_> {
             ..Environment::new(&source.scope, outer, around.ctes, "SELECT")
         };
         let items = self.items(&select.from, &source.scope, around)?;
-        let level = Level { env: &env, items, outer: around.level, taken: around.taken.clone() };
+        let is_bare = self.settings.version == PostgresVersion::V18
+            && base == 0
+            && around.level.is_none()
+            && items.len() == 1;
+        let level =
+            Level { is_bare, env: &env, items, outer: around.level, taken: around.taken.clone() };
         let outputs = self.outputs(&select.outputs, &level, types, base)?;
         let mut text = self.with(query.with.as_ref(), around, &level.names(), base)?;
         text.push_str(" SELECT");
@@ -360,10 +368,14 @@ impl Writer<'_, '_> {
             .and_then(|number| outputs.get(number.parse::<usize>().ok()?.checked_sub(1)?));
         let by_name =
             || tree.as_name().and_then(|name| outputs.iter().find(|it| it.name == name.name));
-        match by_number.or_else(by_name) {
-            Some(output) => Ok(self.key(&output.value)),
-            None => Ok(self.key(&self.settled(self.expression(tree, level, base)?)?)),
-        }
+        let key = match by_number.or_else(by_name) {
+            Some(output) => self.key(&output.value),
+            None => self.key(&self.settled(self.expression(tree, level, base)?)?),
+        };
+        // A bare name would mean the output column.
+        let is_hidden = level.is_bare
+            && outputs.iter().any(|it| quote_ident(&it.name) == key && it.value.text != key);
+        Ok(if is_hidden { format!("{}.{key}", quote_ident(&level.items[0].name)) } else { key })
     }
 
     /// An item of GROUP BY.

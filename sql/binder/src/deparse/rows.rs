@@ -176,7 +176,9 @@ impl<'e> Level<'e> {
         for (at, table) in self.env.scope.tables.iter().enumerate() {
             outputs.extend(table.joined.iter().map(|it| Output::column(self.merged(it), it)));
             let own = table.columns.iter().enumerate().filter(|(_, column)| !column.merged);
-            outputs.extend(own.map(|(position, it)| Output::column(self.at(at, position), it)));
+            outputs.extend(
+                own.map(|(position, it)| Output::column(self.shortened(self.at(at, position)), it)),
+            );
         }
         outputs
     }

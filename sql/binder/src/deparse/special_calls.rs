@@ -1,7 +1,7 @@
 //! Deparses calls that have a syntax of their own, such as EXTRACT and TRIM.
 
 use common::types::Scalar;
-use syntax::ast::{Expr as Tree, Kind, Special};
+use syntax::ast::{Expr as Tree, Kind, Literal, Special, XmlFunction};
 use types::text::quoting::quote_ident;
 
 use super::operators::texts;
@@ -9,6 +9,48 @@ use super::{Form, Level, Writer, Written};
 use crate::error::Result;
 
 impl Writer<'_, '_> {
+    /// Names and keywords stay as they are; the values are written into their places.
+    fn xml_call(
+        &self,
+        function: XmlFunction,
+        trees: &[Tree],
+        given: Vec<Written>,
+    ) -> Result<Written> {
+        let attributes = match (function, trees) {
+            (XmlFunction::Element, [_, count, ..]) => count.to_string().parse().unwrap_or(0),
+            _ => 0_usize,
+        };
+        let is_word = |at: usize| match function {
+            XmlFunction::Element => at < 2 || at < 2 + 2 * attributes && at.is_multiple_of(2),
+            XmlFunction::Forest => at.is_multiple_of(2),
+            XmlFunction::Parse | XmlFunction::Pi | XmlFunction::Serialize => at == 0,
+            XmlFunction::Root => {
+                at == 2 || at == 1 && trees[1].kind == Kind::Literal(Literal::Null)
+            }
+            XmlFunction::Concat | XmlFunction::Exists | XmlFunction::IsDocument => false,
+        };
+        let (args, result) = match function {
+            XmlFunction::Element | XmlFunction::Forest => (
+                given.into_iter().map(|it| self.settled(it)).collect::<Result<_>>()?,
+                Scalar::Xml.into(),
+            ),
+            _ => self.arguments(function.names().1, given, false)?,
+        };
+        if function == XmlFunction::IsDocument {
+            return Ok(Written::new(
+                format!("{} IS DOCUMENT", self.operand(&args[0])),
+                result,
+                Form::Test,
+            )
+            .of(&args));
+        }
+        let shown = trees.iter().zip(&args).enumerate().map(|(at, (tree, value))| {
+            if is_word(at) { tree.clone() } else { Tree::number(&value.text) }
+        });
+        let text = Tree::from(Kind::Special(Special::Xml(function), shown.collect())).to_string();
+        Ok(Written::new(text, result, Form::Call).of(&args))
+    }
+
     /// EXTRACT, POSITION, SUBSTRING, TRIM, OVERLAY, AT TIME ZONE, …
     pub(super) fn special_call(
         &self,
@@ -30,6 +72,10 @@ impl Writer<'_, '_> {
         }
         let given = trees.iter().map(|tree| self.expression(tree, level, indent));
         let mut given = given.collect::<Result<Vec<_>>>()?;
+        if let Special::Xml(function) = special {
+            return self.xml_call(function, trees, given);
+        }
+
         if special == Special::Overlaps {
             let (left, right) = given.split_at(given.len() / 2);
             let text = format!("(({}) OVERLAPS ({}))", texts(left), texts(right));

@@ -216,6 +216,7 @@ impl Writer<'_, '_> {
         let mut around = Some(level);
         while let Some(inside) = around {
             if let Some(text) = inside.column(schema.as_deref(), table.as_deref(), &name) {
+                let text = if std::ptr::eq(inside, level) { level.shortened(text) } else { text };
                 return Ok(Written {
                     has_columns: true,
                     ..Written::new(text, bound.ty, Form::Column)
@@ -499,6 +500,16 @@ impl Level<'_> {
         } else {
             format!("{}.{column}", quote_ident(&item.name))
         }
+    }
+
+    /// One of its columns, as its own expressions write it.
+    pub(super) fn shortened(&self, column: String) -> String {
+        let table = self
+            .items
+            .first()
+            .filter(|_| self.is_bare)
+            .map(|item| format!("{}.", quote_ident(&item.name)));
+        table.and_then(|table| column.strip_prefix(&table).map(str::to_owned)).unwrap_or(column)
     }
 
     /// The names of items here and around.

@@ -4,7 +4,10 @@
 //! The number of the clause becomes a column first, so that each clause's condition is computed
 //! once, and only the chosen clause's values are computed.
 
+use std::sync::Arc;
+
 use common::datum::Datum;
+use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use datafusion::logical_expr::{Case, Expr, JoinType, LogicalPlan, lit};
@@ -17,16 +20,16 @@ use syntax::ast::{
 
 use crate::accesses::AccessKind;
 use crate::bound::{BoundMerge, BoundReturning, MergeAction, RowCheckKind};
-use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::Output;
-use crate::context::scope::{Scope, ScopeColumn, ScopeTable, Source};
-use crate::context::system_columns;
+use crate::context::scope::{RowIdentity, Scope, ScopeColumn, ScopeTable, Source};
+use crate::context::{Binder, system_columns};
 use crate::dml::insert::check_width;
 use crate::dml::returning::Returns;
 use crate::error::{BindError, Result};
-use crate::schema::RelationInfo;
+use crate::schema::{RelationInfo, RelationKind};
+use crate::view::updatable::{ViewChange, ViewTarget};
 
 /// What one WHEN clause does: its values are those of all visible columns.
 struct Branch {
@@ -50,22 +53,36 @@ struct Scopes {
     is_returned: bool,
 }
 
+/// What a MERGE writes.
+struct Written {
+    /// A table, or a view with INSTEAD OF triggers.
+    info: Arc<RelationInfo>,
+    /// The view through which it is written.
+    view: Option<ViewTarget>,
+    /// The columns of `info` in the plan.
+    old: Vec<TypedExpr>,
+}
+
+impl Written {
+    /// What the statement sees of its target.
+    fn shape(&self) -> &RelationInfo {
+        self.view.as_ref().map_or(&self.info, |view| &view.shape)
+    }
+}
+
 /// The name under which RETURNING finds the value of `merge_action()`.
 const ACTION: &str = "merge_action()";
 
 impl Binder<'_> {
     pub(crate) fn merge(&self, merge: &Merge, ctes: Option<&Ctes<'_>>) -> Result<BoundMerge> {
         check_reachable(&merge.clauses)?;
-        let info = self.target(&merge.target.relation)?;
-        self.note_use(info.oid, AccessKind::Select, []);
-        let (plan, own, identity) = self.target_scan(&info, merge.target.alias.as_ref())?;
-        let plan = self.secured(plan, &own, &info, &['r'])?;
-        let old = own.columns.clone();
-        let target = Source { plan, scope: Scope { tables: vec![own] } };
+        let (written, target, identity, mark) = self.merge_target(merge)?;
+        let info = &written.info;
         let source = self.sources(std::slice::from_ref(&merge.source), None, ctes)?;
         check_distinct_names(&target.scope, &source.scope)?;
-        let (plan, scopes) = self.merge_join(merge, source, target, &identity[0].expr, ctes)?;
-        let branches = merge.clauses.iter().map(|clause| self.branch(clause, &info, &scopes, ctes));
+        let (plan, scopes) = self.merge_join(merge, source, target, &mark, ctes)?;
+        let branches =
+            merge.clauses.iter().map(|clause| self.branch(clause, &written, &scopes, ctes));
         let branches = branches.collect::<Result<Vec<_>>>()?;
         let chosen = branches
             .iter()
@@ -86,10 +103,13 @@ impl Binder<'_> {
         let is_own = version.expr.clone().gt(lit(i64::MAX.cast_unsigned()));
         let number =
             datafusion::logical_expr::try_cast(version.expr, arrow::datatypes::DataType::Int64);
-        let version = case(std::iter::once((is_own, lit(-1_i64))), number);
+        let version = match info.kind {
+            RelationKind::View => number,
+            _ => case(std::iter::once((is_own, lit(-1_i64))), number),
+        };
         let mut outputs =
             vec![output(key), output(TypedExpr::new(version, Scalar::Int8)), output(table)];
-        outputs.extend(old.into_iter().map(|column| output(column.value)));
+        outputs.extend(written.old.iter().cloned().map(output));
         outputs.push(output(action));
         for (at, column) in info.columns.iter().enumerate() {
             let of_branches = branches.iter().zip(1..);
@@ -104,9 +124,68 @@ impl Binder<'_> {
         let deletes = branches.iter().any(|branch| branch.action == MergeAction::Delete);
         let rows = Returns::Merged { deletes };
         let (returning, given) =
-            self.joined_returning(&merge.returning, &scope, &info, rows, ctes)?;
+            self.joined_returning(&merge.returning, &scope, written.shape(), rows, ctes)?;
         outputs.extend(given);
-        self.bound_merge(&info, self.project(plan, outputs)?.plan, branches, returning)
+        self.bound_merge(&written, self.project(plan, outputs)?.plan, branches, returning)
+    }
+
+    /// The relation that the clauses change, and the view through which they do.
+    fn merged_relation(&self, merge: &Merge) -> Result<(Arc<RelationInfo>, Option<ViewTarget>)> {
+        let name = &merge.target.relation;
+        let named = self.relation(name)?;
+        let refused = |detail: &str| {
+            let message = format!("cannot execute MERGE on relation \"{}\"", named.name);
+            Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail).into())
+        };
+        let mut changes: Vec<ViewChange> = merge
+            .clauses
+            .iter()
+            .filter_map(|clause| match clause.action {
+                ast::MergeAction::Insert { .. } => Some(ViewChange::Insert),
+                ast::MergeAction::Update(_) => Some(ViewChange::Update),
+                ast::MergeAction::Delete => Some(ViewChange::Delete),
+                ast::MergeAction::Nothing => None,
+            })
+            .collect();
+        let (info, view) = match changes.pop().filter(|_| named.kind == RelationKind::View) {
+            Some(change) => self.written(name, change)?,
+            None if named.kind == RelationKind::View => (Arc::clone(&named), None),
+            None => (self.target(name)?, None),
+        };
+        for change in changes.into_iter().filter(|_| named.kind == RelationKind::View) {
+            if self.written(name, change)?.0.oid != info.oid {
+                return refused(
+                    "A view needs INSTEAD OF triggers for all actions of MERGE, or for none.",
+                );
+            }
+        }
+        if [AccessKind::Insert, AccessKind::Update, AccessKind::Delete]
+            .into_iter()
+            .any(|change| self.has_rules(info.oid, change))
+        {
+            return refused("MERGE is not supported for relations with rules.");
+        }
+        self.note_use(named.oid, AccessKind::Select, []);
+        Ok((info, view))
+    }
+
+    /// The target's rows, their identity, and a value that is NULL only where a join adds a row.
+    fn merge_target(&self, merge: &Merge) -> Result<(Written, Source, RowIdentity, Expr)> {
+        let ((info, view), alias) = (self.merged_relation(merge)?, merge.target.alias.as_ref());
+        let (plan, mut own, identity) =
+            self.beneath(view.as_ref(), || self.target_scan(&info, alias))?;
+        let mut plan = self.beneath(view.as_ref(), || self.secured(plan, &own, &info, &['r']))?;
+        let old: Vec<TypedExpr> = own.columns.iter().map(|column| column.value.clone()).collect();
+        if let Some(view) = &view {
+            own = view.scope_table(own, &old, alias.is_some())?;
+            plan = view.shown(self, plan, &old)?;
+        }
+        let (plan, mark) = match info.kind {
+            RelationKind::View => self.extend(plan, TypedExpr::new(lit(true), Scalar::Bool))?,
+            _ => (plan, identity[0].clone()),
+        };
+        let rows = Source { plan, scope: Scope { tables: vec![own] } };
+        Ok((Written { info, view, old }, rows, identity, mark.expr))
     }
 
     /// Joins the source and the target, keeping the rows without a partner that a clause is for.
@@ -162,7 +241,7 @@ impl Binder<'_> {
 
     fn bound_merge(
         &self,
-        info: &RelationInfo,
+        Written { info, view, .. }: &Written,
         source: LogicalPlan,
         branches: Vec<Branch>,
         returning: Option<BoundReturning>,
@@ -173,7 +252,11 @@ impl Binder<'_> {
             actions.contains(&MergeAction::Update).then_some(RowCheckKind::Updated),
         ];
         let checks =
-            self.row_checks(info, None, kinds.into_iter().flatten(), returning.is_some())?;
+            self.row_checks(info, view.as_ref(), kinds.into_iter().flatten(), returning.is_some())?;
+        let returning = match (view, returning) {
+            (Some(view), Some(list)) => Some(view.returning(self, list)?),
+            (_, list) => list,
+        };
         let assigned = branches.into_iter().flat_map(|branch| branch.assigned).collect();
         Ok(BoundMerge { target: info.oid, source, actions, assigned, returning, checks })
     }
@@ -181,7 +264,7 @@ impl Binder<'_> {
     fn branch(
         &self,
         clause: &MergeClause,
-        info: &RelationInfo,
+        written: &Written,
         scopes: &Scopes,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Branch> {
@@ -200,32 +283,34 @@ impl Binder<'_> {
             )?),
         };
         let env = Environment::new(scope, None, ctes, "MERGE");
-        let columns = scopes.both.tables.first().map(|t| t.columns.as_slice()).unwrap_or_default();
-        let own = || columns.iter().map(|column| column.value.clone());
+        let (Written { info, view, old }, shape) = (written, written.shape());
         let mut positions = Vec::new();
         let (action, values) = match &clause.action {
             ast::MergeAction::Nothing => (MergeAction::Nothing, None),
             ast::MergeAction::Delete => {
-                self.note_use(info.oid, AccessKind::Delete, []);
+                self.note_use(shape.oid, AccessKind::Delete, []);
                 (MergeAction::Delete, None)
             }
             ast::MergeAction::Update(assignments) => {
-                let assigned = self.assignments(info, assignments, &env)?;
-                let attnums = assigned.iter().map(|(at, _)| info.columns[*at].attnum);
-                self.note_use(info.oid, AccessKind::Update, attnums);
-                let mut values: Vec<Expr> = own().map(|value| value.expr).collect();
+                let assigned = self.assignments(shape, assignments, &env)?;
+                let named: Vec<usize> = assigned.iter().map(|(at, _)| *at).collect();
+                self.note_written(shape, view.as_ref(), AccessKind::Update, &named);
+                let mut values: Vec<Expr> = old.iter().map(|value| value.expr.clone()).collect();
                 for (at, value) in assigned {
+                    let at =
+                        view.as_ref().map_or(Ok(at), |it| it.position(at, ViewChange::Update))?;
                     values[at] = value;
                     positions.push(at);
                 }
+                view.iter().try_for_each(|view| view.refuse_twice(positions.iter().copied()))?;
                 (MergeAction::Update, Some(values))
             }
             ast::MergeAction::Insert { columns, overriding, values } => (
                 MergeAction::Insert,
-                Some(self.inserted_values(columns, *overriding, values, info, &env)?),
+                Some(self.inserted_values(columns, *overriding, values, written, &env)?),
             ),
         };
-        let old: Vec<TypedExpr> = own().collect();
+
         let (changes, makes): (_, &[char]) = match action {
             MergeAction::Nothing => (None, &[]),
             MergeAction::Delete => (Some('d'), &[]),
@@ -235,8 +320,9 @@ impl Binder<'_> {
             MergeAction::Insert => (None, &['a']),
         };
         let old = changes.map(|command| (old.as_slice(), command));
-        let condition =
-            self.checked_clause(info, condition, old, values.as_deref().map(|new| (new, makes)))?;
+        let condition = self.beneath(view.as_ref(), || {
+            self.checked_clause(info, condition, old, values.as_deref().map(|new| (new, makes)))
+        })?;
         Ok(Branch { action, condition, values, assigned: positions })
     }
 
@@ -246,19 +332,18 @@ impl Binder<'_> {
         columns: &[TargetColumn],
         overriding: Option<Overriding>,
         row: &[Tree],
-        info: &RelationInfo,
+        written: &Written,
         env: &Environment<'_>,
     ) -> Result<Vec<Expr>> {
-        let positions = self.insert_columns(info, columns)?;
-        self.note_use(
-            info.oid,
-            AccessKind::Insert,
-            positions.iter().map(|position| info.columns[position.at].attnum),
-        );
-
+        let (shape, view) = (written.shape(), written.view.as_ref());
+        let named = self.insert_columns(shape, columns)?;
+        let noted: Vec<usize> = named.iter().map(|position| position.at).collect();
+        self.note_written(shape, view, AccessKind::Insert, &noted);
         let given = self.given_row(row, env)?;
-        check_width(given.len(), positions.len(), !columns.is_empty())?;
-        self.completed(info, &positions, given, overriding)
+        check_width(given.len(), named.len(), !columns.is_empty())?;
+        let positions =
+            view.map_or(Ok(named.clone()), |view| view.positions(&named, given.len()))?;
+        self.completed(&written.info, &positions, given, overriding)
     }
 }
 

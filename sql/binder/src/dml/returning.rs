@@ -9,15 +9,17 @@ use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use syntax::ast;
+use syntax::ast::{Kind, visit};
 
 use crate::bound::{BoundReturning, OutputColumn, WRITTEN_ROWS};
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::Output;
-use crate::context::scope::{Scope, ScopeColumn, ScopeTable, row_scope};
+use crate::context::scope::{NamedColumn, Scope, ScopeColumn, ScopeTable, row_scope};
 use crate::context::system_columns::{self, XMAX, XMIN};
 use crate::error::{BindError, Result};
+use crate::expr::rows::PRESENT;
 use crate::schema::{RelationInfo, TABLE_OID};
 
 /// The rows that RETURNING shows of a change whose target is joined with other tables.
@@ -86,7 +88,7 @@ impl Binder<'_> {
     /// must give it as `from.<i>`.
     pub(super) fn joined_returning(
         &self,
-        items: &[ast::Output],
+        items: &ast::Returning,
         scope: &Scope,
         info: &RelationInfo,
         rows: Returns,
@@ -127,7 +129,7 @@ impl Binder<'_> {
         if matches!(rows, Returns::Updated | Returns::Merged { deletes: false }) {
             self.stamp_rows(&mut shown, items);
         }
-        let own = types_of_first(&shown);
+        let own = shown.tables[0].clone();
         shown.tables.extend_from_slice(named);
         if let Returns::Merged { .. } = rows {
             shown.tables.rotate_left(1);
@@ -145,7 +147,7 @@ impl Binder<'_> {
     /// `scope` is the table's columns, and then those of `from`.
     pub(crate) fn returning(
         &self,
-        items: &[ast::Output],
+        items: &ast::Returning,
         scope: &Scope,
         from: &[ScopeTable],
         ctes: Option<&Ctes<'_>>,
@@ -153,17 +155,20 @@ impl Binder<'_> {
         if items.is_empty() {
             return Ok(None);
         }
-        self.returning_over(items, (scope, &types_of_first(scope)), from, ctes).map(Some)
+        self.returning_over(items, (scope, &scope.tables[0]), from, ctes).map(Some)
     }
 
     fn returning_over(
         &self,
-        items: &[ast::Output],
-        (scope, own): (&Scope, &[SqlType]),
+        items: &ast::Returning,
+        (scope, target): (&Scope, &ScopeTable),
         from: &[ScopeTable],
         ctes: Option<&Ctes<'_>>,
     ) -> Result<BoundReturning> {
-        let env = Environment::new(scope, None, ctes, "RETURNING");
+        let versions = self.versions(items, scope, target)?;
+        let (has_versions, mut scope) = (!versions.is_empty(), scope.clone());
+        scope.append(Scope { tables: versions })?;
+        let env = Environment::new(&scope, None, ctes, "RETURNING");
         let outputs = self.select_list(items, &env)?;
         if outputs.is_empty() {
             return Err(BindError::new(
@@ -188,28 +193,81 @@ impl Binder<'_> {
             });
             expressions.push(value);
         }
-        let plan = self.returning_plan(&expressions, own, &from_types)?;
-        let expressions = expressions.into_iter().map(|value| value.expr).collect();
-        Ok(BoundReturning { expressions, columns, from_types, plan })
+        let mut list = BoundReturning {
+            expressions: Vec::new(),
+            columns,
+            from_types,
+            has_versions,
+            plan: None,
+        };
+        let own: Vec<SqlType> = target.columns.iter().map(|column| column.value.ty).collect();
+        self.set_returned(&mut list, expressions, &own).map(|()| list)
     }
 
-    /// See [`BoundReturning::plan`].
-    pub(crate) fn returning_plan(
+    /// `old` and `new`, if the list names them. An item or a variable of that name hides them.
+    fn versions(
         &self,
-        values: &[TypedExpr],
-        own: &[SqlType],
-        from: &[SqlType],
-    ) -> Result<Option<LogicalPlan>> {
-        if !values.iter().any(|value| crate::context::needs_plan(&value.expr)) {
-            return Ok(None);
+        items: &ast::Returning,
+        scope: &Scope,
+        target: &ScopeTable,
+    ) -> Result<Vec<ScopeTable>> {
+        let mut tables = Vec::new();
+        for (at, (row, alias)) in [("old", &items.old), ("new", &items.new)].into_iter().enumerate()
+        {
+            let name = alias.as_ref().map_or(row, |alias| &alias.name);
+            let of_it = |tree: &ast::Expr| match &tree.kind {
+                Kind::Column(column) | Kind::Star(column) => Some(column.parts())
+                    .filter(|parts| parts.first().is_some_and(|first| first == name)),
+                _ => None,
+            };
+            let Some(used) = items.iter().find_map(|item| visit::find(&item.value, of_it)) else {
+                continue;
+            };
+            let is_variable = || self.or_variable(None, &used).map(|found| found.is_some());
+            if alias.is_none() && (scope.table(None, name)?.is_some() || is_variable()?) {
+                continue;
+            }
+            let named: Vec<NamedColumn> = target
+                .columns
+                .iter()
+                .map(|it| (it.name.clone(), it.value.ty, it.value.collation.collation()))
+                .collect();
+            let values = Scope::of_row(row, &named).tables.remove(0).columns.into_iter();
+            let columns = values.zip(&target.columns).map(|(value, own)| ScopeColumn {
+                origin: own.origin,
+                merged: true,
+                ..value
+            });
+            let system = vec![system_columns::named(PRESENT, is_present(at))];
+            tables.push(ScopeTable {
+                name: name.to_owned(),
+                columns: columns.collect(),
+                system,
+                row_type: target.row_type,
+                optional: true,
+                ..ScopeTable::default()
+            });
         }
-        let rows = self.written_rows(&[("t", own), ("from", from)])?;
-        let types: Vec<SqlType> = values.iter().map(|value| value.ty).collect();
-        let outputs = values
-            .iter()
-            .map(|value| Output { name: String::new(), value: value.clone(), origin: None })
-            .collect();
-        Ok(Some(self.cast_columns(self.project(rows, outputs)?, &types)?.plan))
+        Ok(tables)
+    }
+
+    /// Gives a list its values, over a table whose columns have the types `own`.
+    pub(crate) fn set_returned(
+        &self,
+        list: &mut BoundReturning,
+        values: Vec<TypedExpr>,
+        own: &[SqlType],
+    ) -> Result<()> {
+        list.expressions = values.iter().map(|value| value.expr.clone()).collect();
+        list.plan = None;
+        if list.expressions.iter().any(crate::context::needs_plan) {
+            let types: Vec<SqlType> = values.iter().map(|value| value.ty).collect();
+            let outputs =
+                values.into_iter().map(|value| Output { name: String::new(), value, origin: None });
+            let rows = self.project(self.written_rows(&list.inputs(own))?, outputs.collect())?;
+            list.plan = Some(self.cast_columns(rows, &types)?.plan);
+        }
+        Ok(())
     }
 
     /// The rows that a change writes, as columns `<qualifier>.<i>`.
@@ -231,6 +289,10 @@ impl Binder<'_> {
     }
 }
 
-fn types_of_first(scope: &Scope) -> Vec<SqlType> {
-    scope.tables.iter().take(1).flat_map(|table| &table.columns).map(|it| it.value.ty).collect()
+/// The column that is NULL where there is no old row (0), or no new one (1).
+pub(crate) fn is_present(version: usize) -> TypedExpr {
+    TypedExpr::new(
+        Expr::Column(Column::new(Some(TableReference::bare("present")), version.to_string())),
+        Scalar::Bool,
+    )
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use common::error::Report;
 use common::sqlstate::SqlState;
 use syntax::ast::{Ident, RelationName};
 
@@ -27,6 +26,11 @@ impl Binder<'_> {
             }
             (RelationKind::View, Some(view)) => {
                 let target = self.view_target(&info, view, change)?;
+                if target.chain.iter().any(|(view, _)| self.has_rules(*view, change.access())) {
+                    return Err(BindError::unsupported(
+                        "a rule on a view that is updated automatically",
+                    ));
+                }
                 self.note_write(&info, Some(&target), change);
                 let mut base = Arc::clone(&target.base);
                 // The view's own defaults come before the table's.
@@ -49,7 +53,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A table that MERGE writes to.
+    /// A table that is written to.
     pub(crate) fn target(&self, name: &RelationName) -> Result<Arc<RelationInfo>> {
         let info = self.relation(name)?;
         match info.kind {
@@ -58,17 +62,12 @@ impl Binder<'_> {
                 let message = format!("cannot change materialized view \"{}\"", info.name);
                 Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message))
             }
-            RelationKind::View => {
-                let message = format!("cannot execute MERGE on relation \"{}\"", info.name);
-                Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                    .with_detail("This operation is not supported for views.")
-                    .into())
-            }
+
             RelationKind::Sequence => Err(BindError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("cannot change sequence \"{}\"", info.name),
             )),
-            RelationKind::SystemView => Err(BindError::new(
+            RelationKind::SystemView | RelationKind::View => Err(BindError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("cannot change relation \"{}\"", info.name),
             )),

@@ -221,7 +221,7 @@ impl Binder<'_> {
         mut outputs: Vec<Output>,
         scope: &Scope,
         info: &RelationInfo,
-        (returning, is_update): (&[ast::Output], bool),
+        (returning, is_update): (&ast::Returning, bool),
         ctes: Option<&Ctes<'_>>,
     ) -> Result<(Option<BoundReturning>, Relation)> {
         let is_joined = scope.tables.len() > 1;

@@ -15,7 +15,7 @@ use functions::error::FunctionError;
 use functions::resolve;
 use functions::routines::Routine;
 use functions::typed_expr::TypedExpr;
-use syntax::ast::{Argument, Call, Expr as Tree, Ident, ObjectName, Special};
+use syntax::ast::{Argument, Call, Expr as Tree, Ident, ObjectName, Special, XmlFunction};
 
 use crate::context::Binder;
 use crate::context::environment::Environment;
@@ -378,6 +378,11 @@ impl Binder<'_> {
         if let (Special::IsNormalized, [_]) = (special, arguments) {
             args.push(resolve::literal(&Datum::Text("NFC".to_owned()), Scalar::Text.into()));
         }
+        if let Special::Xml(XmlFunction::Element | XmlFunction::Forest) = special {
+            let settled = args.into_iter().map(|it| resolve::settle_unknown(&self.cx(), it));
+            args = settled.collect::<std::result::Result<_, _>>()?;
+        }
+
         let args = self.in_domains_of_call(args, |types| {
             resolve::call_signature(&self.cx(), special.function(), types, false)
         })?;

@@ -72,7 +72,8 @@ pub fn named_type(name: &TypeName, settings: &SessionSettings) -> Result<NamedTy
 /// place of the schema means its object.
 fn found<'s>(name: &[String], settings: &'s SessionSettings) -> Option<(&'s Arc<UserType>, bool)> {
     match name {
-        [single] if scalar_named(single).is_some() => None,
+        // Schemas of releases without `xml` may have a substitute of that name.
+        [single] if scalar_named(single).is_some_and(|it| it != Scalar::Xml) => None,
         [single] => settings.types.found_or_array(&settings.search_path, single),
         [schema, single] => match Oid::of_reference(schema) {
             Some(oid) => settings.types.by_either_oid(oid),

@@ -16,17 +16,15 @@ use functions::typed_expr::TypedExpr;
 use syntax::ast::{self, Alias, FromItem, Ident, ObjectName, RelationName, SourceKind};
 
 use crate::accesses::AccessKind;
-use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::{Output, Relation, one_row};
 use crate::context::scope::{Scope, ScopeColumn, ScopeRow, ScopeTable, Source, rename_scope};
-use crate::context::system_columns;
+use crate::context::{Binder, system_columns};
 use crate::error::{BindError, Result};
 use crate::incremental;
 use crate::query::set_returning::FunctionItem;
-use crate::schema::ROW_XMIN;
-use crate::schema::{CatalogView, ROW_KEY, RelationInfo, RelationKind, ViewInfo};
+use crate::schema::{CatalogView, ROW_KEY, ROW_XMIN, RelationInfo, RelationKind, ViewInfo};
 
 impl Binder<'_> {
     /// The FROM clause: its items joined in order. None: one row without columns.
@@ -70,6 +68,9 @@ impl Binder<'_> {
     ) -> Result<Source> {
         let alias = factor.alias.as_ref();
         match &factor.kind {
+            SourceKind::Relation(name, _) if let Some(rows) = self.rows_of_rule(&name.name) => {
+                Ok(rows)
+            }
             SourceKind::Relation(name, sample) => {
                 let source = self.named(name, alias, outer, ctes)?;
                 match sample {
@@ -285,13 +286,15 @@ impl Binder<'_> {
             self.refuse_barred(self.settings.schema_meant(schema))
                 .map_err(|it| it.at(name.span()))?;
         }
-        let found = found.map(|info| match *is_only && info.tree.is_some() {
-            true => Arc::new(RelationInfo {
-                tree: None,
-                is_declaratively_partitioned: false,
-                ..RelationInfo::clone(&info)
-            }),
-            false => info,
+        let found = found.map(|info| self.in_version(info)).map(|info| {
+            match *is_only && info.tree.is_some() {
+                true => Arc::new(RelationInfo {
+                    tree: None,
+                    is_declaratively_partitioned: false,
+                    ..RelationInfo::clone(&info)
+                }),
+                false => info,
+            }
         });
         found.ok_or_else(|| {
             let shown = parts.join(".");

@@ -71,11 +71,11 @@ impl Binder<'_> {
             }
         };
         let parts = self.parts.take();
-        Ok(if parts.is_empty() {
-            main
-        } else {
-            BoundStatement::Parts(Box::new(BoundParts { parts, main: Box::new(main) }))
-        })
+        if parts.is_empty() {
+            return self.with_rules(main);
+        }
+        self.refuse_rules(&main, "a change with a WITH query that runs by itself")?;
+        Ok(BoundStatement::Parts(Box::new(BoundParts { parts, main: Box::new(main) })))
     }
 
     /// A query with a WITH clause, as one plan.
@@ -211,6 +211,7 @@ impl Binder<'_> {
         let statement = self
             .change(&tree.query.body, Some(ctes))?
             .ok_or_else(|| Report::internal("a query among the changes"))?;
+        self.refuse_rules(&statement, "a change in WITH")?;
         let rows = self.unique("part");
         let columns = statement.returning().map(|r| r.columns.clone());
         let types: Vec<SqlType> = columns.iter().flatten().map(|c| c.ty).collect();

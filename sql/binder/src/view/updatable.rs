@@ -11,7 +11,7 @@ use common::composites::RowType;
 use common::error::{ErrorKind, Report};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, LogicalPlan, when};
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
@@ -24,6 +24,7 @@ use crate::context::Binder;
 use crate::context::environment::Environment;
 use crate::context::outer_references::substituted;
 use crate::context::scope::{Scope, ScopeColumn, ScopeTable, rename_scope, row_scope};
+use crate::dml::returning::is_present;
 use crate::error::{BindError, Result};
 use crate::schema::{
     CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo, RelationKind, ViewInfo,
@@ -197,16 +198,30 @@ impl ViewTarget {
     pub(crate) fn returning(
         &self,
         binder: &Binder<'_>,
-        returning: BoundReturning,
+        mut returning: BoundReturning,
     ) -> Result<BoundReturning> {
-        let values = returning.expressions.into_iter().zip(&returning.columns);
-        let values: Vec<TypedExpr> = values
-            .map(|(value, column)| Ok(TypedExpr::new(self.over_base(value)?, column.ty)))
-            .collect::<Result<_>>()?;
+        let values = returning.expressions.iter().zip(&returning.columns).map(|(value, column)| {
+            let value = self.over_base(value.clone())?;
+            let value = if returning.has_versions { self.over_versions(value)? } else { value };
+            Ok(TypedExpr::new(value, column.ty))
+        });
+        let values = values.collect::<Result<_>>()?;
         let own: Vec<_> = self.base.columns.iter().map(|column| column.ty).collect();
-        let plan = binder.returning_plan(&values, &own, &returning.from_types)?;
-        let expressions = values.into_iter().map(|value| value.expr).collect();
-        Ok(BoundReturning { expressions, plan, ..returning })
+        binder.set_returned(&mut returning, values, &own).map(|()| returning)
+    }
+
+    /// [`Self::over_base`] for `old` and `new`. An absent row has NULL in computed columns too.
+    fn over_versions(&self, mut expr: Expr) -> Result<Expr> {
+        for (at, qualifier) in ["old", "new"].into_iter().enumerate() {
+            let mut row = row_values(qualifier, &self.base);
+            let mut values = self.over_scan(&row)?;
+            for value in &mut values {
+                value.expr = when(is_present(at).expr.is_not_null(), value.expr.clone()).end()?;
+            }
+            row.push(is_present(at));
+            expr = substituted(expr, qualifier, &values, &row)?;
+        }
+        Ok(expr)
     }
 
     /// Gives the view's columns in the scope of a view above it their values over the table's row.

@@ -1,6 +1,7 @@
 //! Constructors for the statements that the server runs for itself. Names and values go into the
 //! tree as they are, so nothing needs quoting. The nodes have no positions.
 
+use super::dml::Returning;
 use crate::ast::{
     Alias, Argument, Assignment, Body, Call, Case, Delete, Direction, Expr, FromItem, GroupItem,
     Ident, Insert, Kind, Literal, ObjectName, OperatorName, Output, Overriding, Query,
@@ -264,7 +265,7 @@ impl Query {
             overriding,
             source,
             on_conflict: None,
-            returning: Vec::new(),
+            returning: Returning::default(),
         };
         Body::Insert(Box::new(insert)).into()
     }
@@ -287,7 +288,7 @@ impl Query {
             assignments,
             from: Vec::new(),
             filter,
-            returning: Vec::new(),
+            returning: Returning::default(),
         };
         Body::Update(Box::new(update)).into()
     }
@@ -295,8 +296,13 @@ impl Query {
     /// `DELETE FROM relation WHERE filter`.
     pub fn delete(relation: RelationName, filter: Option<Expr>) -> Self {
         let target = relation.into();
-        Body::Delete(Box::new(Delete { target, using: Vec::new(), filter, returning: Vec::new() }))
-            .into()
+        Body::Delete(Box::new(Delete {
+            target,
+            using: Vec::new(),
+            filter,
+            returning: Returning::default(),
+        }))
+        .into()
     }
 
     /// The same with a LIMIT.

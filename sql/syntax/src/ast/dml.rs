@@ -34,7 +34,24 @@ pub struct Insert {
     /// `None`: DEFAULT VALUES.
     pub source: Option<Box<Query>>,
     pub on_conflict: Option<OnConflict>,
-    pub returning: Vec<Output>,
+    pub returning: Returning,
+}
+
+/// RETURNING. It dereferences to its list, which is empty without the clause.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Returning {
+    pub outputs: Vec<Output>,
+    /// `WITH (OLD AS …, NEW AS …)`.
+    pub old: Option<Ident>,
+    pub new: Option<Ident>,
+}
+
+impl std::ops::Deref for Returning {
+    type Target = [Output];
+
+    fn deref(&self) -> &[Output] {
+        &self.outputs
+    }
 }
 
 /// `OVERRIDING … VALUE`.
@@ -80,7 +97,7 @@ pub struct Update {
     pub assignments: Vec<Assignment>,
     pub from: Vec<FromItem>,
     pub filter: Option<Expr>,
-    pub returning: Vec<Output>,
+    pub returning: Returning,
 }
 
 /// DELETE.
@@ -89,7 +106,7 @@ pub struct Delete {
     pub target: Target,
     pub using: Vec<FromItem>,
     pub filter: Option<Expr>,
-    pub returning: Vec<Output>,
+    pub returning: Returning,
 }
 
 /// MERGE.
@@ -99,7 +116,7 @@ pub struct Merge {
     pub source: FromItem,
     pub on: Expr,
     pub clauses: Vec<MergeClause>,
-    pub returning: Vec<Output>,
+    pub returning: Returning,
 }
 
 /// A WHEN clause of MERGE.

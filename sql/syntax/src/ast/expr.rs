@@ -181,6 +181,46 @@ pub enum Special {
     IsJson,
     /// `value FORMAT JSON`, an argument of a function of SQL/JSON.
     FormatJson,
+    /// A function of SQL/XML.
+    Xml(XmlFunction),
+}
+
+/// The functions of SQL/XML. Names and keywords are among their arguments, as strings.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum XmlFunction {
+    Concat,
+    /// The name, the number of attributes, each one's name and value, and the content.
+    Element,
+    /// The path and the document.
+    Exists,
+    /// Each element's name and content.
+    Forest,
+    IsDocument,
+    /// `document` or `content`, and the text.
+    Parse,
+    /// The target, and the data if there are any.
+    Pi,
+    /// The value, its version, and what follows STANDALONE or nothing.
+    Root,
+    /// `document` or `content`, and the value. The result is a text.
+    Serialize,
+}
+
+impl XmlFunction {
+    /// The keyword that begins it, and the function that computes it.
+    pub const fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Concat => ("xmlconcat", "xml concat"),
+            Self::Element => ("xmlelement", "xml element"),
+            Self::Exists => ("xmlexists", "xmlexists"),
+            Self::Forest => ("xmlforest", "xml forest"),
+            Self::IsDocument => ("?column?", "xml is document"),
+            Self::Parse => ("xmlparse", "xml parse"),
+            Self::Pi => ("xmlpi", "xml pi"),
+            Self::Root => ("xmlroot", "xml root"),
+            Self::Serialize => ("xmlserialize", "xml serialize"),
+        }
+    }
 }
 
 /// A call of a function, an aggregate or a window function. COALESCE, NULLIF, GREATEST, LEAST and
@@ -345,6 +385,8 @@ impl Special {
             Self::AtTimeZone | Self::AtLocal => "timezone",
             Self::IsJson => "is json",
             Self::FormatJson => "json",
+
+            Self::Xml(function) => function.names().1,
             Self::Overlaps => "overlaps",
             Self::CollationFor => "pg_collation_for",
         }

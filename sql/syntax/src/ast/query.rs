@@ -1,5 +1,6 @@
 //! Queries.
 
+use super::dml::{Returning, Target};
 use crate::ast::{
     Delete, Expr, Ident, Insert, Merge, ObjectName, RelationName, SortItem, TypedColumn, Update,
     Window,
@@ -239,6 +240,28 @@ impl Query {
     /// Whether it is INSERT, UPDATE, DELETE or MERGE.
     pub fn is_dml(&self) -> bool {
         !matches!(self.body, Body::Select(_) | Body::Values(_) | Body::SetOperation { .. })
+    }
+
+    /// The relation that it changes.
+    pub fn target_mut(&mut self) -> Option<&mut Target> {
+        match &mut self.body {
+            Body::Insert(insert) => Some(&mut insert.target),
+            Body::Update(update) => Some(&mut update.target),
+            Body::Delete(delete) => Some(&mut delete.target),
+            Body::Merge(merge) => Some(&mut merge.target),
+            Body::Select(_) | Body::Values(_) | Body::SetOperation { .. } => None,
+        }
+    }
+
+    /// The RETURNING clause of a change.
+    pub fn returning_mut(&mut self) -> Option<&mut Returning> {
+        match &mut self.body {
+            Body::Insert(insert) => Some(&mut insert.returning),
+            Body::Update(update) => Some(&mut update.returning),
+            Body::Delete(delete) => Some(&mut delete.returning),
+            Body::Merge(merge) => Some(&mut merge.returning),
+            Body::Select(_) | Body::Values(_) | Body::SetOperation { .. } => None,
+        }
     }
 
     /// Whether it has LIMIT, FETCH or OFFSET.

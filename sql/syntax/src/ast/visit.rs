@@ -241,12 +241,12 @@ macro_rules! walks {
                     walk_assignments(v, &$($mutable)? update.assignments)?;
                     update.from.$iter().try_for_each(|item| walk_item(v, item))?;
                     each(v, &$($mutable)? update.filter)?;
-                    walk_outputs(v, &$($mutable)? update.returning)?;
+                    walk_outputs(v, &$($mutable)? update.returning.outputs)?;
                 }
                 Body::Delete(delete) => {
                     delete.using.$iter().try_for_each(|item| walk_item(v, item))?;
                     each(v, &$($mutable)? delete.filter)?;
-                    walk_outputs(v, &$($mutable)? delete.returning)?;
+                    walk_outputs(v, &$($mutable)? delete.returning.outputs)?;
                 }
                 Body::Merge(merge) => walk_merge(v, merge)?,
             }
@@ -337,7 +337,7 @@ macro_rules! walks {
                 walk_assignments(v, &$($mutable)? conflict.assignments)?;
                 each(v, &$($mutable)? conflict.filter)?;
             }
-            walk_outputs(v, &$($mutable)? insert.returning)
+            walk_outputs(v, &$($mutable)? insert.returning.outputs)
         }
 
         fn walk_merge<V: Visitor>(v: &mut V, merge: &$($mutable)? Merge) -> ControlFlow<V::Break> {
@@ -354,7 +354,7 @@ macro_rules! walks {
                     }
                 }
             })?;
-            walk_outputs(v, &$($mutable)? merge.returning)
+            walk_outputs(v, &$($mutable)? merge.returning.outputs)
         }
 
         fn walk_columns<V: Visitor>(

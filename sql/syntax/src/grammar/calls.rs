@@ -1,6 +1,5 @@
 //! Calls of functions, and those that have a syntax of their own.
 
-use common::error::Report;
 use sqlparser::tokenizer::Token;
 
 use crate::ast::{Argument, Call, Expr, Ident, Kind, Literal, ObjectName, Special, TypeName};
@@ -173,7 +172,7 @@ impl Parser<'_> {
             }
             "overlay" | "substring" => self.substring_or_overlay(name)?,
             "trim" => self.trim()?,
-            _ => return Err(Report::unsupported("XML")),
+            function => self.xml_arguments(function)?,
         })
     }
 

@@ -4,9 +4,9 @@ use sqlparser::tokenizer::Token;
 
 use crate::ast::{
     Arbiter, Assignment, Body, Delete, Expr, IndexElement, Insert, Kind, Merge, MergeAction,
-    MergeClause, MergeMatch, OnConflict, Output, Overriding, Target, TargetColumn, Update,
+    MergeClause, MergeMatch, OnConflict, Overriding, Returning, Target, TargetColumn, Update,
 };
-use crate::parser::{Parsed, Parser};
+use crate::parser::{Parsed, Parser, invalid};
 
 impl Parser<'_> {
     /// One of these statements, if one comes next.
@@ -192,7 +192,21 @@ impl Parser<'_> {
         })
     }
 
-    fn returning(&mut self) -> Parsed<Vec<Output>> {
-        self.list_after("returning", Self::output)
+    fn returning(&mut self) -> Parsed<Returning> {
+        let mut clause = Returning::default();
+        if !self.take("returning") {
+            return Ok(clause);
+        }
+        let alias = |parser: &mut Self| {
+            let (at, row) =
+                (parser.span(), parser.one_of(&[("old as", "OLD"), ("new as", "NEW")])?);
+            let name = if row == "OLD" { &mut clause.old } else { &mut clause.new };
+            match name.replace(parser.name()?) {
+                Some(_) => Err(invalid(format!("{row} cannot be specified multiple times"), at)),
+                None => Ok(()),
+            }
+        };
+        self.after("with", |parser| parser.enclosed_list(alias))?;
+        Ok(Returning { outputs: self.list(Self::output)?, ..clause })
     }
 }

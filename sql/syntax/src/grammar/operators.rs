@@ -1,9 +1,8 @@
 //! Expressions with operators, by precedence climbing.
 
-use common::error::Report;
 use sqlparser::tokenizer::Token;
 
-use crate::ast::{Expr, Kind, Literal, OperatorName, Pattern, Special, Test};
+use crate::ast::{Expr, Kind, Literal, OperatorName, Pattern, Special, Test, XmlFunction};
 use crate::lexer::Origin;
 use crate::parser::{Level, Parsed, Parser};
 use crate::position::Span;
@@ -252,17 +251,16 @@ impl Parser<'_> {
             let right = self.right_operand(Precedence::Is, context)?;
             return Ok(Kind::IsDistinct { left: value, right, negated });
         }
-        if self.is("document") {
-            return Err(Report::unsupported("XML"));
-        }
-        if context == Context::Restricted {
+        if context == Context::Restricted && !self.is("document") {
             return Err(self.unexpected());
         }
         if let Some(test) = self.choice(&TESTS) {
             return Ok(Kind::Is { value, test, negated });
         }
         let span = value.span;
-        let kind = if self.take("json") {
+        let kind = if self.take("document") {
+            Kind::Special(Special::Xml(XmlFunction::IsDocument), vec![*value])
+        } else if self.take("json") {
             Kind::Special(Special::IsJson, [*value].into_iter().chain(self.json_test()).collect())
         } else {
             let arguments = [*value].into_iter().chain(self.normal_form()).collect();

@@ -6,7 +6,7 @@ use super::expressions::{nulls, quoted};
 use super::{clause, enclosed, list};
 use crate::ast::{
     Arbiter, Assignment, Delete, Ident, IndexElement, Insert, Merge, MergeAction, MergeClause,
-    MergeMatch, OnConflict, Overriding, Target, TargetColumn, Update,
+    MergeMatch, OnConflict, Overriding, Returning, Target, TargetColumn, Update,
 };
 
 impl Display for Target {
@@ -48,7 +48,7 @@ impl Display for Insert {
             None => f.write_str(" DEFAULT VALUES")?,
         }
         clause(f, " ", self.on_conflict.as_slice())?;
-        clause(f, " RETURNING ", &self.returning)
+        write!(f, "{}", self.returning)
     }
 }
 
@@ -94,7 +94,7 @@ impl Display for Update {
         write!(f, "UPDATE {} SET {}", self.target, list(&self.assignments))?;
         clause(f, " FROM ", &self.from)?;
         clause(f, " WHERE ", self.filter.as_slice())?;
-        clause(f, " RETURNING ", &self.returning)
+        write!(f, "{}", self.returning)
     }
 }
 
@@ -103,7 +103,7 @@ impl Display for Delete {
         write!(f, "DELETE FROM {}", self.target)?;
         clause(f, " USING ", &self.using)?;
         clause(f, " WHERE ", self.filter.as_slice())?;
-        clause(f, " RETURNING ", &self.returning)
+        write!(f, "{}", self.returning)
     }
 }
 
@@ -111,7 +111,7 @@ impl Display for Merge {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "MERGE INTO {} USING {} ON {}", self.target, self.source, self.on)?;
         self.clauses.iter().try_for_each(|clause| write!(f, " {clause}"))?;
-        clause(f, " RETURNING ", &self.returning)
+        write!(f, "{}", self.returning)
     }
 }
 
@@ -135,6 +135,21 @@ impl Display for MergeClause {
                 enclosed(f, columns)?;
                 clause(f, " ", overriding.as_slice())?;
                 write!(f, " VALUES ({})", list(values))
+            }
+        }
+    }
+}
+
+impl Display for Returning {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let aliases = [("OLD", &self.old), ("NEW", &self.new)].into_iter();
+        let aliases: Vec<_> = aliases
+            .filter_map(|(row, name)| Some(format!("{row} AS {}", name.as_ref()?)))
+            .collect();
+        match aliases.is_empty() {
+            true => clause(f, " RETURNING ", &self.outputs),
+            false => {
+                clause(f, &format!(" RETURNING WITH ({}) ", aliases.join(", ")), &self.outputs)
             }
         }
     }

@@ -8,7 +8,7 @@ use types::text::quoting::quote_literal;
 use super::{clause, list, only_if};
 use crate::ast::{
     Argument, Call, Case, Direction, Expr, Frame, FrameBound, FrameExclusion, FrameUnits,
-    JsonFunction, Kind, Literal, Over, Pattern, SortItem, Special, Step, Window,
+    JsonFunction, Kind, Literal, Over, Pattern, SortItem, Special, Step, Window, XmlFunction,
 };
 use crate::grammar::operators::Precedence;
 
@@ -26,9 +26,13 @@ fn precedence(expr: &Expr) -> Precedence {
         Kind::And(_) => Precedence::And,
         Kind::Not(_) => Precedence::Not,
         Kind::Is { .. } | Kind::IsDistinct { .. } => Precedence::Is,
-        Kind::Special(Special::IsNormalized | Special::IsJson | Special::Overlaps, _) => {
-            Precedence::Is
-        }
+        Kind::Special(
+            Special::IsNormalized
+            | Special::IsJson
+            | Special::Overlaps
+            | Special::Xml(XmlFunction::IsDocument),
+            _,
+        ) => Precedence::Is,
         Kind::Between { .. } | Kind::Like { .. } => Precedence::Like,
         Kind::InList { .. } | Kind::InQuery { .. } => Precedence::Like,
         Kind::Binary(_, operator, _) | Kind::Quantified { operator, .. } => {
@@ -227,6 +231,11 @@ fn special_call(f: &mut Formatter<'_>, special: Special, arguments: &[Expr]) -> 
                 word(kind).to_uppercase()
             )
         }
+        (Special::Xml(XmlFunction::IsDocument), [value]) => {
+            write!(f, "{} IS DOCUMENT", above(Precedence::Is, value))
+        }
+        (Special::Xml(function), _) => super::xml::call(f, function, arguments),
+
         (Special::FormatJson, [value]) => write!(f, "{value} FORMAT JSON"),
         (Special::Overlaps, [a, b, c, d]) => write!(f, "({a}, {b}) OVERLAPS ({c}, {d})"),
         (Special::CollationFor, _) => write!(f, "COLLATION FOR ({})", list(arguments)),

@@ -1,9 +1,8 @@
 //! GRANT and REVOKE, and ALTER DEFAULT PRIVILEGES.
 
-use crate::ast::ObjectName;
-use crate::clause::role_name::RoleName;
-use crate::clause::role_name::role_name;
-use crate::parser::{Parsed, Parser, once};
+use crate::ast::{Ident, ObjectName};
+use crate::clause::role_name::{RoleName, role_name};
+use crate::parser::{Parsed, Parser, invalid, once};
 use crate::statement::role::RoleStatement;
 use crate::statement::routine::{RoutineName, RoutineWord, routine_name};
 
@@ -62,11 +61,30 @@ pub struct Grant {
 #[derive(Clone, PartialEq, Debug)]
 pub struct GrantRole {
     pub is_grant: bool,
-    /// WITH ADMIN OPTION, or ADMIN OPTION FOR.
-    pub option: bool,
+    /// What WITH sets. `… OPTION FOR` switches one off.
+    pub options: MemberOptions,
     pub roles: Vec<PrivilegeName>,
     pub members: Vec<RoleName>,
     pub granted_by: Option<RoleName>,
+}
+
+/// The options of a membership, as far as they are written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct MemberOptions {
+    pub admin: Option<bool>,
+    pub inherit: Option<bool>,
+    pub set: Option<bool>,
+}
+
+impl MemberOptions {
+    fn named(&mut self, name: &Ident) -> Parsed<&mut Option<bool>> {
+        match name.name.as_str() {
+            "admin" => Ok(&mut self.admin),
+            "inherit" => Ok(&mut self.inherit),
+            "set" => Ok(&mut self.set),
+            other => Err(invalid(format!("unrecognized role option \"{other}\""), name.span)),
+        }
+    }
 }
 
 /// ALTER DEFAULT PRIVILEGES.
@@ -87,15 +105,26 @@ pub struct DefaultPrivilegesStatement {
 pub(super) fn parse(parser: &mut Parser<'_>) -> Parsed<RoleStatement> {
     let is_grant = parser.one_of(&[("grant", true), ("revoke", false)])?;
     let grant_option = !is_grant && parser.clause("grant option for")?;
-    let admin_option = !is_grant && parser.take("admin option for");
+    let mut options = MemberOptions::default();
+    let admin_option = !is_grant && parser.text(1) == "option";
+    if admin_option {
+        *options.named(&parser.name()?)? = Some(false);
+        parser.expect("option for")?;
+    }
     let is_all = parser.is("all");
     let privileges = privileges(parser)?;
     if admin_option || !(is_all || grant_option || parser.is("on")) {
         let members = grantees(parser, is_grant)?;
-        let option = admin_option || is_grant && parser.clause("with admin option")?;
+        if is_grant {
+            parser.list_after("with", |parser| {
+                let name = parser.label()?;
+                let value = parser.one_of(&[("option", true), ("true", true), ("false", false)])?;
+                options.named(&name).map(|option| *option = Some(value))
+            })?;
+        }
         let granted_by = parser.after("granted by", role_name)?;
         _ = !is_grant && parser.cascades();
-        let grant = GrantRole { is_grant, option, roles: privileges, members, granted_by };
+        let grant = GrantRole { is_grant, options, roles: privileges, members, granted_by };
         return Ok(RoleStatement::GrantRole(grant));
     }
     parser.expect("on")?;

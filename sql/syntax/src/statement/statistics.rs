@@ -1,6 +1,7 @@
 //! CREATE, ALTER, DROP and COMMENT ON STATISTICS.
 
 use crate::ast::{Expr, Ident, ObjectName};
+use crate::clause::role_name::{RoleName, role_name};
 use crate::parser::{Parsed, Parser};
 use crate::statement::Verb;
 
@@ -27,6 +28,11 @@ pub enum StatisticsStatement {
         name: ObjectName,
         schema: Ident,
     },
+    SetOwner {
+        name: ObjectName,
+        to: RoleName,
+    },
+
     SetTarget {
         name: ObjectName,
         target: i32,
@@ -59,6 +65,10 @@ pub(super) fn parse(parser: &mut Parser<'_>, verb: Verb) -> Parsed<StatisticsSta
         _ if parser.clause("rename to")? => {
             StatisticsStatement::Rename { name, to: parser.name()? }
         }
+        _ if parser.clause("owner to")? => {
+            StatisticsStatement::SetOwner { name, to: role_name(parser)? }
+        }
+
         _ if parser.one_of(&[("set schema", true), ("set statistics", false)])? => {
             StatisticsStatement::SetSchema { name, schema: parser.name()? }
         }

@@ -4,7 +4,7 @@ use crate::ast::{Expr, Ident, ObjectName, TypeName};
 use crate::clause::object_kind::ObjectKind;
 use crate::clause::role_name::RoleName;
 use crate::clause::sequence::SequenceOptions;
-use crate::table::constraint::{Constraint, Timing};
+use crate::table::constraint::{Attributes, Constraint};
 use crate::table::create::ColumnDefinition;
 use crate::table::partition_clause::{PartitionBound, PartitionClause};
 
@@ -101,10 +101,14 @@ pub enum TableAction {
         column: Ident,
         if_exists: bool,
     },
-    /// `ALTER CONSTRAINT … [NOT] DEFERRABLE INITIALLY …`
+    SetExpression {
+        column: Ident,
+        value: Expr,
+    },
+    /// `ALTER CONSTRAINT … [NOT] DEFERRABLE INITIALLY … [NOT] ENFORCED`
     AlterConstraint {
         name: Ident,
-        timing: Timing,
+        attributes: Attributes,
     },
     Inherit {
         parent: ObjectName,
@@ -139,7 +143,10 @@ pub enum TableAction {
         state: TriggerState,
     },
     /// `ENABLE | DISABLE RULE`
-    Rule(Ident),
+    Rule {
+        name: Ident,
+        state: TriggerState,
+    },
     /// `ENABLE | DISABLE | FORCE | NO FORCE ROW LEVEL SECURITY`
     RowSecurity {
         enables: Option<bool>,
@@ -194,6 +201,7 @@ impl TableAction {
             Self::AlterIdentity { .. } => "ALTER COLUMN ... SET",
             Self::DropIdentity { .. } => "ALTER COLUMN ... DROP IDENTITY",
             Self::DropExpression { .. } => "ALTER COLUMN ... DROP EXPRESSION",
+            Self::SetExpression { .. } => "ALTER COLUMN ... SET EXPRESSION",
             Self::AlterConstraint { .. } => "ALTER CONSTRAINT",
             Self::Inherit { inherits: true, .. } => "INHERIT",
             Self::Inherit { .. } => "NO INHERIT",
@@ -217,7 +225,8 @@ impl TableAction {
                 (_, TriggerState::Replica) => "ENABLE REPLICA TRIGGER",
                 (_, TriggerState::Always) => "ENABLE ALWAYS TRIGGER",
             },
-            Self::Rule(_) => "ENABLE RULE",
+            Self::Rule { state: TriggerState::Disabled, .. } => "DISABLE RULE",
+            Self::Rule { .. } => "ENABLE RULE",
             Self::RowSecurity { enables: Some(true), .. } => "ENABLE ROW SECURITY",
             Self::RowSecurity { enables: Some(false), .. } => "DISABLE ROW SECURITY",
             Self::RowSecurity { forces: Some(true), .. } => "FORCE ROW SECURITY",

@@ -78,10 +78,7 @@ fn action(parser: &mut Parser<'_>) -> Parsed<TableAction> {
         TableAction::ValidateConstraint(parser.name()?)
     } else if parser.take("alter constraint") {
         let name = parser.name()?;
-        TableAction::AlterConstraint {
-            name,
-            timing: attributes(parser, "ALTER CONSTRAINT")?.timing,
-        }
+        TableAction::AlterConstraint { name, attributes: attributes(parser, "ALTER CONSTRAINT")? }
     } else if parser.take("alter") {
         column_action(parser)?
     } else if parser.clause("owner to")? {
@@ -119,14 +116,9 @@ fn switch(parser: &mut Parser<'_>) -> Parsed<TableAction> {
     if parser.clause("row level security")? {
         return Ok(TableAction::RowSecurity { enables: Some(enables), forces: None });
     }
-    let state = match enables {
-        false => TriggerState::Disabled,
-        true if parser.take("always") => TriggerState::Always,
-        true if parser.take("replica") => TriggerState::Replica,
-        true => TriggerState::Enabled,
-    };
+    let state = trigger_state(parser, enables);
     if parser.one_of(&[("rule", true), ("trigger", false)])? {
-        return parser.name().map(TableAction::Rule);
+        return parser.name().map(|name| TableAction::Rule { name, state });
     }
     let which = match matches!(state, TriggerState::Enabled | TriggerState::Disabled) {
         true if parser.take("all") => TriggerChoice::All,
@@ -134,4 +126,14 @@ fn switch(parser: &mut Parser<'_>) -> Parsed<TableAction> {
         _ => TriggerChoice::Named(parser.name()?),
     };
     Ok(TableAction::Triggers { which, state })
+}
+
+/// What follows ENABLE or DISABLE.
+pub(crate) fn trigger_state(parser: &mut Parser<'_>, enables: bool) -> TriggerState {
+    match enables {
+        false => TriggerState::Disabled,
+        true if parser.take("always") => TriggerState::Always,
+        true if parser.take("replica") => TriggerState::Replica,
+        true => TriggerState::Enabled,
+    }
 }

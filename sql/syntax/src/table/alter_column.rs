@@ -15,9 +15,12 @@ pub(super) fn column_action(parser: &mut Parser<'_>) -> Parsed<TableAction> {
         true => Ident { span: parser.span(), name: parser.unsigned()?.to_string() },
         false => parser.name()?,
     };
-    parser.refuse("set expression", "SET EXPRESSION")?;
+
     Ok(if let Some(is_not_null) = parser.choice(&[("set not", true), ("drop not", false)]) {
         parser.expect("null").map(|()| TableAction::SetNotNull { column, is_not_null })?
+    } else if parser.take("set expression") {
+        parser.expect("as")?;
+        TableAction::SetExpression { column, value: parser.enclosed(Parser::expression)? }
     } else if parser.take("set default") {
         TableAction::SetDefault { column, value: Some(parser.expression()?) }
     } else if parser.take("type") || parser.take("set data type") {

@@ -19,14 +19,15 @@ pub struct Constraint {
     pub span: Span,
 }
 
-/// The kinds of constraint. The first five are written in columns only.
+/// The kinds of constraint. The first five are written in columns only, and the sixth never.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ConstraintKind {
     Null,
     NotNull,
     Default(Expr),
     Identity { is_always: bool, options: SequenceOptions },
-    Generated(Expr),
+    Generated { value: Expr, is_virtual: bool },
+    ColumnNotNull(Ident),
     Check(Expr),
     Key(Key),
     ForeignKey(ForeignKey),
@@ -37,8 +38,12 @@ pub enum ConstraintKind {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Attributes {
     pub timing: Timing,
+    /// Whether anything is written of it.
+    pub has_timing: bool,
     pub is_not_valid: bool,
     pub is_no_inherit: bool,
+    /// ENFORCED or NOT ENFORCED, if one is written.
+    pub is_enforced: Option<bool>,
 }
 
 /// When a constraint is checked.
@@ -55,6 +60,8 @@ pub struct Key {
     pub columns: Vec<Ident>,
     pub include: Vec<Ident>,
     pub nulls_not_distinct: bool,
+    /// WITHOUT OVERLAPS follows the last column.
+    pub without_overlaps: bool,
     pub options: Vec<Parameter>,
     /// USING INDEX, instead of all of the above.
     pub index: Option<Ident>,
@@ -68,6 +75,8 @@ pub struct ForeignKey {
     /// None: the primary key.
     pub referenced: Vec<Ident>,
     pub is_match_full: bool,
+    /// PERIOD precedes the last column.
+    pub has_period: bool,
     pub on_update: ReferentialAction,
     pub on_delete: ReferentialAction,
     /// The columns that ON DELETE SET NULL or SET DEFAULT names.
@@ -105,16 +114,17 @@ pub(super) fn begins_table_constraint(parser: &Parser<'_>) -> bool {
 
 pub(crate) fn table_constraint(parser: &mut Parser<'_>) -> Parsed<Constraint> {
     let (span, name) = (parser.span(), parser.after("constraint", Parser::name)?);
-    parser.refuse("not null", "NOT NULL as a constraint of a table")?;
-    let kinds = ["check", "unique", "primary key", "foreign key", "exclude"];
+
+    let kinds = ["check", "unique", "primary key", "foreign key", "exclude", "not null"];
     let words = parser.one_of(&kinds.map(|kind| (kind, kind)))?;
     let kind = match words {
         "check" => ConstraintKind::Check(parser.enclosed(Parser::expression)?),
         "foreign key" => {
-            let columns = parser.enclosed_list(Parser::name)?;
+            let columns = columns_with_period(parser)?;
             parser.expect("references")?;
             ConstraintKind::ForeignKey(references(parser, columns)?)
         }
+        "not null" => ConstraintKind::ColumnNotNull(parser.name()?),
         "exclude" => ConstraintKind::Exclusion(exclusion(parser)?),
         _ => ConstraintKind::Key(key(parser, words == "primary key", None)?),
     };
@@ -125,8 +135,9 @@ pub(crate) fn table_constraint(parser: &mut Parser<'_>) -> Parsed<Constraint> {
 pub(crate) fn attributes(parser: &mut Parser<'_>, kind: &str) -> Parsed<Attributes> {
     let (mut attributes, mut said) = (Attributes::default(), SaidTiming::default());
     loop {
-        parser.refuse("not enforced", "NOT ENFORCED")?;
-        if parser.take("not valid") {
+        if enforcement(parser, &mut attributes.is_enforced)? {
+            continue;
+        } else if parser.take("not valid") {
             attributes.is_not_valid = true;
         } else if parser.clause("no inherit")? {
             attributes.is_no_inherit = true;
@@ -135,10 +146,15 @@ pub(crate) fn attributes(parser: &mut Parser<'_>, kind: &str) -> Parsed<Attribut
         }
     }
     attributes.timing = said.timing();
+    attributes.has_timing = said.is_deferrable.or(said.is_deferred).is_some();
+    let is_of_row = matches!(kind, "CHECK" | "NOT NULL");
+    let may_be_unenforced = matches!(kind, "CHECK" | "FOREIGN KEY" | "ALTER CONSTRAINT");
     let refused = [
-        (attributes.timing.is_deferrable && kind == "CHECK", "DEFERRABLE"),
-        (attributes.is_not_valid && !matches!(kind, "CHECK" | "FOREIGN KEY"), "NOT VALID"),
+        (attributes.timing.is_deferrable && is_of_row, "DEFERRABLE"),
+        (attributes.is_not_valid && !is_of_row && kind != "FOREIGN KEY", "NOT VALID"),
         (attributes.is_no_inherit && kind != "CHECK", "NO INHERIT"),
+        (attributes.is_enforced == Some(true) && !may_be_unenforced, "ENFORCED"),
+        (attributes.is_enforced == Some(false) && !may_be_unenforced, "NOT ENFORCED"),
     ];
     match refused.into_iter().find(|(is_refused, _)| *is_refused) {
         Some((_, what)) => {
@@ -146,6 +162,18 @@ pub(crate) fn attributes(parser: &mut Parser<'_>, kind: &str) -> Parsed<Attribut
             Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, Span::NONE))
         }
         None => Ok(attributes),
+    }
+}
+
+/// Reads ENFORCED or NOT ENFORCED, if one comes next.
+fn enforcement(parser: &mut Parser<'_>, said: &mut Option<bool>) -> Parsed<bool> {
+    let at = parser.span();
+    let Some(value) = parser.choice(&[("enforced", true), ("not enforced", false)]) else {
+        return Ok(false);
+    };
+    match said.replace(value) {
+        Some(before) if before != value => Err(invalid("conflicting constraint properties", at)),
+        _ => Ok(true),
     }
 }
 
@@ -212,8 +240,8 @@ pub(super) fn column_constraints(
             }
             continue;
         }
-        if SaidTiming::is_next(parser) {
-            let words = if parser.is("deferrable") { 1 } else { 2 };
+        if SaidTiming::is_next(parser) || parser.is("enforced") || parser.is("not enforced") {
+            let words = if matches!(parser.text(0), "deferrable" | "enforced") { 1 } else { 2 };
             let words: Vec<&str> = (0..words).map(|ahead| parser.text(ahead)).collect();
             return Err(invalid(
                 format!("misplaced {} clause", words.join(" ").to_uppercase()),
@@ -226,13 +254,20 @@ pub(super) fn column_constraints(
         };
         let is_check = matches!(kind, ConstraintKind::Check(_));
         let is_no_inherit = is_check && parser.clause("no inherit")?;
-        parser.refuse("not enforced", "NOT ENFORCED")?;
-        let mut said = SaidTiming::default();
+        let (mut said, mut is_enforced) = (SaidTiming::default(), None);
+        let may_be_unenforced = is_check || matches!(kind, ConstraintKind::ForeignKey(_));
         let may_defer = matches!(kind, ConstraintKind::Key(_) | ConstraintKind::ForeignKey(_));
-        while may_defer && said.read(parser, true)? {}
+        while may_defer && said.read(parser, true)?
+            || may_be_unenforced && enforcement(parser, &mut is_enforced)?
+        {}
         // A new column has no rows that could be left unchecked.
         _ = (is_check || may_defer) && parser.take("not valid");
-        let attributes = Attributes { timing: said.timing(), is_not_valid: false, is_no_inherit };
+        let attributes = Attributes {
+            timing: said.timing(),
+            is_no_inherit,
+            is_enforced,
+            ..Attributes::default()
+        };
         column.constraints.push(Constraint { name, kind, attributes, span });
     }
 }
@@ -251,7 +286,7 @@ fn column_constraint(parser: &mut Parser<'_>, column: &Ident) -> Parsed<Option<C
     } else if parser.clause("primary key")? {
         ConstraintKind::Key(key(parser, true, Some(column))?)
     } else if parser.take("references") {
-        ConstraintKind::ForeignKey(references(parser, vec![column.clone()])?)
+        ConstraintKind::ForeignKey(references(parser, (vec![column.clone()], false))?)
     } else if parser.take("generated") {
         generated(parser)?
     } else {
@@ -272,12 +307,11 @@ fn generated(parser: &mut Parser<'_>) -> Parsed<ConstraintKind> {
         return Ok(ConstraintKind::Identity { is_always, options: identity(parser)? });
     }
     let value = parser.enclosed(Parser::expression)?;
-    parser.refuse("virtual", "a virtual generated column")?;
-    parser.expect("stored")?;
+    let is_virtual = parser.take("virtual") || !parser.take("stored");
     if !is_always {
         return Err(invalid("for a generated column, GENERATED ALWAYS must be specified", when));
     }
-    Ok(ConstraintKind::Generated(value))
+    Ok(ConstraintKind::Generated { value, is_virtual })
 }
 
 /// `IDENTITY [(options)]`.
@@ -302,9 +336,10 @@ fn key(parser: &mut Parser<'_>, is_primary: bool, column: Option<&Ident>) -> Par
     key.nulls_not_distinct = !is_primary && nulls_not_distinct(parser)?;
     key.columns = match column {
         Some(column) => vec![column.clone()],
-        None => parser.enclosed_list(|parser| {
-            let name = parser.name()?;
-            parser.refuse("without overlaps", "WITHOUT OVERLAPS").map(|()| name)
+        None => parser.enclosed(|parser| {
+            let columns = parser.list(Parser::name)?;
+            key.without_overlaps = parser.clause("without overlaps")?;
+            Ok(columns)
         })?,
     };
     (key.include, key.options) = index_parameters(parser)?;
@@ -332,9 +367,38 @@ fn exclusion(parser: &mut Parser<'_>) -> Parsed<Exclusion> {
     Ok(Exclusion { method, elements, include, options, predicate })
 }
 
+/// The columns of one side of a foreign key, and whether PERIOD precedes the last.
+fn columns_with_period(parser: &mut Parser<'_>) -> Parsed<(Vec<Ident>, bool)> {
+    parser.enclosed(|parser| {
+        let mut columns = vec![parser.name()?];
+        while parser.take(",") {
+            let has_period = parser.is_name(1) && parser.take("period");
+            columns.push(parser.name()?);
+            if has_period {
+                return Ok((columns, true));
+            }
+        }
+        Ok((columns, false))
+    })
+}
+
 /// What follows REFERENCES.
-fn references(parser: &mut Parser<'_>, columns: Vec<Ident>) -> Parsed<ForeignKey> {
-    let (table, referenced) = (parser.qualified_name()?, parser.optional_list(Parser::name)?);
+fn references(
+    parser: &mut Parser<'_>,
+    (columns, has_period): (Vec<Ident>, bool),
+) -> Parsed<ForeignKey> {
+    let table = parser.qualified_name()?;
+    let (referenced, refers_to_period) =
+        if parser.is("(") { columns_with_period(parser)? } else { (Vec::new(), has_period) };
+    if has_period != refers_to_period {
+        let message = match has_period {
+            true => "foreign key uses PERIOD on the referencing table but not the referenced table",
+            false => {
+                "foreign key uses PERIOD on the referenced table but not the referencing table"
+            }
+        };
+        return Err(error_at(SqlState::INVALID_FOREIGN_KEY, message, Span::NONE));
+    }
     if parser.is("match partial") {
         let message = "MATCH PARTIAL not yet implemented";
         return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, parser.span()));
@@ -370,6 +434,7 @@ fn references(parser: &mut Parser<'_>, columns: Vec<Ident>) -> Parsed<ForeignKey
         table,
         referenced,
         is_match_full: is_match_full == Some(true),
+        has_period,
         on_update: on_update.unwrap_or(ReferentialAction::NoAction),
         on_delete: on_delete.unwrap_or(ReferentialAction::NoAction),
         set_columns,

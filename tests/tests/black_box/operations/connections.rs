@@ -184,6 +184,27 @@ fn every_command_passes_a_silent_host_and_uses_tls() {
 }
 
 #[test]
+fn psql_18_connects_with_direct_tls_and_the_newest_protocol() {
+    let home = authorities();
+    issue(home.path(), "server", "subjectAltName=IP:127.0.0.1", 9);
+    let site = Site::start(home, &["hostssl all all all trust"], Some("server"), &[]);
+    for negotiation in ["direct", "postgres"] {
+        let url = format!("sslmode=require sslnegotiation={negotiation} min_protocol_version=3.2");
+        let mut psql = Command::new(tests::postgres::newer_programs().join("psql"));
+        let answer = site.run(
+            psql.args([
+                "-XAtwc",
+                "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()",
+                "-d",
+                &url,
+            ]),
+            "",
+        );
+        assert_eq!(answer.unwrap().trim(), "t", "{negotiation}");
+    }
+}
+
+#[test]
 fn each_sslmode_and_certificate_file_has_its_effect() {
     let home = authorities();
     issue(home.path(), "server", "subjectAltName=IP:127.0.0.1,DNS:*.db.test", 9);

@@ -10,13 +10,12 @@ mod slots;
 mod subscriptions;
 mod views;
 
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 use tests::client::{Address, Client};
 use tests::partita::Partita;
-use tests::postgres::{self, Postgres};
+use tests::postgres::{self, Postgres, newer_programs};
 use tests::process::Process;
 
 use crate::replication::{await_rows, directory, run};
@@ -68,14 +67,6 @@ impl Pair {
         self.catch_up();
         assert_equal(&mut self.source, &mut self.target, tables);
     }
-}
-
-/// The folder of PostgreSQL 18's programs.
-fn newer_programs() -> PathBuf {
-    let caches = [PathBuf::from("/var/cache/partita"), tests::cache()];
-    let installed =
-        caches.iter().map(|cache| cache.join("postgresql-18/bin")).find(|it| it.is_dir());
-    installed.expect("`tests/install full` installs PostgreSQL 18")
 }
 
 /// One process of Partita with a schema, and a session.

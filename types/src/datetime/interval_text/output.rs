@@ -15,6 +15,9 @@ use crate::format_settings::IntervalStyle;
 
 /// Appends an interval.
 pub fn write(value: Interval, style: IntervalStyle, out: &mut Vec<u8>) {
+    if let Some(is_positive) = value.infinite_sign() {
+        return out.extend_from_slice(if is_positive { b"infinity" } else { b"-infinity" });
+    }
     match style {
         IntervalStyle::Postgres => write_postgres(value, out),
         IntervalStyle::PostgresVerbose => write_verbose(value, out),

@@ -17,7 +17,7 @@ use txn::deferred::{Task, What};
 
 use super::children::{self, RemovedParent};
 use super::parents::{self, ParentKey};
-use super::{Keys, actions};
+use super::{Keys, actions, periods};
 use crate::session::SessionState;
 use crate::session::statement_state::FoundKeys;
 use crate::stale_map::{self, Routed};
@@ -252,6 +252,9 @@ async fn run(
     for ((constraint, _), rows) in gone {
         let key = &keys[&constraint];
         let violation = match rows[0].action {
+            _ if key.definition.has_period => {
+                Box::pin(periods::refuse_removal(session, key, &rows)).await?
+            }
             action @ (ReferentialAction::NoAction | ReferentialAction::Restrict) => {
                 Box::pin(children::refuse(
                     session,
@@ -295,6 +298,9 @@ async fn check_references(
     found: &mut FoundKeys,
     missing: Option<&mut HashSet<Bytes>>,
 ) -> Result<Option<(usize, Report)>, Report> {
+    if key.definition.has_period {
+        return Box::pin(check_periods(session, key, rows, missing)).await;
+    }
     let referenced = key.definition.oid;
     let mut wanted: Vec<ParentKey> = Vec::new();
     let mut asked: HashSet<Bytes> = HashSet::new();
@@ -345,6 +351,32 @@ async fn check_references(
         // What was written later may have taken the row away.
         if Box::pin(parents::still_references(session, key, &row.row, &row.values)).await? {
             let mixes = row.values.iter().any(Datum::is_null);
+            let report = if mixes {
+                key.mixes_nulls()
+            } else {
+                key.not_present(&row.values, session.settings.format())
+            };
+            return Ok(Some((row.number, report)));
+        }
+    }
+    Ok(None)
+}
+
+/// [`check_references`] for a key with PERIOD.
+async fn check_periods(
+    session: &mut SessionState,
+    key: &Arc<CompiledKey>,
+    rows: Vec<Reference>,
+    mut missing: Option<&mut HashSet<Bytes>>,
+) -> Result<Option<(usize, Report)>, Report> {
+    for row in rows {
+        let mixes = row.values.iter().any(Datum::is_null);
+        if !mixes && periods::is_covered(session, key, &row.values).await? {
+            continue;
+        }
+        if let Some(missing) = &mut missing {
+            missing.insert(row.row);
+        } else if parents::still_references(session, key, &row.row, &row.values).await? {
             let report = if mixes {
                 key.mixes_nulls()
             } else {

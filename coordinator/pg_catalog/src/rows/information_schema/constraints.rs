@@ -4,8 +4,9 @@
 
 use std::sync::Arc;
 
-use catalog::objects::{Column, ForeignKey, ReferentialAction, Table, UniqueConstraint};
+use catalog::objects::{Check, Column, ForeignKey, ReferentialAction, Table, UniqueConstraint};
 use common::datum::Datum;
+use common::version::PostgresVersion;
 use types::text::quoting::quote_ident;
 
 use super::relations::{is_changed, is_open_column, is_own};
@@ -22,39 +23,57 @@ fn not_null_columns(table: &Table) -> impl Iterator<Item = &Column> {
     table.visible_columns().filter(|c| c.not_null)
 }
 
-fn not_null_name(table: &Table, column: &Column) -> String {
+/// Primary keys and UNIQUE constraints, also those with WITHOUT OVERLAPS.
+fn keys(table: &Table) -> impl Iterator<Item = &UniqueConstraint> {
+    table.uniques.iter().filter(|unique| !unique.is_exclusion() || unique.temporal.is_some())
+}
+
+fn checks(table: &Table) -> impl Iterator<Item = &Check> {
+    table.checks.iter().filter(|check| !check.is_not_null)
+}
+
+fn not_null_name(reading: &Reading<'_>, table: &Table, column: &Column) -> String {
+    if reading.version == PostgresVersion::V18 {
+        return schema::not_null::name_of(reading.catalog, table, column);
+    }
     format!("{}_{}_{}_not_null", table.schema, table.oid, column.attnum)
 }
 
 pub(crate) fn table_constraints(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables().filter(|table| is_changed(reading, table.oid)) {
-        let mut push = |name: &str, kind: &str, deferrable: bool, deferred: bool| {
-            let mut row = Vec::from(qualified(reading, table, name));
-            row.extend(qualified(reading, table, &table.name));
-            let nulls = if kind == "UNIQUE" { yes_or_no(true) } else { NULL };
-            row.extend([
-                text(kind),
-                yes_or_no(deferrable),
-                yes_or_no(deferred),
-                yes_or_no(true),
-                nulls,
-            ]);
-            rows.push(row);
-        };
-        for unique in table.keys() {
+        let mut push =
+            |name: &str, kind: &str, (deferrable, deferred): (bool, bool), enforced: bool| {
+                let mut row = Vec::from(qualified(reading, table, name));
+                row.extend(qualified(reading, table, &table.name));
+                let nulls = if kind == "UNIQUE" { yes_or_no(true) } else { NULL };
+                row.extend([
+                    text(kind),
+                    yes_or_no(deferrable),
+                    yes_or_no(deferred),
+                    yes_or_no(enforced),
+                    nulls,
+                ]);
+                rows.push(row);
+            };
+        for unique in keys(table) {
             let timing = table.timing_of(unique).unwrap_or_default();
-            let kind = if unique.is_primary { "PRIMARY KEY" } else { "UNIQUE" };
-            push(&unique.name, kind, timing.is_deferrable, timing.initially_deferred);
+            let kind = if unique.is_declared_primary() { "PRIMARY KEY" } else { "UNIQUE" };
+            push(&unique.name, kind, (timing.is_deferrable, timing.initially_deferred), true);
         }
-        for check in &table.checks {
-            push(&check.name, "CHECK", false, false);
+        for check in checks(table) {
+            push(&check.name, "CHECK", (false, false), !check.not_enforced);
         }
         for column in not_null_columns(table) {
-            push(&not_null_name(table, column), "CHECK", false, false);
+            push(&not_null_name(reading, table, column), "CHECK", (false, false), true);
         }
         for key in &table.foreign_keys {
-            push(&key.name, "FOREIGN KEY", key.is_deferrable, key.initially_deferred);
+            push(
+                &key.name,
+                "FOREIGN KEY",
+                (key.is_deferrable, key.initially_deferred),
+                !key.not_enforced,
+            );
         }
     }
     rows
@@ -117,7 +136,7 @@ fn references<'a>(
 pub(crate) fn key_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables() {
-        for unique in table.keys() {
+        for unique in keys(table) {
             let columns = unique.columns.iter().filter_map(|a| table.column(*a)).zip(1..);
             for (column, position) in
                 columns.filter(|(column, _)| is_open_column(reading, table.oid, column.attnum))
@@ -158,8 +177,8 @@ pub(crate) fn key_column_usage(reading: &Reading<'_>) -> Vec<Row> {
 pub(crate) fn constraint_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables() {
-        let checks = table.checks.iter().map(|check| (&check.name, columns_of(table, check)));
-        let uniques = table.keys().map(|unique| (&unique.name, unique.columns.clone()));
+        let checks = checks(table).map(|check| (&check.name, columns_of(table, check)));
+        let uniques = keys(table).map(|unique| (&unique.name, unique.columns.clone()));
         for (name, columns) in checks.chain(uniques).filter(|_| is_own(reading, table.oid)) {
             for column in columns.iter().filter_map(|a| table.column(*a)) {
                 let mut row = Vec::from(qualified(reading, table, &table.name));
@@ -186,7 +205,7 @@ pub(crate) fn constraint_column_usage(reading: &Reading<'_>) -> Vec<Row> {
 pub(crate) fn constraint_table_usage(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables() {
-        for unique in table.keys().filter(|_| is_own(reading, table.oid)) {
+        for unique in keys(table).filter(|_| is_own(reading, table.oid)) {
             let mut row = Vec::from(qualified(reading, table, &table.name));
             row.extend(qualified(reading, table, &unique.name));
             rows.push(row);
@@ -205,7 +224,7 @@ pub(crate) fn constraint_table_usage(reading: &Reading<'_>) -> Vec<Row> {
 pub(crate) fn check_constraints(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables().filter(|table| is_own(reading, table.oid)) {
-        let checks = table.checks.iter().map(|check| {
+        let checks = checks(table).map(|check| {
             (
                 check.name.clone(),
                 format!(
@@ -221,8 +240,9 @@ pub(crate) fn check_constraints(reading: &Reading<'_>) -> Vec<Row> {
                 ),
             )
         });
-        let not_nulls = not_null_columns(table)
-            .map(|c| (not_null_name(table, c), format!("{} IS NOT NULL", quote_ident(&c.name))));
+        let not_nulls = not_null_columns(table).map(|c| {
+            (not_null_name(reading, table, c), format!("{} IS NOT NULL", quote_ident(&c.name)))
+        });
         for (name, clause) in checks.chain(not_nulls) {
             let mut row = Vec::from(qualified(reading, table, &name));
             row.push(text(clause));

@@ -7,6 +7,7 @@ use common::ids::GroupId;
 use common::interval::Interval;
 use common::types::Scalar;
 use executor::cursors::Cursor;
+use executor::prepared::Prepared;
 use executor::session::prepared_statements::PreparedStatement;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -94,6 +95,9 @@ pub(crate) fn pg_prepared_statements(reading: &Reading<'_>) -> Vec<Row> {
             Datum::Int8(0),
             Datum::Int8(0),
         ]
+        .into_iter()
+        .chain(reading.is_18().then(|| result_types(&statement.prepared)))
+        .collect()
     };
     reading.system.prepared.named().into_iter().map(row).collect()
 }
@@ -148,6 +152,10 @@ pub(crate) fn pg_stat_archiver(_: &Reading<'_>) -> Vec<Row> {
 
 pub(crate) fn pg_stat_bgwriter(reading: &Reading<'_>) -> Vec<Row> {
     vec![with_zero_counters(reading, "pg_stat_bgwriter", Vec::new())]
+}
+
+pub(crate) fn pg_stat_checkpointer(reading: &Reading<'_>) -> Vec<Row> {
+    vec![with_zero_counters(reading, "pg_stat_checkpointer", Vec::new())]
 }
 
 /// Completes a row of a statistics view with the counters that are not kept here. They are 0 since
@@ -311,4 +319,10 @@ pub(crate) fn pg_stat_progress_create_index(reading: Reading<'_>) -> BoxFuture<'
         coordinator.all_sessions().await.into_iter().filter_map(row).collect()
     }
     .boxed()
+}
+
+/// NULL for a statement without a result.
+fn result_types(prepared: &Prepared) -> Datum {
+    let types = prepared.columns().iter().map(|column| oid(column.ty.oid()));
+    if prepared.returns_rows() { Datum::Array(types.collect()) } else { NULL }
 }

@@ -1,5 +1,6 @@
 //! The columns of relations and their defaults: `pg_attribute` and `pg_attrdef`.
 
+use catalog::objects::privileges::ObjectClass;
 use catalog::objects::{Column, Generated, Table};
 use common::datum::Datum;
 use common::ids::Oid;
@@ -7,6 +8,7 @@ use common::types::{Scalar, SqlType};
 use schema::built_in::definitions::{INFORMATION_SCHEMA, SystemRelation};
 use schema::built_in::objects::{self, Listed, ListedIndex};
 use schema::built_in::pg_type;
+use schema::not_null;
 
 use crate::definition_text;
 use crate::roles::shown_acl;
@@ -22,7 +24,7 @@ pub(crate) fn pg_attribute(reading: &Reading<'_>) -> Vec<Row> {
             .and_then(|privileges| privileges.columns.get(attnum));
         if let Some(acl) = acl {
             row.resize(row.len().max(23), Datum::Null);
-            row[22] = shown_acl(reading.catalog, acl);
+            row[22] = shown_acl(reading.system, ObjectClass::Column, acl);
         }
     }
     rows
@@ -40,7 +42,7 @@ fn attributes(reading: &Reading<'_>) -> Vec<Row> {
     for listed in reading.relations() {
         match &listed {
             Listed::Index(index) => index_attributes(index, &mut rows),
-            Listed::Table(table) => table_attributes(table, &mut rows),
+            Listed::Table(table) => table_attributes(reading, table, &mut rows),
             Listed::View(view) => {
                 for ((at, (name, ty)), attnum) in view.columns.iter().enumerate().zip(1..) {
                     let shape = Attribute {
@@ -82,13 +84,15 @@ fn attributes(reading: &Reading<'_>) -> Vec<Row> {
                     rows.push(attribute(sequence.oid, name, (*ty).into(), attnum, shape));
                 }
             }
-            Listed::System(relation) => system_attributes(relation, &mut rows),
+            Listed::System(relation) => {
+                system_attributes(relation.in_version(reading.version), &mut rows)
+            }
         }
     }
     rows
 }
 
-fn table_attributes(table: &Table, rows: &mut Vec<Row>) {
+fn table_attributes(reading: &Reading<'_>, table: &Table, rows: &mut Vec<Row>) {
     for column in listed_columns(table) {
         let shape = Attribute {
             not_null: column.not_null && !column.dropped && !column.hidden,
@@ -100,6 +104,12 @@ fn table_attributes(table: &Table, rows: &mut Vec<Row>) {
         };
         let inheritance = column.inheritance;
         let mut row = attribute(table.oid, &column.name, column.ty, column.attnum, shape);
+        if reading.is_18() && column.is_virtual && !column.dropped {
+            row[17] = text("v");
+        }
+        if reading.is_18() && not_null::unvalidated(table, column).is_some() {
+            row[13] = TRUE;
+        }
         row[19] = Datum::Bool(!inheritance.is_inherited_only);
         row[20] = Datum::Int4(i32::from(inheritance.parents));
         if let Some(collation) = column.collation {

@@ -36,6 +36,14 @@ pub(crate) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
             class("pg_proc")
         } else if reading.catalog.publications().any(|it| it.oid == comment.object) {
             class("pg_publication")
+        } else if reading
+            .catalog
+            .rules_mentioning(comment.object)
+            .any(|it| it.oid == comment.object)
+        {
+            class("pg_rewrite")
+        } else if reading.catalog.event_triggers().any(|it| it.oid == comment.object) {
+            class("pg_event_trigger")
         } else if policies.contains(&comment.object) {
             class("pg_policy")
         } else if reading.catalog.collations().any(|collation| collation.oid == comment.object) {
@@ -53,7 +61,9 @@ pub(crate) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
         } else if reading.catalog.statistics().any(|statistics| statistics.oid == comment.object) {
             class("pg_statistic_ext")
         } else {
-            constraints.contains(&comment.object).then_some(constraint)?
+            let is_not_null =
+                || schema::not_null::by_oid(reading.catalog, comment.object).is_some();
+            (constraints.contains(&comment.object) || is_not_null()).then_some(constraint)?
         };
         Some(vec![
             oid(comment.object),

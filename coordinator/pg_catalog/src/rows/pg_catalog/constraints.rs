@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use catalog::objects::storage_hints::ReplicaIdentity;
 use catalog::objects::{
-    Check, Enforcement, ForeignKey, ReferentialAction, Table, UniqueConstraint,
+    Check, Column, Enforcement, ForeignKey, ReferentialAction, Table, UniqueConstraint,
 };
 use catalog::state::CatalogState;
 use common::datum::Datum;
@@ -14,6 +14,7 @@ use common::user_types::{DomainCheck, UserType};
 use schema::built_in::objects::ListedIndex;
 use schema::built_in::{functions, pg_type};
 use schema::foreign_keys::same_key;
+use schema::not_null;
 use syntax::ast::{Kind, visit};
 
 use super::{relations, types};
@@ -49,9 +50,9 @@ fn index_row(system: &SystemContext, index: &ListedIndex<'_>) -> Row {
         oid(index.table.oid),
         count(index.columns.len() + index.include.len()),
         count(index.columns.len()),
-        Datum::Bool(index.unique),
+        Datum::Bool(index.unique || index.constraint.is_some_and(|it| it.temporal.is_some())),
         Datum::Bool(index.nulls_not_distinct()),
-        Datum::Bool(index.is_primary()),
+        Datum::Bool(index.constraint.is_some_and(UniqueConstraint::is_declared_primary)),
         Datum::Bool(index.constraint.is_some_and(|constraint| constraint.is_exclusion())),
         Datum::Bool(index.constraint.is_none_or(|unique| index.table.timing_of(unique).is_none())),
         Datum::Bool(index.table.hints.clustered_on == Some(index.oid)),
@@ -72,11 +73,30 @@ fn index_row(system: &SystemContext, index: &ListedIndex<'_>) -> Row {
 pub(crate) fn pg_constraint(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.tables() {
-        rows.extend(table.checks.iter().map(|check| check_row(table, check)));
-        rows.extend(table.uniques.iter().map(|unique| unique_row(table, unique)));
+        // 18 has `conenforced` and `conperiod` besides.
+        let in_version = |mut row: Row, flags: [bool; 2]| {
+            row.extend(flags.map(Datum::Bool).into_iter().filter(|_| reading.is_18()));
+            row
+        };
         rows.extend(
-            table.foreign_keys.iter().map(|key| foreign_key_row(reading.catalog, table, key)),
+            table
+                .checks
+                .iter()
+                .map(|it| in_version(check_row(reading, table, it), [!it.not_enforced, false])),
         );
+        rows.extend(
+            table.uniques.iter().map(|it| {
+                in_version(unique_row(reading, table, it), [true, it.temporal.is_some()])
+            }),
+        );
+        rows.extend(table.foreign_keys.iter().map(|it| {
+            in_version(
+                foreign_key_row(reading.catalog, table, it),
+                [!it.not_enforced, it.has_period],
+            )
+        }));
+        let not_null = not_null::columns(table).filter(|_| reading.is_18());
+        rows.extend(not_null.map(|column| not_null_row(reading.catalog, table, column)));
     }
     for ty in reading.catalog.all_user_types() {
         rows.extend(
@@ -96,6 +116,7 @@ pub(crate) fn all(state: &CatalogState) -> HashSet<Oid> {
         checks
             .chain(table.uniques.iter().map(|unique| unique.oid))
             .chain(table.foreign_keys.iter().map(|key| key.oid))
+            .chain(not_null::columns(table).map(|it| not_null::oid_of(table, it)))
             .collect()
     };
     let domains = state
@@ -127,7 +148,23 @@ pub(crate) fn enforcing_index(unique: &UniqueConstraint) -> Oid {
     }
 }
 
-fn check_row(table: &Table, check: &Check) -> Row {
+fn not_null_row(state: &CatalogState, table: &Table, column: &Column) -> Row {
+    let (name, key) = (not_null::name_of(state, table, column), int2s([column.attnum].into_iter()));
+    let mut row = constraint_row(
+        (table.schema, table.oid),
+        (not_null::oid_of(table, column), &name, "n"),
+        Oid(0),
+        FALSE,
+        key,
+        NULL,
+    );
+    let parents = not_null::inherited(state, table, column).count();
+    (row[15], row[16]) =
+        (Datum::Bool(parents == 0), Datum::Int4(parents.try_into().unwrap_or(i32::MAX)));
+    row
+}
+
+fn check_row(reading: &Reading<'_>, table: &Table, check: &Check) -> Row {
     let columns = columns_of(table, check);
     let keys = if columns.is_empty() { NULL } else { int2s(columns.into_iter()) };
     let mut row = constraint_row(
@@ -142,14 +179,18 @@ fn check_row(table: &Table, check: &Check) -> Row {
     row[15] = Datum::Bool(!check.inheritance.is_inherited_only);
     row[16] = Datum::Int4(i32::from(check.inheritance.parents));
     row[17] = Datum::Bool(check.no_inherit);
+    if check.is_not_null && reading.is_18() {
+        (row[3], row[25]) = (text("n"), NULL);
+    }
     row
 }
 
-fn unique_row(table: &Table, unique: &UniqueConstraint) -> Row {
-    let kind = if unique.is_primary {
-        "p"
-    } else if unique.is_exclusion() {
+fn unique_row(reading: &Reading<'_>, table: &Table, unique: &UniqueConstraint) -> Row {
+    // pg_dump 15 writes a key from its columns, and would lose WITHOUT OVERLAPS.
+    let kind = if unique.is_exclusion() && (unique.temporal.is_none() || !reading.is_18()) {
         "x"
+    } else if unique.is_declared_primary() {
+        "p"
     } else {
         "u"
     };

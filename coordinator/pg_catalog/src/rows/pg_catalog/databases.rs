@@ -40,7 +40,7 @@ pub(crate) fn pg_database(reading: &Reading<'_>) -> Vec<Row> {
             if is_first_template && reading.catalog.said_acl(database.oid).is_none() {
                 Datum::Array(TEMPLATE_PRIVILEGES.into_iter().map(text).collect())
             } else {
-                said_acl(reading.catalog, ObjectClass::Database, database.oid)
+                said_acl(reading.system, ObjectClass::Database, database.oid)
             },
         ]
     };

@@ -56,6 +56,7 @@ pub(crate) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
     }
     rows.push(row((namespace, Oid(9900)), extension, "e"));
     rows.extend(of_tables(reading, class));
+    rows.extend(of_rules(reading, class));
     for ((of, object), on, kind) in types::dependencies(reading) {
         rows.push(row((class(of), object), (class("pg_type"), on, 0), kind));
     }
@@ -410,4 +411,24 @@ fn relation_constants(text: &str) -> impl Iterator<Item = Oid> {
     let ends =
         text.match_indices('\'').map(|(at, _)| at).filter(move |at| is_cast(&text[at + 1..]));
     ends.filter_map(|end| text[..end].rsplit_once('\'')?.1.parse().ok().map(Oid))
+}
+
+/// Rules depend on the relations that they use, and event triggers on their functions.
+fn of_rules(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for rule in reading.catalog.rules() {
+        let kind = |relation| if relation == rule.relation { "a" } else { "n" };
+        rows.extend(rule.uses.iter().map(|it| {
+            dependency(
+                (class("pg_rewrite"), rule.oid),
+                (class("pg_class"), it.relation, 0),
+                kind(it.relation),
+            )
+        }));
+    }
+    let triggers = reading.catalog.event_triggers();
+    rows.extend(triggers.map(|it| {
+        dependency((class("pg_event_trigger"), it.oid), (class("pg_proc"), it.function, 0), "n")
+    }));
+    rows
 }

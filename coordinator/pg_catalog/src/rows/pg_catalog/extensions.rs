@@ -10,8 +10,8 @@ use functions::resolve::search_objects;
 use schema::built_in::definitions::PG_CATALOG;
 use schema::built_in::functions::OF_EXTENSIONS;
 use schema::built_in::lookup::OWN;
+use schema::built_in::operator_classes::CLASSES;
 use schema::built_in::pg_type;
-use schema::operator_classes::CLASSES;
 use types::text::quoting::quote_literal;
 use types::text_search::configurations::{UNACCENT, built_in};
 

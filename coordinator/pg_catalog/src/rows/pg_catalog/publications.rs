@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use catalog::objects::Table;
 use catalog::objects::streams::{Publication, Published, Slot};
+use catalog::objects::{Generated, Table};
 use catalog::state::CatalogState;
 use changes::slots::lag_of_slots;
 use common::array::Array;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use common::version::PostgresVersion;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
@@ -99,15 +100,40 @@ pub(crate) fn pg_publication_tables(reading: &Reading<'_>) -> Vec<Row> {
 
 /// `pg_get_publication_tables`.
 pub(crate) fn tables_of(system: &SystemContext, name: &str) -> Result<Datum, Report> {
+    Ok(Datum::Array(published(system, name)?.into_iter().flat_map(|[_, rest @ ..]| rest).collect()))
+}
+
+/// The same in PostgreSQL 18: of several publications, and with their oids.
+pub(crate) fn tables_of_each(system: &SystemContext, names: &Datum) -> Result<Datum, Report> {
+    let mut rows = Vec::new();
+    for name in if let Datum::Array(names) = names { &names[..] } else { &[] } {
+        if let Datum::Text(name) = name {
+            rows.extend(published(system, name)?.into_iter().flatten());
+        }
+    }
+    Ok(Datum::Array(rows.into()))
+}
+
+fn published(system: &SystemContext, name: &str) -> Result<Vec<[Datum; 4]>, Report> {
     if system.catalog.publications().all(|it| it.name != name) {
         let message = format!("publication \"{name}\" does not exist");
         return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
     }
     let own = sent(&system.catalog).into_iter().filter(|(it, ..)| it.name == name);
-    let rows = own.flat_map(|(_, table, it)| {
-        [oid(table.oid), attnums_of(it.as_ref()), filter_of(it.as_ref())]
+    let row = own.map(|(publication, table, it)| {
+        let columns = match attnums_of(it.as_ref()) {
+            // A subscriber of 18 takes NULL to include generated columns.
+            Datum::Null if system.settings.version == PostgresVersion::V18 => {
+                let sent = table
+                    .visible_columns()
+                    .filter(|column| column.generated != Some(Generated::Stored));
+                Datum::Array(Array::vector(sent.map(|column| Datum::Int2(column.attnum)).collect()))
+            }
+            listed => listed,
+        };
+        [oid(publication.oid), oid(table.oid), columns, filter_of(it.as_ref())]
     });
-    Ok(Datum::Array(rows.collect()))
+    Ok(row.collect())
 }
 
 pub(crate) fn pg_replication_slots(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {

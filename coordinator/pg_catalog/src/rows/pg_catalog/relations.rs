@@ -11,11 +11,11 @@ use common::user_types::extensions::Extension;
 use schema::built_in::definitions::{self, PG_CATALOG};
 use schema::built_in::objects::{self, Listed, ListedIndex};
 use schema::privileges::visible_parameters;
-use schema::storage_parameters::PARTITION_BY;
 use schema::storage_parameters::colocation::ColocationGroups;
-use schema::storage_parameters::shown;
+use schema::storage_parameters::{PARTITION_BY, shown};
 use schema::{partition_routing, privileges};
 
+use super::rules::has_rules;
 use crate::roles::{owner_name, said_acl, shown_acl};
 use crate::rows::pg_catalog::attributes::listed_columns;
 use crate::rows::{FALSE, NONE, NULL, Reading, Row, count, int2s, oid, text};
@@ -48,7 +48,7 @@ pub(crate) fn pg_namespace(reading: &Reading<'_>) -> Vec<Row> {
     let system = definitions::SCHEMAS.iter().map(|s| (s.oid, s.name));
     let users = reading.catalog.schemas().map(|s| (s.oid, s.name.as_str()));
     let row = |(schema, name): (Oid, &str)| {
-        let acl = said_acl(reading.catalog, ObjectClass::Schema, schema);
+        let acl = said_acl(reading.system, ObjectClass::Schema, schema);
         vec![oid(schema), text(name), oid(reading.catalog.owner(schema)), acl]
     };
     system.chain(users).map(row).collect()
@@ -74,7 +74,7 @@ pub(crate) fn pg_init_privs(reading: &Reading<'_>) -> Vec<Row> {
             oid(class),
             Datum::Int4(0),
             text("i"),
-            shown_acl(reading.catalog, &acl),
+            shown_acl(reading.system, kind, &acl),
         ])
     };
     schemas.chain(relations).filter_map(row).collect()
@@ -110,7 +110,7 @@ fn table_class(reading: &Reading<'_>, groups: &ColocationGroups, table: &Table) 
             "r"
         },
         columns: listed_columns(table).len(),
-        checks: table.checks.len(),
+        checks: table.checks.iter().filter(|check| !(check.is_not_null && reading.is_18())).count(),
         replica_identity: match table.hints.replica_identity {
             ReplicaIdentity::Default => "d",
             ReplicaIdentity::Nothing => "n",
@@ -250,8 +250,8 @@ fn class_row(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'
         text(class.kind),
         count(class.columns),
         count(class.checks),
-        Datum::Bool(class.kind == "v"), // relhasrules
-        Datum::Bool(has_keys),          // relhastriggers: foreign keys are triggers to PostgreSQL
+        Datum::Bool(class.kind == "v" || has_rules(reading, listed.oid())), // relhasrules
+        Datum::Bool(has_keys), // relhastriggers: foreign keys are triggers to PostgreSQL
         Datum::Bool(reading.catalog.children(listed.oid()).next().is_some()), // relhassubclass
         Datum::Bool(row_security.is_enabled),
         Datum::Bool(row_security.is_forced),
@@ -286,10 +286,8 @@ fn owner(reading: &Reading<'_>, listed: &Listed<'_>) -> Oid {
 fn relation_acl(reading: &Reading<'_>, listed: &Listed<'_>) -> Datum {
     match listed {
         Listed::Index(_) | Listed::Composite(..) => NULL,
-        Listed::Sequence(sequence) => {
-            said_acl(reading.catalog, ObjectClass::Sequence, sequence.oid)
-        }
-        other => said_acl(reading.catalog, ObjectClass::Table, other.oid()),
+        Listed::Sequence(sequence) => said_acl(reading.system, ObjectClass::Sequence, sequence.oid),
+        other => said_acl(reading.system, ObjectClass::Table, other.oid()),
     }
 }
 
@@ -370,7 +368,7 @@ pub(crate) fn pg_tables(reading: &Reading<'_>) -> Vec<Row> {
             text(owner_name(reading.catalog, listed.oid())),
             NULL,
             Datum::Bool(has_indexes),
-            FALSE,
+            Datum::Bool(has_rules(reading, listed.oid())),
             Datum::Bool(has_triggers),
             row_security,
         ]);
@@ -423,7 +421,7 @@ pub(crate) fn pg_rewrite(reading: &Reading<'_>) -> Vec<Row> {
         ];
         of.into_iter().chain([text("<>"), text(tree)]).collect()
     };
-    views.chain(materialized).map(row).collect()
+    views.chain(materialized).map(row).chain(super::rules::rows(reading)).collect()
 }
 
 pub(crate) fn pg_matviews(reading: &Reading<'_>) -> Vec<Row> {

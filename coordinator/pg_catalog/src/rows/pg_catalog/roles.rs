@@ -1,8 +1,9 @@
 //! Roles and tablespaces.
 
-use catalog::objects::roles::{LoginSettings, Role};
+use catalog::objects::roles::{LoginSettings, MAINTAIN, Role};
 use common::datum::Datum;
 use common::ids::Oid;
+use schema::built_in::objects::default_oid;
 
 use super::databases;
 use crate::roles::{self, OWNER_OID};
@@ -28,6 +29,12 @@ fn valid_until(role: &Role) -> Datum {
     role.valid_until.map_or(NULL, Datum::Timestamp)
 }
 
+/// The roles that the version has.
+fn listed<'a>(reading: &Reading<'a>) -> impl Iterator<Item = &'a std::sync::Arc<Role>> {
+    let is_18 = reading.is_18();
+    reading.catalog.roles().filter(move |role| is_18 || role.oid != MAINTAIN)
+}
+
 pub(crate) fn pg_authid(reading: &Reading<'_>) -> Vec<Row> {
     let row = |role: &Role| {
         let a = role.attributes;
@@ -49,7 +56,7 @@ pub(crate) fn pg_authid(reading: &Reading<'_>) -> Vec<Row> {
         ]);
         row
     };
-    reading.catalog.roles().map(|role| row(role)).collect()
+    listed(reading).map(|role| row(role)).collect()
 }
 
 pub(crate) fn pg_roles(reading: &Reading<'_>) -> Vec<Row> {
@@ -72,7 +79,7 @@ pub(crate) fn pg_roles(reading: &Reading<'_>) -> Vec<Row> {
         ]);
         row
     };
-    reading.catalog.roles().map(|role| row(role)).collect()
+    listed(reading).map(|role| row(role)).collect()
 }
 
 fn users(reading: &Reading<'_>, password: impl Fn(&Role) -> Datum) -> Vec<Row> {
@@ -89,7 +96,7 @@ fn users(reading: &Reading<'_>, password: impl Fn(&Role) -> Datum) -> Vec<Row> {
         ]);
         row
     };
-    reading.catalog.roles().filter(|role| role.attributes.login).map(row).collect()
+    listed(reading).filter(|role| role.attributes.login).map(row).collect()
 }
 
 pub(crate) fn pg_user(reading: &Reading<'_>) -> Vec<Row> {
@@ -105,19 +112,35 @@ pub(crate) fn pg_group(reading: &Reading<'_>) -> Vec<Row> {
         let members = role.members.iter().map(|member| oid(member.role)).collect();
         vec![text(&role.name), oid(role.oid), Datum::Array(members)]
     };
-    reading.catalog.roles().filter(|role| !role.attributes.login).map(row).collect()
+    listed(reading).filter(|role| !role.attributes.login).map(row).collect()
 }
 
 pub(crate) fn pg_auth_members(reading: &Reading<'_>) -> Vec<Row> {
     let of = |role: &std::sync::Arc<Role>| {
         let group = role.oid;
         let rows = role.members.iter();
-        rows.map(|member| {
-            vec![oid(group), oid(member.role), oid(member.grantor), Datum::Bool(member.admin)]
-        })
-        .collect::<Vec<_>>()
+        rows.zip(1..)
+            .map(|(member, number)| {
+                let mut row = vec![
+                    oid(group),
+                    oid(member.role),
+                    oid(member.grantor),
+                    Datum::Bool(member.admin),
+                ];
+                if reading.is_18() {
+                    let by_attribute =
+                        reading.catalog.role(member.role).is_some_and(|it| it.attributes.inherit);
+                    row.extend([
+                        oid(default_oid(group, number)),
+                        Datum::Bool(member.inherit.unwrap_or(by_attribute)),
+                        Datum::Bool(!member.no_set),
+                    ]);
+                }
+                row
+            })
+            .collect::<Vec<_>>()
     };
-    reading.catalog.roles().flat_map(of).collect()
+    listed(reading).flat_map(of).collect()
 }
 
 pub(crate) fn pg_db_role_setting(reading: &Reading<'_>) -> Vec<Row> {
@@ -141,7 +164,7 @@ pub(crate) fn pg_default_acl(reading: &Reading<'_>) -> Vec<Row> {
             oid(said.role),
             oid(said.schema),
             kind,
-            roles::shown_acl(reading.catalog, &said.acl),
+            roles::shown_acl(reading.system, said.class, &said.acl),
         ]
     })
     .collect()

@@ -7,7 +7,6 @@ use catalog::objects::routines::{
     AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Step,
     Volatility,
 };
-use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;
 use schema::built_in::functions;
@@ -40,7 +39,7 @@ fn parallel_letter(routine: &Routine) -> &'static str {
 
 /// One row of pg_proc for each.
 pub(crate) fn pg_proc(reading: &Reading<'_>) -> Vec<Row> {
-    reading.catalog.routines().map(|routine| row(reading.catalog, routine)).collect()
+    reading.catalog.routines().map(|routine| row(reading, routine)).collect()
 }
 
 /// One row of pg_aggregate for each aggregate.
@@ -84,7 +83,8 @@ pub(crate) fn pg_aggregate(reading: &Reading<'_>) -> Vec<Row> {
     reading.catalog.routines().filter_map(row).collect()
 }
 
-fn row(catalog: &CatalogState, routine: &Routine) -> Row {
+fn row(reading: &Reading<'_>, routine: &Routine) -> Row {
+    let catalog = reading.catalog;
     let has = |word: &str| Datum::Bool(routine.options.iter().any(|option| option == word));
     let number = |word: &str, usual: f32| {
         let given = routine
@@ -150,7 +150,7 @@ fn row(catalog: &CatalogState, routine: &Routine) -> Row {
         NULL, // probin
         NULL, // prosqlbody
         configuration(routine),
-        said_acl(catalog, ObjectClass::Routine, routine.oid),
+        said_acl(reading.system, ObjectClass::Routine, routine.oid),
     ]
 }
 

@@ -1,12 +1,12 @@
 //! Types, collations, operator classes, languages.
 
 use binder::expr::type_name::STANDARD_DOMAINS;
-use schema::built_in::definitions::INFORMATION_SCHEMA;
-use schema::built_in::definitions::{self, SystemRelation};
+use common::collations::{C_UTF8, CollationDefinition, built_in};
+use common::version::PostgresVersion;
+use schema::built_in::definitions::{self, INFORMATION_SCHEMA, SystemRelation};
 use std::sync::Arc;
 
 use catalog::objects::privileges::ObjectClass;
-use common::collations::{CollationDefinition, built_in};
 use common::composites::{relation_of_row_type, row_type_oids};
 use common::datum::Datum;
 use common::enums::{EnumLabel, LABEL_DISTANCE};
@@ -15,8 +15,8 @@ use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
 use common::user_types::{UserType, UserTypeKind};
 use schema::built_in::lookup::{INTERNAL_LANGUAGE, LANGUAGES, PLPGSQL_LANGUAGE, SQL_LANGUAGE};
+use schema::built_in::operator_classes::{self, CLASSES, OperatorClass};
 use schema::built_in::{functions, pg_type as list};
-use schema::operator_classes::{self, CLASSES, OperatorClass};
 use schema::routine_signatures::constructed;
 
 use super::relations::{access_method, in_pg_catalog};
@@ -180,7 +180,7 @@ fn user_type_rows(reading: &Reading<'_>, ty: &UserType) -> [Row; 2] {
         row[3] = oid(reading.catalog.owner(owned));
     }
     own.resize(TYPE_COLUMNS - 1, NULL);
-    own.push(said_acl(reading.catalog, ObjectClass::Type, ty.oid));
+    own.push(said_acl(reading.system, ObjectClass::Type, ty.oid));
     [own, array]
 }
 
@@ -378,12 +378,17 @@ pub(crate) fn pg_collation(reading: &Reading<'_>) -> Vec<Row> {
         let (provider, system, icu) = match (&collation.locale, name) {
             _ if let Some(locale) = &collation.system_locale => ("c", text(locale), NULL),
             (Some(locale), _) => ("i", NULL, text(locale)),
+            _ if collation.oid == C_UTF8 && reading.version == PostgresVersion::V18 => {
+                ("b", NULL, text("C.UTF-8"))
+            }
+
             (None, "default") => ("d", NULL, NULL),
             (None, "POSIX" | "C.utf8") => ("c", text(name), NULL),
             (None, _) if !collation.is_ascii => ("c", text("C.utf8"), NULL),
             (None, _) => ("c", text("C"), NULL),
         };
-        let is_utf8 = matches!(name, "ucs_basic" | "C.utf8") || collation.system_locale.is_some();
+        let is_utf8 = matches!(name, "ucs_basic" | "C.utf8" | "pg_c_utf8")
+            || collation.system_locale.is_some();
         let encoding = if is_utf8 { UTF8 } else { -1 };
         let schema = oid(collation.schema);
         let deterministic = Datum::Bool(collation.is_deterministic);
@@ -552,7 +557,7 @@ pub(crate) fn pg_opfamily(reading: &Reading<'_>) -> Vec<Row> {
 pub(crate) fn pg_language(reading: &Reading<'_>) -> Vec<Row> {
     let row = |(number, name, is_procedural, is_trusted): (Oid, &str, bool, bool)| {
         let owner = oid(reading.catalog.owner(number));
-        let acl = said_acl(reading.catalog, ObjectClass::Language, number);
+        let acl = said_acl(reading.system, ObjectClass::Language, number);
         vec![
             oid(number),
             text(name),

@@ -228,7 +228,7 @@ pub static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
     BUILT_IN
         .iter()
         .copied()
-        .chain(lines(include_str!("built_in/extension_classes.txt")).zip(FIRST..).map(of_extension))
+        .chain(lines(include_str!("extension_classes.txt")).zip(FIRST..).map(of_extension))
         .collect()
 });
 
@@ -283,4 +283,30 @@ pub fn check(
     let message =
         format!("operator class \"{name}\" does not exist for access method \"{method}\"");
     Err(Report::new(SqlState::UNDEFINED_OBJECT, message))
+}
+
+/// 22023 unless a class has a parameter, and a value is in its range.
+pub fn check_parameter(class: &str, name: &str, value: &str) -> Result<(), Report> {
+    let invalid = |message| Report::new(SqlState::INVALID_PARAMETER_VALUE, message);
+    let parameters: &[(&str, f64, f64)] = match class {
+        "gist_trgm_ops" | "tsvector_ops" | "gist_hstore_ops" | "gist__ltree_ops" => {
+            &[("siglen", 1.0, 2024.0)]
+        }
+        "gist_ltree_ops" => &[("siglen", 4.0, 2024.0)],
+        _ if class.ends_with("_minmax_multi_ops") => &[("values_per_range", 8.0, 256.0)],
+        _ if class.ends_with("_bloom_ops") => &[
+            ("n_distinct_per_range", -1.0, i32::MAX as f64),
+            ("false_positive_rate", 0.0001, 0.25),
+        ],
+        _ => return Err(invalid(format!("operator class {class} has no options"))),
+    };
+    let known = parameters.iter().find(|known| known.0 == name);
+    let (_, low, high) =
+        known.ok_or_else(|| invalid(format!("unrecognized parameter \"{name}\"")))?;
+    match value.parse::<f64>() {
+        Ok(number) if (*low..=*high).contains(&number) => Ok(()),
+        Ok(_) => Err(invalid(format!("value {value} out of bounds for option \"{name}\""))
+            .with_detail(format!("Valid values are between \"{low}\" and \"{high}\"."))),
+        Err(_) => Err(invalid(format!("invalid value for option \"{name}\": {value}"))),
+    }
 }

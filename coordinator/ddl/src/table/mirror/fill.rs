@@ -1,4 +1,4 @@
-//! Copies the rows of a table to its [mirror](super::mirror), a few at a time, while others write
+//! Copies the rows of a table to its [mirror](super), a few at a time, while others write
 //! both.
 //!
 //! Each row is locked while it is copied, so no change slips between. A batch only tries its locks,
