@@ -37,8 +37,9 @@ impl<'a> Declaration<'a> {
             Some(quoted[1..].split_once(quote)?.0)
         };
         let found = Self { version: value("version"), standalone: value("standalone") };
-        let is_valid =
-            found.version.is_some() && matches!(found.standalone, None | Some("yes" | "no"));
+        let is_valid = found.version.is_some()
+            && !inside.contains('<')
+            && matches!(found.standalone, None | Some("yes" | "no"));
         if is_valid { (Some(found), rest) } else { (None, text) }
     }
 
@@ -65,11 +66,10 @@ fn check(text: &str) -> Result<(), XmlError> {
 
 /// Content may have any number of elements, and text between them.
 fn check_content(content: &str) -> Result<(), XmlError> {
-    if content.contains("<!DOCTYPE") && check(content).is_ok() {
-        return Ok(());
-    }
-    let wrapped = format!("<content>{content}</content>");
-    check(&wrapped)
+    let as_content = check(&format!("<content>{content}</content>"));
+    // Only a document can have a document type.
+    as_content
+        .or_else(|error| if content.contains("<!DOCTYPE") { check(content) } else { Err(error) })
 }
 
 fn invalid(sqlstate: SqlState, message: &str, cause: &XmlError) -> ValueError {

@@ -1,7 +1,7 @@
 //! XPath 1.0 over a value of the type `xml`.
 
 use common::sqlstate::SqlState;
-use uppsala::{Document, NodeId, NodeKind, XPathEvaluator, XPathValue};
+use uppsala::{Document, NodeId, NodeKind, XPathEvaluator, XPathValue, XmlWriteOptions};
 
 use super::{Declaration, escape, invalid, read};
 use crate::error::ValueError;
@@ -10,6 +10,9 @@ use crate::error::ValueError;
 /// document, after an allowance for small ones.
 const VISITS_PER_BYTE: usize = 64;
 const VISITS_MIN: usize = 10_000_000;
+
+/// How deep an expression nests. Each further operand of `or` or `|` is one level.
+const OPERATORS_DEPTH_MAX: u32 = 100;
 
 /// The result of an expression, with the document that its nodes are of.
 pub struct XPath<'a> {
@@ -31,8 +34,9 @@ impl<'a> XPath<'a> {
             invalid(SqlState::INVALID_XML_DOCUMENT, "could not parse XML document", &cause)
         })?;
         document.prepare_xpath();
-        let mut evaluator =
-            XPathEvaluator::new().with_max_node_visits(VISITS_MIN + value.len() * VISITS_PER_BYTE);
+        let mut evaluator = XPathEvaluator::new()
+            .with_max_depth(OPERATORS_DEPTH_MAX)
+            .with_max_node_visits(VISITS_MIN + value.len() * VISITS_PER_BYTE);
         for (prefix, uri) in namespaces {
             evaluator.add_namespace(*prefix, *uri);
         }
@@ -60,6 +64,17 @@ impl<'a> XPath<'a> {
         match self.document.node_kind(node) {
             Some(NodeKind::Attribute(_, text) | NodeKind::Text(text)) => escaped(text),
             Some(NodeKind::Document) => self.document.node_to_xml(node) + "\n",
+            Some(NodeKind::Element(_)) => {
+                // With the namespaces that it inherits, so that it can be queried by itself.
+                let mut bytes = Vec::new();
+                self.document.write_node_standalone_bytes(
+                    node,
+                    &XmlWriteOptions::compact(),
+                    false,
+                    &mut bytes,
+                );
+                String::from_utf8_lossy(&bytes).into_owned()
+            }
             _ => self.document.node_to_xml(node),
         }
     }
