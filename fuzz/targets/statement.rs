@@ -4,4 +4,6 @@
 #[path = "../../sql/syntax/tests/syntax/any_text/round_trip.rs"]
 mod round_trip;
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| _ = round_trip::statements(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    _ = round_trip::statements(input);
+});
