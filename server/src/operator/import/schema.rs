@@ -68,8 +68,10 @@ impl Import {
         }
         let dump =
             String::from_utf8(output.stdout).map_err(|_| refused("the dump is not UTF-8"))?;
-        let is_newer =
-            self.source.holds("current_setting('server_version_num')::int >= 160000").await?;
+        let is_newer = self
+            .source
+            .holds("SELECT current_setting('server_version_num')::int >= 160000")
+            .await?;
         Ok(format!("\\set ECHO errors\n{}{dump}", if is_newer { REPORT_18 } else { "" }))
     }
 

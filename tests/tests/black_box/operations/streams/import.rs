@@ -80,6 +80,11 @@ fn cut_over_and_roll_back(programs: &Path) {
     step(&pair, &["--cutover"], false, &["no import has begun"]);
     step(&pair, &[], true, &["rows of 6 tables are equal"]);
     assert_eq!(run(&mut pair.target, IS_BALANCED), "t");
+    let major = "SELECT current_setting('server_version_num')::int / 10000";
+    assert_eq!(
+        run(&mut Client::connect(pair.partita.address()).unwrap(), major),
+        run(&mut pair.source, major)
+    );
 
     let spoil =
         "UPDATE shop.orders SET note = 'x' WHERE id = 7; DELETE FROM shop.orders WHERE id = 8";
@@ -148,7 +153,7 @@ fn all_that_is_in_the_way_is_reported_and_nothing_changes() {
         &mut pair.source,
         "CREATE ROLE newcomer; CREATE EXTENSION dblink; CREATE TABLE heap (n int);
         CREATE UNLOGGED TABLE quick (id int PRIMARY KEY); SELECT lo_create(0);
-        CREATE RULE never AS ON DELETE TO quick DO INSTEAD NOTHING",
+        CREATE STATISTICS computed ON (n + 1), (n * 2) FROM heap",
     );
     let (has_succeeded, printed) = import(&pair, &pair.postgres.address().dsn(), &programs(), &[]);
     let expected = [
@@ -157,7 +162,7 @@ fn all_that_is_in_the_way_is_reported_and_nothing_changes() {
         "published: public.quick",
         "large objects",
         "extension dblink",
-        "CREATE RULE never",
+        "CREATE STATISTICS public.computed",
         "nothing was changed",
     ];
     assert!(!has_succeeded && expected.iter().all(|text| printed.contains(text)), "{printed}");
