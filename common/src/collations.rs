@@ -166,13 +166,14 @@ pub fn built_in_named(name: &str) -> Option<Collation> {
 /// path. That one precedes an operating system's locale and `pg_c_utf8`, for which it may have
 /// been a substitute.
 pub fn unqualified(name: &str, user_defined: Option<Collation>) -> Option<Collation> {
-    let built_in = built_in_named(name);
-    built_in
-        .filter(|found| {
-            found.definition().system_locale.is_none() && found.definition().oid != C_UTF8
-        })
-        .or(user_defined)
-        .or(built_in)
+    user_defined.filter(|_| may_be_user_defined(name)).or_else(|| built_in_named(name))
+}
+
+/// Whether a user-defined collation in the search path would be meant by this name.
+pub fn may_be_user_defined(name: &str) -> bool {
+    built_in_named(name)
+        .map(Collation::definition)
+        .is_none_or(|it| it.system_locale.is_some() || it.oid == C_UTF8)
 }
 
 /// An operating system's locale without its encoding; `None` if it names another than UTF-8.

@@ -218,8 +218,7 @@ impl Names<'_> {
         let has_it = |schema: &&String| {
             self.settings.types.collation(self.settings.schema_meant(schema), &only).is_some()
         };
-        if common::collations::built_in_named(&only)
-            .is_none_or(|built_in| built_in.definition().system_locale.is_some())
+        if common::collations::may_be_user_defined(&only)
             && let Some(schema) = self.settings.search_path.iter().find(has_it)
         {
             *name = ObjectName::new([schema, &only]);

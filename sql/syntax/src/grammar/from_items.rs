@@ -81,7 +81,11 @@ impl Parser<'_> {
                 false => self.nested(Level::Expression, |it| it.enclosed(Self::query_or_join))?,
             };
             (kind, self.alias()?)
-        } else if is_lateral || self.is("rows from") || self.is_call() {
+        } else if is_lateral
+            || self.is("rows from")
+            || self.is_call()
+            || self.is_function_name(0) && !self.is_name(0)
+        {
             self.functions()?
         } else {
             let (relation, alias) = (self.relation_name()?, self.alias()?);
