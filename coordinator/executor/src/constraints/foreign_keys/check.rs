@@ -350,16 +350,18 @@ async fn check_references(
     for row in violating {
         // What was written later may have taken the row away.
         if Box::pin(parents::still_references(session, key, &row.row, &row.values)).await? {
-            let mixes = row.values.iter().any(Datum::is_null);
-            let report = if mixes {
-                key.mixes_nulls()
-            } else {
-                key.not_present(&row.values, session.settings.format())
-            };
-            return Ok(Some((row.number, report)));
+            return Ok(Some((row.number, unmatched(session, key, &row.values))));
         }
     }
     Ok(None)
+}
+
+/// The violation of referencing values without a parent.
+fn unmatched(session: &SessionState, key: &CompiledKey, values: &[Datum]) -> Report {
+    match values.iter().any(Datum::is_null) {
+        true => key.mixes_nulls(),
+        false => key.not_present(values, session.settings.format()),
+    }
 }
 
 /// [`check_references`] for a key with PERIOD.
@@ -377,12 +379,7 @@ async fn check_periods(
         if let Some(missing) = &mut missing {
             missing.insert(row.row);
         } else if parents::still_references(session, key, &row.row, &row.values).await? {
-            let report = if mixes {
-                key.mixes_nulls()
-            } else {
-                key.not_present(&row.values, session.settings.format())
-            };
-            return Ok(Some((row.number, report)));
+            return Ok(Some((row.number, unmatched(session, key, &row.values))));
         }
     }
     Ok(None)
