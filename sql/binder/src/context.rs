@@ -108,6 +108,8 @@ pub(crate) struct Binder<'a> {
     /// The rules whose actions are being bound, the innermost last: the relation, its change, and
     /// the rows that are `old` and `new`.
     pub(crate) rules: RefCell<Vec<(common::ids::Oid, AccessKind, scope::Source)>>,
+    /// How many actions of rules have been bound.
+    pub(crate) rule_actions: Cell<usize>,
 }
 
 /// A part that is bound in several ways to find out what it means, with such parts inside, takes
@@ -154,6 +156,7 @@ impl<'a> Binder<'a> {
             steps_left: Cell::new(STEPS_MAX + length),
             expansions: Cell::new(0),
             rules: RefCell::default(),
+            rule_actions: Cell::new(0),
         }
     }
 

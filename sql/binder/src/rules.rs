@@ -36,6 +36,11 @@ use crate::schema::{
 /// What the FROM list of an action calls the changed rows. No client can write this name.
 const ROWS: &str = "\u{1}rule rows";
 
+/// How deep rules nest, and how many actions they add to a statement. Rules whose actions have
+/// rules multiply them.
+const DEPTH_MAX: usize = 16;
+const ACTIONS_MAX: usize = 10_000;
+
 /// A rule that is being created.
 pub struct RuleDefinition {
     pub relation: Oid,
@@ -220,6 +225,7 @@ impl Binder<'_> {
             rows.plan = filter(rows.plan, condition.clone())?;
         }
         for action in &rule.actions {
+            self.count_action()?;
             let mut query = match action.clone() {
                 RuleAction::Statement(text) => with_rows(tree_of(&text, &rule.uses, self.view)?)?,
                 RuleAction::Notify { channel, payload } => {
@@ -247,6 +253,17 @@ impl Binder<'_> {
             bound.steps.push(step);
         }
         Ok(condition)
+    }
+
+    fn count_action(&self) -> Result<()> {
+        self.rule_actions.set(self.rule_actions.get() + 1);
+        if self.rules.borrow().len() >= DEPTH_MAX || self.rule_actions.get() > ACTIONS_MAX {
+            return Err(BindError::new(
+                SqlState::STATEMENT_TOO_COMPLEX,
+                "too many rules apply to the statement",
+            ));
+        }
+        Ok(())
     }
 
     /// Binds a part of a rule, with the privileges of the relation's owner.
