@@ -14,6 +14,7 @@
 //! | point, lseg, box, path, polygon, line, circle; pg_snapshot | Binary | the wire form; without an order |
 //! | tsvector, tsquery, hstore | Binary | the wire form |
 //! | ltree, lquery, ltxtquery | Binary | canonical text |
+//! | vector, halfvec, sparsevec | Binary | see [`vectors`] |
 //! | citext | Utf8 | compared in lower case |
 //! | money | Int64 | hundredths |
 //! | bit, varbit | Utf8 | of 0 and 1 |
@@ -29,12 +30,15 @@
 //! Arrow types do not distinguish text from json: code that needs the SQL type keeps it beside the
 //! batch.
 
+pub mod vectors;
+
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use serde::{Deserialize, Serialize};
 
+use self::vectors::VectorKind;
 use crate::collations::Collation;
 use crate::composites::RowType;
 use crate::enums::EnumType;
@@ -137,6 +141,7 @@ pub enum Scalar {
     /// The pseudo-type that input functions take and output functions return.
     Cstring,
     Xml,
+    Vector(VectorKind),
 }
 
 /// The types of geometry.
@@ -175,6 +180,7 @@ macro_rules! byte_form {
             | $crate::types::Scalar::Ltree
             | $crate::types::Scalar::Lquery
             | $crate::types::Scalar::Ltxtquery
+            | $crate::types::Scalar::Vector(_)
     };
 }
 
@@ -327,6 +333,9 @@ pub const SCALARS: &[ScalarRow] = &[
     (Scalar::Ltree, 15005, 15006, "ltree", "ltree", -1, 'U', false),
     (Scalar::Lquery, 15007, 15008, "lquery", "lquery", -1, 'U', false),
     (Scalar::Ltxtquery, 15009, 15010, "ltxtquery", "ltxtquery", -1, 'U', false),
+    (Scalar::Vector(VectorKind::Single), 15011, 15012, "vector", "vector", -1, 'U', false),
+    (Scalar::Vector(VectorKind::Half), 15013, 15014, "halfvec", "halfvec", -1, 'U', false),
+    (Scalar::Vector(VectorKind::Sparse), 15015, 15016, "sparsevec", "sparsevec", -1, 'U', false),
 ];
 
 impl Scalar {
@@ -701,7 +710,9 @@ impl SqlType {
                 let (p, s) = self.numeric_precision_scale().unwrap_or((0, 0));
                 format!("numeric({p},{s})")
             }
-            (Scalar::Bit | Scalar::Varbit, n) if n >= 0 => format!("{base}({n})"),
+            (Scalar::Bit | Scalar::Varbit | Scalar::Vector(_), n) if n >= 0 => {
+                format!("{base}({n})")
+            }
             (Scalar::Bit, _) => "\"bit\"".to_owned(),
             (Scalar::Interval, n) if n >= 0 => crate::interval::type_name(n),
             (Scalar::Timestamp | Scalar::Timestamptz | Scalar::Time | Scalar::Timetz, n)

@@ -19,6 +19,7 @@ mod total_numbers;
 mod totals;
 pub(crate) mod transition_functions;
 pub(crate) mod udf;
+mod vector;
 mod xml;
 
 use datafusion::logical_expr::Expr;

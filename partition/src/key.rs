@@ -241,6 +241,7 @@ fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Result<(), Key
             };
             ranges::recode(v, ty.scalar, out, bound).ok_or(KeyError::WrongValue(ty))?;
         }
+        Datum::Bytea(v) if let Scalar::Vector(kind) = ty.scalar => out.extend(kind.sort_key(v)),
         Datum::Bytea(v) if ty.scalar.is_row() => encode_record(ty, v, out)?,
         Datum::Bytea(v) => {
             for &byte in v {
@@ -337,6 +338,9 @@ fn decode_value(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
                     .and_then(|(value, used)| kind.put_value(&value, out).map(|()| used))
             })?;
             (Datum::Bytea(range.into()), used)
+        }
+        _ if let Scalar::Vector(kind) = ty.scalar => {
+            kind.of_sort_key(bytes).map(|(stored, used)| (Datum::Bytea(stored.into()), used))?
         }
         Scalar::Bytea | byte_form!() => decode_bytea(bytes)?,
         Scalar::Uuid => (Datum::Uuid(fixed(bytes)?), 16),

@@ -18,6 +18,7 @@
 //! | [`system`] | system relations |
 //! | [`sampled_table`] | a table under TABLESAMPLE SYSTEM |
 //! | [`inverted`] | the tokens of GIN indexes |
+//! | [`vector_index`] | the distance and the parameters of an `hnsw` or `ivfflat` index |
 //! | [`statistics`] | the rows, samples and column distributions of tables, and estimates for operators |
 //! | [`errors`] | DataFusion's errors as reports |
 
@@ -41,3 +42,4 @@ pub mod scan;
 pub mod statistics;
 pub mod stored_expression;
 pub mod system;
+pub mod vector_index;

@@ -7,6 +7,7 @@
 //! on their way between operators are not reserved: they are kept small instead (`batch_limits`).
 
 pub mod batch_sizes;
+mod graphs;
 mod pool;
 mod spill;
 
@@ -27,6 +28,7 @@ use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::prelude::SessionConfig;
 
 use crate::errors::{io_report, report};
+pub use graphs::GraphMemory;
 use pool::StatementPool;
 pub(crate) use pool::watching_growth;
 pub(crate) use spill::Spools;
@@ -55,6 +57,7 @@ struct Budget {
     runtime: Arc<RuntimeEnv>,
     /// The same pool, for operators that must fail rather than spill.
     runtime_without_spilling: Arc<RuntimeEnv>,
+    bytes: usize,
     batch_bytes: usize,
 }
 
@@ -75,6 +78,7 @@ impl Budget {
             runtime_without_spilling: runtime(
                 DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled),
             )?,
+            bytes,
             batch_bytes: (bytes / BATCHES_PER_BUDGET).clamp(BATCH_BYTES_MIN, BATCH_BYTES_MAX),
         })
     }

@@ -250,6 +250,11 @@ impl IndexedValues {
         is_plain.then(|| self.sources.iter().map(column).collect())?
     }
 
+    /// Whether it has all rows, and computes nothing of their one column.
+    pub fn is_one_column(&self) -> bool {
+        self.predicate.is_none() && matches!(self.sources[..], [Source::Stored(_)])
+    }
+
     /// Whether no other row may have these values.
     pub fn are_unique(&self, values: &[Datum]) -> bool {
         self.is_unique && !(self.nulls_distinct && values.iter().any(Datum::is_null))

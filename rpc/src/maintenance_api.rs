@@ -51,6 +51,8 @@ pub enum MaintenanceRequest {
     Undelivered { version: CatalogVersion, storage: RelationId, at: Timestamp, spans: Vec<Span> },
     /// Since protocol 12.
     Stream(StreamRequest),
+    /// The graphs of vector indexes, with those of that version. Since protocol 15.
+    Graphs { version: CatalogVersion },
 }
 
 /// The answer to an [`MaintenanceRequest`].
@@ -74,6 +76,29 @@ pub enum MaintenanceReply {
     /// Keys and values; `None` if the group cannot tell, and the reader must wait for the index.
     Undelivered(Option<Vec<(Bytes, Bytes)>>),
     Stream(StreamReply),
+    Graphs(Vec<GraphStatus>),
+}
+
+/// The graph of a vector index in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GraphStatus {
+    pub index: RelationId,
+    pub partition: PartitionId,
+    pub phase: GraphPhase,
+    pub rows: u64,
+    /// Committed rows that it does not have yet.
+    pub pending: u64,
+    pub bytes: u64,
+}
+
+/// A partition is scanned unless its graph is ready.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GraphPhase {
+    #[default]
+    Building,
+    Ready,
+    NoMemory,
+    Failed,
 }
 
 /// The committed versions of some keys that a backup wants.

@@ -27,6 +27,25 @@ pub struct ReadRequest {
     /// know the field answers the entries.
     #[serde(default)]
     pub rows_of: Option<RelationId>,
+    /// Since protocol 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nearest: Option<Box<Nearest>>,
+}
+
+/// Orders the rows of a request's only lookup by their distance from a vector. A [`Hit::key`] is
+/// then the distance, in 8 bytes that sort, and the row's key.
+///
+/// An answer that reaches its limit may lack nearer rows. A shorter one is exact.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Nearest {
+    pub index: RelationId,
+    /// As a row stores it.
+    pub target: Bytes,
+    /// The nearest nodes that the search of the graphs keeps, and those beyond which it scans.
+    pub width: u32,
+    pub width_max: u32,
+    /// Only the rows after this [`Hit::key`] count.
+    pub after: Option<Bytes>,
 }
 
 /// What is scanned, and what is answered.

@@ -12,12 +12,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use common::ids::{GroupId, LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
@@ -192,12 +192,19 @@ impl Shared {
     }
 }
 
+/// Learns of each record when it has been applied, before its append returns. It holds up the log
+/// meanwhile.
+pub trait Observer: Send + Sync {
+    fn applied(&self, record: &Record);
+}
+
 /// A group's disk. See the crate's description.
 #[derive(Debug)]
 pub struct Engine {
     pub(crate) shared: Arc<Shared>,
     pub(crate) thread: Mutex<Option<JoinHandle<()>>>,
     segment_bytes: u64,
+    observer: ArcSwapOption<Weak<dyn Observer>>,
 }
 
 impl Engine {
@@ -215,7 +222,8 @@ impl Engine {
             thread.map_err(StorageError::io("start the checkpoint thread of", &path))
         };
         let thread = if shared.has_thread { Some(start(Arc::clone(&shared))?) } else { None };
-        let engine = Arc::new(Self { shared, thread: Mutex::new(thread), segment_bytes });
+        let observer = ArcSwapOption::empty();
+        let engine = Arc::new(Self { shared, thread: Mutex::new(thread), segment_bytes, observer });
         engine.shared.request_work(true);
         Ok(engine)
     }
@@ -337,6 +345,9 @@ impl Engine {
             let layers = shared.shard(sorted.shard)?.layers.load();
             shared.active_bytes.fetch_add(sorted.add_to(&layers.active), Ordering::AcqRel);
         }
+        if let Some(observer) = self.observer.load().as_deref().and_then(Weak::upgrade) {
+            frames.iter().flatten().for_each(|(_, record)| observer.applied(record));
+        }
         shared.appends.fetch_add(frames.len() as u64, Ordering::Relaxed);
         Ok(ends.last().copied().unwrap_or_else(|| writer.end()))
     }
@@ -347,6 +358,11 @@ impl Engine {
     #[track_caller]
     pub fn assert_invariant(&self, holds: bool, invariant: &'static str) {
         self.shared.files.assert_invariant(holds, invariant);
+    }
+
+    /// Replaces the observer. A later view has all that this one does not learn of.
+    pub fn observe(&self, observer: Weak<dyn Observer>) {
+        self.observer.store(Some(Arc::new(observer)));
     }
 
     /// A shard's state for readers. A shard that does not exist is empty.

@@ -91,7 +91,9 @@ mod version;
 pub use check::check;
 pub use codec::{body_bound, decode_body, encode_body};
 pub use columns::{RowColumn, RowColumns, RowLayout};
-pub use engine::{Engine, EngineOptions, EngineStats, RecoveredTransaction, ScrubPosition};
+pub use engine::{
+    Engine, EngineOptions, EngineStats, Observer, RecoveredTransaction, ScrubPosition,
+};
 pub use error::StorageError;
 pub use record::{Change, Frame, Record, TransactionState};
 pub use snapshot::{Export, Import};

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import quote, unquote, urlsplit
 
+import installation
 from processes import Failure, free_port, run, started, temporary_folder
 
 POSTGRES_BIN = Path(os.environ.get("POSTGRES_BIN") or "/usr/lib/postgresql/15/bin")
@@ -74,8 +75,16 @@ def fresh_database(server: Database, options: str = "") -> Iterator[Database]:
             print(f"{name} stays on {server.server}: {failure}", file=sys.stderr)
 
 
+def newer_programs() -> Path:
+    """Those of PostgreSQL 18 with pgvector."""
+    for cache in Path("/var/cache/partita"), installation.CACHE.parent:
+        if (folder := cache / "postgresql-18/bin").is_dir():
+            return folder
+    raise Failure("PostgreSQL 18 is missing: run `tests/install full`")
+
+
 @contextlib.contextmanager
-def postgresql() -> Iterator[Database]:
+def postgresql(programs: Path) -> Iterator[Database]:
     """A throwaway PostgreSQL. It syncs its commits to disk, as Partita does."""
     with temporary_folder() as folder:
         owner: list[str] = []
@@ -86,7 +95,7 @@ def postgresql() -> Iterator[Database]:
         run(
             [
                 *owner,
-                POSTGRES_BIN / "initdb",
+                programs / "initdb",
                 "-D",
                 data,
                 "-A",
@@ -98,7 +107,7 @@ def postgresql() -> Iterator[Database]:
                 "--no-sync",
             ]
         )
-        control = [*owner, POSTGRES_BIN / "pg_ctl", "-D", data, "-w"]
+        control = [*owner, programs / "pg_ctl", "-D", data, "-w"]
         options = f"-p {port} -c listen_addresses={LOOPBACK} -c unix_socket_directories="
         try:
             run([*control, "-l", folder / "log", "-o", options, "start"])

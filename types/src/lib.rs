@@ -10,7 +10,7 @@
 //! | [`numeric`] | Integers, floats, numeric and money |
 //! | [`text`], [`regexp`] | Strings, encodings, collations and pattern matching |
 //! | [`text_search`] | `tsvector` and `tsquery`: parsing, dictionaries, matching, ranking and headlines |
-//! | [`hstore`], [`ltree`] | The types of these extensions |
+//! | [`hstore`], [`ltree`], [`vector`] | The types of these extensions |
 //! | [`geometry`], [`network`], [`system`] | Geometric types, network addresses, and types such as `regclass`, `xid` and `pg_lsn` |
 //! | [`format_settings`], [`settings_text`] | The session settings that text forms depend on (TimeZone, DateStyle, …), and their syntax in SET and SHOW |
 //! | `wire` | A reader of binary forms |
@@ -39,4 +39,5 @@ pub mod text_search;
 pub mod value;
 mod wire;
 
+pub mod vector;
 pub mod xml;

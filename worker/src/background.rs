@@ -34,6 +34,7 @@ pub(crate) fn start(core: &Arc<Core>, stop: &CancellationToken) -> Vec<JoinHandl
         spawn("deferred_decisions", write_deferred(Arc::clone(core), stop.clone())),
         spawn("index_feeds", feed_source::supervise(Arc::clone(core), stop.clone())),
         spawn("capture", crate::capture::tending::run(Arc::clone(core), stop.clone())),
+        spawn("graphs", crate::vector::supervisor::run(Arc::clone(core), stop.clone())),
         spawn("storage_cleanup", storage_cleanup::run(Arc::clone(core), stop.clone())),
     ];
     if core.pipeline.is_replicated() {

@@ -34,6 +34,7 @@ use crate::txn::participants::Participants;
 use crate::txn::programs::Programs;
 use crate::txn::targets::Targets;
 use crate::txn::validator::Validator;
+use crate::vector::graphs::Graphs;
 
 /// How long a request with a newer catalog version waits for the catalog.
 const CATALOG_WAIT: Duration = Duration::from_secs(5);
@@ -71,6 +72,7 @@ pub(crate) struct Core {
     pub(crate) copies: Copies,
     pub(crate) activity: Activity,
     pub(crate) references: ReferenceCopies,
+    pub(crate) graphs: Arc<Graphs>,
 }
 
 impl std::fmt::Debug for Core {

@@ -14,6 +14,7 @@
 //! | `locks` | row, table and advisory locks; deadlock detection |
 //! | `commit` | the commit pipeline: timestamps, group commit, and what happens when the log fails |
 //! | `index` | index entries, builds of local indexes, and the feeds of asynchronous indexes |
+//! | `vector` | the graphs of vector indexes, and searches for the nearest rows |
 //! | `capture` | the group's part of the change stream |
 //! | `handover` | moves, splits and merges of partitions: copying and seals |
 //! | `maintenance` | the sample of requests, and checks of indexes |
@@ -41,6 +42,7 @@ mod maintenance;
 mod read;
 mod sizes;
 mod txn;
+mod vector;
 pub mod worker;
 
 pub use capture::state::mark_of_lost_changes;

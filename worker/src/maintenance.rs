@@ -66,6 +66,9 @@ impl Core {
                     .await
                     .map(MaintenanceReply::Sample)
             }
+            MaintenanceRequest::Graphs { version } => {
+                self.graph_statuses(version).await.map(MaintenanceReply::Graphs)
+            }
             MaintenanceRequest::LogExtent => {
                 Ok(MaintenanceReply::LogExtent(self.engine.log_start().0..self.engine.log_end().0))
             }

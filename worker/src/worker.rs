@@ -4,6 +4,7 @@ mod maintenance;
 
 use crate::capture::state::Capture;
 use crate::txn::row_locks::Purpose;
+use crate::vector::graphs::{Graphs, cores};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ use rpc::worker_api::{
     StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 use storage::{Engine, EngineOptions};
+use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -56,6 +58,7 @@ pub struct Environment {
     pub directory: Arc<dyn WorkerDirectory>,
     pub clock: Arc<dyn Clock>,
     oracle: Arc<LocalOracle>,
+    graph_threads: Arc<Semaphore>,
 }
 
 impl Environment {
@@ -67,7 +70,8 @@ impl Environment {
         clock: Arc<dyn Clock>,
     ) -> Self {
         let oracle = LocalOracle::new(Arc::clone(&catalog), Arc::clone(&clock));
-        Self { catalog, cache, directory, clock, oracle }
+        let graph_threads = Arc::new(Semaphore::new(cores()));
+        Self { catalog, cache, directory, clock, oracle, graph_threads }
     }
 }
 
@@ -142,7 +146,7 @@ impl Worker {
         log: Option<Arc<dyn ReplicatedLog>>,
         environment: Environment,
     ) -> Result<Self, Report> {
-        let Environment { catalog, cache, directory, clock, oracle } = environment;
+        let Environment { catalog, cache, directory, clock, oracle, graph_threads } = environment;
         let pipeline =
             Pipeline::start(Arc::clone(&engine), log, Arc::clone(&catalog), Arc::clone(&oracle))?;
         let locks = LockTable::new();
@@ -161,6 +165,7 @@ impl Worker {
             copies: Default::default(),
             activity: Default::default(),
             references: Default::default(),
+            graphs: Arc::new(Graphs::new(graph_threads)),
             engine,
             catalog,
             cache,

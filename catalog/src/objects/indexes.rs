@@ -216,7 +216,12 @@ impl Index {
 
     /// Whether an access method has an entry of each row's values.
     pub fn has_entries_by(method: Option<&str>) -> bool {
-        !matches!(method, Some("gin" | "gist" | "spgist" | "bloom"))
+        !matches!(method, Some("gin" | "gist" | "spgist" | "bloom" | "hnsw" | "ivfflat"))
+    }
+
+    /// Whether it finds the nearest vectors. Its key space has the links of graphs, and no entries.
+    pub fn is_vector(&self) -> bool {
+        matches!(self.method.as_deref(), Some("hnsw" | "ivfflat"))
     }
 
     /// Whether its entries follow from the log, some time after the commit.

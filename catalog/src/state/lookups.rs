@@ -190,6 +190,11 @@ impl CatalogState {
         self.contents().indexes.find(Term::ASYNCHRONOUS)
     }
 
+    /// The indexes of the methods `hnsw` and `ivfflat`.
+    pub fn vector_indexes(&self) -> impl Iterator<Item = &Arc<Index>> {
+        self.contents().indexes.find(Term::VECTOR)
+    }
+
     /// The comments on an object and on its columns.
     pub fn comments_on(&self, object: Oid) -> impl Iterator<Item = &Arc<Comment>> {
         self.contents().comments.find(Term::within(object))

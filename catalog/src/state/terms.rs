@@ -70,6 +70,8 @@ impl Term {
     pub(crate) const INCREMENTAL: Self = Self::new(Kind::Flag, 6);
     /// A map with a placement or an isolated tenant.
     pub(crate) const PINNED: Self = Self::new(Kind::Flag, 7);
+    /// A vector index.
+    pub(crate) const VECTOR: Self = Self::new(Kind::Flag, 8);
 
     const fn new(kind: Kind, value: u64) -> Self {
         Self((kind as u64) << 56 | value & (u64::MAX >> 8))
@@ -188,6 +190,7 @@ impl Indexed for Index {
         );
         terms.push(Term::storage(self.storage));
         terms.extend(self.is_asynchronous().then_some(Term::ASYNCHRONOUS));
+        terms.extend(self.is_vector().then_some(Term::VECTOR));
         terms.extend((self.state == IndexState::Building).then_some(Term::BUILDING));
         terms
     }

@@ -23,10 +23,11 @@ pub enum Extension {
     Pgcrypto,
     Unaccent,
     UuidOssp,
+    Vector,
 }
 
 /// Name, version and comment of each, in the order of the variants.
-const DESCRIPTIONS: [(Extension, &str, &str, &str); 12] = [
+const DESCRIPTIONS: [(Extension, &str, &str, &str); 13] = [
     (Extension::Bloom, "bloom", "1.0", "bloom access method - signature file based index"),
     (Extension::BtreeGin, "btree_gin", "1.3", "support for indexing common datatypes in GIN"),
     (Extension::BtreeGist, "btree_gist", "1.7", "support for indexing common datatypes in GiST"),
@@ -54,6 +55,7 @@ const DESCRIPTIONS: [(Extension, &str, &str, &str); 12] = [
     (Extension::Pgcrypto, "pgcrypto", "1.3", "cryptographic functions"),
     (Extension::Unaccent, "unaccent", "1.1", "text search dictionary that removes accents"),
     (Extension::UuidOssp, "uuid-ossp", "1.1", "generate universally unique identifiers (UUIDs)"),
+    (Extension::Vector, "vector", "0.8.1", "vector data type and ivfflat and hnsw access methods"),
 ];
 
 impl Extension {
@@ -73,6 +75,16 @@ impl Extension {
             Scalar::Citext => Some(Self::Citext),
             Scalar::Hstore => Some(Self::Hstore),
             Scalar::Ltree | Scalar::Lquery | Scalar::Ltxtquery => Some(Self::Ltree),
+            Scalar::Vector(_) => Some(Self::Vector),
+            _ => None,
+        }
+    }
+
+    /// The extension that defines an access method.
+    pub fn of_method(name: &str) -> Option<Self> {
+        match name {
+            "bloom" => Some(Self::Bloom),
+            "hnsw" | "ivfflat" => Some(Self::Vector),
             _ => None,
         }
     }

@@ -33,3 +33,4 @@ pub(crate) mod split_points;
 pub(crate) mod storage_parameters;
 pub(crate) mod switches;
 pub(crate) mod table_builder;
+pub(crate) mod vector_index;

@@ -8,6 +8,7 @@
 
 pub(crate) mod build;
 pub(crate) mod create_index;
+mod graphs;
 pub(crate) mod partition_indexes;
 pub(crate) mod placement;
 mod progress;

@@ -12,10 +12,12 @@ use common::ids::{GroupId, WorkerId};
 use partition::replicas::copies;
 use rpc::error::Named;
 use rpc::host_api::{MemberStatus, Replica, ReplicaStatus, Rumour};
+use rpc::maintenance_api::GraphPhase;
 use tokio::time::Instant;
 use txn::coordinator::Coordinator;
 use txn::replicas::Survey;
 
+use crate::sizes;
 use crate::subscription_progress::Progress;
 
 /// Between two looks of [`wait`].
@@ -55,6 +57,7 @@ pub(crate) enum Kind {
     LostSlot,
     FailingView,
     UnmetPlacement,
+    MissingGraph,
 }
 
 impl Kind {
@@ -65,6 +68,7 @@ impl Kind {
             Self::LaggingSlot => ("lagging_slot", "Start its consumer, or drop the slot."),
             Self::LostSlot => ("lost_slot", "Drop the slot. Its consumer must copy again."),
             Self::FailingView => ("failing_view", "See partita.incremental_views."),
+            Self::MissingGraph => ("missing_graph", "See partita.vector_indexes and --memory-mb."),
             Self::UnmetPlacement => ("unmet_placement", "Start or add nodes in its region."),
             Self::WorkerDown => (
                 "worker_down",
@@ -268,7 +272,29 @@ pub(crate) async fn all_problems(coordinator: &Coordinator) -> Vec<Problem> {
         .chain(damaged_indexes(&survey.state))
         .chain(failing_subscriptions(coordinator, &survey.state).await)
         .chain(of_streams(coordinator, &survey.state).await)
+        .chain(missing_graphs(coordinator, &survey.state).await)
         .collect()
+}
+
+async fn missing_graphs(coordinator: &Coordinator, state: &CatalogState) -> Vec<Problem> {
+    let mut found = BTreeSet::new();
+    for (group, graph) in sizes::graphs(coordinator, state).await {
+        let why = match graph.phase {
+            GraphPhase::NoMemory => "does not fit into memory",
+            GraphPhase::Failed => "could not be loaded",
+            GraphPhase::Building | GraphPhase::Ready => continue,
+        };
+        for index in state.vector_indexes().filter(|index| index.storage == graph.index) {
+            found.insert((group, format!("a graph of index {} {why}, so it scans", index.name)));
+        }
+    }
+    let problem = |(group, text)| Problem {
+        kind: Kind::MissingGraph,
+        group: Some(group),
+        worker: None,
+        text,
+    };
+    found.into_iter().map(problem).collect()
 }
 
 async fn failing_subscriptions(coordinator: &Coordinator, state: &CatalogState) -> Vec<Problem> {

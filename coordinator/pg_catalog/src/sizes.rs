@@ -9,8 +9,11 @@ use catalog::state::CatalogState;
 use common::ids::{GroupId, Oid, PartitionId, RelationId};
 use futures::future::join_all;
 use rpc::directory::WorkerDirectory;
+use rpc::maintenance_api::GraphStatus;
 use rpc::worker_api::{IndexLag, PartitionSize};
 use schema::built_in::objects::Listed;
+use txn::coordinator::Coordinator;
+use txn::maintenance::owners;
 
 /// The setting `block_size`.
 pub(super) const BLOCK_BYTES: u64 = 8_192;
@@ -213,4 +216,17 @@ pub(super) async fn index_lags(
         tokio::time::timeout(ANSWER_WAIT, leader.index_lag()).await.ok()?.ok()
     });
     join_all(answers).await.into_iter().flatten().flatten().collect()
+}
+
+/// The graphs of the vector indexes, from all leaders that have any and answer.
+pub(super) async fn graphs(
+    coordinator: &Coordinator,
+    state: &CatalogState,
+) -> Vec<(GroupId, GraphStatus)> {
+    let tables = state.vector_indexes().filter_map(|index| Some(state.table(index.table)?.storage));
+    let answers = join_all(owners(state, tables).into_iter().map(|group| async move {
+        let asked = tokio::time::timeout(ANSWER_WAIT, coordinator.graphs(group, state.version()));
+        Some(asked.await.ok()?.ok()?.into_iter().map(move |graph| (group, graph)))
+    }));
+    answers.await.into_iter().flatten().flatten().collect()
 }

@@ -77,6 +77,7 @@ async fn rows(coordinator: &Coordinator, subscription: &Subscription) -> Option<
             rows_max: ROWS_MAX,
             bytes_max: BYTES_MAX,
             rows_of: None,
+            nearest: None,
         };
         let answer = coordinator.leader(part.group).ok()?.read(request).await.ok()?;
         let ReadResponse::Found(hits) = answer else { return None };

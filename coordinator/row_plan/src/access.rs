@@ -4,6 +4,7 @@
 //! - `structures`: a table's key and its indexes in one form, and when a partial index has all
 //!   wanted rows.
 //! - `searches`: the terms that an inverted index serves.
+//! - `nearest`: the orders that a vector index gives.
 //! - `sort_keys`: further terms for the indexes that are in a locale's order.
 //! - `ctids`: the terms and keys of rows that are named by their `ctid`.
 //! - `paths`: the access paths, with their order and their cost. `shares`: the rows that they find.
@@ -16,6 +17,7 @@ mod assumptions;
 pub(crate) mod ctids;
 mod distribution;
 pub(crate) mod estimate;
+pub(crate) mod nearest;
 pub(crate) mod paths;
 pub(crate) mod probes;
 pub(crate) mod ranges;

@@ -7,6 +7,8 @@ pub(crate) const SEEK: f64 = 3.5;
 /// The next row of a table, and a row that an index entry refers to.
 pub(crate) const TABLE_ROW: f64 = 0.4;
 pub(crate) const INDEX_ROW: f64 = 2.5;
+/// A row that the search of a vector index ranks.
+pub(crate) const NEAREST_ROW: f64 = 12.0;
 /// Added to a scan, whose table may have grown since it was counted.
 pub(crate) const SCAN_RISK: f64 = 40.0;
 /// For each row: a step over columns, a call of a built-in function, and of a user-defined one.

@@ -16,7 +16,7 @@ use self::expressions::Writer;
 use crate::expression::Expression;
 use crate::run::{Execution, StageTrace, Stop, bound_plan, known_partitions};
 use crate::slots::{Slot, SlotName, column};
-use crate::steps::{HashJoin, Path, Read, RowPlan, SortKey, Stage, Step, SystemRead};
+use crate::steps::{HashJoin, Limit, Path, Read, RowPlan, SortKey, Stage, Step, SystemRead};
 
 /// An operator with its properties, and those below it.
 struct Node {
@@ -228,8 +228,7 @@ impl Explainer<'_> {
                 return Node::new("ProjectSet", below)
                     .with("Function Call", self.list(lists.iter().map(|(_, list)| list)));
             }
-            Step::Limit(limit) => Node::new("Limit", [self.tree(&limit.body)])
-                .with("Run Condition", self.list(&limit.condition)),
+            Step::Limit(limit) => self.limit(limit),
             Step::Append(append) => {
                 let title = if append.keys.is_empty() { "Append" } else { "Merge Append" };
                 Node::new(title, append.branches.iter().map(|branch| self.tree(&branch.body)))
@@ -250,6 +249,16 @@ impl Explainer<'_> {
             Some(below) => Node::new("Nested Loop", [below, Node { rows, ..leaf }]),
             None => leaf,
         }
+    }
+
+    /// An exact plan is shown only if it has run.
+    fn limit(&mut self, limit: &Limit) -> Node {
+        let has_run = |stage: &Stage| self.trace[stage.number].rows.is_some();
+        let exact = limit.exact.as_ref().filter(|exact| exact.iter().any(has_run));
+        let body = self.tree(&limit.body);
+        let exact = exact.map(|exact| Node::new("Exact Search", [self.tree(exact)]));
+        Node::new("Limit", [body].into_iter().chain(exact))
+            .with("Run Condition", self.list(&limit.condition))
     }
 
     fn hash_join(&mut self, hash: &HashJoin, below: Option<Node>) -> Node {
@@ -385,7 +394,7 @@ fn is_routed(path: &Path) -> bool {
 fn title(read: &Read, path: &Path) -> String {
     let (table, backward) = (read.table(), if read.order.reverse { " Backward" } else { "" });
     let only = if read.covered.is_some() { " Only" } else { "" };
-    match &path.structure.index {
+    match read.nearest.as_ref().map(|it| &it.by.index).or(path.structure.index.as_ref()) {
         Some(index) => format!("Index{only} Scan{backward} using {} on {}", index.name, table.name),
         None if read.order.columns == 0
             && path.alternatives.iter().all(|bounds| bounds.is_empty()) =>

@@ -36,7 +36,7 @@ use common::types::SqlType;
 use datafusion::error::Result;
 use datafusion::logical_expr::LogicalPlan;
 use query::errors::raise;
-use schema::settings::planning::Executor;
+use schema::settings::planning::{Executor, VectorSearch};
 
 use crate::access::estimate::Estimator;
 use crate::access::paths::Requirements;
@@ -67,6 +67,7 @@ pub struct Options {
     /// Whether the batch executor's joins may run in another order than they were written.
     pub reorders_joins: bool,
     pub executor: Executor,
+    pub vectors: VectorSearch,
 }
 
 struct Planner<'a> {
@@ -78,6 +79,9 @@ struct Planner<'a> {
     stages: usize,
     /// The relations that were built for the batch executor.
     built: usize,
+    /// The reads of vector indexes. A relation with one stays with the row executor: the read was
+    /// compared with a scan already.
+    searches: usize,
     /// The queries that run once however often they are used, by the slot that names them.
     shared: BTreeMap<Slot, (Arc<Branch>, Estimate)>,
 }
@@ -134,6 +138,7 @@ pub(crate) fn plan<'a>(
         options,
         stages: 0,
         built: 0,
+        searches: 0,
         shared: BTreeMap::new(),
     };
     let (mut root, estimate) = planner.root(query)?;
@@ -156,10 +161,12 @@ pub(crate) fn plan<'a>(
 pub(crate) fn only_read(body: &[Stage]) -> Option<(&Stage, &Read, Option<&Limit>)> {
     match body {
         [stage @ Stage { step: Step::Read(read), .. }] => Some((stage, read, None)),
-        [Stage { step: Step::Limit(limit), .. }] => match only_read(&limit.body)? {
-            (stage, read, None) => Some((stage, read, Some(limit))),
-            _ => None,
-        },
+        [Stage { step: Step::Limit(limit), .. }] if limit.exact.is_none() => {
+            match only_read(&limit.body)? {
+                (stage, read, None) => Some((stage, read, Some(limit))),
+                _ => None,
+            }
+        }
         _ => None,
     }
 }
@@ -237,7 +244,7 @@ impl Planner<'_> {
         self.relation(&query.relation, &mut line, Requirements::default())?;
         let outputs = self.values(&mut line, &query.outputs)?;
         let Query { relation, outputs: mut rest } = query;
-        if self.is_worth_batches(&line) {
+        if self.is_worth_batches(&line) && self.searches == 0 {
             for output in &mut rest {
                 let is_computed = output.any_column_refs()
                     && (slot_of(output).is_none() || self.symbols.has_correlated_subquery(output));
@@ -301,8 +308,11 @@ impl Planner<'_> {
             )));
         }
         let start = line.is_single.then(|| line.within());
+        let searches = self.searches;
         let sorted = with_stack(|| self.by_rows(relation, line, wanted))?;
-        let Some(mut other) = start.filter(|_| self.is_worth_batches(line)) else {
+        let Some(mut other) =
+            start.filter(|_| self.is_worth_batches(line) && self.searches == searches)
+        else {
             return Ok(sorted);
         };
         if !self.try_subtree(relation, &mut other)? {

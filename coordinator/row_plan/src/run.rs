@@ -8,6 +8,7 @@
 //! | `cursor` | runs one pipeline |
 //! | `frame`, `evaluate`, `product` | the rows between steps; expressions over them; rows paired with others |
 //! | `read`, `lookups`, `fetch`, `decode` | a table: its pages, their keys, the calls to the groups, the columns |
+//! | `nearest` | a table in the order of a vector index |
 //! | `system`, `sources`, `batches` | system relations; VALUES, given rows and lists; the batch executor |
 //! | `apply`, `hash`, `append` | subqueries and nested loops; hash joins; unions and recursion |
 //! | `sort`, `aggregate`, `window`, `limit` | the steps that look at the rows of a seed together |
@@ -30,6 +31,7 @@ mod frame;
 mod hash;
 mod limit;
 mod lookups;
+mod nearest;
 pub(crate) mod prefetch;
 mod product;
 mod read;
@@ -124,6 +126,8 @@ pub enum Stop {
     TooLarge,
     /// A key or an index cannot serve these values, or a worker does not know the call.
     Unsuited,
+    /// A vector index has no more rows to give, and may have missed some.
+    Exhausted,
     Failed(Report),
 }
 

@@ -18,6 +18,7 @@ use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::window::WindowExpr;
 
 use crate::access::estimate::ReadId;
+use crate::access::nearest::NearestIndex;
 use crate::access::paths::Sorted;
 use crate::access::paths::{Bounds, Order};
 use crate::access::probes::Equality;
@@ -55,8 +56,12 @@ pub(crate) struct RowPlan {
 }
 
 impl RowPlan {
-    /// Calls `visit` once for each stage.
-    pub(crate) fn for_each_stage<'p>(&'p self, mut visit: impl FnMut(&'p Stage)) {
+    /// Calls `visit` once for each stage, but for those of [exact plans](Limit::exact).
+    pub(crate) fn for_each_stage<'p>(&'p self, visit: impl FnMut(&'p Stage)) {
+        self.walk(false, visit)
+    }
+
+    pub(crate) fn walk<'p>(&'p self, with_exact: bool, mut visit: impl FnMut(&'p Stage)) {
         let (mut open, mut is_seen) = (vec![&self.root.body], vec![false; self.stages]);
         while let Some(pipeline) = open.pop() {
             for stage in
@@ -67,7 +72,9 @@ impl RowPlan {
                     Step::Apply(apply) => open.push(&apply.body),
                     Step::Subquery(subquery) => open.push(&subquery.query.body),
                     Step::Hash(hash) => open.push(&hash.rows.body),
-                    Step::Limit(limit) => open.push(&limit.body),
+                    Step::Limit(limit) => {
+                        open.extend(limit.exact.iter().filter(|_| with_exact).chain([&limit.body]))
+                    }
                     Step::Append(append) => {
                         open.extend(append.branches.iter().map(|one| &one.body))
                     }
@@ -172,6 +179,19 @@ pub(crate) struct Read {
     pub(crate) gives: Vec<Slot>,
     /// For each of them where an index entry has it, if it has all.
     pub(crate) covered: Option<Vec<InEntry>>,
+    pub(crate) nearest: Option<NearestRead>,
+}
+
+/// Orders the rows of a read's only path by their distance from a value.
+#[derive(Debug)]
+pub(crate) struct NearestRead {
+    pub(crate) by: NearestIndex,
+    pub(crate) target: Operand,
+    /// See [`rpc::reads::Nearest::width`].
+    pub(crate) width: usize,
+    /// The ranked rows after which the exact plan is cheaper, and those that the session allows.
+    pub(crate) budget: usize,
+    pub(crate) rows_max: usize,
 }
 
 impl Read {
@@ -350,6 +370,8 @@ pub(crate) struct SortKey {
 #[derive(Debug)]
 pub(crate) struct Limit {
     pub(crate) body: Pipeline,
+    /// For a body that [may miss rows](may_miss): the plan that runs instead if it has too few.
+    pub(crate) exact: Option<Pipeline>,
     pub(crate) skip: Option<Expression>,
     pub(crate) fetch: Option<Expression>,
     /// It ends before the first row for which this does not hold.
@@ -398,5 +420,16 @@ pub(crate) fn may_probe(stages: &[Stage]) -> bool {
             Step::Aggregate { .. } | Step::Window(_) => false,
             _ => true,
         })
+    })
+}
+
+/// Whether a pipeline reads a vector index, other than under a limit of its own.
+pub(crate) fn may_miss(stages: &[Stage]) -> bool {
+    stages.iter().any(|stage| match &stage.step {
+        Step::Read(read) => read.nearest.is_some(),
+        Step::Apply(apply) => may_miss(&apply.body),
+        Step::Hash(hash) => hash.shared.is_none() && may_miss(&hash.rows.body),
+        Step::Append(append) => append.branches.iter().any(|branch| may_miss(&branch.body)),
+        _ => false,
     })
 }

@@ -267,7 +267,6 @@ impl Plan {
         steps.for_each_stage(|stage| match &stage.step {
             Step::Read(read) => {
                 for path in &read.paths {
-                    reads.push((Arc::clone(&read.item.table), path.structure.index.clone()));
                     let structure = &path.structure;
                     calls += 1 + usize::from(structure.is_global() && !structure.is_beside_rows);
                     scans |= path.is_whole() && !read.stops_early;
@@ -281,6 +280,12 @@ impl Plan {
                 calls_routines |= !waits;
             }
             _ => {}
+        });
+        steps.walk(true, |stage| {
+            let Step::Read(read) = &stage.step else { return };
+            let indexes = read.paths.iter().map(|path| path.structure.index.clone());
+            let nearest = read.nearest.as_ref().map(|it| Some(Arc::clone(&it.by.index)));
+            reads.extend(indexes.chain(nearest).map(|index| (Arc::clone(&read.item.table), index)));
         });
         let may_be_few = options.executor == Executor::Auto && !needs_context;
         Ok(Self {

@@ -26,11 +26,11 @@ use std::collections::BTreeSet;
 
 use catalog::state::CatalogState;
 use common::error::Report;
-use common::ids::{GroupId, RelationId};
+use common::ids::{CatalogVersion, GroupId, RelationId};
 use futures::future::try_join_all;
 use rpc::coordinator_api::StatementInfo;
 use rpc::error::is_unknown_call;
-use rpc::maintenance_api::MaintenanceRequest;
+use rpc::maintenance_api::{GraphStatus, MaintenanceReply, MaintenanceRequest};
 
 use crate::coordinator::Coordinator;
 
@@ -45,6 +45,18 @@ pub fn owners(
 }
 
 impl Coordinator {
+    /// The graphs of a group's vector indexes, with those of a version of the catalog.
+    pub async fn graphs(
+        &self,
+        group: GroupId,
+        version: CatalogVersion,
+    ) -> Result<Vec<GraphStatus>, Report> {
+        match self.leader(group)?.maintenance(MaintenanceRequest::Graphs { version }).await? {
+            MaintenanceReply::Graphs(graphs) => Ok(graphs),
+            _ => Err(Report::internal("a group has answered with something other than its graphs")),
+        }
+    }
+
     /// Whether background work for the whole cluster is this coordinator's. For a moment two may
     /// think so.
     pub fn is_caretaker(&self) -> bool {

@@ -123,6 +123,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
         ordered::kinds(),
         json::kinds(),
         multiranges::kinds(),
+        super::vector::kinds(),
         super::xml::kinds(),
     ];
     for (signature, kind) in families.into_iter().flatten() {

@@ -1,5 +1,6 @@
 //! Which type casts into which, where that may happen unwritten, and how: PostgreSQL's pg_cast.
 
+use common::types::vectors::VectorKind;
 use common::types::{Scalar, Shape, SqlType};
 
 use crate::context::CastContext;
@@ -38,6 +39,9 @@ pub(crate) fn find(from: SqlType, to: SqlType) -> Option<(CastContext, Path)> {
     if (from, to) == (SqlType::array_of(Scalar::Text.into()), Scalar::Hstore.into()) {
         return Some((Explicit, Value));
     }
+    if let Some(context) = vectors(from, to) {
+        return Some((context, Value));
+    }
     if from.is_array || to.is_array {
         return match (is_text(from), is_text(to)) {
             (_, true) => Some((Assignment, Settings)),
@@ -57,6 +61,20 @@ pub(crate) fn find(from: SqlType, to: SqlType) -> Option<(CastContext, Path)> {
         .or_else(|| bits_and_networks(from.scalar, to.scalar))
         .or_else(|| geometry(from.scalar, to.scalar))
         .or_else(|| through_text(from.scalar, to.scalar))
+}
+
+/// Between two kinds of vector, and between one and an array of numbers.
+fn vectors(from: SqlType, to: SqlType) -> Option<CastContext> {
+    use Scalar::{Float4, Float8, Int4, Numeric, Vector};
+    match ((from.scalar, from.is_array), (to.scalar, to.is_array)) {
+        ((Vector(from), false), (Vector(to), false)) if from != to => {
+            Some(if from < to { Implicit } else { Assignment })
+        }
+        ((Vector(VectorKind::Single), false), (Float4, true)) => Some(Implicit),
+        ((Vector(VectorKind::Half), false), (Float4, true))
+        | ((Int4 | Float4 | Float8 | Numeric, true), (Vector(_), false)) => Some(Assignment),
+        _ => None,
+    }
 }
 
 /// Any row is a record, and a record becomes a row of a type column by column.

@@ -17,6 +17,7 @@ use types::value::{record_text, text_input, text_output, typmod};
 use super::paths;
 use crate::definition::fail;
 use crate::error::Result;
+use crate::library::extensions::vector;
 
 /// What a cast reads besides the value.
 pub(crate) struct CastEnvironment<'a> {
@@ -65,6 +66,16 @@ fn convert(
     }
     if let (Datum::Text(text), true) = (value, paths::is_text(from)) {
         return from_text(text, to, env);
+    }
+    if let (Datum::Bytea(stored), Scalar::Vector(kind)) = (value, from.scalar) {
+        return vector::cast(stored, kind, to.scalar);
+    }
+    if let (Datum::Array(numbers), Scalar::Vector(kind)) = (value, to.scalar) {
+        let real = |number: &Datum| match number {
+            Datum::Float8(wide) => Ok(Datum::Float4(*wide as f32)),
+            _ => convert(number, from.element(), Scalar::Float4.into(), env),
+        };
+        return vector::of_array(&numbers.try_map(real)?, kind);
     }
     if let Some(amount) = crate::library::money::cast(value, from.scalar, to.scalar) {
         return amount;

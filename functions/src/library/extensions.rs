@@ -7,6 +7,7 @@ mod ltree;
 mod pgcrypto;
 mod similarity;
 mod uuids;
+pub(crate) mod vector;
 
 use common::user_types::extensions::Extension;
 
@@ -23,6 +24,7 @@ pub(super) fn definitions() -> Vec<Definition> {
         (Extension::Pgcrypto, pgcrypto::definitions()),
         (Extension::Unaccent, similarity::of_unaccent()),
         (Extension::UuidOssp, uuids::definitions()),
+        (Extension::Vector, vector::definitions()),
     ];
     all.into_iter()
         .flat_map(|(extension, definitions)| of_extension(extension, definitions))

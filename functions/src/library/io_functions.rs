@@ -3,6 +3,7 @@
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
+use common::types::vectors::VectorKind;
 use common::types::{Scalar, SqlType};
 use types::datetime::interval_text;
 use types::error::ValueError;
@@ -47,6 +48,10 @@ pub(crate) fn definitions() -> Vec<Definition> {
         } else if !is_generic {
             all.push(marked(row(&format!("{prefix}in(cstring) {ty}"), input)));
         }
+    }
+    for ty in VectorKind::ALL.map(VectorKind::name) {
+        all.push(row(&format!("{ty}_send({ty}) bytea"), send));
+        all.push(row(&format!("{ty}_out({ty}) cstring"), output));
     }
     all
 }

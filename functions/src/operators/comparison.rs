@@ -58,6 +58,9 @@ const PAIRS: &[&[&str]] = &[
     &["tsquery"],
     &["citext"],
     &["ltree"],
+    &["vector"],
+    &["halfvec"],
+    &["sparsevec"],
 ];
 
 static FAMILY: Family = Family::new(definitions);

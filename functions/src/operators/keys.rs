@@ -111,7 +111,7 @@ pub(crate) fn order_key(expr: TypedExpr) -> Option<TypedExpr> {
         scalar
             if expr.ty.is_array
                 || scalar.is_row()
-                || matches!(scalar, Scalar::Jsonb | Scalar::Char) =>
+                || matches!(scalar, Scalar::Jsonb | Scalar::Char | Scalar::Vector(_)) =>
         {
             keyed(VALUE_KEY, expr, Scalar::Bytea)
         }
@@ -327,6 +327,7 @@ pub(crate) fn write_key_by(
             }
             out.push(0);
         }
+        Datum::Bytea(v) if let Scalar::Vector(kind) = ty.scalar => out.extend(kind.sort_key(v)),
         Datum::Bytea(v) => write_bytes(v, out),
         Datum::Uuid(v) => out.extend_from_slice(v),
         Datum::Interval(v) => {

@@ -78,6 +78,7 @@ pub fn extensions_with(name: &str) -> impl Iterator<Item = Extension> {
     };
     let others: &[Extension] = match name {
         "min" | "max" | "citext" => &[Extension::Citext],
+        "avg" | "sum" => &[Extension::Vector],
         "gen_random_uuid" => &[Extension::Pgcrypto],
         "uuid_generate_v4" => &[Extension::UuidOssp],
         "pg_stat_statements_reset" => &[Extension::PgStatStatements],

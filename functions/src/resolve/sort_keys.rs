@@ -58,6 +58,7 @@ fn has_one_form(scalar: Scalar) -> bool {
             | Scalar::Jsonpath
             | Scalar::Xml
             | Scalar::Void
+            | Scalar::Vector(_)
             | Scalar::Array(_)
     );
     !has_several && !scalar.is_row() && scalar.range_kind().is_none_or(RangeKind::is_own_key)

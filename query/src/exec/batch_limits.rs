@@ -8,6 +8,7 @@
 //! | operator | how its batches stay small |
 //! | --- | --- |
 //! | any with expressions | its input is sliced by what the expressions make of a sample (`widening`) |
+//! | projection of distances | likewise, and a few slices are computed at once (`distances`) |
 //! | filter, repartition | they do not coalesce; that is done after them, by bytes |
 //! | sort | starts again with smaller batches when its input proves wide (`blocking`) |
 //! | aggregate, merge | start with the batch size that their first input suggests |
@@ -19,6 +20,7 @@
 //! and the plan codec never meet a [`LimitedExec`].
 
 mod blocking;
+mod distances;
 mod input;
 mod joins;
 mod streams;
@@ -321,7 +323,10 @@ impl ExecutionPlan for LimitedExec {
         let operator = &self.operator;
         let input = || operator.input(partition, &task);
         let output = match self.kind {
-            Kind::Projection => operator.start_over(input()?, partition, task)?,
+            Kind::Projection => match distances::expressions(&operator.plan) {
+                Some(expressions) => distances::project(&operator.plan, expressions, input()?),
+                None => operator.start_over(input()?, partition, task)?,
+            },
             Kind::Filter => self.filter(partition, task)?,
             Kind::Repartition => self.repartition(partition, &task)?,
             Kind::Aggregate => blocking::aggregate(operator, input()?, partition, task)?,

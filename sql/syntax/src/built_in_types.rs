@@ -42,15 +42,19 @@ pub fn no_modifier(name: &str) -> Report {
     Report::new(SqlState::SYNTAX_ERROR, format!("type modifier is not allowed for type \"{name}\""))
 }
 
-fn modified(scalar: Scalar, name: &str, ty: &TypeName) -> Result<SqlType, Report> {
+/// A type with the modifiers that a type name has; errors call it `name`.
+pub fn modified(scalar: Scalar, name: &str, ty: &TypeName) -> Result<SqlType, Report> {
     use Scalar::{
         Bit, Bpchar, Interval, Numeric, Time, Timestamp, Timestamptz, Timetz, Varbit, Varchar,
+        Vector,
     };
     if ty.modifiers.is_empty() && ty.fields.is_none() {
         return Ok(scalar.into());
     }
     let is_time = matches!(scalar, Time | Timetz | Timestamp | Timestamptz);
-    if !is_time && !matches!(scalar, Bit | Varbit | Bpchar | Varchar | Numeric | Interval) {
+    if !is_time
+        && !matches!(scalar, Bit | Varbit | Bpchar | Varchar | Numeric | Interval | Vector(_))
+    {
         return Err(no_modifier(name));
     }
     let number = |text: &String| {
@@ -68,6 +72,7 @@ fn modified(scalar: Scalar, name: &str, ty: &TypeName) -> Result<SqlType, Report
         (_, _, [_, _, ..]) => Err(invalid_modifier("invalid type modifier")),
         (Interval, precision, _) => interval(ty.fields, precision),
         (Bit | Varbit, length, _) => bit_string(scalar, length),
+        (Vector(kind), Some(dimensions), _) => modified_types::vector(kind, dimensions),
         (Bpchar, Some(length), _) => modified_types::characters(scalar, length, "char"),
         (Varchar, Some(length), _) => modified_types::characters(scalar, length, name),
         (_, precision, _) => seconds(scalar, precision),

@@ -16,8 +16,10 @@
 
 use crate::lexer::is_of_operator;
 
-/// Texts that are longer are not worth it.
+/// Texts that are longer, without their query vectors, are not worth it.
 const TEXT_BYTES_MAX: usize = 4 << 10;
+/// The query vectors of one text: one of 4,000 dimensions, written three times.
+const VECTOR_BYTES_MAX: usize = 256 << 10;
 /// Literals of one text.
 const LITERALS_MAX: usize = 64;
 /// Words after which a number does not stand for its value, a literal is not an expression, or a
@@ -53,7 +55,8 @@ pub enum Which {
     /// All. There must be no clause in which a number is a position.
     All,
     /// Those that are by themselves the right side of a comparison, a bound of BETWEEN, or an
-    /// element of IN; and the quoted OIDs by which tools ask the catalogs about an object.
+    /// element of IN; the query vector after a distance operator; and the quoted OIDs by which
+    /// tools ask the catalogs about an object.
     Compared,
 }
 
@@ -62,6 +65,7 @@ pub enum Which {
 enum LiteralContext {
     Other,
     Operand,
+    AfterDistance,
     LowerBound,
     AfterLowerBound,
     AfterIn,
@@ -88,6 +92,7 @@ impl LiteralContext {
             _ if is("between") => Self::LowerBound,
             _ if is("in") => Self::AfterIn,
             _ if ["=", "<", "<=", ">", ">="].contains(&token) => Self::Operand,
+            _ if ["<->", "<=>", "<#>", "<+>"].contains(&token) => Self::AfterDistance,
             _ => Self::Other,
         }
     }
@@ -115,23 +120,32 @@ fn is_oid(literal: &Literal, before: &str, after: &str) -> bool {
 /// Parameterises the literals of one statement; `None` when it has none, or is not of the simplest
 /// kind: SELECT, INSERT, UPDATE or DELETE without comments, parameters and escapes.
 pub fn parameterise(text: &str, which: Which) -> Option<Parameterised> {
-    if text.len() > TEXT_BYTES_MAX || !begins_simply(text) {
+    if text.len() > TEXT_BYTES_MAX + VECTOR_BYTES_MAX || !begins_simply(text) {
         return None;
     }
     let mut parameterised = Parameterised {
-        template: String::with_capacity(text.len() + 8),
+        template: String::with_capacity(text.len().min(TEXT_BYTES_MAX) + 8),
         literals: Vec::new(),
         are_compared: true,
     };
-    let (mut at, mut context) = (0, LiteralContext::Other);
+    let (mut at, mut vector_bytes, mut context) = (0, 0, LiteralContext::Other);
     while at < text.len() {
         let (literal, end) = token(text, at)?;
         let (token, is_literal) = (&text[at..end], literal.is_some());
         if which == Which::All && POSITIONAL.iter().any(|word| word.eq_ignore_ascii_case(token)) {
             return None;
         }
+        let is_vector = context == LiteralContext::AfterDistance
+            && (token.starts_with("'[") || token.starts_with("'{"));
+        if is_vector {
+            vector_bytes += token.len();
+        } else if end - vector_bytes > TEXT_BYTES_MAX {
+            return None;
+        }
         let is_compared = literal.as_ref().is_some_and(|literal| {
-            context.compares(literal, &text[end..]) || is_oid(literal, &text[..at], &text[end..])
+            is_vector
+                || context.compares(literal, &text[end..])
+                || is_oid(literal, &text[..at], &text[end..])
         });
         match literal.filter(|_| is_compared || which == Which::All) {
             Some(literal) => {
@@ -306,6 +320,17 @@ mod tests {
             parameterise(text, Which::Compared).unwrap().template,
             "select pg_catalog.pg_a($1), $2::regclass, 't'::regclass, cidr('12')"
         );
+    }
+
+    #[test]
+    fn only_query_vectors_may_be_long() {
+        let vector = format!("[{}1]", "0.25,".repeat(2_000));
+        let search = format!("select id from t order by v <=> '{vector}' limit 5");
+        let search = parameterise(&search, Which::Compared).unwrap();
+        assert_eq!(search.template, "select id from t order by v <=> $1 limit 5");
+        assert_eq!(search.literals, [unknown(&vector)]);
+        let lookup = format!("select id from t where v = '{vector}'");
+        assert_eq!(parameterise(&lookup, Which::Compared), None);
     }
 
     #[test]

@@ -10,6 +10,7 @@ from programs.postgres_exporter import PostgresExporter
 from programs.prefect import Prefect
 from programs.program import Program
 from programs.synapse import Synapse
+from programs.vector_clients import Langchain, PgvectorNode, PgvectorPython
 from programs.wagtail import Wagtail
 
 PROGRAMS: dict[str, type[Program]] = {
@@ -25,5 +26,8 @@ PROGRAMS: dict[str, type[Program]] = {
         Dbt,
         Pgtap,
         PostgresExporter,
+        PgvectorPython,
+        PgvectorNode,
+        Langchain,
     )
 }

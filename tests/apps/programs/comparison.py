@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -21,10 +21,13 @@ class Result:
     migration_seconds: float | None = None
 
 
-def compare(programs: Mapping[str, type[Program]], servers: Sequence[Database]) -> bool:
+def compare(
+    programs: Mapping[str, type[Program]], servers_of: Callable[[type[Program]], Sequence[Database]]
+) -> bool:
     """Returns whether no program failed. With two servers, the ratio is the second one's time over
     the first one's.
     """
+    servers = servers_of(next(iter(programs.values())))
     heading = [
         "program",
         "result",
@@ -34,7 +37,7 @@ def compare(programs: Mapping[str, type[Program]], servers: Sequence[Database]) 
     rows, is_ok = [heading], True
     for name, program in programs.items():
         installed = program.install()
-        results = [try_program(program, installed, server) for server in servers]
+        results = [try_program(program, installed, server) for server in servers_of(program)]
         is_ok &= all(result.is_ok for result in results)
         rows.append([name, *cells(results)])
     print_table(rows)

@@ -23,6 +23,8 @@ class Program(abc.ABC):
     pins: ClassVar[tuple[str, ...]]
     # Options of CREATE DATABASE that the program's manual asks for.
     database_options: ClassVar[str] = ""
+    # It is compared with PostgreSQL 18, which has that extension.
+    needs_pgvector: ClassVar[bool] = False
 
     def __init__(self, installed: Path, folder: Path, database: Database) -> None:
         self.installed, self.folder, self.database = installed, folder, database

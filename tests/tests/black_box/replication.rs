@@ -25,6 +25,7 @@ mod routing;
 pub(crate) mod saas;
 mod sequences;
 mod timing;
+mod vectors;
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use tests::process::{Process, Signal};
 
 use crate::replication::{await_rows, run};
 
-pub(crate) const FORMATS: [&str; 12] = [
+pub(crate) const FORMATS: [&str; 13] = [
     "format-1",
     "format-2",
     "format-3",
@@ -24,6 +24,7 @@ pub(crate) const FORMATS: [&str; 12] = [
     "format-10",
     "format-11",
     "format-12",
+    "format-13",
 ];
 
 fn fixtures() -> PathBuf {

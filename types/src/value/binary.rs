@@ -283,6 +283,7 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
         Scalar::Bit | Scalar::Varbit => Datum::Text(bits::read_binary(input.all())?),
         Scalar::Tsvector => Datum::Bytea(Document::read(input)?.normalized().to_bytes()?.into()),
         Scalar::Tsquery => Datum::Bytea(Query::read(input)?.to_bytes().into()),
+        Scalar::Vector(kind) => Datum::Bytea(crate::vector::binary::read(kind, input)?.into()),
         Scalar::Hstore => Datum::Bytea(Hstore::read(input)?.to_bytes().into()),
         Scalar::Ltree | Scalar::Lquery | Scalar::Ltxtquery => Datum::Bytea(
             ltree::canonical(versioned_text(input, "ltree version number ")?, ty.scalar)?.into(),
@@ -294,10 +295,8 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
         }
         Scalar::Void => Datum::VOID,
         Scalar::Record | Scalar::Row(_) => {
-            return Err(ValueError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "input of anonymous composite types is not implemented",
-            ));
+            let message = "input of anonymous composite types is not implemented";
+            return Err(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
     })
 }

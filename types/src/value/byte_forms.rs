@@ -18,6 +18,7 @@ use crate::text_search::document::Document;
 use crate::text_search::query::Query;
 use crate::text_search::query_text;
 use crate::value::{multirange, range, range_text, record_text};
+use crate::vector;
 
 /// Appends the text of a value; `false` for a bytea.
 pub(crate) fn write_text(
@@ -57,6 +58,7 @@ pub(crate) fn write_text(
             out.extend(Hstore::from_bytes(bytes).unwrap_or_default().to_string().bytes())
         }
         Scalar::Ltree | Scalar::Lquery | Scalar::Ltxtquery => out.extend_from_slice(bytes),
+        Scalar::Vector(kind) => vector::text::write(kind, bytes, out),
         Scalar::Record | Scalar::Row(_) => record_text::write(bytes, ty, settings, out),
         _ => return false,
     }
@@ -80,6 +82,7 @@ pub(crate) fn write_binary(bytes: &[u8], ty: SqlType, out: &mut Vec<u8>) -> bool
         Scalar::Tid => out.extend(bytes.iter().take(6)),
         // A version, and the text.
         Scalar::Ltree | Scalar::Lquery | Scalar::Ltxtquery => out.extend([1].iter().chain(bytes)),
+        Scalar::Vector(kind) => vector::binary::write(kind, bytes, out),
         Scalar::Record | Scalar::Row(_) => record_text::write_binary(bytes, ty, out),
         _ => return false,
     }
@@ -106,6 +109,7 @@ pub(crate) fn parse(
         Scalar::Snapshot | Scalar::TxidSnapshot => Snapshot::parse(text)?.to_bytes(),
         Scalar::Tsvector => Document::parse(text)?.to_bytes()?,
         Scalar::Tsquery => query_text::parse(text, &mut query_text::verbatim)?.to_bytes(),
+        Scalar::Vector(kind) => vector::text::parse(kind, text)?,
         Scalar::Hstore => Hstore::parse(text)?.to_bytes(),
         Scalar::Ltree | Scalar::Lquery | Scalar::Ltxtquery => {
             ltree::canonical(text, scalar)?.into_bytes()

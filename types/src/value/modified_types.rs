@@ -3,6 +3,7 @@
 
 use common::error::Report;
 use common::sqlstate::SqlState;
+use common::types::vectors::VectorKind;
 use common::types::{Scalar, SqlType};
 
 /// The greatest precision and scale of numeric.
@@ -54,6 +55,16 @@ pub fn bit_string(scalar: Scalar, length: Option<u64>) -> Result<SqlType, Report
                 Err(invalid_modifier(format!("length for type {name} cannot exceed {BITS_MAX}")))
             }
         },
+    }
+}
+
+/// `vector(dimensions)` and its like.
+pub fn vector(kind: VectorKind, dimensions: u64) -> Result<SqlType, Report> {
+    let (name, most) = (kind.name(), kind.dimensions_max());
+    match i32::try_from(dimensions).ok().filter(|_| dimensions <= most as u64) {
+        Some(0) => Err(invalid_modifier(format!("dimensions for type {name} must be at least 1"))),
+        Some(dimensions) => Ok(SqlType::with_typmod(Scalar::Vector(kind), dimensions)),
+        None => Err(invalid_modifier(format!("dimensions for type {name} cannot exceed {most}"))),
     }
 }
 

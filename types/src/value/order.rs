@@ -61,6 +61,9 @@ pub fn compare(
                 lengths,
             )
         }
+        (Datum::Bytea(a), Datum::Bytea(b)) if let Scalar::Vector(kind) = ty.scalar => {
+            Ok(kind.sort_key(a).cmp(&kind.sort_key(b)))
+        }
         _ => Ok(a.sql_cmp(b)),
     }
 }

@@ -32,6 +32,10 @@ pub fn apply_typmod(value: Datum, ty: SqlType, explicit: bool) -> Result<Datum, 
                 TimeTz::from_bytes(&bytes).map(|v| v.rounded(ty.typmod).to_bytes().to_vec().into());
             Ok(Datum::Bytea(value.unwrap_or(bytes)))
         }
+        Datum::Bytea(bytes) if let Scalar::Vector(kind) = ty.scalar => {
+            crate::vector::expect_dimensions(ty.typmod as usize, kind.dimensions(&bytes))?;
+            Ok(Datum::Bytea(bytes))
+        }
         Datum::Text(text) => fit_text(text, ty, explicit).map(Datum::Text),
         Datum::Numeric(number) if ty.scalar == Scalar::Numeric => {
             fit_numeric(number, ty).map(Datum::Numeric)

@@ -52,10 +52,10 @@ pub(crate) struct Batch {
 
 impl Batch {
     /// An index entry gets the prefix of its row's new partition. The deletion of one does not name
-    /// its row, and goes to all.
+    /// its row, and goes to all. So do the links of a vector index's graph.
     fn add(&mut self, span: &Span, key: &Bytes, at: Timestamp, value: Option<Bytes>) -> Result<()> {
         let row_key = if span.is_index {
-            value.as_deref().map(stored_key).transpose()?
+            value.as_deref().map(stored_key).transpose()?.filter(|key| !key.is_empty())
         } else {
             Some(&**key)
         };

@@ -37,7 +37,7 @@ use self::sorted_run::SortedRun;
 use crate::commit::{Job, STAMP};
 use crate::core::{Core, OwnedPartition};
 use crate::error::{Result, WorkerError};
-use crate::index::entries::{Entry, EntryMaker, stored_key, table_key};
+use crate::index::entries::{Entry, EntryMaker, stored_key, table_key, with_pending_columns};
 use crate::locks::writers::{Watch, Writing};
 use crate::locks::{Held, LockKey};
 use crate::read::{after, read};
@@ -120,7 +120,8 @@ impl Core {
                 .wait_for_version(table.storage, state.version(), OLD_WRITERS_LIMIT)
                 .await?;
         }
-        let maker = Arc::new(EntryMaker::with_pending_columns(&state, &table, &index)?);
+        let maker =
+            Arc::new(EntryMaker::new(&with_pending_columns(&state, &table, &index), &index)?);
         let build = Build {
             core: Arc::clone(self),
             maker,

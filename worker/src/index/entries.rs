@@ -1,5 +1,7 @@
 //! From a row to its entry in an index. See [`catalog::objects::IndexScope`] for the forms of keys.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use catalog::objects::{Index, IndexScope, Table};
 use catalog::state::CatalogState;
@@ -47,7 +49,7 @@ pub(crate) struct EntryMaker {
     key: KeySchema,
     local: bool,
     indexed: IndexedValues,
-    /// Of an inverted index: those of its columns that have tokens.
+    /// Of an inverted index: those of its columns that have tokens. A vector index has none.
     searched: Option<Vec<SearchedColumn>>,
     /// The positions of the indexed columns, if an entry has their values and nothing else.
     plain: Option<Vec<usize>>,
@@ -75,30 +77,33 @@ pub(crate) fn local_makers(
         state.creator_of(index.storage).map_or(!is_retired, |creator| Some(creator) == writer)
     };
     let local = state.indexes_of(table).filter(|index| {
-        (index.has_entries() || is_inverted(index)) && index.scope == IndexScope::Local
+        // A write fails if the expression of a vector index does.
+        let computes = index.is_vector() && index.computations().next().is_some();
+        (index.has_entries() || is_inverted(index) || computes) && index.scope == IndexScope::Local
     });
     local
         .filter(|index| is_maintained(index))
-        .map(|index| EntryMaker::with_pending_columns(state, table, index))
+        .map(|index| EntryMaker::new(&with_pending_columns(state, table, index), index))
         .collect()
 }
 
-impl EntryMaker {
-    /// For an index that may read columns which its transaction has added and not yet committed.
-    pub(crate) fn with_pending_columns(
-        state: &CatalogState,
-        table: &Table,
-        index: &Index,
-    ) -> Result<Self> {
-        let pending = state
-            .pending_tables(table.oid)
-            .find(|own| Some(own.transaction) == state.creator_of(index.storage));
-        match pending.and_then(|own| own.columns.as_ref()) {
-            Some(columns) => Self::new(&Table { columns: columns.clone(), ..table.clone() }, index),
-            None => Self::new(table, index),
-        }
+/// The table of an index that may read columns which its transaction has added and not yet
+/// committed.
+pub(crate) fn with_pending_columns<'t>(
+    state: &CatalogState,
+    table: &'t Table,
+    index: &Index,
+) -> Cow<'t, Table> {
+    let pending = state
+        .pending_tables(table.oid)
+        .find(|own| Some(own.transaction) == state.creator_of(index.storage));
+    match pending.and_then(|own| own.columns.as_ref()) {
+        Some(columns) => Cow::Owned(Table { columns: columns.clone(), ..table.clone() }),
+        None => Cow::Borrowed(table),
     }
+}
 
+impl EntryMaker {
     pub(crate) fn new(table: &Table, index: &Index) -> Result<Self> {
         let position = |attnum: i16| usize::try_from(attnum - 1).unwrap_or(0);
         let indexed = IndexedValues::new(table, index)?;
@@ -132,7 +137,9 @@ impl EntryMaker {
             IndexScope::Global { partitioning, .. } => (partitioning.key.clone(), false),
         };
         let missing = table.missing_values();
-        let searched = is_inverted(index).then(|| searched_columns(table, index));
+        let searched = is_inverted(index)
+            .then(|| searched_columns(table, index))
+            .or_else(|| index.is_vector().then(Vec::new));
         let (oid, storage, is_of_mirror) = (index.oid, index.storage, table.is_mirror());
         Ok(Self {
             oid,
@@ -227,6 +234,28 @@ impl EntryMaker {
             Some(field) => field.to_datum(ty)?,
             None => self.missing.get(position).cloned().unwrap_or(Datum::Null),
         })
+    }
+
+    /// The bytes of the value that a vector index has of a row. `Some(None)` for NULL, and `None`
+    /// for a row that a partial index does not have.
+    pub(crate) fn only_value<'r>(&self, row: &'r [u8]) -> Result<Option<Option<Cow<'r, [u8]>>>> {
+        if self.indexed.is_one_column() {
+            let mut reader = RowReader::new(row)?;
+            let last =
+                self.read.iter().try_fold(None, |_, (_, width)| reader.next_bytes(*width))?;
+            if let Some(value) = last {
+                return Ok(Some(value.map(Cow::Borrowed)));
+            }
+        }
+        let values = self.read(row)?;
+        if !self.indexed.covers(&values)? {
+            return Ok(None);
+        }
+        Ok(Some(match self.indexed.originals(&values)?.pop() {
+            Some(Datum::Bytea(vector)) => Some(Cow::Owned(vector.into())),
+            Some(Datum::Text(bits)) => Some(Cow::Owned(bits.into())),
+            _ => None,
+        }))
     }
 
     /// Whether two rows are equal in the columns that their entries are made of.

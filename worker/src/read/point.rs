@@ -38,7 +38,7 @@ const RANGE_BYTES_MAX: usize = 1 << 20;
 const NEWEST_ATTEMPTS: u32 = 3;
 
 /// A read that a prepared transaction can interrupt.
-pub(super) trait Reader: Send + 'static {
+pub(crate) trait Reader: Send + 'static {
     /// Whether it is done on the runtime's thread.
     fn is_short(&self) -> bool;
     /// Reads on to the end, or to a transaction whose outcome it needs.
@@ -148,7 +148,7 @@ impl Core {
         Ok(response)
     }
 
-    pub(super) async fn run<R: Reader>(
+    pub(crate) async fn run<R: Reader>(
         self: &Arc<Self>,
         relation: RelationId,
         at: ReadAt,

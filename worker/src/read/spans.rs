@@ -55,7 +55,10 @@ impl Hits {
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::read`].
-    pub(crate) async fn read_spans(self: &Arc<Self>, request: ReadRequest) -> Result<ReadResponse> {
+    pub(crate) async fn read_spans(
+        self: &Arc<Self>,
+        mut request: ReadRequest,
+    ) -> Result<ReadResponse> {
         let (relation, context) = (request.relation, request.context);
         let mut all: SmallVec<[&Span; 8]> = request.lookups.iter().flatten().collect();
         let (spans, index) = (all.len(), index_of(request.source));
@@ -80,6 +83,9 @@ impl Core {
             );
         }
         drop(all);
+        if let Some(nearest) = request.nearest.take() {
+            return Box::pin(self.read_nearest(request, *nearest)).await;
+        }
         let limited = request
             .limit
             .map_or(usize::MAX, |limit| (limit as usize).saturating_mul(request.lookups.len()));

@@ -91,6 +91,9 @@ pub(crate) async fn plan(
         core.activity.count(core.clock.as_ref(), used, |at| Touched::write(&writes[at]));
     }
     let rows = parts.iter().map(|part| part.writes.len()).sum();
+    if core.graphs.lags(&parts) {
+        Box::pin(core.graphs.throttle(&parts, rows)).await;
+    }
     let repeats = lock_rows(&parts, rows, held, wait).await?;
     let own = participant.map(|participant| participant.id);
     let targets =

@@ -28,6 +28,8 @@ use crate::permissions::statement_checks::of_extension;
 /// The first version of the protocol whose nodes can read extensions and text search objects in the
 /// catalog.
 const FIRST_PROTOCOL: u32 = 5;
+/// The same for the extension `vector`.
+const VECTOR_PROTOCOL: u32 = 15;
 
 pub(crate) async fn execute(
     session: &mut SessionState,
@@ -196,6 +198,9 @@ async fn create(
         return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     of_extension(session, name, true)?;
+    if extension == Extension::Vector {
+        context.state.require_protocol(VECTOR_PROTOCOL, "the extension vector")?;
+    }
     let schema = match options.iter().find(|option| option.0 == "schema") {
         Some((_, schema)) => schema_named(context, &schema.join("."))?,
         None => context.new_name(&Ident::new(name).into(), false)?.0.oid,

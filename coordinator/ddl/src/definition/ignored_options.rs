@@ -14,6 +14,7 @@ use syntax::statement::view::CHECK_OPTION;
 use syntax::table::action::{StorageHint, TableAction};
 
 use crate::definition::partition_policy::can_be_set;
+use crate::definition::vector_index;
 use crate::lookup::columns::column_index;
 use crate::lookup::relations::unsupported_action;
 
@@ -57,6 +58,7 @@ pub(crate) fn is_of_tables(name: &str) -> bool {
 /// bits of each column.
 pub(crate) fn is_of_indexes(name: &str) -> bool {
     OF_INDEXES.contains(&name)
+        || vector_index::is_parameter(name)
         || name == "length"
         || name.strip_prefix("col").is_some_and(|number| number.parse::<u8>().is_ok())
 }
@@ -136,7 +138,7 @@ pub(crate) fn check_index(name: &str, action: &TableAction) -> Result<(), Report
         TableAction::Options(options) => check_parameters(
             options,
             |name| OF_POLICIES.contains(&name) || OF_ENTRIES.contains(&name),
-            |name| OF_INDEXES.contains(&name),
+            |name| OF_INDEXES.contains(&name) || vector_index::is_parameter(name),
         ),
         TableAction::Storage { hint: StorageHint::Tablespace(name), .. } => check_tablespace(name),
         TableAction::Storage { hint: StorageHint::Statistics(target), .. } => {

@@ -7,9 +7,12 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use query::inverted::{POSITIONS_PROTOCOL, is_inverted, key_for};
 
-/// The index as it is built now, if it can be inverted. A worker of an earlier release would not
-/// maintain the entries.
+/// The index as it is built now, if it can be inverted or has graphs. A worker of an earlier
+/// release would not maintain the entries.
 pub(crate) fn with_tokens(state: &CatalogState, table: &Table, index: &Index) -> Option<Index> {
+    if index.is_vector() {
+        return Some(Index { state: IndexState::Building, ..index.clone() });
+    }
     let key = key_for(table, index, state.all_speak(POSITIONS_PROTOCOL))
         .filter(|_| require_protocol(state).is_ok() && !index.calls_routines())?;
     Some(Index { key, is_ordered: false, state: IndexState::Building, ..index.clone() })
@@ -17,7 +20,7 @@ pub(crate) fn with_tokens(state: &CatalogState, table: &Table, index: &Index) ->
 
 /// The warning for a new index that has no entries.
 pub(crate) fn unused_warning(table: &Table, index: &Index) -> Option<Report> {
-    if index.has_entries() || is_inverted(index) {
+    if index.has_entries() || is_inverted(index) || index.is_vector() {
         return None;
     }
     let detail = if index.calls_routines() {

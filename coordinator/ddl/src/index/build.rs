@@ -33,6 +33,7 @@ use txn::transaction::{Committed, Transaction};
 use crate::change::proposal::{
     ATTEMPTS_MAX, propose, propose_now, too_many_attempts, with_next_epochs,
 };
+use crate::index::graphs;
 use crate::index::progress::{self, Progress};
 use crate::index::transactional_build::{self, RowBatches};
 use txn::maintenance::owners;
@@ -135,6 +136,9 @@ async fn own_entries(
         IndexScope::Global { maintenance: Maintenance::Sync, .. } => {
             transactional_build::write_entries(session, &state, &table, &index).await
         }
+        _ if index.is_vector() && index.computations().next().is_none() => {
+            entries(session, version, oid).await
+        }
         _ if is_written => {
             transactional_build::write_again(session, &state, &table, &index).await?;
             // Rewriting goes piece by piece, and misses a duplicate in another piece.
@@ -193,6 +197,15 @@ async fn entries(
         progress::advance(session, progress::BUILDING, 0);
     }
     match &index.scope {
+        IndexScope::Local if index.is_vector() => {
+            // It has no entries, but its expressions must not fail for any row.
+            if index.computations().next().is_some() {
+                for group in owners(&state, [table.storage]) {
+                    _ = session.coordinator.leader(group)?.build_index(version, oid).await?;
+                }
+            }
+            graphs::await_built(session, version, &table, &index).await
+        }
         IndexScope::Local => {
             for group in owners(&state, [table.storage]) {
                 match session.coordinator.leader(group)?.build_index(version, oid).await? {

@@ -28,6 +28,7 @@ use crate::definition::inverted::{unused_warning, with_tokens};
 use crate::definition::partition_key::refuse_unique_index;
 use crate::definition::storage_parameters::{self, written_parameters};
 use crate::definition::table_builder::TableBuilder;
+use crate::definition::vector_index;
 use crate::expression::index_expression;
 use crate::index::build::build;
 use crate::index::partition_indexes;
@@ -292,6 +293,7 @@ fn define(
         is_ordered: false,
     };
     let (index, map) = builder.index(table, draft)?;
+    vector_index::check(table, &index)?;
     Ok((with_tokens(&context.state, table, &index).unwrap_or(index), map))
 }
 
@@ -309,7 +311,8 @@ fn access_method(create: &CreateIndex, context: &DdlContext) -> Result<Option<St
     match name.as_str() {
         "btree" => return Ok(None),
         "hash" | "brin" | "gin" | "gist" | "spgist" => {}
-        "bloom" if context.settings.types.extensions().has(Some(Extension::Bloom)) => {}
+        _ if let extension @ Some(_) = Extension::of_method(&name)
+            && context.settings.types.extensions().has(extension) => {}
         _ => {
             return Err(Report::new(
                 SqlState::UNDEFINED_OBJECT,
@@ -323,7 +326,8 @@ fn access_method(create: &CreateIndex, context: &DdlContext) -> Result<Option<St
     if !create.include.is_empty() && !matches!(name.as_str(), "gist" | "spgist") {
         return refused("included columns");
     }
-    if matches!(name.as_str(), "hash" | "spgist") && create.elements.len() > 1 {
+    if matches!(name.as_str(), "hash" | "spgist" | "hnsw" | "ivfflat") && create.elements.len() > 1
+    {
         return refused("multicolumn indexes");
     }
     if create.elements.iter().any(|c| c.is_descending.is_some()) {

@@ -35,6 +35,7 @@ use crate::change::ids::Ids;
 use crate::change::proposal::propose_now;
 use crate::change::table_locks::locked;
 use crate::definition::index_keys::with_current_keys;
+use crate::definition::vector_index;
 use crate::expression::index_expression::bound_again;
 
 /// What becomes of a table.
@@ -237,7 +238,9 @@ fn retyped(
     index: &Index,
     table: &Table,
 ) -> Result<Index, Report> {
-    with_current_keys(state, settings, table, bound_again(index, &table.columns, settings)?)
+    let index = bound_again(index, &table.columns, settings)?;
+    vector_index::check_column(table, &index)?;
+    with_current_keys(state, settings, table, index)
 }
 
 /// INSERT INTO hidden SELECT … FROM old.

@@ -20,6 +20,7 @@ use crate::change::proposal::{propose_now, redefine};
 use crate::change::table_locks::locked;
 use crate::definition::expiry;
 use crate::definition::ignored_options::{check_table, is_of_indexes, is_of_tables};
+use crate::definition::vector_index;
 use crate::lookup::context::DdlContext;
 use crate::table::repartition::Options;
 
@@ -58,6 +59,7 @@ pub(crate) async fn alter_index(
     let Some(index) = session.state().index(found.oid) else { return Ok(()) };
     let mut index = Index::clone(&index);
     set(&mut index.options, options, is_of_indexes);
+    vector_index::check_parameters(&index)?;
     propose_now(session, &[Change::AlterIndex(index)]).await
 }
 

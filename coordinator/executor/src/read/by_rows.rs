@@ -106,6 +106,7 @@ impl<'a> ByRows<'a> {
                 uses_hash_joins: planning.hash_joins,
                 reorders_joins: planning.joins().reorders,
                 executor: planning.executor,
+                vectors: planning.vectors,
             };
             (
                 Arc::clone(bound.schema()),

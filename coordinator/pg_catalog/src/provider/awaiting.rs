@@ -75,6 +75,7 @@ async fn if_empty(statement: &StatementContext, table: &Table) -> Option<Oid> {
         rows_max: 1,
         bytes_max: 1,
         rows_of: None,
+        nearest: None,
     };
     let leader = statement.directory.leader(only.group).ok()?;
     let ReadResponse::Found(hits) = leader.read(request).await.ok()? else { return None };

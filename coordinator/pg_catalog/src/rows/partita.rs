@@ -10,6 +10,7 @@ mod plans;
 mod replicas;
 mod tenants;
 mod timeline;
+mod vector_indexes;
 
 use common::datum::Datum;
 use common::ids::{GroupId, WorkerId};
@@ -40,6 +41,7 @@ pub(crate) fn source(name: &str) -> RowSource {
         "load_history" => RowSource::Asked(timeline::load_history),
         "backup_holds" => RowSource::Computed(cluster::backup_holds),
         "incremental_views" => RowSource::Asked(incremental::incremental_views),
+        "vector_indexes" => RowSource::Asked(vector_indexes::vector_indexes),
         "subscriptions" => RowSource::Asked(subscriptions),
         _ => RowSource::Empty,
     }

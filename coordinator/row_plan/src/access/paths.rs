@@ -9,9 +9,10 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, SortExpr};
 
 use crate::access::estimate::{Estimator, ReadId, points};
+use crate::access::nearest::NearestIndex;
 use crate::access::searches::search_terms;
 use crate::access::shares::Shares;
-use crate::access::structures::{Structure, implication, structures};
+use crate::access::structures::{Structure, implication, structures, vector_structures};
 use crate::access::terms::{Subjects, Term, Test};
 use crate::access::{ctids, sort_keys};
 use crate::cost;
@@ -29,6 +30,8 @@ pub(crate) struct Requirements<'a> {
     pub(crate) order: &'a [SortExpr],
     /// About so many of the first rows will do.
     pub(crate) rows: Option<f64>,
+    /// A vector index may give the order, and miss rows: the limit above has an exact plan too.
+    pub(crate) may_miss: bool,
 }
 
 impl Requirements<'_> {
@@ -40,7 +43,8 @@ impl Requirements<'_> {
     /// What an operator asks of its input, if the input's `order` gives it `met` keys of the wanted
     /// one. With none, all its rows will be sorted.
     pub(crate) fn through(self, order: &[SortExpr], met: usize) -> Requirements<'_> {
-        Requirements { order, rows: self.rows.filter(|_| met > 0 || self.order.is_empty()) }
+        let rows = self.rows.filter(|_| met > 0 || self.order.is_empty());
+        Requirements { order, rows, may_miss: self.may_miss }
     }
 
     pub(crate) fn times(self, factor: f64) -> Self {
@@ -114,6 +118,8 @@ pub(crate) struct Access<'t> {
     pub(crate) cost: f64,
     /// The rows that an earlier execution has read, if they were far more than estimated.
     pub(crate) observed: f64,
+    /// The index that orders its rows by their distance from a value.
+    pub(crate) nearest: Option<(&'t NearestIndex, &'t Expr)>,
 }
 
 impl<'t> Access<'t> {
@@ -168,6 +174,7 @@ impl AccessPath<'_> {
 pub(crate) struct TablePaths<'a> {
     subjects: Subjects<'a>,
     structures: Vec<Arc<Structure>>,
+    vectors: Vec<(Arc<Structure>, NearestIndex)>,
     conditions: &'a [&'a Expr],
     /// Terms that hold.
     terms: Vec<Term>,
@@ -220,7 +227,10 @@ impl<'a> TablePaths<'a> {
         let all = terms.iter().chain(choices.iter().flatten().flatten());
         structures.extend(ctids::structure(item, &structures, all));
         let shares = Shares::new(item, conditions, symbols, estimator);
-        Ok(Self { subjects, structures, conditions, terms, choices, estimator, shares })
+        let mut vectors =
+            vector_structures(item, &structures[0], estimator.catalog, estimator.props);
+        vectors.retain(|(_, by)| uses_indexes && estimator.is_usable(&item.table, &by.index));
+        Ok(Self { subjects, structures, vectors, conditions, terms, choices, estimator, shares })
     }
 
     /// The table's own key.
@@ -323,6 +333,40 @@ impl<'a> TablePaths<'a> {
         accesses
     }
 
+    /// The accesses in the order of a vector index. One with no more lists than `probes` is left
+    /// out, because such a search is exact in pgvector.
+    pub(crate) fn nearest_accesses<'t>(
+        &'t self,
+        available: &SlotSet,
+        wanted: Requirements<'t>,
+        probes: usize,
+    ) -> impl Iterator<Item = Access<'t>> {
+        let key = wanted.order.first().filter(|_| wanted.may_miss && wanted.rows.is_some());
+        self.vectors.iter().filter_map(move |(structure, by)| {
+            let target = by.target(key?).filter(|target| {
+                self.subjects.symbols.needs(target).is_subset(available)
+                    && by.graphs.lists.is_none_or(|lists| probes < lists)
+            })?;
+            let terms = usable(&self.terms, available);
+            let path = AccessPath { setup: cost::SEEK, ..self.path(structure, &terms, &[])? };
+            // The search also passes the other rows of the partitions that it reads.
+            let map = self.estimator.catalog.partition_map(structure.partitioned_by)?;
+            let is_routed = Some(path.alternatives[0].equal.len()) >= structure.routing;
+            let passed = self.rows(structure, &bounds(structure, &[]))
+                / if is_routed { map.partitions.len() as f64 } else { 1.0 };
+            let sorted = if wanted.order.len() == 1 { Sorted::Wholly } else { Sorted::Partly };
+            let access = Access {
+                order: Order { sorted, keys: 1, ..Order::default() },
+                stops_early: true,
+                cost: path.setup + passed.max(path.rows) * cost::NEAREST_ROW,
+                observed: 0.0,
+                nearest: Some((by, target)),
+                ..self.access(path, &terms, wanted)
+            };
+            (!access.is_unique).then_some(access)
+        })
+    }
+
     /// The best ranges of a structure: those of the terms, or of the alternatives of an OR.
     fn path<'t>(
         &'t self,
@@ -422,6 +466,7 @@ impl<'a> TablePaths<'a> {
             rows: path.rows,
             cost: path.cost(),
             observed: self.estimator.observed_rows(self.read_id(path.structure)),
+            nearest: None,
             paths: vec![path],
         }
     }
@@ -446,6 +491,7 @@ impl<'a> TablePaths<'a> {
             stops_early: false,
             is_unique: false,
             observed: 0.0,
+            nearest: None,
             rows,
             cost,
         })

@@ -17,8 +17,10 @@ use partition::key::KeySchema;
 use query::errors::raise;
 use query::inverted::{SearchedColumn, is_inverted, searched_columns};
 use query::stored_expression;
+use query::vector_index::VectorIndex;
 use schema::sync_index::bind_computation;
 
+use crate::access::nearest::NearestIndex;
 use crate::access::sort_keys::Collated;
 use crate::access::terms::{Term, Test};
 use crate::expression::folded;
@@ -101,6 +103,26 @@ pub(crate) fn structures(
         all.push(Arc::new(structure));
     }
     Ok(all)
+}
+
+/// The table's vector indexes. Each orders the rows of some ranges of the table's `own` key, so its
+/// structure is that one with the index's predicate.
+pub(crate) fn vector_structures(
+    item: &TableItem,
+    own: &Structure,
+    catalog: &CatalogState,
+    props: &ExecutionProps,
+) -> Vec<(Arc<Structure>, NearestIndex)> {
+    let described = |index: &Arc<Index>| {
+        let graphs =
+            VectorIndex::of(&item.table, index).filter(|_| index.state == IndexState::Ready)?;
+        let Structure { mut subjects, predicate, .. } =
+            of_index(index, item, catalog, props).ok()?;
+        let (subject, ty) = (subjects.pop()??, index.columns[0].ty(&item.table).without_typmod());
+        let nearest = NearestIndex { index: Arc::clone(index), graphs, subject, ty };
+        Some((Arc::new(Structure { predicate, ..own.clone() }), nearest))
+    };
+    catalog.indexes_of(&item.table).filter_map(described).collect()
 }
 
 /// An index with its own columns.

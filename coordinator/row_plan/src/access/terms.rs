@@ -219,7 +219,7 @@ impl Subject {
     fn compares_as_key(&self) -> bool {
         let has_own_order = matches!(
             self.ty.scalar,
-            Scalar::Json | Scalar::Jsonb | Scalar::Interval | Scalar::Array(_)
+            Scalar::Json | Scalar::Jsonb | Scalar::Interval | Scalar::Array(_) | Scalar::Vector(_)
         );
         !self.ty.is_array
             && !has_own_order

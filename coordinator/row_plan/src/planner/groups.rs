@@ -99,7 +99,7 @@ impl Planner<'_> {
             (below, _) => Requirements { rows: None, ..below },
         };
         let (outer, is_single) = (line.available.clone(), line.is_single);
-        let presorted = self.relation(input, line, below)?;
+        let presorted = self.relation(input, line, Requirements { may_miss: false, ..below })?;
         self.compute(line, keys)?;
         self.sort(line, &order, presorted)?;
         let calls: Vec<Call> =

@@ -7,8 +7,7 @@ use super::{PipelineBuilder, Planner};
 use crate::access::paths::Requirements;
 use crate::cost;
 use crate::relation::{Relation, Usage};
-use crate::steps::may_probe;
-use crate::steps::{Limit, Seeding, Step};
+use crate::steps::{Limit, Seeding, Step, may_miss, may_probe};
 
 impl Planner<'_> {
     pub(super) fn limit(
@@ -21,20 +20,26 @@ impl Planner<'_> {
         let [skipped, fetched] = counts.map(|count| self.estimator.count(count.as_ref()?));
         let rows = fetched.into_iter().chain(wanted.through(&[], 0).rows).reduce(f64::min);
         let (skipped, is_single) = (skipped.unwrap_or(0.0), line.is_single);
+        let all = Requirements { rows: rows.map(|rows| rows + skipped), ..Default::default() };
+        let is_volatile = Usage::of_relation(self.symbols, input).is_volatile;
+        let (mut other, mut exact) = (line.within(), None);
+        // Its input may run twice, so that must have no effects.
         self.relation(
             input,
             line,
-            Requirements { order: &[], rows: rows.map(|rows| rows + skipped) },
+            Requirements { may_miss: fetched.is_some() && !is_volatile, ..all },
         )?;
+        if may_miss(&line.stages) {
+            self.relation(input, &mut other, all)?;
+            // The steps after it may use only what both plans compute.
+            line.available.retain(|slot| other.available.contains(slot));
+            exact = Some(other.stages);
+        }
         let [skip, fetch] = counts.map(|count| count.as_ref().map(|count| self.value(line, count)));
         let seeding = match line.stops_early {
+            _ if exact.is_some() => Seeding::OneByOne,
             false => Seeding::Together,
-            true if !is_single
-                && may_probe(&line.stages)
-                && !Usage::of_relation(self.symbols, input).is_volatile =>
-            {
-                Seeding::Probing
-            }
+            true if !is_single && may_probe(&line.stages) && !is_volatile => Seeding::Probing,
             true => Seeding::OneByOne,
         };
         let (skip, fetch, body) =
@@ -42,7 +47,7 @@ impl Planner<'_> {
         line.estimate.rows = (line.estimate.rows - skipped).max(line.estimate.rows.min(1.0));
         self.push_limit(
             line,
-            Limit { body, skip, fetch, condition: None, expected: None, seeding },
+            Limit { body, exact, skip, fetch, condition: None, expected: None, seeding },
             rows,
         );
         Ok(())
@@ -56,10 +61,11 @@ impl Planner<'_> {
         wanted: Requirements<'_>,
     ) -> Result<usize> {
         let rows = self.estimator.count(count);
-        self.relation(input, line, Requirements { order: &[], rows })?;
+        self.relation(input, line, Requirements { rows, ..Default::default() })?;
         let limit = Limit {
             condition: Some(self.condition(line, condition)?),
             body: std::mem::take(&mut line.stages),
+            exact: None,
             skip: None,
             fetch: None,
             expected: rows.map(|rows| (rows as usize).saturating_add(2)),

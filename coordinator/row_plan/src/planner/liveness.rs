@@ -86,7 +86,9 @@ fn step(step: &mut Step, live: &mut SlotSet, options: &Options) -> bool {
         Step::Unnest { lists, .. } => replace(live, lists),
         Step::Limit(limit) => {
             add(live, &limit.condition);
+            let exact = limit.exact.as_mut().map(|exact| prune(exact, live.clone(), options));
             *live = prune(&mut limit.body, std::mem::take(live), options);
+            live.extend(exact.into_iter().flatten());
         }
         Step::Append(append) => self::append(append, live, options),
         Step::Recursion(recursion) => {
@@ -154,6 +156,7 @@ fn read(read: &mut Read, live: &mut SlotSet, options: &Options) {
     read.gives = live.range(read.item.slots()).copied().collect();
     remove(live, &read.gives);
     add_operands(live, read.paths.iter().flat_map(|path| &path.operands));
+    add_operands(live, read.nearest.iter().map(|nearest| &nearest.target));
     read.covered = covered(read).filter(|_| options.uses_entries);
     read.scan.take_if(|_| read.covered.is_some());
 }

@@ -6,13 +6,20 @@ use datafusion::error::Result;
 use datafusion::logical_expr::Expr;
 
 use super::{PipelineBuilder, Planner};
+use crate::access::nearest::NearestIndex;
 use crate::access::paths::{Access, AccessPath, Bounds, TablePaths};
 use crate::access::probes::{Equality, Probes};
 use crate::access::terms::Term;
 use crate::cost;
 use crate::operand::Operand;
 use crate::relation::{SystemItem, TableItem};
-use crate::steps::{Path, Read, Step, SystemRead};
+use crate::steps::{NearestRead, Path, Read, Step, SystemRead};
+
+/// The width of an `ivfflat` search: this, and so much more for each probe.
+const IVFFLAT_WIDTH: usize = 32;
+const WIDTH_PER_PROBE: usize = 8;
+/// Ranking one in so many rows of a table costs about as much as its exact search.
+const RANKED_PART: f64 = 32.0;
 
 impl Planner<'_> {
     /// `share` of the access's rows are expected to be read.
@@ -36,6 +43,7 @@ impl Planner<'_> {
             .collect();
         used.sort_unstable();
         used.dedup();
+        let nearest = access.nearest.map(|it| self.nearest(line, it, table)).transpose()?;
         let stops_early = access.stops_early && !access.is_unique;
         let scan = (access.exact.is_empty() && access.order.columns == 0).then(|| Path {
             structure: Arc::clone(table.own_structure()),
@@ -63,10 +71,31 @@ impl Planner<'_> {
             conditions: used.into_iter().map(|at| conditions[at].clone()).collect(),
             gives: Vec::new(),
             covered: None,
+            nearest,
         };
         self.push_source(line, Step::Read(Box::new(read)), rows, item.slots());
         line.is_single = is_single;
         Ok(())
+    }
+
+    fn nearest(
+        &mut self,
+        line: &mut PipelineBuilder,
+        (by, target): (&NearestIndex, &Expr),
+        table: &TablePaths<'_>,
+    ) -> Result<NearestRead> {
+        self.searches += 1;
+        let settings = self.options.vectors;
+        Ok(NearestRead {
+            by: by.clone(),
+            target: Operand::new(target, by.ty, |value| self.value(line, value))?,
+            width: match by.graphs.lists {
+                Some(_) => IVFFLAT_WIDTH + WIDTH_PER_PROBE * settings.probes,
+                None => settings.ef_search,
+            },
+            budget: (table.table_rows() / RANKED_PART) as usize,
+            rows_max: settings.max_scan_tuples,
+        })
     }
 
     pub(super) fn system_read(

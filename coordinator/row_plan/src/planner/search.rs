@@ -262,8 +262,13 @@ impl<'t> Search<'t> {
         let is_large = accesses.iter().any(|access| {
             access.cost > cost::BATCH_SETUP && !(is_repeated && access.is_correlated())
         });
+        if is_first && !accesses.iter().any(|access| access.is_unique) {
+            let probes = self.options.vectors.probes;
+            accesses.extend(paths.nearest_accesses(&sequence.available, self.wanted, probes));
+        }
         let of_access = |access: Access<'t>| {
             let is_hashed = is_repeated
+                && access.nearest.is_none()
                 && !access.is_correlated()
                 && !access.is_unique
                 && (has_keys || !access.stops_early && access.rows > HASHED_ROWS_MIN);

@@ -15,6 +15,7 @@ use super::batches::BatchReading;
 use super::evaluate::Computing;
 use super::frame::{Frame, Held, Rows};
 use super::limit::Limiting;
+use super::nearest::Searching;
 use super::product::Product;
 use super::read::Reading;
 use super::sort::Sorting;
@@ -58,6 +59,7 @@ struct StageState {
 /// What a step keeps between two frames.
 enum Work {
     Read(Box<Reading>),
+    Search(Box<Searching>),
     Batch(Box<BatchReading>),
     Given(Box<GivenReading>),
     Compute(Box<Computing>),
@@ -91,6 +93,7 @@ impl StageState {
     fn has_rows_left(&self) -> bool {
         let is_done = |work: &Work| match work {
             Work::Read(state) => state.is_done(),
+            Work::Search(state) => state.is_done(),
             Work::Batch(state) => state.is_done(),
             Work::Given(state) => state.is_done(),
             Work::Compute(state) => state.is_done(),
@@ -255,6 +258,9 @@ impl Run<'_> {
             (Step::Read(read), Work::Read(state)) => {
                 Made::Product(self.read((stage, read), state, seeds, demand).await?)
             }
+            (Step::Read(read), Work::Search(state)) => {
+                Made::Product(Box::pin(self.search(stage, read, state, seeds)).await?)
+            }
             (Step::Batch(read), Work::Batch(state)) => {
                 Made::Product(Box::pin(self.batch_read(stage, read, state, seeds)).await?)
             }
@@ -304,6 +310,9 @@ impl Run<'_> {
     ) -> Result<Option<Made>, Stop> {
         let rows = Rows { frame: &frame, seeds };
         *work = Some(match &stage.step {
+            Step::Read(read) if let Some(nearest) = &read.nearest => {
+                Work::Search(Box::new(Searching::new(frame, (read, nearest), demand, is_last)))
+            }
             Step::Read(read) => Work::Read(Box::new(Reading::new(frame, read, demand, is_last))),
             Step::Batch(_) => Work::Batch(Box::new(BatchReading::new(frame))),
             Step::Compute(values)

@@ -72,8 +72,7 @@ pub(super) struct ReadOptions {
 impl ReadOptions {
     fn request(self, context: ReadContext, lookups: Vec<Vec<Span>>) -> ReadRequest {
         let Self { relation, source, order, limit, rows_max, rows_of } = self;
-        let bytes_max =
-            position(if rows_max == 1 { usize::MAX } else { BATCHES_MAX * batch_bytes() });
+        let bytes_max = position(answer_bytes_max(rows_max));
         ReadRequest {
             context,
             relation,
@@ -84,8 +83,13 @@ impl ReadOptions {
             rows_max: position(rows_max),
             bytes_max,
             rows_of,
+            nearest: None,
         }
     }
+}
+
+pub(super) fn answer_bytes_max(rows_max: usize) -> usize {
+    if rows_max == 1 { usize::MAX } else { BATCHES_MAX * batch_bytes() }
 }
 
 fn only_group(lookups: &[Lookup]) -> Option<GroupId> {
@@ -93,7 +97,7 @@ fn only_group(lookups: &[Lookup]) -> Option<GroupId> {
     groups.next().filter(|first| groups.all(|group| group == *first))
 }
 
-fn hits_of(answer: Result<ReadResponse, Report>) -> Result<Vec<Vec<Hit>>, Stop> {
+pub(super) fn hits_of(answer: Result<ReadResponse, Report>) -> Result<Vec<Vec<Hit>>, Stop> {
     match answer {
         Ok(ReadResponse::Found(hits)) => Ok(hits),
         Ok(ReadResponse::TooLarge) => Err(Stop::TooLarge),
@@ -320,7 +324,7 @@ impl Run<'_> {
     }
 
     /// Without a snapshot, only what one call reads belongs together.
-    fn begin_calls(&mut self, count: usize) -> Result<(), Stop> {
+    pub(super) fn begin_calls(&mut self, count: usize) -> Result<(), Stop> {
         let count = count + usize::from(self.shared.has_called);
         self.shared.has_called = count > 0;
         if count > 1

@@ -137,10 +137,18 @@ impl Run<'_> {
             if let Some(end) = probed.filter(|_| !state.is_wide) {
                 return Box::pin(self.probe(limit, state, seeds, end)).await;
             }
+            if limit.exact.is_some()
+                && state.body.is_none()
+                && let Some(frame) = Box::pin(self.approximate(limit, state, seeds)).await?
+            {
+                frames.push(frame);
+                break;
+            }
+            let body = limit.exact.as_ref().unwrap_or(&limit.body);
             let together = if limit.seeding == Seeding::Together { seeds.len() } else { 1 };
             let (first, mut cursor) =
                 state.body.take().unwrap_or_else(|| state.begin(seeds, together));
-            let Some(frame) = self.pull(&limit.body, &mut cursor).await? else { continue };
+            let Some(frame) = self.pull(body, &mut cursor).await? else { continue };
             let rows = Rows { frame: &frame, seeds: &cursor.seeds };
             let holding = limit
                 .condition
@@ -150,7 +158,7 @@ impl Run<'_> {
             let mut frame = state.within(frame, holding)?;
             let is_full = state.counter.seed + 1 == position(cursor.seeds.len())
                 && state.counter.rows >= state.end.unwrap_or(usize::MAX);
-            state.body = (!is_full && !cursor.is_done(&limit.body)).then_some((first, cursor));
+            state.body = (!is_full && !cursor.is_done(body)).then_some((first, cursor));
             if seeds.len() == 1 {
                 return Ok(frame);
             }
@@ -163,6 +171,35 @@ impl Run<'_> {
             }
         }
         Frame::concat(frames)
+    }
+
+    /// All rows for the next seed from a body that may miss some; `None` if they are too few, or
+    /// too wide to be held back.
+    async fn approximate(
+        &mut self,
+        limit: &Limit,
+        state: &mut Limiting,
+        seeds: &Frame,
+    ) -> Result<Option<Frame>, Stop> {
+        let Some(end) = state.end else { return Ok(None) };
+        let ((seed, mut cursor), mut parts, mut bytes) = (state.begin(seeds, 1), Vec::new(), 0);
+        while state.counter.rows < end {
+            match self.pull(&limit.body, &mut cursor).await {
+                Ok(None) => break,
+                Ok(Some(frame)) if bytes <= GROWTH * batch_bytes() => {
+                    bytes += frame.bytes();
+                    parts.push(state.within(frame, None)?);
+                }
+                Ok(Some(_)) | Err(Stop::Exhausted) => {
+                    state.waiting.start = seed as usize;
+                    return Ok(None);
+                }
+                Err(other) => return Err(other),
+            }
+        }
+        let mut frame = Frame::concat(parts)?;
+        frame.origins.fill(seed);
+        Ok(Some(frame))
     }
 
     /// All rows for the next seeds; none if they prove too wide.

@@ -1,4 +1,5 @@
-//! The settings that choose among plans. None of them changes an answer.
+//! The settings that choose among plans. None of them changes an answer, unless that comes from a
+//! vector index.
 
 use query::context::JoinSettings;
 
@@ -13,6 +14,14 @@ pub enum Executor {
     Batch,
 }
 
+/// How far vector indexes are searched.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct VectorSearch {
+    pub ef_search: usize,
+    pub max_scan_tuples: usize,
+    pub probes: usize,
+}
+
 /// See the module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Planning {
@@ -20,6 +29,7 @@ pub struct Planning {
     pub index_scans: bool,
     pub index_only_scans: bool,
     pub hash_joins: bool,
+    pub vectors: VectorSearch,
     reorders_joins: bool,
     large_rows: u64,
 }
@@ -30,6 +40,7 @@ impl Planning {
         index_scans: true,
         index_only_scans: true,
         hash_joins: true,
+        vectors: VectorSearch { ef_search: 40, max_scan_tuples: 20_000, probes: 1 },
         reorders_joins: true,
         large_rows: 20_000,
     };
@@ -52,6 +63,11 @@ impl Planning {
             ("enable_indexscan", _) => self.index_scans = value == "on",
             ("enable_indexonlyscan", _) => self.index_only_scans = value == "on",
             ("enable_hashjoin", _) => self.hash_joins = value == "on",
+            ("hnsw.ef_search", _) => self.vectors.ef_search = value.parse().unwrap_or(1),
+            ("hnsw.max_scan_tuples", _) => {
+                self.vectors.max_scan_tuples = value.parse().unwrap_or(1)
+            }
+            ("ivfflat.probes", _) => self.vectors.probes = value.parse().unwrap_or(1),
             ("join_collapse_limit", _) => self.reorders_joins = value != "1",
             ("partita.large_join_rows", _) => {
                 self.large_rows = value.parse().unwrap_or(Self::DEFAULT.large_rows)

@@ -271,6 +271,13 @@ fn format_type(args: &Args<'_>) -> Result<Datum, ValueError> {
     match args.catalog() {
         Some(_) => match ask_catalog(args)? {
             Datum::Null => text("???"),
+            Datum::Text(name)
+                if let Some(dimensions @ 0..) = modifier
+                    && SqlType::from_oid(Oid(oid)).is_some() =>
+            {
+                let (element, array) = name.split_at(name.trim_end_matches("[]").len());
+                text(format!("{element}({dimensions}){array}"))
+            }
             name => Ok(name),
         },
         None => text("???"),

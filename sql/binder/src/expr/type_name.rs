@@ -10,7 +10,7 @@ use common::user_types::UserType;
 use common::user_types::extensions::Extension;
 use functions::context::SessionSettings;
 use syntax::ast::{ObjectName, TypeName};
-use syntax::built_in_types::{built_in, no_modifier, scalar_named, unknown};
+use syntax::built_in_types::{built_in, modified, no_modifier, scalar_named, unknown};
 
 use crate::error::Result;
 
@@ -61,6 +61,9 @@ pub fn named_type(name: &TypeName, settings: &SessionSettings) -> Result<NamedTy
         .map(defined)
         .or_else(|| other().map(|ty| Ok(ty.into())))
     {
+        Some(Ok(NamedType { ty, domain: None, .. })) if let Scalar::Vector(kind) = ty.scalar => {
+            SqlType { is_array: ty.is_array, ..modified(ty.scalar, kind.name(), name)? }.into()
+        }
         Some(_) if !name.modifiers.is_empty() => return Err(no_modifier(&parts.join(".")).into()),
         Some(named) => named?,
         None => built_in(name)?.into(),

@@ -1,5 +1,5 @@
-//! Each recipe of docs/recipes.md, exactly as written, has the property for which its system is
-//! known.
+//! Each recipe of docs/placement/recipes.md, exactly as written, has the property for which its
+//! system is known.
 
 use tests::client::Client;
 use tests::nodes::{Nodes, Role};
@@ -11,7 +11,7 @@ use super::{await_rows, directory, refusal, run};
 fn prepared(nodes: Nodes) -> Nodes {
     let (nodes, page) = (
         nodes.grown_to(3),
-        std::fs::read_to_string(workspace_directory().join("docs/recipes.md")).unwrap(),
+        std::fs::read_to_string(workspace_directory().join("docs/placement/recipes.md")).unwrap(),
     );
     let blocks: Vec<&str> =
         page.split("```sql\n").skip(1).map(|block| block.split_once("```").unwrap().0).collect();

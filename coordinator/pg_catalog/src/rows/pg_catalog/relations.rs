@@ -37,6 +37,8 @@ const ACCESS_METHODS: &[(Oid, &str, u32, &str)] = &[
     (Oid(4000), "spgist", 334, "i"),
     (Oid(3580), "brin", 335, "i"),
     (Oid(9899), "bloom", 0, "i"),
+    (Oid(9897), "hnsw", 0, "i"),
+    (Oid(9898), "ivfflat", 0, "i"),
 ];
 
 /// The oid of an access method of indexes.
@@ -465,7 +467,7 @@ pub(crate) fn pg_indexes(reading: &Reading<'_>) -> Vec<Row> {
 
 pub(crate) fn pg_am(reading: &Reading<'_>) -> Vec<Row> {
     let is_there =
-        |name: &str| reading.system.settings.types.extensions().has(Extension::named(name));
+        |name: &str| reading.system.settings.types.extensions().has(Extension::of_method(name));
     ACCESS_METHODS
         .iter()
         .filter(|method| is_there(method.1))

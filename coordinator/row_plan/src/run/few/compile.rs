@@ -271,6 +271,7 @@ impl Compiler<'_> {
         for (at, stage) in stages.iter().enumerate() {
             let mut own = Compiled::default();
             match &stage.step {
+                Step::Read(read) if read.nearest.is_some() => return None,
                 Step::Read(read) => {
                     let is_bounded = is_probed
                         || !read.stops_early
