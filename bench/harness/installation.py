@@ -26,6 +26,13 @@ def postgres_program(name: str) -> Path:
     return POSTGRES_BIN / name
 
 
+def newer_postgres(name: str) -> Path:
+    """A program of PostgreSQL 18 with pgvector."""
+    cache = Path("/var/cache/partita") if os.geteuid() == 0 else CACHE.parent
+    require(cache / "postgresql-18/bin" / name, "run `tests/install full`")
+    return cache / "postgresql-18/bin" / name
+
+
 def python_programs(*requirements: str) -> Path:
     """The `bin` folder of a virtual environment with these packages."""
     environment = CACHE / "venv"

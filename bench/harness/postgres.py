@@ -1,10 +1,10 @@
-"""Starts PostgreSQL 15."""
+"""Starts PostgreSQL, by default 15."""
 
 import contextlib
 import os
 import shutil
 import signal
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from harness.installation import postgres_program
@@ -25,9 +25,9 @@ AS_OWNER = "setpriv --reuid=postgres --regid=postgres --clear-groups".split() if
 class Postgres(Server):
     """A primary and its standbys."""
 
-    def __init__(self, stack: contextlib.ExitStack) -> None:
+    def __init__(self, stack: contextlib.ExitStack, program: Callable[[str], Path]) -> None:
         super().__init__("PostgreSQL")
-        self._stack = stack
+        self._stack, self._program = stack, program
         self._postmasters: list[tuple[int, int]] = []
 
     def pids(self) -> list[int]:
@@ -38,7 +38,7 @@ class Postgres(Server):
 
     def add(self, data: Path, settings: Sequence[str] = ()) -> None:
         port = free_port()
-        command = [*AS_OWNER, str(postgres_program("postgres")), "-D", str(data), *SETTINGS]
+        command = [*AS_OWNER, str(self._program("postgres")), "-D", str(data), *SETTINGS]
         command += settings
         process = self._stack.enter_context(background(*command, "-p", port, stop=signal.SIGQUIT))
         wait_until(
@@ -50,19 +50,23 @@ class Postgres(Server):
 
 
 @contextlib.contextmanager
-def start(standbys: int = 0, settings: Sequence[str] = ()) -> Iterator[Postgres]:
+def start(
+    standbys: int = 0,
+    settings: Sequence[str] = (),
+    program: Callable[[str], Path] = postgres_program,
+) -> Iterator[Postgres]:
     """With standbys, each commit waits until one of them has it on disk."""
     with temporary_folder() as folder, contextlib.ExitStack() as stack:
         if IS_ROOT:
             shutil.chown(folder, "postgres")
-        server = Postgres(stack)
+        server = Postgres(stack, program)
         options = "-A trust -U postgres --locale=C.UTF-8 --encoding=UTF8 --no-sync".split()
-        run(*AS_OWNER, postgres_program("initdb"), "-D", folder / "primary", *options)
+        run(*AS_OWNER, program("initdb"), "-D", folder / "primary", *options)
         server.add(folder / "primary", settings)
         for number in range(standbys):
             data = folder / f"standby{number}"
             options = f"-p {server.port} -R --checkpoint=fast -C -S {data.name}".split()
-            run(*AS_OWNER, postgres_program("pg_basebackup"), "-D", data, *options)
+            run(*AS_OWNER, program("pg_basebackup"), "-D", data, *options)
             server.add(data)
         if standbys:
             server.sql(

@@ -17,7 +17,6 @@ from parts import (
     restart,
     scaling,
     schema,
-    secondary_index,
     steady,
     streams,
     subscriber,
@@ -25,6 +24,7 @@ from parts import (
     tpch,
     transactions,
 )
+from parts.indexes import secondary_index, vectors
 from parts.placement import layout, regions
 
 PARTS = [
@@ -37,6 +37,7 @@ PARTS = [
     plans.PLANS,
     plans.ROWS_READ,
     secondary_index.INDEXES,
+    vectors.VECTORS,
     schema.CATALOG,
     front_end.FRONT_END,
     bulk.BULK,

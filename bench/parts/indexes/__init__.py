@@ -1,0 +1,1 @@
+"""Parts on indexes: ordered and inverted ones, and those of vectors."""
