@@ -1,5 +1,7 @@
 //! Floats as whole numbers in the same order: the two zeros are one, and NaN is the greatest.
 
+pub mod vectors;
+
 /// The number that stands for a float.
 pub fn ordered_bits(value: f64) -> u64 {
     let value = if value.is_nan() { f64::NAN } else { value + 0.0 };

@@ -14,7 +14,7 @@
 //! | point, lseg, box, path, polygon, line, circle; pg_snapshot | Binary | the wire form; without an order |
 //! | tsvector, tsquery, hstore | Binary | the wire form |
 //! | ltree, lquery, ltxtquery | Binary | canonical text |
-//! | vector, halfvec, sparsevec | Binary | see [`vectors`] |
+//! | vector, halfvec, sparsevec | Binary | see [`crate::floats::vectors`] |
 //! | citext | Utf8 | compared in lower case |
 //! | money | Int64 | hundredths |
 //! | bit, varbit | Utf8 | of 0 and 1 |
@@ -30,18 +30,16 @@
 //! Arrow types do not distinguish text from json: code that needs the SQL type keeps it beside the
 //! batch.
 
-pub mod vectors;
-
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use serde::{Deserialize, Serialize};
 
-use self::vectors::VectorKind;
 use crate::collations::Collation;
 use crate::composites::RowType;
 use crate::enums::EnumType;
+use crate::floats::vectors::VectorKind;
 use crate::ids::Oid;
 use crate::interned::Interned;
 use crate::ranges::RangeKind;

@@ -1,11 +1,11 @@
-//! The values of `vector`, `halfvec` and `sparsevec` ([`common::types::vectors`]): their limits,
+//! The values of `vector`, `halfvec` and `sparsevec` ([`common::floats::vectors`]): their limits,
 //! and their text and binary forms. Errors are those of pgvector 0.8.
 
 pub(crate) mod binary;
 pub(crate) mod text;
 
+use common::floats::vectors::{ELEMENTS_MAX, VectorKind};
 use common::sqlstate::SqlState;
-use common::types::vectors::{ELEMENTS_MAX, VectorKind};
 
 use crate::error::ValueError;
 use crate::numeric::output::format_float4;

@@ -1,7 +1,7 @@
 //! The distances that SQL computes.
 
+use common::floats::vectors::VectorKind;
 use common::types::Scalar;
-use common::types::vectors::VectorKind;
 use pulp::Arch;
 
 use crate::kernels::{Term, bit_counts, products, sum};

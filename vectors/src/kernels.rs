@@ -3,7 +3,7 @@
 //! Each is compiled for AVX-512, AVX2 and NEON, and the processor chooses. Floats are added in the
 //! same order by all, and never fused, so a distance is the same on every node of a cluster.
 
-use common::types::vectors::{VectorKind, from_half};
+use common::floats::vectors::{VectorKind, from_half};
 use pulp::Arch;
 
 /// Sums that grow side by side.

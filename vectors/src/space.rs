@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use common::types::vectors::VectorKind;
+use common::floats::vectors::VectorKind;
 use pulp::Arch;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use common::types::vectors::VectorKind;
+use common::floats::vectors::VectorKind;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use vectors::distance::{Metric, Operands, Target};

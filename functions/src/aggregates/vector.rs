@@ -1,8 +1,8 @@
 //! `avg` and `sum` of vectors.
 
 use common::datum::Datum;
+use common::floats::vectors::VectorKind;
 use common::types::Scalar;
-use common::types::vectors::VectorKind;
 use types::error::ValueError;
 use types::vector::{expect_dimensions, mismatch};
 

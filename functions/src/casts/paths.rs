@@ -1,6 +1,6 @@
 //! Which type casts into which, where that may happen unwritten, and how: PostgreSQL's pg_cast.
 
-use common::types::vectors::VectorKind;
+use common::floats::vectors::VectorKind;
 use common::types::{Scalar, Shape, SqlType};
 
 use crate::context::CastContext;

@@ -2,8 +2,8 @@
 //! `varchartypmodin('{8}')` and `varchartypmodout(12)`.
 
 use common::datum::Datum;
+use common::floats::vectors::VectorKind;
 use common::sqlstate::SqlState;
-use common::types::vectors::VectorKind;
 use common::types::{Scalar, SqlType};
 use types::datetime::interval_text;
 use types::error::ValueError;

@@ -2,8 +2,8 @@
 //! the type's limits is 22023.
 
 use common::error::Report;
+use common::floats::vectors::VectorKind;
 use common::sqlstate::SqlState;
-use common::types::vectors::VectorKind;
 use common::types::{Scalar, SqlType};
 
 /// The greatest precision and scale of numeric.

@@ -4,7 +4,7 @@
 //! dimensions, the number of its elements and a zero, then their indexes from 0, and then their
 //! values, 4 bytes each.
 
-use common::types::vectors::VectorKind;
+use common::floats::vectors::VectorKind;
 
 use super::{check_count, check_dimensions, check_element, check_indexes, invalid};
 use crate::error::ValueError;

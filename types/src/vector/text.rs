@@ -2,7 +2,7 @@
 
 use std::num::IntErrorKind;
 
-use common::types::vectors::VectorKind;
+use common::floats::vectors::VectorKind;
 
 use super::{check_count, check_dimensions, check_element, check_indexes, out_of_range};
 use crate::error::ValueError;

@@ -2,9 +2,9 @@
 
 use catalog::objects::{Index, Table};
 use common::error::Report;
+use common::floats::vectors::VectorKind;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
-use common::types::vectors::VectorKind;
 use common::user_types::extensions::Extensions;
 use query::vector_index::{PARAMETERS, VectorIndex};
 use schema::built_in::operator_classes;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use common::datum::Datum;
+use common::floats::vectors::VectorKind;
 use common::sqlstate::SqlState;
 use common::tasks::interrupt;
 use common::types::Scalar;
-use common::types::vectors::VectorKind;
 use datafusion::arrow::array::{Array, AsArray, BinaryArray, Float64Builder, StringArray};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;

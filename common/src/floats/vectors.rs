@@ -10,8 +10,6 @@
 use half::f16;
 use serde::{Deserialize, Serialize};
 
-use crate::types::Scalar;
-
 /// The elements that a value stores, at most.
 pub const ELEMENTS_MAX: usize = 16_000;
 
@@ -33,7 +31,11 @@ impl VectorKind {
 
     /// The type's name.
     pub fn name(self) -> &'static str {
-        Scalar::Vector(self).internal_name()
+        match self {
+            Self::Single => "vector",
+            Self::Half => "halfvec",
+            Self::Sparse => "sparsevec",
+        }
     }
 
     pub fn dimensions_max(self) -> usize {
