@@ -7,7 +7,7 @@ use catalog::state::CatalogState;
 use common::ids::{Oid, RelationId};
 use query::vector_index::VectorIndex;
 
-use crate::error::Result;
+use crate::error::{Result, WorkerError};
 use crate::index::entries::{EntryMaker, with_pending_columns};
 
 pub(super) struct Definition {
@@ -22,12 +22,15 @@ impl Definition {
     /// `None` for an index without graphs.
     pub(super) fn of(state: &CatalogState, index: &Index) -> Option<Self> {
         let table = with_pending_columns(state, state.table_ref(index.table)?, index);
+        let warn = |error: &WorkerError| {
+            tracing::warn!(%error, index = %index.oid, "a vector index gets no graph");
+        };
         Some(Self {
             oid: index.oid,
             storage: index.storage,
             table: table.storage,
             index: VectorIndex::of(&table, index)?,
-            maker: EntryMaker::new(&table, index).ok()?,
+            maker: EntryMaker::new(&table, index).inspect_err(warn).ok()?,
         })
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use catalog::objects::{Index, PartitionMap, Table};
 use catalog::state::CatalogState;
 use common::ids::CatalogVersion;
 use rpc::maintenance_api::GraphStatus;
@@ -24,27 +25,36 @@ pub(crate) async fn run(core: Arc<Core>, stop: CancellationToken) {
     let following = async {
         // An older state may not know of rows that have come.
         _ = versions.wait_for(|version| *version >= core.fence.floor).await;
+        let mut listed = Vec::new();
         loop {
             let state = core.cache.current();
-            let all = Arc::new(wanted(&core, &state));
-            // Before a task reads any row, so that it misses no write.
-            core.graphs.all.store(Arc::clone(&all));
-            if !all.is_empty() && tasks.is_empty() {
-                core.engine.observe(Arc::downgrade(&core.graphs) as _);
-            }
-            let mut before = std::mem::take(&mut tasks);
-            for graph in all.values().flatten() {
-                let id = (graph.definition.table, graph.definition.storage, graph.partition);
-                let start = || {
-                    let (own, work) =
-                        (stop.child_token(), tending::run(Arc::clone(&core), Arc::clone(graph)));
-                    common::tasks::spawn("graph", own.clone().run_until_cancelled_owned(work));
-                    own.drop_guard()
-                };
-                tasks.insert(id, before.remove(&id).unwrap_or_else(start));
+            let sources = sources(&state);
+            // An open transaction's columns are not among the sources.
+            let is_pending = |it: &Source| state.pending_tables(it.1.oid).next().is_some();
+            if sources != listed || sources.iter().any(is_pending) {
+                let all = Arc::new(wanted(&core, &state));
+                // Before a task reads any row, so that it misses no write.
+                core.graphs.all.store(Arc::clone(&all));
+                if !all.is_empty() && tasks.is_empty() {
+                    core.engine.observe(Arc::downgrade(&core.graphs) as _);
+                }
+                let mut before = std::mem::take(&mut tasks);
+                for graph in all.values().flatten() {
+                    let id = (graph.definition.table, graph.definition.storage, graph.partition);
+                    let start = || {
+                        let (own, work) = (
+                            stop.child_token(),
+                            tending::run(Arc::clone(&core), Arc::clone(graph)),
+                        );
+                        common::tasks::spawn("graph", own.clone().run_until_cancelled_owned(work));
+                        own.drop_guard()
+                    };
+                    tasks.insert(id, before.remove(&id).unwrap_or_else(start));
+                }
+                listed = sources;
             }
             core.graphs.version.send_replace(state.version());
-            drop((before, all, state));
+            drop(state);
             if versions.changed().await.is_err() {
                 return;
             }
@@ -52,6 +62,27 @@ pub(crate) async fn run(core: Arc<Core>, stop: CancellationToken) {
     };
     stop.run_until_cancelled(following).await;
     core.graphs.all.store(Arc::default());
+}
+
+/// What an index's graphs follow from. States share the objects that a change leaves alone, so
+/// comparing addresses tells whether it concerns the index.
+struct Source(Arc<Index>, Arc<Table>, Arc<PartitionMap>);
+
+impl PartialEq for Source {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+            && Arc::ptr_eq(&self.1, &other.1)
+            && Arc::ptr_eq(&self.2, &other.2)
+    }
+}
+
+fn sources(state: &CatalogState) -> Vec<Source> {
+    let source = |index: &Arc<Index>| {
+        let table = state.table(index.table)?;
+        let map = state.partition_map(table.storage)?;
+        Some(Source(Arc::clone(index), table, map))
+    };
+    state.vector_indexes().filter_map(source).collect()
 }
 
 /// The graphs that a state asks for; those that exist are kept.
