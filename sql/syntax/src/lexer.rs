@@ -22,6 +22,7 @@ mod unicode_escapes;
 use std::any::TypeId;
 use std::iter::Peekable;
 use std::ops::Range;
+use std::str::CharIndices;
 
 use common::error::Report;
 use common::ids::REFERENCE;
@@ -34,6 +35,8 @@ use crate::position::{Span, char_position};
 
 /// The most bytes of a name.
 const NAME_BYTES_MAX: usize = 63;
+/// A long text may be one string, so room for more tokens is added when they come.
+const RESERVED_TOKENS_MAX: usize = 1 << 17;
 /// Stored definitions use these in names, so clients may not.
 const RESERVED_CHARACTERS: [char; 3] = [REFERENCE, '\u{2}', '\u{3}'];
 /// An operator ends in a sign only if it has one of these.
@@ -63,8 +66,8 @@ pub(crate) fn tokenize(
     let mut lexer = Lexer {
         source,
         origin,
-        tokens: Vec::with_capacity(raw.len()),
-        raw: raw.into_iter().peekable(),
+        tokens: Vec::with_capacity(raw.tokens.len()),
+        raw: raw.peekable(),
         escaped: escaped.into_iter(),
         notices: Vec::new(),
         counted: (0, 0),
@@ -136,28 +139,45 @@ impl Dialect for Postgres {
 type Raw = (Token, Range<usize>);
 
 /// The tokenizer's tokens other than whitespace, with their bytes.
-fn raw_tokens(masked: &str, source: &str) -> Result<Vec<Raw>, Report> {
-    let mut all = Vec::new();
-    let has_failed =
-        Tokenizer::new(&Postgres, masked).tokenize_with_location_into_buf(&mut all).is_err();
-    let mut tokens = Vec::with_capacity(all.len() / 2 + 1);
-    let (mut characters, mut at, mut start) = (masked.chars(), Location::new(1, 1), 0);
-    for TokenWithSpan { token, span } in all {
-        while at != span.end
-            && let Some(character) = characters.next()
-        {
-            at = match character {
-                '\n' => Location::new(at.line + 1, 1),
-                _ => Location::new(at.line, at.column + 1),
-            };
+struct RawTokens<'a> {
+    tokens: std::vec::IntoIter<TokenWithSpan>,
+    /// Those after the last token, and where they begin.
+    characters: CharIndices<'a>,
+    at: Location,
+}
+
+impl Iterator for RawTokens<'_> {
+    type Item = Raw;
+
+    fn next(&mut self) -> Option<Raw> {
+        loop {
+            let (TokenWithSpan { token, span }, start) =
+                (self.tokens.next()?, self.characters.offset());
+            while self.at != span.end
+                && let Some((_, character)) = self.characters.next()
+            {
+                self.at = match character {
+                    '\n' => Location { line: self.at.line + 1, column: 1 },
+                    _ => Location { column: self.at.column + 1, ..self.at },
+                };
+            }
+            if !matches!(token, Token::Whitespace(_)) {
+                return Some((token, start..self.characters.offset()));
+            }
         }
-        let end = masked.len() - characters.as_str().len();
-        if !matches!(token, Token::Whitespace(_)) {
-            tokens.push((token, start..end));
-        }
-        start = end;
     }
-    if has_failed { Err(unterminated(source, start)) } else { Ok(tokens) }
+}
+
+fn raw_tokens<'a>(masked: &'a str, source: &str) -> Result<RawTokens<'a>, Report> {
+    let mut all = Vec::with_capacity((masked.len() / 2).min(RESERVED_TOKENS_MAX));
+    let outcome = Tokenizer::new(&Postgres, masked).tokenize_with_location_into_buf(&mut all);
+    let (characters, at) = (masked.char_indices(), Location::new(1, 1));
+    let mut raw = RawTokens { tokens: all.into_iter(), characters, at };
+    if outcome.is_ok() {
+        return Ok(raw);
+    }
+    raw.by_ref().for_each(drop);
+    Err(unterminated(source, raw.characters.offset()))
 }
 
 /// The error for a token that begins at an offset and has no end.
@@ -177,7 +197,7 @@ fn unterminated(source: &str, start: usize) -> Report {
 struct Lexer<'a> {
     source: &'a str,
     origin: Origin,
-    raw: Peekable<std::vec::IntoIter<Raw>>,
+    raw: Peekable<RawTokens<'a>>,
     /// The values of the `E'…'` strings that are still to come.
     escaped: std::vec::IntoIter<String>,
     tokens: Vec<TokenWithSpan>,

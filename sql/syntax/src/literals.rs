@@ -27,6 +27,9 @@ const LITERALS_MAX: usize = 64;
 /// address.
 const POSITIONAL: [&str; 10] =
     ["cidr", "order", "group", "limit", "offset", "fetch", "interval", "returning", "over", "for"];
+/// Words of statements that read more than one row by its key. Binding their templates would only
+/// find that out.
+const SEVERAL: [&str; 4] = ["join", "union", "intersect", "except"];
 
 /// A literal that was replaced by a parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,10 +132,18 @@ pub fn parameterise(text: &str, which: Which) -> Option<Parameterised> {
         are_compared: true,
     };
     let (mut at, mut vector_bytes, mut context) = (0, 0, LiteralContext::Other);
+    let mut depth = 0;
     while at < text.len() {
         let (literal, end) = token(text, at)?;
         let (token, is_literal) = (&text[at..end], literal.is_some());
         if which == Which::All && POSITIONAL.iter().any(|word| word.eq_ignore_ascii_case(token)) {
+            return None;
+        }
+        depth += i32::from(token == "(") - i32::from(token == ")");
+        if which == Which::All
+            && depth == 0
+            && SEVERAL.iter().any(|it| it.eq_ignore_ascii_case(token))
+        {
             return None;
         }
         let is_vector = context == LiteralContext::AfterDistance
@@ -337,6 +348,7 @@ mod tests {
     fn what_is_not_simple_is_left_alone() {
         for text in [
             "select a from t order by 1",
+            "select a + 1 from t join u using (a)",
             "select a from t where a = $1 and b = 2",
             "select a from t where b = E'x\\n'",
             "select a from t where b = U&'x'",

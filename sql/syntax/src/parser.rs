@@ -151,21 +151,33 @@ impl<'a> Parser<'a> {
 
     /// Whether these tokens, separated by spaces, come next.
     pub(crate) fn is(&self, tokens: &str) -> bool {
-        tokens.split(' ').enumerate().all(|(ahead, token)| self.text(ahead) == token)
+        self.count_if_next(tokens).is_some()
+    }
+
+    /// Most tests fail at the first byte, so the tokens are not split first.
+    fn count_if_next(&self, tokens: &str) -> Option<usize> {
+        let (mut rest, mut count) = (tokens.bytes(), 0);
+        while self.text(count).bytes().all(|byte| rest.next() == Some(byte)) {
+            count += 1;
+            match rest.next() {
+                None => return Some(count),
+                Some(b' ') => {}
+                Some(_) => break,
+            }
+        }
+        None
     }
 
     /// Takes all of these tokens, or none.
     pub(crate) fn take(&mut self, tokens: &str) -> bool {
-        let found = self.is(tokens);
-        if found {
-            tokens.split(' ').for_each(|_| _ = self.advance());
-        }
-        found
+        let count = self.count_if_next(tokens);
+        (0..count.unwrap_or(0)).for_each(|_| _ = self.advance());
+        count.is_some()
     }
 
     /// Takes these tokens, which must come next.
     pub(crate) fn expect(&mut self, tokens: &str) -> Parsed<()> {
-        let found = tokens.split(' ').all(|token| self.take(token));
+        let found = self.take(tokens) || tokens.split(' ').all(|token| self.take(token));
         if found { Ok(()) } else { Err(self.unexpected()) }
     }
 

@@ -22,7 +22,10 @@ pub(super) fn read(text: &str) -> (usize, String) {
         }
         at
     };
-    let plain = |end: usize| text[..end].replace('_', "");
+    let plain = |end: usize| match bytes[..end].contains(&b'_') {
+        true => text[..end].replace('_', ""),
+        false => text[..end].to_owned(),
+    };
     if radix != 10 {
         let end = after_digits(2);
         let digits = Some(end)
