@@ -27,6 +27,13 @@ pub fn fixed_scalar(value: &Datum, ty: SqlType) -> Option<ScalarValue> {
         (Datum::Timestamp(value), Scalar::Timestamp) => {
             ScalarValue::TimestampMicrosecond(Some(*value), None)
         }
+        (Datum::Timestamp(value), Scalar::Timestamptz) => {
+            ScalarValue::TimestampMicrosecond(Some(*value), Some("UTC".into()))
+        }
+        (Datum::Float8(value), Scalar::Float8) if !value.is_nan() => {
+            ScalarValue::Float64(Some(*value))
+        }
+        (Datum::Uuid(value), Scalar::Uuid) => ScalarValue::FixedSizeBinary(16, Some(value.into())),
         _ => return None,
     })
 }
@@ -34,7 +41,7 @@ pub fn fixed_scalar(value: &Datum, ty: SqlType) -> Option<ScalarValue> {
 /// The same, or a text that is not large.
 pub(crate) fn plain_scalar(value: &Datum, ty: SqlType) -> Option<ScalarValue> {
     match (value, ty.scalar) {
-        (Datum::Text(text), Scalar::Text | Scalar::Varchar)
+        (Datum::Text(text), Scalar::Text | Scalar::Varchar | Scalar::Json | Scalar::Jsonb)
             if !ty.is_array && text.len() < LARGE_BYTES =>
         {
             Some(ScalarValue::Utf8(Some(text.clone())))
@@ -55,6 +62,9 @@ pub(crate) fn datum_of(value: &ScalarValue, ty: SqlType) -> Result<Datum> {
         ScalarValue::Date32(Some(value)) => Datum::Date(*value),
         ScalarValue::TimestampMicrosecond(Some(value), _) => Datum::Timestamp(*value),
         ScalarValue::Utf8(Some(text)) => Datum::Text(text.clone()),
+        ScalarValue::FixedSizeBinary(_, Some(bytes)) if let Ok(uuid) = bytes[..].try_into() => {
+            Datum::Uuid(uuid)
+        }
         other => cell(&other.to_array()?, 0, ty).map_err(raise_row)?,
     })
 }
@@ -112,6 +122,11 @@ mod tests {
             (Datum::Oid(7), Scalar::Oid),
             (Datum::Date(i32::MAX), Scalar::Date),
             (Datum::Timestamp(-1), Scalar::Timestamp),
+            (Datum::Timestamp(-1), Scalar::Timestamptz),
+            (Datum::Float8(-0.0), Scalar::Float8),
+            (Datum::Uuid([7; 16]), Scalar::Uuid),
+            (Datum::Text("[1]".into()), Scalar::Json),
+            (Datum::Text("[1]".into()), Scalar::Jsonb),
             (Datum::Text("ä ".into()), Scalar::Varchar),
         ];
         for (value, scalar) in values {

@@ -66,6 +66,9 @@ pub(crate) fn select_among(
     inputs: &[SqlType],
 ) -> Selection {
     let inputs: Vec<SqlType> = inputs.iter().map(|ty| ty.without_typmod()).collect();
+    if let Some(exact) = definitions.iter().find(|it| !it.variadic && takes_just(it, &inputs)) {
+        return Selection::Found(Candidate::of(exact, exact.args.clone()));
+    }
     let (variadic, mut spread): (Vec<Candidate>, Vec<Candidate>) = definitions
         .iter()
         .filter_map(|d| spread(d, inputs.len()))
@@ -87,12 +90,12 @@ pub(crate) fn select_among(
 
 /// Whether a definition takes just these types.
 pub(crate) fn is_exact(definitions: &[&'static Definition], inputs: &[SqlType]) -> bool {
-    let exact = |d: &&'static Definition| {
-        let takes =
-            |(arg, input): (&ArgType, &SqlType)| *arg == ArgType::Exact(input.without_typmod());
-        d.args.len() == inputs.len() && d.args.iter().zip(inputs).all(takes)
-    };
-    definitions.iter().any(exact)
+    definitions.iter().any(|definition| takes_just(definition, inputs))
+}
+
+fn takes_just(definition: &Definition, inputs: &[SqlType]) -> bool {
+    let takes = |(arg, input): (&ArgType, &SqlType)| *arg == ArgType::Exact(input.without_typmod());
+    definition.args.len() == inputs.len() && definition.args.iter().zip(inputs).all(takes)
 }
 
 /// Whether one of them takes values of these types, and just these; `None`: none does.

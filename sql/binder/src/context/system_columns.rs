@@ -6,13 +6,12 @@
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
 use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::{Expr, lit, when};
+use datafusion::logical_expr::{Case, Expr, lit};
 use functions::typed_expr::TypedExpr;
 use functions::{resolve, tid};
 use syntax::ast::{self, Expr as Tree, Kind, Step, visit};
 
 use crate::context::scope::ScopeColumn;
-use crate::error::Result;
 use crate::schema::{ROW_KEY, ROW_XMIN, RelationInfo, RelationKind, TABLE_OID};
 
 pub(crate) const XMIN: &str = "xmin";
@@ -32,38 +31,39 @@ const COLUMNS: [(&str, Scalar, i16); 6] = [
 const FROZEN: u32 = common::row::FIRST_XMIN - 1;
 
 /// Those of a scan under an alias.
-pub(crate) fn of_scan(info: &RelationInfo, alias: &TableReference) -> Result<Vec<ScopeColumn>> {
+pub(crate) fn of_scan(info: &RelationInfo, alias: &TableReference) -> Vec<ScopeColumn> {
     let column = |name: &str| Expr::Column(Column::new(Some(alias.clone()), name));
     let is_catalog = info.kind == RelationKind::SystemView;
     let is_stored = matches!(info.kind, RelationKind::Table | RelationKind::MaterializedView);
     if !is_catalog && !is_stored && info.tree.is_none() {
-        return Ok(Vec::new());
+        return Vec::new();
     }
     // A row that an outer join makes up has none of them.
     let if_there = |value: Expr| {
-        when(column(if is_catalog { TABLE_OID } else { ROW_KEY }).is_not_null(), value).end()
+        let is_there = column(if is_catalog { TABLE_OID } else { ROW_KEY }).is_not_null();
+        Expr::Case(Case::new(None, vec![(Box::new(is_there), Box::new(value))], None))
     };
     let number =
         |value: u32| if_there(resolve::literal(&Datum::Oid(value), Scalar::Oid.into()).expr);
     let table =
-        if is_catalog || info.tree.is_some() { column(TABLE_OID) } else { number(info.oid.0)? };
+        if is_catalog || info.tree.is_some() { column(TABLE_OID) } else { number(info.oid.0) };
     let (position, version) = if is_catalog {
         let (values, types) = info.columns.iter().map(|own| (column(&own.name), own.ty)).unzip();
-        (if_there(tid::of_catalog_row(values, types))?, number(FROZEN)?)
+        (if_there(tid::of_catalog_row(values, types)), number(FROZEN))
     } else if info.tree.is_some() {
         (tid::of_row(column(ROW_KEY), table.clone()), column(ROW_XMIN))
     } else {
         (tid::of_row(column(ROW_KEY), lit(info.oid.0)), column(ROW_XMIN))
     };
-    let zero = number(0)?;
+    let zero = number(0);
     let values =
         COLUMNS.into_iter().zip([table, position, version, zero.clone(), zero.clone(), zero]);
-    Ok(values
+    values
         .map(|((name, ty, attnum), value)| ScopeColumn {
             origin: Some((info.oid, attnum)),
             ..named(name, TypedExpr::new(value, ty))
         })
-        .collect())
+        .collect()
 }
 
 /// A system column with a value.

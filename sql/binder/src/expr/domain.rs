@@ -21,7 +21,7 @@ impl Binder<'_> {
     /// Checks what a constant has in it, as reading it does.
     pub(crate) fn check_parts(&self, value: &TypedExpr) -> Result<()> {
         let Some(constant) =
-            resolve::constant(&value.expr, value.ty).filter(|_| may_have_parts(value.ty))
+            may_have_parts(value.ty).then(|| resolve::constant(&value.expr, value.ty)).flatten()
         else {
             return Ok(());
         };

@@ -403,7 +403,7 @@ impl Binder<'_> {
             .map(|k| k.attnums.as_slice())
             .unwrap_or_default();
         let position = |attnum: &i16| info.columns.iter().position(|c| c.attnum == *attnum);
-        let mut system = system_columns::of_scan(info, &alias)?;
+        let mut system = system_columns::of_scan(info, &alias);
         if info.kind == RelationKind::MaterializedView && info.view.is_none() {
             let key = Expr::Column(Column::new(Some(alias.clone()), ROW_KEY));
             system
