@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::ids::RelationId;
+use datafusion::common::ScalarValue;
 use query::access::paths::{Route, RouteKind};
 use query::describe::{Operator, route_text, unknown_value};
 
@@ -17,6 +18,12 @@ use crate::expression::Expression;
 use crate::run::{Execution, StageTrace, Stop, bound_plan, known_partitions};
 use crate::slots::{Slot, SlotName, column};
 use crate::steps::{HashJoin, Limit, Path, Read, RowPlan, SortKey, Stage, Step, SystemRead};
+
+/// Whether it is a list that is too long to be shown, such as a column of a long VALUES list.
+fn is_long_constant(list: &Expression) -> bool {
+    const SHOWN_MAX: i32 = 100;
+    matches!(list.as_constant(), Some(ScalarValue::List(list)) if list.value_length(0) > SHOWN_MAX)
+}
 
 /// An operator with its properties, and those below it.
 struct Node {
@@ -224,6 +231,9 @@ impl Explainer<'_> {
                     .with("Presorted Key", self.order(&keys[..*presorted]));
             }
             Step::Window(_) => return Node::new("WindowAgg", below),
+            Step::Unnest { lists, .. } if lists.iter().all(|(_, list)| is_long_constant(list)) => {
+                Node::new("Values Scan", None)
+            }
             Step::Unnest { lists, .. } => {
                 return Node::new("ProjectSet", below)
                     .with("Function Call", self.list(lists.iter().map(|(_, list)| list)));

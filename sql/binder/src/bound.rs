@@ -103,12 +103,19 @@ pub struct OnConflict {
 pub struct BoundInsert {
     pub target: Oid,
     pub source: LogicalPlan,
-    /// The rows, when the source is a VALUES list or a single row without any column reference: one
-    /// expression for each visible column.
-    pub rows: Option<Vec<Vec<Expr>>>,
+    /// Of a VALUES list or DEFAULT VALUES, if it can be computed without a plan.
+    pub first_row: Option<FirstRow>,
     pub on_conflict: Option<OnConflict>,
     pub returning: Option<BoundReturning>,
     pub checks: Vec<RowCheck>,
+}
+
+/// The first row that an INSERT lists.
+#[derive(Clone, Debug)]
+pub struct FirstRow {
+    /// One for each visible column.
+    pub values: Vec<Expr>,
+    pub is_only: bool,
 }
 
 /// What a row must fulfil once its BEFORE triggers have run.

@@ -4,10 +4,12 @@
 //! `target` finds the relation that is written, `assignments` binds SET lists and defaults, and
 //! `returning` binds RETURNING. `on_conflict` binds ON CONFLICT, and `conflict_target` finds the
 //! unique key that it names, a partial one by `implication`. `row_checks` binds what the executor
-//! checks after BEFORE triggers. DML on views is in [`crate::view::updatable`].
+//! checks after BEFORE triggers. `constant_rows` keeps the plan of a long VALUES list small. DML on
+//! views is in [`crate::view::updatable`].
 
 mod assignments;
 pub(crate) mod conflict_target;
+mod constant_rows;
 mod implication;
 pub(crate) mod insert;
 pub(crate) mod merge;

@@ -398,7 +398,7 @@ fn kind_of(step: &BoundStatement) -> Option<AccessKind> {
 fn source_of(statement: &mut BoundStatement) -> Option<&mut LogicalPlan> {
     match statement {
         BoundStatement::Insert(insert) => {
-            insert.rows = None;
+            insert.first_row = None;
             Some(&mut insert.source)
         }
         BoundStatement::Update(update) => Some(&mut update.source),

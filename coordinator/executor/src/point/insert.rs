@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use binder::bound::BoundInsert;
+use binder::bound::{BoundInsert, FirstRow};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
@@ -54,7 +54,9 @@ enum PointValue {
 
 impl Planner<'_> {
     pub(super) fn insert(&self, insert: &BoundInsert) -> Result<Option<PointPlan>, Report> {
-        let (Some([row]), None) = (insert.rows.as_deref(), &insert.on_conflict) else {
+        let (Some(FirstRow { values: row, is_only: true }), None) =
+            (&insert.first_row, &insert.on_conflict)
+        else {
             return Ok(None);
         };
         let Some(target) = self.view.target_table(insert.target, self.settings)? else {

@@ -94,7 +94,7 @@ impl Finder<'_> {
 
     /// The row that an INSERT with ON CONFLICT may find in its way.
     fn conflict(&self, insert: &BoundInsert) -> Option<Lookup> {
-        let row = insert.on_conflict.as_ref().and(insert.rows.as_ref())?.first()?;
+        let row = &insert.on_conflict.as_ref().and(insert.first_row.as_ref())?.values;
         let columns = self.state.table_ref(insert.target)?.visible_columns().zip(row);
         let columns = columns.filter(|(column, _)| column.may_identify()).map(|(column, value)| {
             (column.attnum, column.ty, Source::Given(vec![self.operand(value, column.ty)]))

@@ -14,13 +14,13 @@ use syntax::ast::{
 use syntax::position::Span;
 
 use crate::accesses::AccessKind;
-use crate::bound::{BoundInsert, ConflictAction, RowCheckKind};
-use crate::context::Binder;
+use crate::bound::{BoundInsert, ConflictAction, FirstRow, RowCheckKind};
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::{Output, Relation};
 use crate::context::scope::{Scope, row_scope};
 use crate::context::system_columns;
+use crate::context::{Binder, needs_plan};
 use crate::dml::assignments::{refuse_default, refuse_generated};
 use crate::dml::returning::given_columns;
 use crate::error::{BindError, Result};
@@ -28,8 +28,8 @@ use crate::expr::positions::{at_beginning, at_column, column_tree};
 use crate::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
 use crate::view::updatable::{InsertTarget, ViewChange, ViewTarget};
 
-/// The plan of the rows to insert, and the rows themselves if they can be computed without it.
-type InsertSource = (LogicalPlan, Option<Vec<Vec<Expr>>>);
+/// The plan of the rows to insert, and the first of them if it can be computed without it.
+type InsertSource = (LogicalPlan, Option<FirstRow>);
 
 impl Binder<'_> {
     pub(crate) fn insert(&self, insert: &Insert, ctes: Option<&Ctes<'_>>) -> Result<BoundInsert> {
@@ -41,7 +41,7 @@ impl Binder<'_> {
         };
 
         self.note_inserted(insert, shape, view.as_ref(), &named);
-        let (source, rows) = self.insert_source(insert, &info, positions, ctes)?;
+        let (source, first_row) = self.insert_source(insert, &info, positions, ctes)?;
         let shown = insert.target.alias.as_ref().map_or(&shape.name, |alias| &alias.name);
         let mut scope = row_scope("t", shown, shape);
         scope.tables[0].row_type =
@@ -54,7 +54,7 @@ impl Binder<'_> {
         let mut returning = self.returning(&insert.returning, &scope, &given, ctes)?;
         let reads = returning.is_some() || on_conflict.is_some();
         let checked = self.beneath(view.as_ref(), || self.checked_insert(&source, &info, reads))?;
-        let rows = rows.filter(|_| checked.is_none());
+        let first_row = first_row.filter(|_| checked.is_none());
         let source = checked.unwrap_or(source);
         let updates = on_conflict
             .as_ref()
@@ -73,7 +73,7 @@ impl Binder<'_> {
         Ok(BoundInsert {
             target: info.oid,
             source,
-            rows: rows.filter(|_| checks.is_empty() && info.kind == RelationKind::Table),
+            first_row: first_row.filter(|_| checks.is_empty() && info.kind == RelationKind::Table),
             on_conflict,
             returning,
             checks,
@@ -95,14 +95,18 @@ impl Binder<'_> {
         Ok(match selected.as_ref().or(written) {
             None => {
                 let row = self.completed(info, &[], Vec::new(), overriding)?;
-                (self.rows_plan(vec![row.clone()], &types)?, Some(vec![row]))
+                (
+                    self.rows_plan(vec![row.clone()], &types)?,
+                    Some(FirstRow { values: row, is_only: true }),
+                )
             }
             Some(query) => match &query.body {
                 Body::Values(values) if query.is_bare() => {
                     let rows =
                         self.insert_values(info, positions, values, columns, overriding, ctes)?;
-                    let plain = !rows.iter().flatten().any(crate::context::needs_plan);
-                    (self.rows_plan(rows.clone(), &types)?, plain.then_some(rows))
+                    let first = rows.first().filter(|row| !row.iter().any(needs_plan)).cloned();
+                    let first = first.map(|values| FirstRow { values, is_only: rows.len() == 1 });
+                    (self.inserted_rows(rows, &types)?, first)
                 }
                 _ => {
                     self.keeps_open.set(true);
@@ -248,13 +252,14 @@ impl Binder<'_> {
     ) -> Result<Vec<Vec<Expr>>> {
         let scope = Scope::default();
         let env = Environment::new(&scope, None, ctes, "VALUES");
-        let given =
-            values.iter().map(|row| self.given_row(row, &env)).collect::<Result<Vec<_>>>()?;
-        let width = given.first().map_or(0, Vec::len);
+        let mut given = values.iter().map(|row| self.given_row(row, &env));
+        let first = given.next().transpose()?.unwrap_or_default();
+        let width = first.len();
         let positions = positions(width)?;
-        let mut rows = Vec::with_capacity(given.len());
+        let mut rows = Vec::with_capacity(values.len());
         let mut defaults = vec![None; info.columns.len()];
-        for (row, given) in values.iter().zip(given) {
+        for (row, given) in values.iter().zip(std::iter::once(Ok(first)).chain(given)) {
+            let given = given?;
             if given.len() != width {
                 return Err(self.of_other_length(row));
             }
