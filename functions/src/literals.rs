@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use common::datum::Datum;
 use common::numeric::Numeric;
+use common::row::ArrayReader;
 use common::types::{Scalar, SqlType};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::ScalarValue;
@@ -45,6 +46,12 @@ pub fn constant(expr: &Expr, ty: SqlType) -> Option<Datum> {
         Expr::Alias(alias) => constant(&alias.expr, ty),
         _ => None,
     }
+}
+
+/// How many elements an array has, if it is a constant. They are not read.
+pub fn array_length(array: &Expr) -> Option<usize> {
+    let ScalarValue::Binary(Some(bytes)) = array.as_literal()? else { return None };
+    Some(ArrayReader::new(bytes).ok()?.elements.column_count())
 }
 
 /// A scalar of DataFusion as a value.

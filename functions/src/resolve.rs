@@ -8,7 +8,7 @@
 //! | `coercion`, `common_types` | casts of expressions; the common type of several |
 //! | [`routines`] | calls of user-defined functions and operators |
 //! | `aggregates`, `windows`, `set_returning` | calls of these kinds of functions |
-//! | `arrays`, `quantified`, `conditional` | syntax that is no plain call: subscripts, `ANY`, `IN`, COALESCE, NULLIF |
+//! | `arrays`, `quantified`, `members`, `conditional` | syntax that is no plain call: subscripts, `ANY`, `IN`, COALESCE, NULLIF |
 //! | `sort_keys`, `row_counts`, `samples` | the arguments of ORDER BY and GROUP BY, LIMIT and OFFSET, TABLESAMPLE |
 
 mod aggregates;
@@ -16,6 +16,7 @@ mod arrays;
 mod coercion;
 mod common_types;
 mod conditional;
+mod members;
 mod named_arguments;
 mod overloads;
 mod polymorphic_types;
@@ -48,7 +49,7 @@ pub use self::coercion::{assigned_value, assignment_cast, cast};
 pub use self::coercion::{leave_open, settle_unknown};
 pub use self::common_types::{CASE_WITH_ELSE, common_type, to_boolean, unify};
 pub use self::named_arguments::arrange as arrange_named_arguments;
-pub use self::quantified::{any_all, in_list};
+pub use self::quantified::{any_all, as_array, in_list};
 pub use self::row_counts::row_count;
 pub use self::samples::{sample_percentage, sample_seed};
 pub use self::set_returning::{defined_record_set, is_defined_record_set};
@@ -63,7 +64,8 @@ pub use crate::library::container::records::{
 pub use crate::library::information_schema::dimensions;
 pub use crate::library::text_search::objects::{search_object_named, search_objects};
 pub use crate::literals::{
-    constant, is_open_parameter, literal, parameter, refreshed, scalar_value, unknown_literal,
+    array_length, constant, is_open_parameter, literal, parameter, refreshed, scalar_value,
+    unknown_literal,
 };
 pub use crate::operators::keys::{check_equality, check_order};
 pub use crate::set_returning::{SetReturning, ordinality, set_of_one};

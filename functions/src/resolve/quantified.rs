@@ -8,6 +8,7 @@ use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::arrow::array::{Array as _, AsArray, BooleanArray};
+use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
@@ -18,12 +19,13 @@ use crate::collation::of_call;
 use crate::context::{CastContext, ExprContext};
 use crate::definition::{ArgType, Call, Definition, columns, fail};
 use crate::error::{FunctionError, Result, internal, raise, raise_row};
-use crate::literals::{constant, literal, null};
+use crate::literals::{array_length, constant, literal, null, scalar_value};
 use crate::operators::keys::write_key_by;
 use crate::operators::tid;
 use crate::resolve::binary_operator;
 use crate::resolve::coercion::coerce;
 use crate::resolve::common_types::of_two;
+use crate::resolve::members::{LONG_BYTES, Members};
 use crate::resolve::overloads::{Selection, select_operator};
 use crate::resolve::registry::call_collated;
 use crate::typed_expr::{TypedExpr, type_word};
@@ -31,6 +33,9 @@ use crate::typed_expr::{TypedExpr, type_word};
 /// The operators that ANY and ALL apply to elements one at a time.
 const ELEMENT_OPERATORS: &[&str] =
     &["=", "<>", "<", "<=", ">", ">=", "~~", "!~~", "~~*", "!~~*", "~", "!~", "~*", "!~*"];
+
+/// More constants than these are one array in a plan, and fewer are a list of expressions.
+const LIST_MAX: usize = 1000;
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = Vec::new();
@@ -157,19 +162,47 @@ fn as_list(
     array: &TypedExpr,
     all: bool,
 ) -> Result<Option<TypedExpr>> {
-    const LIST_MAX: usize = 1000;
-    if !matches!((op, all), ("=", false) | ("<>", true)) {
+    if !matches!((op, all), ("=", false) | ("<>", true))
+        || array_length(&array.expr).is_none_or(|length| length == 0 || length > LIST_MAX)
+    {
         return Ok(None);
     }
     let Some(Datum::Array(values)) = constant(&array.expr, array.ty) else { return Ok(None) };
-    if values.is_empty() || values.len() > LIST_MAX {
-        return Ok(None);
-    }
     let elements = values
         .iter()
         .map(|value| literal(value, array.ty.element()).collated(array.collation))
         .collect();
     in_list(cx, left, elements, all)
+}
+
+/// The constants of a long IN list as one array, if they are all of a type that meets `left`
+/// without a loss.
+pub fn as_array(cx: &ExprContext<'_>, left: SqlType, items: &[TypedExpr]) -> Option<TypedExpr> {
+    let first = items.first().filter(|_| items.len() > LIST_MAX)?;
+    let is_exact_number = |ty: SqlType| {
+        !ty.is_array
+            && matches!(ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8 | Scalar::Numeric)
+    };
+    let is_text = |ty: SqlType| !ty.is_array && matches!(ty.scalar, Scalar::Text | Scalar::Varchar);
+    let mut ty = left.without_typmod().without_alias();
+    if ty.is_array || ty.scalar.is_row() || ty.scalar == Scalar::Unknown {
+        return None;
+    }
+    for item in items {
+        item.expr.as_literal().filter(|_| item.collation == first.collation)?;
+        if item.ty.without_typmod() != ty {
+            let both = [ty, item.ty];
+            let are_alike = both.into_iter().all(is_exact_number) || both.into_iter().all(is_text);
+            ty = of_two(ty, item.ty.without_alias()).filter(|_| are_alike)?;
+        }
+    }
+    let value = |item: &TypedExpr| match item.ty.without_typmod() == ty {
+        true => constant(&item.expr, item.ty),
+        false => constant(&coerce(cx, item.clone(), ty, CastContext::Implicit).ok()?.expr, ty),
+    };
+    let values = Datum::Array(items.iter().map(value).collect::<Option<_>>()?);
+    let (ty, array) = (SqlType::array_of(ty), scalar_value(&values, SqlType::array_of(ty)).ok()?);
+    Some(TypedExpr::new(Expr::Literal(array, None), ty).collated(first.collation))
 }
 
 /// `left IN (elements)` as DataFusion's list, when all elements compare with one form of the left
@@ -198,12 +231,25 @@ pub fn in_list(
     )))
 }
 
+/// Whether a function of this name looks values up in the set of a constant array's elements.
+pub(crate) fn is_searched_as_set(name: &str, array: &[u8]) -> bool {
+    matches!(name, "any =" | "all <>") && array.len() >= LONG_BYTES
+}
+
 /// ANY or ALL. Rows that follow each other with one array read it once; for `= ANY` and `<> ALL`
 /// all but the first look their values up in it.
 fn quantified(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
     let ([values, arrays], &[ty, array_type]) = (args.args.as_slice(), call.arg_types) else {
         return Err(internal("ANY has two operands"));
     };
+    if let ColumnarValue::Scalar(ScalarValue::Binary(Some(array))) = arrays
+        && is_searched_as_set(call.name, array)
+        && !ty.is_array
+    {
+        let members = Members::of(array, ty, call.collation)?;
+        let answers = members.test(&values.to_array(args.number_rows)?, call.name == "any =")?;
+        return Ok(ColumnarValue::Array(Arc::new(answers)));
+    }
     let rows = if matches!(arrays, ColumnarValue::Scalar(_)) { 1 } else { args.number_rows };
     let (values, arrays) = (values.to_array(args.number_rows)?, arrays.to_array(rows)?);
     let forms =

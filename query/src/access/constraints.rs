@@ -4,12 +4,13 @@ use std::collections::HashMap;
 
 use common::datum::Datum;
 use common::row::ROW_KEY;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::utils::{split_binary, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
-use functions::resolve;
+use functions::routines::as_call;
+use functions::{described_call, resolve};
 use partition::prune::{Constraint, POINTS_MAX};
 
 /// An OR of more conditions says nothing.
@@ -183,6 +184,8 @@ fn constraint(expr: &Expr, types: Types<'_>) -> Option<(String, Constraint)> {
             let values = values?.into_iter().filter(|v| !v.is_null()).collect();
             Some((column.name.clone(), Constraint::OneOf(values)))
         }
+        Expr::IsTrue(condition) => elements(condition, types),
+        Expr::ScalarFunction(_) => elements(expr, types),
         Expr::Between(between) if !between.negated => {
             let Expr::Column(column) = between.expr.as_ref() else { return None };
             let (lo, hi) =
@@ -204,6 +207,27 @@ fn constraint(expr: &Expr, types: Types<'_>) -> Option<(String, Constraint)> {
         },
         _ => None,
     }
+}
+
+/// `column = ANY (constant)`, of a type whose values equal only themselves.
+fn elements(expr: &Expr, types: Types<'_>) -> Option<(String, Constraint)> {
+    use Scalar::{Date, Int2, Int4, Int8, Text, Timestamp, Timestamptz, Uuid, Varchar};
+    let call = described_call(expr).filter(|it| it.name == "any =" && it.collation.is_none())?;
+    let ([Expr::Column(column), array], [compared, ty]) = (call.args, call.arg_types) else {
+        return None;
+    };
+    let is_exact = match (types(&column.name).filter(|own| !own.is_array)?.scalar, compared.scalar)
+    {
+        (Text | Varchar, Text | Varchar) => true,
+        (own @ (Int2 | Int4 | Int8 | Date | Timestamp | Timestamptz | Uuid), other) => own == other,
+        _ => false,
+    };
+    if !is_exact || as_call(expr).is_some() || resolve::array_length(array)? > POINTS_MAX {
+        return None;
+    }
+    let Datum::Array(values) = resolve::constant(array, *ty)? else { return None };
+    let values = values.into_elements().into_iter().filter(|value| !value.is_null());
+    Some((column.name.clone(), Constraint::OneOf(values.collect())))
 }
 
 /// The key that a row must have.

@@ -53,8 +53,35 @@ impl OptimizerRule for Simplify {
             (_, inputs) => Arc::new(merge_schema(inputs)),
         };
         let simplifier = Simplifier::new(schema, config.options());
-        rewrite_expressions(plan, |expr| simplifier.simplify(expr))
+        let is_filter = matches!(plan, LogicalPlan::Filter(_));
+        rewrite_expressions(plan, |expr| match simplifier.simplify(expr)? {
+            simple if is_filter => simple.transform_data(with_evident_type),
+            simple => Ok(simple),
+        })
     }
+}
+
+/// A filter's condition with IS TRUE after each call that has a long constant, such as an array.
+///
+/// DataFusion checks the condition's type whenever a rule rebuilds the filter, and prints all bytes
+/// of a call's constants to find it. It knows the type of IS TRUE without looking inside.
+pub fn with_evident_type(condition: Expr) -> Result<Transformed<Expr>> {
+    const PRINTED_BYTES_MAX: usize = 1 << 10;
+    let is_long = |arg: &Expr| {
+        matches!(arg.as_literal(), Some(ScalarValue::Binary(Some(bytes)))
+            if bytes.len() > PRINTED_BYTES_MAX)
+    };
+    condition.transform_down(|part| {
+        Ok(match &part {
+            Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. }) => {
+                Transformed::no(part)
+            }
+            Expr::ScalarFunction(call) if call.args.iter().any(is_long) => {
+                Transformed::new(part.is_true(), true, TreeNodeRecursion::Jump)
+            }
+            _ => Transformed::new(part, false, TreeNodeRecursion::Jump),
+        })
+    })
 }
 
 /// An operator with other expressions, whose columns keep their names.

@@ -6,7 +6,7 @@ use query::access::constraints::allows;
 use query::statistics::ColumnStatistics;
 
 /// The values of a longer list are taken to be of average frequency.
-const LISTED_MAX: usize = 32;
+pub(super) const LISTED_MAX: usize = 32;
 
 pub(super) fn share(column: &ColumnStatistics, constraint: &Constraint) -> f64 {
     let share = match constraint {

@@ -22,6 +22,7 @@ use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::Expr;
 use functions::domains::checks_by_routines;
 use functions::effects::{has_part, waits};
+use functions::resolve::array_length;
 use query::context::Reader;
 use query::statistics::{Statistics, TableStatistics, Tracked};
 
@@ -227,7 +228,9 @@ impl Estimator<'_> {
         let values = || terms.iter().flat_map(|term| term.test.values());
         let position = item.position_of(&first.subject.expr)?;
         let column = statistics.column(position)?;
-        if !values().all(is_known) {
+        let is_long_list = matches!(terms, [only] if points(only) > distribution::LISTED_MAX as f64)
+            && values().all(|value| value.as_literal().is_some());
+        if is_long_list || !values().all(is_known) {
             return first
                 .test
                 .is_equality()
@@ -321,7 +324,7 @@ impl Estimator<'_> {
 pub(crate) fn points(term: &Term) -> f64 {
     match &term.test {
         Test::OneOf(values) => values.len() as f64,
-        Test::AnyOf(_) => 10.0,
+        Test::AnyOf(array) => array_length(array).map_or(10.0, |length| length as f64),
         _ => 1.0,
     }
 }

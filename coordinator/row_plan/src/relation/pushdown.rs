@@ -8,7 +8,9 @@ use std::borrow::Cow;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
+use functions::described_call;
 use functions::evaluation::barrier::is_leakproof;
+use functions::routines::as_call;
 
 use super::{Block, Item, Query, Relation, Symbols, Usage};
 use crate::slots::{Slot, SlotSet, column, slot_of, slots_in, substituted};
@@ -192,6 +194,11 @@ fn strict_operands(condition: &Expr) -> impl Iterator<Item = &Expr> {
             vec![left, right]
         }
         Expr::InList(list) if !list.negated => vec![&list.expr],
+        _ if let Some(call) = described_call(condition).filter(|it| it.name == "any =")
+            && as_call(condition).is_none() =>
+        {
+            call.args.iter().take(1).collect()
+        }
         Expr::IsNotNull(operand) => vec![operand],
         _ => Vec::new(),
     };

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::Column;
+use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::expr::{self, BinaryExpr, ScalarFunction};
 use datafusion::logical_expr::{Expr, Operator};
 
@@ -17,6 +17,7 @@ use super::calls::Function;
 use super::forms::Form;
 use super::nodes::{Arithmetic, Case, Condition, Node, Width};
 use crate::large_values::scalars::datum_of;
+use crate::resolve::quantified::is_searched_as_set;
 use crate::vectorised::{DescribedCall, described_call};
 
 /// A deeper expression is left to DataFusion, which grows its stack.
@@ -198,6 +199,11 @@ impl Compiler<'_> {
             let function = Function::new(expr, vec![form.clone()], form.clone())?;
             return Some((self.called(function, vec![node]), form));
         };
+        if let [_, Expr::Literal(ScalarValue::Binary(Some(array)), _)] = described.args
+            && is_searched_as_set(described.name, array)
+        {
+            return None;
+        }
         let (mut nodes, mut forms) = (Vec::new(), Vec::new());
         for (at, arg) in call.args.iter().enumerate() {
             let (node, form) = self.node(arg, Some(*described.arg_types.get(at)?))?;

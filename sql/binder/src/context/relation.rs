@@ -5,7 +5,7 @@ use std::sync::Arc;
 use common::ids::Oid;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Projection};
+use datafusion::logical_expr::{Expr, ExprSchemable, Filter, LogicalPlan, Projection, lit};
 use functions::typed_expr::{PLAN_NAME_SEPARATOR, TypedExpr};
 
 use crate::bound::OutputColumn;
@@ -93,7 +93,10 @@ pub(crate) fn with_column(plan: LogicalPlan, column: Column, value: Expr) -> Res
 /// A filter on a plan.
 pub(crate) fn filter(plan: LogicalPlan, predicate: Expr) -> Result<LogicalPlan> {
     let predicate = functions::tid::with_implied_conditions(predicate);
-    Ok(LogicalPlan::Filter(datafusion::logical_expr::Filter::try_new(predicate, Arc::new(plan))?))
+    // The predicate is known to be a boolean. DataFusion's check of that prints all its constants.
+    let mut filter = Filter::try_new(lit(true), Arc::new(plan))?;
+    filter.predicate = predicate.unalias_nested().data;
+    Ok(LogicalPlan::Filter(filter))
 }
 
 /// One row without columns.

@@ -59,7 +59,11 @@ impl Binder<'_> {
     }
 
     pub(crate) fn all(&self, trees: &[Tree], env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
-        trees.iter().map(|tree| self.expression(tree, env)).collect()
+        let mut values = Vec::with_capacity(trees.len());
+        for tree in trees {
+            values.push(self.expression(tree, env)?);
+        }
+        Ok(values)
     }
 
     /// The values in a row expression, in which `t.*` stands for the columns of a FROM item.
@@ -267,6 +271,13 @@ impl Binder<'_> {
             )?
             .expr);
         }
+        let operators = || self.settings.routines.operators(&self.settings.search_path, None, "=");
+        if let Some(array) = resolve::as_array(&cx, value.ty, &items)
+            && operators().is_empty()
+            && resolve::check_equality(value.ty).is_ok()
+        {
+            return Ok(resolve::any_all(&cx, value, "=", array, false)?.expr);
+        }
         let mut compared = Vec::with_capacity(items.len());
         let same_form = |ty: Scalar| {
             !matches!(
@@ -314,8 +325,10 @@ impl Binder<'_> {
         items: Vec<TypedExpr>,
     ) -> Result<(TypedExpr, Vec<TypedExpr>)> {
         let cx = self.cx();
-        let all: Vec<TypedExpr> = std::iter::once(&value).chain(&items).cloned().collect();
-        let constants = items.iter().filter(|item| !item.expr.any_column_refs()).count();
+        let runs = items.chunk_by(|one, next| one.ty == next.ty && one.ty.alias == next.ty.alias);
+        let all: Vec<TypedExpr> =
+            std::iter::once(&value).chain(runs.map(|run| &run[0])).cloned().collect();
+        let constants = items.iter().filter(|item| !item.expr.any_column_refs()).take(2).count();
         let common = resolve::common_type(&cx, &all, "IN")
             .ok()
             .filter(|_| constants > 1 && !all.iter().all(TypedExpr::is_unknown));

@@ -14,6 +14,7 @@ use datafusion::logical_expr::{
 use functions::effects::{has_part, needs_guard};
 use functions::typed_expr::PLAN_NAME_SEPARATOR;
 use query::describe::is_transparent;
+use query::optimizer::simplify::with_evident_type;
 
 use crate::cost;
 use crate::expression::has_awaited_call;
@@ -180,6 +181,7 @@ impl<'p, 'a> Builder<'p, 'a> {
         share: f64,
     ) -> Result<Subtree> {
         if let Some(condition) = self.conjunction(all, &input.slots)? {
+            let condition = with_evident_type(condition)?.data;
             input.plan = Arc::new(LogicalPlan::Filter(Filter::try_new(condition, input.plan)?));
             input.cost += input.size.rows * cost::FUNCTION * f64::from(all.iter().any(needs_guard));
             input.size.rows *= share;
