@@ -365,9 +365,12 @@ impl Compiler<'_> {
             own.values.push(self.value(argument, None).filter(|(_, ty)| ty.arrow() == arrow)?);
         }
         let mut ty = plain_type(self.plan.slots.ty(call.slot)).filter(|_| call.filter.is_none())?;
-        // The only totals that are bytes are numerics.
+        // Totals that are bytes are numerics or vectors. Whatever may be a vector needs frames.
         let name = call.function.fun().name().split('(').next();
         if ty.scalar == Scalar::Bytea && matches!(name, Some("sum" | "avg")) {
+            if matches!(own.values.last()?.1.scalar, Scalar::Vector(_) | Scalar::Bytea) {
+                return None;
+            }
             ty = Scalar::Numeric.into();
         }
         let argument = own.values.last().filter(|_| !call.function.is_distinct());
