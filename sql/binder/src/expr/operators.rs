@@ -271,9 +271,10 @@ impl Binder<'_> {
             )?
             .expr);
         }
-        let operators = || self.settings.routines.operators(&self.settings.search_path, None, "=");
+        let is_user_defined =
+            |run: &[TypedExpr]| self.is_made(&OperatorName::bare("="), value.ty, run[0].ty);
         if let Some(array) = resolve::as_array(&cx, value.ty, &items)
-            && operators().is_empty()
+            && !items.chunk_by(|one, next| one.ty == next.ty).any(is_user_defined)
             && resolve::check_equality(value.ty).is_ok()
         {
             return Ok(resolve::any_all(&cx, value, "=", array, false)?.expr);
