@@ -113,6 +113,8 @@ impl Client {
                 Incoming::Message(message)
                     if matches!(*message, PgWireFrontendMessage::Terminate(_)) =>
                 {
+                    // A pipeline may end with it, and its client may or may not still read.
+                    _ = self.connection.flush().await;
                     return Ok(());
                 }
                 Incoming::Sync => Ok(self.sync().await?),

@@ -84,6 +84,18 @@ fn exchange(mut stream: TcpStream, bytes: &[u8]) -> Vec<u8> {
     // The server may close before it has read everything: that is an answer too.
     _ = stream.write_all(bytes);
     _ = stream.shutdown(Shutdown::Write);
+    until_closed(stream, bytes)
+}
+
+/// The answer to whole messages. They end with Terminate, because the server cancels the statement
+/// of a client that has closed its side.
+fn answer_to(mut stream: TcpStream, mut messages: BytesMut) -> Vec<u8> {
+    frontend::terminate(&mut messages);
+    stream.write_all(&messages).unwrap();
+    until_closed(stream, &messages)
+}
+
+fn until_closed(mut stream: TcpStream, bytes: &[u8]) -> Vec<u8> {
     let mut answer = Vec::new();
     match stream.read_to_end(&mut answer) {
         Err(error)
@@ -145,7 +157,7 @@ fn counts_that_lie_are_protocol_violations() {
         message.put_u32(u32::try_from(body.len() + 4).unwrap());
         message.put_slice(body);
         frontend::sync(&mut message);
-        let answer = exchange(server.started(), &message);
+        let answer = answer_to(server.started(), message);
         assert!(
             answer.windows(6).any(|part| part == b"C08P01"),
             "no protocol violation in {:?}",
@@ -165,7 +177,7 @@ fn text_that_is_not_utf8_is_refused() {
     message.put_u8(b'Q');
     message.put_u32(4 + 12);
     message.put_slice(b"SELECT '\xff\xfe'\0");
-    let answer = exchange(server.started(), &message);
+    let answer = answer_to(server.started(), message);
     assert!(
         answer.windows(6).any(|part| part == b"C22021"),
         "not refused: {:?}",
@@ -312,7 +324,7 @@ fn a_bound_parameter_of_the_wrong_length_is_refused() {
         };
         assert!(frontend::bind("", "", [1], [()], value, [], &mut message).is_ok());
         frontend::sync(&mut message);
-        let answer = exchange(server.started(), &message);
+        let answer = answer_to(server.started(), message);
         assert!(
             answer.windows(6).any(|part| part == code),
             "not refused: {:?}",
