@@ -9,7 +9,6 @@ use std::borrow::Cow;
 use std::future::ready;
 use std::sync::Arc;
 
-use binder::bound::{BoundStatement, OutputColumn};
 use catalog::client::CatalogCache;
 use common::clock::Clock;
 use common::datum::Datum;
@@ -17,6 +16,7 @@ use common::error::Report;
 use common::ids::FIRST_USER_OID;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use compiler::bound::{BoundStatement, OutputColumn};
 use executor::execute::Origin;
 use executor::footprint::Footprint;
 use executor::hosts::{Running, SaltChange, StatementRunner};

@@ -12,7 +12,6 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use binder::bound::BoundStatement;
 use catalog::dependencies::Dependencies;
 use catalog::state::CatalogState;
 use common::composites::relation_of_row_type;
@@ -21,6 +20,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use common::user_types::{Lookup, LookupLog};
+use compiler::bound::BoundStatement;
 use executor::prepared::{Binding, Prepared};
 use executor::session::SessionState;
 use parking_lot::Mutex;

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use binder::bound::{BoundStatement, OutputColumn};
 use binder::expr::type_name::sql_type;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use compiler::bound::{BoundStatement, OutputColumn};
 use executor::constraints::set_constraints::set_constraints;
 use executor::copy::{copy_in, copy_out};
 use executor::cursors::statements;

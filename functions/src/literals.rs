@@ -96,7 +96,8 @@ pub fn parameter(cx: &ExprContext<'_>, index: usize) -> TypedExpr {
     placeholder(index, cx.parameters.note(index, None).unwrap_or(Scalar::Unknown.into()))
 }
 
-pub(crate) fn placeholder(index: usize, ty: SqlType) -> TypedExpr {
+/// `$index` as a value of a type.
+pub fn placeholder(index: usize, ty: SqlType) -> TypedExpr {
     let field = (ty.scalar != Scalar::Unknown).then(|| Arc::new(Field::new("", ty.arrow(), true)));
     TypedExpr::new(Expr::Placeholder(Placeholder::new_with_field(format!("${index}"), field)), ty)
 }

@@ -35,7 +35,6 @@ use common::types::{Scalar, SqlType};
 use common::user_types::extensions::{Extension, Extensions};
 use datafusion::logical_expr::Expr;
 
-use self::coercion::coerce;
 use self::overloads::{Selection, apply, is_exact, select, select_operator, select_variadic};
 use crate::casts::paths;
 use crate::context::{CastContext, ExprContext, SessionSettings};
@@ -46,7 +45,7 @@ use crate::typed_expr::{TypedExpr, type_list, type_word};
 pub use self::aggregates::{aggregate, is_aggregate, takes as aggregate_takes};
 pub use self::arrays::{Subscript, array_constructor, assign_subscript, subscript};
 pub use self::coercion::{assigned_value, assignment_cast, cast};
-pub use self::coercion::{leave_open, settle_unknown};
+pub use self::coercion::{coerce, leave_open, read_literal, settle_unknown};
 pub use self::common_types::{CASE_WITH_ELSE, common_type, to_boolean, unify};
 pub use self::named_arguments::arrange as arrange_named_arguments;
 pub use self::quantified::{any_all, as_array, in_list};
@@ -55,17 +54,17 @@ pub use self::samples::{sample_percentage, sample_seed};
 pub use self::set_returning::{defined_record_set, is_defined_record_set};
 pub use self::set_returning::{is_set_returning, set_returning};
 pub use self::sort_keys::{group_key_expr, sort_key_expr};
-pub use self::windows::{is_window, window};
+pub use self::windows::{is_window, window, window_type};
 pub use crate::aggregates::{AggregateCall, SortKey};
 pub use crate::domains::in_domain;
 pub use crate::library::container::records::{
-    row_entries, row_field, row_fields, row_is_null, row_value, with_row_field,
+    field_at, row_entries, row_field, row_fields, row_is_null, row_value, with_row_field,
 };
 pub use crate::library::information_schema::dimensions;
 pub use crate::library::text_search::objects::{search_object_named, search_objects};
 pub use crate::literals::{
-    array_length, constant, is_open_parameter, literal, parameter, refreshed, scalar_value,
-    unknown_literal,
+    array_length, constant, is_open_parameter, literal, parameter, placeholder, refreshed,
+    scalar_value, unknown_literal,
 };
 pub use crate::operators::keys::{check_equality, check_order};
 pub use crate::set_returning::{SetReturning, ordinality, set_of_one};

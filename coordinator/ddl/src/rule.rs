@@ -1,8 +1,7 @@
-//! CREATE, ALTER and DROP RULE. The binder applies rules ([`binder::rules`]).
+//! CREATE, ALTER and DROP RULE. The compiler applies rules ([`compiler::rules`]).
 
 use std::sync::Arc;
 
-use binder::rules::RuleDefinition;
 use catalog::objects::ViewUse;
 use catalog::objects::rules::{Rule, RuleAction, RuleEvent};
 use catalog::objects::triggers::TriggerFiring;
@@ -11,6 +10,7 @@ use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use compiler::rules::RuleDefinition;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::rules::{change_of, uses_of};

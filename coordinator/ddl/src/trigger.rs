@@ -217,16 +217,18 @@ impl Owner {
     ) -> Result<String, Report> {
         let columns: Vec<_> =
             self.columns.iter().map(|(name, _, ty)| (name.clone(), *ty, None)).collect();
-        if let Err(error) = binder::bind_trigger_condition(condition, &columns, settings)
+        if let Err(error) = compiler::bind_trigger_condition(condition, &columns, settings)
             .map_err(|error| error.report())
             && error.sqlstate == SqlState::UNDEFINED_COLUMN
         {
             return Err(error);
         }
-        let meaning = |tree: &Expr, settings: &SessionSettings| {
-            binder::bind_trigger_condition(tree, &columns, settings).ok().map(|b| b.expr)
-        };
-        pinned_text(condition, settings, meaning)
+        pinned_text(
+            condition,
+            &compiler::trigger_rows(&columns),
+            common::types::Scalar::Bool.into(),
+            settings,
+        )
     }
 }
 

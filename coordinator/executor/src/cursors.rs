@@ -16,11 +16,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt32Type;
-use binder::bound::OutputColumn;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use compiler::bound::OutputColumn;
 use parking_lot::Mutex;
 
 pub use scroll::{Scroll, ScrollRows};

@@ -11,10 +11,10 @@
 
 use std::sync::Arc;
 
-use binder::bound::BoundStatement;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
+use compiler::bound::BoundStatement;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use syntax::statement::Statement;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use binder::accesses::Accesses;
-use binder::bound::{BoundParts, BoundStatement, ExplainFormat, OutputColumn};
 use common::datum::Datum;
 use common::error::Report;
+use compiler::accesses::Accesses;
+use compiler::bound::{BoundParts, BoundStatement, ExplainFormat, OutputColumn};
 use datafusion::logical_expr::LogicalPlan;
 use futures::TryStreamExt;
 use query::access::paths::{Route, RouteKind};
@@ -69,7 +69,7 @@ pub(crate) async fn execute(
         }
         return Ok(explained(parts_lines(session, prepared, parts, parameters).await?, format));
     }
-    let bound = binder::bound::Bound {
+    let bound = compiler::bound::Bound {
         statement: statement.clone(),
         locking: prepared.bound.locking.clone(),
         parameters: prepared.bound.parameters.clone(),

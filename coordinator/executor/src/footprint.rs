@@ -1,8 +1,8 @@
 //! What a query needs of the cluster: a fresh snapshot, any snapshot, or none.
 
-use binder::bound::{Bound, BoundStatement};
 use catalog::objects::routines::Volatility;
 use catalog::state::CatalogState;
+use compiler::bound::{Bound, BoundStatement};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableType};
 

@@ -6,13 +6,13 @@
 
 use std::sync::Arc;
 
-use binder::bound::{BoundCall, BoundStatement};
 use bytes::Bytes;
 use catalog::objects::routines::Routine;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::SqlType;
+use compiler::bound::{BoundCall, BoundStatement};
 use functions::context::CatalogLookup;
 use functions::routines::Invocation;
 use futures::future::BoxFuture;

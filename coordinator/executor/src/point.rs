@@ -38,10 +38,10 @@ mod subqueries;
 
 use std::sync::Arc;
 
-use binder::bound::{Bound, BoundStatement};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
+use compiler::bound::{Bound, BoundStatement};
 use functions::context::SessionSettings;
 use schema::schema_view::SchemaView;
 use schema::target_table::TargetTable;

@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-use binder::bound::{Bound, BoundRules, BoundStatement, OutputColumn};
 use catalog::objects::Table;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use common::user_types::LookupLog;
+use compiler::bound::{Bound, BoundRules, BoundStatement, OutputColumn};
 use datafusion::logical_expr::LogicalPlan;
 use parking_lot::Mutex;
 use schema::privileges;
@@ -110,9 +110,9 @@ impl Binding {
         let bound = match log {
             Some(log) => {
                 settings.types = Arc::new(settings.types.logging_to(log));
-                binder::bind(statement, &LoggedView { view, log }, &settings, declared)
+                compiler::compile(statement, &LoggedView { view, log }, &settings, declared)
             }
-            None => binder::bind(statement, view.as_ref(), &settings, declared),
+            None => compiler::compile(statement, view.as_ref(), &settings, declared),
         };
         let bound = bound.map_err(|e| e.report())?;
         let columns: Arc<[OutputColumn]> = result_columns(&bound.statement).into();
@@ -254,7 +254,7 @@ impl Prepared {
                 .bound
                 .accesses
                 .relations
-                .retain(|access| access.kind != binder::accesses::AccessKind::Insert);
+                .retain(|access| access.kind != compiler::accesses::AccessKind::Insert);
             binding.denied =
                 privileges::refusal(self.view.state(), session.role(), &binding.bound.accesses);
         }

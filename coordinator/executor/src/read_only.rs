@@ -1,8 +1,8 @@
 //! Read-only transactions, which refuse everything that would change what others see.
 
-use binder::bound::{Bound, BoundStatement};
 use common::error::Report;
 use common::sqlstate::SqlState;
+use compiler::bound::{Bound, BoundStatement};
 use syntax::statement::Statement;
 use syntax::statement::database::DatabaseStatement;
 use syntax::statement::role::RoleStatement;

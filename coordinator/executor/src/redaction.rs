@@ -1,6 +1,5 @@
 //! Redaction of error details: they reveal no values that the current role could not read itself.
 
-use binder::accesses::AccessKind;
 use catalog::objects::Table;
 use catalog::objects::privileges::{ObjectClass, Privileges};
 use catalog::objects::roles::BOOTSTRAP;
@@ -8,6 +7,7 @@ use catalog::state::CatalogState;
 use common::error::{Report, ShownKey, ShownValue, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use compiler::accesses::AccessKind;
 use schema::privileges::{allowed, allowed_for_column, row_security};
 
 use crate::prepared::Prepared;

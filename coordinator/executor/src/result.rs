@@ -10,12 +10,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
-use binder::bound::OutputColumn;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::row::decode_row;
 use common::types::SqlType;
+use compiler::bound::OutputColumn;
 use futures::StreamExt;
 use row_plan::StoredColumns;
 

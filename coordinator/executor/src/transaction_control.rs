@@ -2,9 +2,9 @@
 
 pub(crate) mod import_snapshot;
 
-use binder::bound::{BoundCursor, BoundStatement};
 use common::error::Report;
 use common::sqlstate::SqlState;
+use compiler::bound::{BoundCursor, BoundStatement};
 use schema::isolation::{Isolation, Modes, NewModes};
 use syntax::parse::ParsedStatement;
 use syntax::statement::Statement;

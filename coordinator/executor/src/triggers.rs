@@ -22,12 +22,12 @@ pub mod schema_events;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use binder::bound::{BoundStatement, ConflictAction, MergeAction};
 use catalog::objects::View;
 use catalog::objects::triggers::Trigger;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{IdMap, Oid};
+use compiler::bound::{BoundStatement, ConflictAction, MergeAction};
 use functions::context::SessionSettings;
 use schema::schema_view::SchemaView;
 use schema::target_table::{self, TargetTable, watchers};

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use binder::bound::BoundStatement;
 use common::ids::Oid;
+use compiler::bound::BoundStatement;
 use rpc::coordinator_api::Shape;
 use rpc::statistics::StatementKey;
 use rpc::worker_api::PartitionRef;

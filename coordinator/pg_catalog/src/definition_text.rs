@@ -1,8 +1,8 @@
 //! Indexes and constraints as the SQL text that makes them: what `pg_get_indexdef` and
 //! `pg_get_constraintdef` answer.
 
-use binder::deparse::{DOMAIN, Definition, Deparser, Rows};
 use binder::pinning::readable;
+use binder::{Binder, row_item};
 use catalog::objects::triggers::Trigger;
 use catalog::objects::{
     ForeignKey, Index, IndexColumn, ReferentialAction, Table, UniqueConstraint,
@@ -11,16 +11,22 @@ use catalog::state::CatalogState;
 use common::ids::{Oid, REFERENCE};
 use common::types::{Scalar, SqlType};
 use common::user_types::UserTypeKind;
+use functions::context::ParameterTypes;
+use printer::{DOMAIN, Definition, Printer};
 use schema::built_in::objects::{ListedIndex, schema_name};
 use schema::built_in::operator_classes;
 use schema::names::qualified;
 use schema::privileges::visible_parameters;
 use schema::storage_parameters::{OF_INDEXES, PARTITIONS};
 use syntax::statement::user_type::VALUE;
+use tree::ItemId;
 use types::system::object_names::ObjectNames;
 use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
+
+/// The rows that an expression names, with their names. An empty name is not written.
+type Rows<'a> = &'a [(&'a str, &'a [(String, SqlType)])];
 
 /// `CREATE UNIQUE INDEX … ON … USING btree (…) INCLUDE (…)`, the table with its schema or without.
 pub(super) fn index(
@@ -200,13 +206,18 @@ pub(super) fn expression(
     ty: Option<SqlType>,
     pretty: bool,
 ) -> Definition {
-    let deparser = Deparser { view: system.schema_view(), settings: &system.settings, pretty };
-    let as_written = |_| Definition { text: stored.to_owned(), is_name_or_call: false };
-    // A domain's constants are of its base type.
-    let shown = deparser
-        .expression(stored, rows, ty.map(SqlType::without_alias))
-        .unwrap_or_else(as_written);
-    Definition { text: with_names(system, &shown.text), ..shown }
+    let (catalog, reader, parameters) =
+        (system.schema_view(), system.settings.for_definition(), ParameterTypes::default());
+    let rows = rows.iter().zip([ItemId::OLD, ItemId::NEW]);
+    let rows: Vec<_> =
+        rows.map(|((name, columns), id)| row_item(id, name, columns.to_vec()).into()).collect();
+    let parsed = syntax::parse::parse_expression(stored).ok();
+    match parsed
+        .and_then(|it| Binder::new(catalog, &reader, &parameters).standalone(&it, &rows, ty).ok())
+    {
+        Some(tree) => Printer::new(catalog, &system.settings, pretty).standalone(&tree, &rows),
+        None => Definition { text: with_names(system, stored), is_name_or_call: false },
+    }
 }
 
 /// The text with names in place of the references by oid that are left in it.

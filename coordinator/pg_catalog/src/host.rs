@@ -45,7 +45,7 @@ impl SystemCatalog for PgCatalog {
             view: None,
             tree: None,
             is_declaratively_partitioned: false,
-            source: provider_as_source(Arc::new(provider::table(relation))),
+            source: compiler::provider(provider_as_source(Arc::new(provider::table(relation)))),
         })
     }
 
@@ -75,7 +75,9 @@ impl SystemCatalog for PgCatalog {
             view: None,
             tree: None,
             is_declaratively_partitioned: false,
-            source: provider_as_source(Arc::new(sequence_row::SequenceRow::new(sequence.oid))),
+            source: compiler::provider(provider_as_source(Arc::new(
+                sequence_row::SequenceRow::new(sequence.oid),
+            ))),
         }
     }
 }

@@ -1,9 +1,7 @@
 //! The query of a view as text: SQL for `pg_get_viewdef`, and a node tree for `pg_rewrite`.
 
-use std::sync::Arc;
-
-use binder::deparse::Deparser;
 use catalog::objects::{Table, View, ViewQuery};
+use printer::Printer;
 use schema::schema_view;
 
 use crate::context::SystemContext;
@@ -16,12 +14,25 @@ pub(super) fn definition(
     columns: &[String],
     pretty: bool,
 ) -> String {
-    let deparser = Deparser { view: system.schema_view(), settings: &system.settings, pretty };
-    let view = Arc::new(schema_view::query_info(query));
-    with_names(
-        system,
-        &deparser.query(&view, columns).unwrap_or_else(|_| format!(" {};", query.text)),
-    )
+    match bound(system, query) {
+        Some(tree) => {
+            Printer::new(system.schema_view(), &system.settings, pretty).view(&tree, columns)
+        }
+        None => format!(" {};", with_names(system, &query.text)),
+    }
+}
+
+/// The condition of a policy.
+pub(super) fn policy(system: &SystemContext, query: &ViewQuery) -> String {
+    let printer = Printer::new(system.schema_view(), &system.settings, false);
+    bound(system, query).and_then(|tree| printer.policy(&tree)).unwrap_or_else(|| {
+        with_names(system, query.text.split_once("WHERE ").map_or("", |(_, condition)| condition))
+    })
+}
+
+/// `None` for a query that no longer binds, which is shown as it was written.
+fn bound(system: &SystemContext, query: &ViewQuery) -> Option<tree::Query> {
+    binder::bind_view(&schema_view::query_info(query), system.schema_view(), &system.settings).ok()
 }
 
 /// That of a view.
@@ -33,9 +44,11 @@ pub(super) fn of_view(system: &SystemContext, view: &View, pretty: bool) -> Stri
 /// The query in the notation of `pg_node_tree`. It has only the target list, which tells programs
 /// where each column comes from.
 pub(super) fn node_tree(system: &SystemContext, query: &ViewQuery, columns: &[String]) -> String {
-    let deparser =
-        Deparser { view: system.schema_view(), settings: &system.settings, pretty: false };
-    let origins = deparser.column_origins(&Arc::new(schema_view::query_info(query)));
+    let origins = compiler::column_origins(
+        &schema_view::query_info(query),
+        system.schema_view(),
+        &system.settings,
+    );
     let entry = |(at, name): (usize, &String)| {
         let origin = origins.get(at).copied().flatten();
         let (table, attnum) = origin.map_or((0, 0), |(table, attnum)| (table.0, attnum));

@@ -1,12 +1,12 @@
 //! Assignment to variables, and to their fields, elements and slices.
 
-use binder::bound::OutputColumn;
 use common::array::DIMENSIONS_MAX;
 use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
 use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use compiler::bound::OutputColumn;
 use functions::resolve::{self, Subscript};
 use functions::typed_expr::TypedExpr;
 use futures::future::BoxFuture;

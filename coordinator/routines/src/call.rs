@@ -5,13 +5,13 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::sync::Arc;
 
-use binder::bound::{BoundCall, OutputColumn};
 use catalog::objects::routines::{Routine, RoutineArgument, RoutineKind, RoutineType};
 use common::datum::Datum;
 use common::error::{ErrorKind, Report};
 use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use compiler::bound::{BoundCall, OutputColumn};
 use executor::prepared::Prepared;
 use executor::result::{Rows, RowsTag, StatementResult};
 use executor::routine_calls::expression::Expression;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use binder::bound::OutputColumn;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::type_aliases::REFCURSOR;
 use common::types::Scalar;
+use compiler::bound::OutputColumn;
 use executor::cursors::{missing, statements};
 use plpgsql::tree::{CursorQuery, Fragment, IntoClause, Movement, Query, Target, VariableId};
 use syntax::statement::Statement;

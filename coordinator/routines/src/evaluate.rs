@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use binder::bound::{BoundCall, BoundStatement, OutputColumn};
 use catalog::objects::routines::ArgumentMode;
 use common::datum::Datum;
 use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
 use common::types::Scalar;
+use compiler::bound::{BoundCall, BoundStatement, OutputColumn};
 use executor::prepared::Prepared;
 use executor::result::{RowReader, RowsTag, StatementResult};
 use executor::routine_calls::expression::only_row;

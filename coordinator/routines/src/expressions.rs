@@ -7,11 +7,11 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use arrow::datatypes::DataType;
-use binder::bound::BoundStatement;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use compiler::bound::BoundStatement;
 use datafusion::config::ConfigOptions;
 use executor::routine_calls::expression::{Expression, only_row, session_config};
 use functions::typed_expr::{DecimalForm, TypedExpr};

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use binder::bound::BoundCall;
 use catalog::objects::routines::Routine;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
+use compiler::bound::BoundCall;
 use executor::hosts::{RoutineHost, Running};
 use executor::prepared::Prepared;
 use executor::result::StatementResult;

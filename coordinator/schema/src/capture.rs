@@ -178,7 +178,7 @@ pub fn filtered_columns(
 ) -> Vec<usize> {
     let named: Vec<_> = columns.iter().map(|it| (it.name.clone(), it.ty, None)).collect();
     let bound =
-        binder::bind_stored(filter, &named, Scalar::Bool.into(), &settings.for_definition());
+        compiler::bind_stored(filter, &named, Scalar::Bool.into(), &settings.for_definition());
     let read = bound.iter().flat_map(|bound| bound.expr.column_refs());
     read.filter_map(|column| column.name.parse().ok()).collect()
 }

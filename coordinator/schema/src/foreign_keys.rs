@@ -87,7 +87,7 @@ impl CompiledKey {
         let (parent_columns, parent_types) =
             columns_of(&parent, &definition.referenced_columns).ok_or_else(gone)?;
         let cast = |from: SqlType, to: SqlType| -> Result<RowExpression, Report> {
-            let bound = binder::bind_expression(
+            let bound = compiler::bind_expression(
                 &Expr::column(["c"]),
                 &[("c".to_owned(), from, None)],
                 to,

@@ -1,16 +1,14 @@
 //! Privilege checks for the current role.
 //!
 //! A statement is bound for one role. Binding reports what it reads and writes
-//! ([`binder::accesses::Accesses`]), and [`refusal`] determines at once which of these accesses are
-//! denied: the statement keeps the error, and returns it when it is run. Running one that is
+//! ([`compiler::accesses::Accesses`]), and [`refusal`] determines at once which of these accesses
+//! are denied: the statement keeps the error, and returns it when it is run. Running one that is
 //! allowed costs nothing more, and for a superuser nothing is looked up. User-defined functions are
 //! checked again when they run ([`check_routine`]): casts, domains and defaults call some without
 //! naming them.
 
 use std::sync::Arc;
 
-use binder::accesses::{Access, AccessKind, Accesses};
-use binder::bound::Bound;
 use binder::schema::{RowPolicy, RowSecurity};
 use catalog::objects::policies::Policy;
 use catalog::objects::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
@@ -20,6 +18,8 @@ use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use compiler::accesses::{Access, AccessKind, Accesses};
+use compiler::bound::Bound;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 

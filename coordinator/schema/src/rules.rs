@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use binder::accesses::AccessKind;
 use binder::schema::{RuleAction, RuleInfo, ViewInfo, ViewUse};
 use catalog::objects::rules::{self, Rule, RuleEvent};
 use catalog::state::CatalogState;
 use common::ids::Oid;
+use compiler::accesses::AccessKind;
 
 /// The access that a rule is for.
 pub fn change_of(event: RuleEvent) -> AccessKind {

@@ -4,11 +4,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use arrow::datatypes::{Field, Schema};
-use binder::accesses::AccessKind;
 use binder::schema::{
-    CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo, RelationKind, RowSecurity,
-    RuleInfo, UniqueKey, ViewInfo,
+    CatalogView, CheckOption, ColumnInfo, InsteadOf, Provider, RelationInfo, RelationKind,
+    RowSecurity, RuleInfo, UniqueKey, ViewInfo,
 };
 use catalog::dependencies::Dependencies;
 use catalog::objects::roles::BOOTSTRAP;
@@ -18,9 +16,8 @@ use common::error::Report;
 use common::ids::{FIRST_USER_OID, IdMap, Oid};
 use common::user_types::{Lookup, LookupLog};
 use common::version::PostgresVersion;
-use datafusion::datasource::empty::EmptyTable;
-use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::TableSource;
+use compiler::accesses::AccessKind;
+use compiler::{provider, source_of};
 use functions::context::SessionSettings;
 use functions::routines::Routines;
 use parking_lot::Mutex;
@@ -324,9 +321,9 @@ impl SchemaView {
                     ..query_info(&materialized.query)
                 })
             }),
-            tree: self.state.children(table.oid).next().map(|_| TableTree::source(table)),
+            tree: self.state.children(table.oid).next().map(|_| provider(TableTree::source(table))),
             is_declaratively_partitioned: table.is_declaratively_partitioned(),
-            source: PartitaTable::source(table),
+            source: provider(PartitaTable::source(table)),
         });
         self.relations.lock().insert(table.oid, Arc::clone(&info));
         info
@@ -386,8 +383,7 @@ pub fn view_info(view: &View, schema: &str) -> RelationInfo {
             collation: None,
         })
         .collect();
-    let fields: Vec<Field> =
-        view.columns.iter().map(|(name, ty)| Field::new(name, ty.arrow(), true)).collect();
+
     RelationInfo {
         oid: view.oid,
         schema: schema.to_owned(),
@@ -405,13 +401,13 @@ pub fn view_info(view: &View, schema: &str) -> RelationInfo {
         tree: None,
         is_declaratively_partitioned: false,
         // It is never scanned: its query replaces it.
-        source: provider_as_source(Arc::new(EmptyTable::new(Arc::new(Schema::new(fields))))),
+        source: Provider(Arc::new(())),
     }
 }
 
 impl CatalogView for SchemaView {
-    fn sampled(&self, table: &Arc<dyn TableSource>) -> Option<Arc<dyn TableSource>> {
-        SampledTable::source(table, &self.state)
+    fn sampled(&self, table: &Provider) -> Option<Provider> {
+        SampledTable::source(&source_of(table)?, &self.state).map(provider)
     }
 
     fn row_security(
@@ -461,6 +457,10 @@ impl CatalogView for SchemaView {
         Some(info)
     }
 
+    fn schema_name(&self, schema: Oid) -> Option<String> {
+        self.state.schema(schema).map(|schema| schema.name.clone())
+    }
+
     fn schema_exists(&self, schema: &str) -> bool {
         self.state.schema_named(schema).is_some() || lookup::schema_exists(schema)
     }
@@ -499,7 +499,7 @@ pub struct LoggedView<'a> {
 }
 
 impl CatalogView for LoggedView<'_> {
-    fn sampled(&self, table: &Arc<dyn TableSource>) -> Option<Arc<dyn TableSource>> {
+    fn sampled(&self, table: &Provider) -> Option<Provider> {
         self.view.sampled(table)
     }
 

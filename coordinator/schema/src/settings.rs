@@ -31,7 +31,7 @@ use common::user_types::UserTypes;
 use common::version::PostgresVersion;
 use functions::routines::Routines;
 
-use binder::accesses::Accesses;
+use compiler::accesses::Accesses;
 
 use functions::context::{SearchSettings, SessionSettings};
 use query::freshness::IndexFreshness;

@@ -142,7 +142,7 @@ fn is_identical(old: &Datum, new: &Datum) -> bool {
 }
 
 /// The columns of a stored row as the expressions of indexes name them.
-pub fn stored_columns(columns: &[Column]) -> Vec<binder::NamedColumn> {
+pub fn stored_columns(columns: &[Column]) -> Vec<compiler::NamedColumn> {
     // What has no name cannot be named.
     let name = |column: &Column| {
         if column.dropped || column.hidden {
@@ -179,7 +179,7 @@ pub fn bind_computation(
     settings: &SessionSettings,
 ) -> Result<TypedExpr, Report> {
     let (columns, reader) = (stored_columns(&table.columns), settings.for_definition());
-    binder::bind_stored(&computation.text, &columns, computation.ty, &reader)
+    compiler::bind_stored(&computation.text, &columns, computation.ty, &reader)
         .map_err(|e| e.report())
 }
 

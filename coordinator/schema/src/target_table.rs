@@ -51,7 +51,7 @@ pub fn guard(
     domain: Option<Oid>,
     settings: &SessionSettings,
 ) -> Result<Option<Guard>, Report> {
-    let conditions = binder::domain_conditions(ty, domain, settings).map_err(|e| e.report())?;
+    let conditions = compiler::domain_conditions(ty, domain, settings).map_err(|e| e.report())?;
     Ok(conditions.map(|conditions| Guard::new(Arc::new(conditions), settings)))
 }
 
@@ -140,7 +140,7 @@ impl TargetTable {
         let reader = LazyCell::new(|| settings.for_definition());
         let mut calls_routines = false;
         let mut compile = |text: &str, ty: SqlType| {
-            let bound = binder::bind_stored(text, &names, ty, &reader).map_err(|e| e.report())?;
+            let bound = compiler::bind_stored(text, &names, ty, &reader).map_err(|e| e.report())?;
             calls_routines |= has_call(&bound.expr);
             RowExpression::compile(&bound.expr, &[("t", &types)], &[], ty, settings)
                 .map(|compiled| (compiled, bound.expr))

@@ -2,7 +2,7 @@
 //! from it.
 //!
 //! A plan gives the named table's columns of each row, and the oid of the row's own table
-//! ([`binder::bound::ROW_IDENTITY`]). The row is then changed as one of that table, with its own
+//! ([`compiler::bound::ROW_IDENTITY`]). The row is then changed as one of that table, with its own
 //! constraints, indexes and triggers; its other columns stay.
 
 use std::collections::HashMap;

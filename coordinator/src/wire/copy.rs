@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use arrow::array::{Array, RecordBatch};
-use binder::bound::OutputColumn;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use compiler::bound::OutputColumn;
 use executor::copy::copy_in::CopyIn;
 use executor::copy::copy_out::CopyOut;
 use executor::copy::files;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
 
-use binder::bound::{BoundStatement, OutputColumn};
+use compiler::bound::{BoundStatement, OutputColumn};
 
 use common::datum::Datum;
 use common::error::Report;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, RecordBatch};
-use binder::bound::OutputColumn;
 use common::columns::{self, cell_field};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::row::{Field, RowReader};
 use common::types::SqlType;
+use compiler::bound::OutputColumn;
 use executor::result::stream::ResultStream;
 use executor::result::{Rows, StoredRows};
 use executor::session::SessionState;

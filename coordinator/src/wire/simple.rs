@@ -3,10 +3,10 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use binder::bound::BoundStatement;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use compiler::bound::BoundStatement;
 use executor::cursors::statements;
 use executor::prepared::Prepared;
 use pgwire::messages::PgWireBackendMessage;

@@ -41,7 +41,7 @@ pub fn cast(
 }
 
 /// Casts an expression; a numeric without modifier may come out in any form.
-pub(crate) fn coerce(
+pub fn coerce(
     cx: &ExprContext<'_>,
     expr: TypedExpr,
     to: SqlType,
@@ -177,41 +177,10 @@ fn decide(
     }
     match constant(&expr.expr, expr.ty) {
         Some(Datum::Null) => Ok(null(to)),
-        Some(Datum::Text(text))
-            if !to.is_array && matches!(to.scalar, Scalar::Regconfig | Scalar::Regdictionary) =>
-        {
-            Ok(constant_of(&Datum::Oid(search_object_named(cx.settings, to.scalar, &text)?.0), to))
-        }
-        Some(Datum::Text(text)) => {
-            let bare = if to.scalar == Scalar::Interval && !to.is_array {
-                to
-            } else {
-                to.without_typmod()
-            };
-            let value = match text_input::parse(&text, bare, &cx.settings.format) {
-                Err(_) if object_names::are_in(to) && to.scalar != Scalar::Record => {
-                    return Ok(by_function(
-                        expr.expr,
-                        Scalar::Text.into(),
-                        to,
-                        Path::Catalog,
-                        context,
-                    ));
-                }
-                read => read.map_err(|error| FunctionError::InvalidLiteral {
-                    text: text.to_string(),
-                    error,
-                })?,
-            };
-            refuse_new_label(cx, &text, to)?;
-            // Elements of a domain are read as it reads them, which truncates nothing.
-            let is_of_domains = to.is_array && to.alias.is_some() && !to.is_domain_over_arrays();
-            let explicit = context == CastContext::Explicit && !is_of_domains;
-            Ok(constant_of(
-                &typmod::apply_typmod(value, to, explicit).map_err(FunctionError::Computed)?,
-                to,
-            ))
-        }
+        Some(Datum::Text(text)) => Ok(match read_literal(cx, &text, to, context)? {
+            Some(value) => constant_of(&value, to),
+            None => by_function(expr.expr, Scalar::Text.into(), to, Path::Catalog, context),
+        }),
         _ => coerce(
             cx,
             TypedExpr::new(expr.expr, Scalar::Text),
@@ -219,6 +188,31 @@ fn decide(
             context.max(CastContext::Explicit),
         ),
     }
+}
+
+/// The value of a string constant as one of a type. `None` if it names an object of the catalog,
+/// which is looked up when the statement runs.
+pub fn read_literal(
+    cx: &ExprContext<'_>,
+    text: &str,
+    to: SqlType,
+    context: CastContext,
+) -> Result<Option<Datum>> {
+    if !to.is_array && matches!(to.scalar, Scalar::Regconfig | Scalar::Regdictionary) {
+        return Ok(Some(Datum::Oid(search_object_named(cx.settings, to.scalar, text)?.0)));
+    }
+    let bare = if to.scalar == Scalar::Interval && !to.is_array { to } else { to.without_typmod() };
+    let value = match text_input::parse(text, bare, &cx.settings.format) {
+        Err(_) if object_names::are_in(to) && to.scalar != Scalar::Record => return Ok(None),
+        read => {
+            read.map_err(|error| FunctionError::InvalidLiteral { text: text.to_owned(), error })?
+        }
+    };
+    refuse_new_label(cx, text, to)?;
+    // Elements of a domain are read as it reads them, which truncates nothing.
+    let is_of_domains = to.is_array && to.alias.is_some() && !to.is_domain_over_arrays();
+    let explicit = context == CastContext::Explicit && !is_of_domains;
+    typmod::apply_typmod(value, to, explicit).map(Some).map_err(FunctionError::Computed)
 }
 
 /// A label that the open transaction has added to an enum may yet be taken back.

@@ -236,6 +236,22 @@ pub fn choose_operator(
 #[derive(Clone, Copy, Debug)]
 pub struct Ambiguous;
 
+/// The value of each parameter among a call's arguments, as [`Chosen::Routine`] places them. `None`
+/// stands for a default.
+pub fn by_parameter(
+    cx: &ExprContext<'_>,
+    routine: &Routine,
+    (positions, spreads): (&[usize], bool),
+    arguments: Vec<TypedExpr>,
+) -> Result<Vec<Option<TypedExpr>>> {
+    let mut taken = vec![Vec::new(); routine.parameters.len()];
+    arguments.into_iter().zip(positions).for_each(|(value, at)| taken[*at].push(value));
+    if let Some(rest) = taken.last_mut().filter(|_| spreads) {
+        *rest = vec![super::array_constructor(cx, std::mem::take(rest))?];
+    }
+    Ok(taken.iter_mut().map(Vec::pop).collect())
+}
+
 /// A call with a value for each parameter. A set is a list of `row`s, which may be more than the
 /// function says of its result.
 pub fn call(

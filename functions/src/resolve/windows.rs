@@ -5,8 +5,10 @@ use std::sync::Arc;
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
+use common::types::SqlType;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::functions_window::nth_value;
+use datafusion::logical_expr::WindowFrame;
 use datafusion::logical_expr::expr::{Sort, WindowFunction, WindowFunctionParams};
 use datafusion::logical_expr::{Expr, WindowFunctionDefinition, WindowUDF};
 
@@ -62,6 +64,16 @@ pub fn window(cx: &ExprContext<'_>, call: WindowCall) -> Result<TypedExpr> {
         }
     };
     Ok(finish(function, args, result, &call, false))
+}
+
+/// The type of a call with OVER, which no window changes.
+pub fn window_type(cx: &ExprContext<'_>, function: AggregateCall) -> Result<SqlType> {
+    let (partition_by, order_by, frame) = (Vec::new(), Vec::new(), WindowFrame::new(None));
+    Ok(window(
+        cx,
+        WindowCall { function, partition_by, order_by, frame, sought: None, exclusion: None },
+    )?
+    .ty)
 }
 
 fn unsupported<T>(message: &str) -> Result<T> {

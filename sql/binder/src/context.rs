@@ -1,188 +1,164 @@
-//! The [`Binder`], which holds the state of binding one statement, and the types that all parts of
-//! binding share.
-//!
-//! A query is bound to a [`relation::Relation`]: a plan and its output columns, each with an opaque
-//! unique name (`name␁q3_0`) and an SQL type. The names of the SQL text exist only in [`scope`]s,
-//! while a query is being bound.
-//!
-//! | module | subject |
-//! | --- | --- |
-//! | `scope`, `ctes`, `environment` | the columns and WITH queries that are visible, and what the current clause allows |
-//! | `relation` | a bound query, and helpers that build plans |
-//! | `outer_references` | a subquery's references to enclosing queries |
-//! | `placeholders` | columns that stand for window functions and set-returning functions |
-//! | `sort_keys` | ORDER BY items |
-//! | `settings` | the session's settings, or those for stored definitions |
+//! The state of binding one text, and the entry points.
 
-pub(crate) mod ctes;
-pub(crate) mod environment;
-pub(crate) mod outer_references;
-pub(crate) mod placeholders;
-pub(crate) mod relation;
-pub(crate) mod scope;
-pub(crate) mod settings;
-pub(crate) mod sort_keys;
-pub(crate) mod system_columns;
-
-use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use std::cell::Cell;
 use std::sync::Arc;
 
+use common::sqlstate::SqlState;
 use common::tasks::interrupt;
-use datafusion::common::Column;
-use datafusion::logical_expr::Expr;
+use common::types::SqlType;
 use functions::context::{ExprContext, ParameterTypes, SessionSettings};
-use functions::effects::has_subquery;
-use functions::evaluation::live_settings::Readers;
 use functions::routines::Routine;
-use functions::typed_expr::TypedExpr;
-use scope::MissingRows;
-use settings::ActiveSettings;
-use syntax::position::Span;
+use syntax::ast;
 use syntax::variables::Names;
+use tree::{Column, Expr, Item, ItemId, Node, Query};
 
-use crate::accesses::{AccessKind, Accesses};
-use crate::bound::{BoundLocking, BoundPart};
-use crate::schema::{CatalogView, ViewInfo};
+use crate::error::{BindError, Result};
+use crate::positions::at_beginning;
+use crate::schema::{AccessKind, CatalogView, RelationInfo, ViewInfo, ViewUse};
+use crate::scope::{Entry, Environment, Place, Scope};
 
-/// Binds one statement.
-pub(crate) struct Binder<'a> {
-    pub(crate) view: &'a dyn CatalogView,
-    pub(crate) settings: ActiveSettings<'a>,
+/// BETWEEN and its like repeat an operand, so nested ones double a tree at each level. This limits
+/// the nodes that are copied, beyond one for each expression of the text.
+const COPIES_MAX: usize = 1_000_000;
+
+/// Binds one statement or one definition.
+pub struct Binder<'a> {
+    pub(crate) catalog: &'a dyn CatalogView,
+    pub(crate) settings: &'a SessionSettings,
     pub(crate) parameters: &'a ParameterTypes,
-    /// The bytes of the statement's text, with which the limits of its work grow.
-    pub(crate) length: usize,
-    /// Variables of the program around the statement.
+    /// The variables and rows of the program around the statement.
     pub(crate) names: Option<&'a dyn Names>,
-    /// The text may name relations by their oids, as views' texts do.
+    /// The text may name relations by their oids. What a client writes may not.
     pub(crate) is_own: bool,
-    /// The functions whose bodies are being bound in place of their calls.
-    pub(crate) inlining: Vec<common::ids::Oid>,
-    /// Whether set-returning functions are among them. A stored definition depends on the function,
-    /// and not on what its body reads.
-    pub(crate) inlines_sets: bool,
-    /// The set-returning function whose body is being bound, and its arguments.
-    pub(crate) arguments: Option<(Arc<Routine>, Vec<TypedExpr>)>,
-    /// A user-defined function is called.
-    pub(crate) calls_routines: Cell<bool>,
-    /// The functions whose results the statement changes by calling `set_config`.
-    pub(crate) live_readers: Cell<Option<Readers>>,
-    /// See [`crate::bound::Bound::stamps_rows`].
-    pub(crate) stamps_rows: Cell<bool>,
-    pub(crate) next_id: Cell<usize>,
-    pub(crate) locking: RefCell<Vec<BoundLocking>>,
-    /// The locking query that is bound next shows the keys of its rows after its columns.
-    pub(crate) with_row_keys: Cell<bool>,
-    /// The views that are being bound, the innermost last.
-    pub(crate) views: RefCell<Vec<Arc<ViewInfo>>>,
-    /// Their oids.
-    pub(crate) owners: RefCell<Vec<common::ids::Oid>>,
-    pub(crate) accesses: RefCell<Accesses>,
-    /// The tables whose policies are being bound.
-    pub(crate) securing: RefCell<Vec<common::ids::Oid>>,
-    /// Whether rows of a query are being locked: simple views then give their tables' rows.
-    pub(crate) locks_rows: Cell<bool>,
-    /// The tables that this is about; none: all.
-    pub(crate) locked_names: RefCell<Vec<String>>,
-    /// WITH queries that are carried out by themselves.
-    pub(crate) parts: RefCell<Vec<BoundPart>>,
-    /// Output columns that are literals of an open type, each with its literal: a set operation or
-    /// an INSERT decides what they are.
-    pub(crate) open_literals: RefCell<HashMap<Expr, TypedExpr>>,
-    /// Where columns stand for the first time outside of aggregates: grouping may refuse them
-    /// later.
-    pub(crate) column_locations: RefCell<HashMap<Column, Span>>,
-    /// The columns of JOIN … USING that are computed, each with what it is: grouping by that will
-    /// do.
-    pub(crate) merged_values: RefCell<HashMap<Expr, Expr>>,
-    /// Whether the next SELECT leaves output columns of an open type open, for a set operation or
-    /// an INSERT around it.
-    pub(crate) keeps_open: Cell<bool>,
-    /// What is bound now is bound again later ([`Self::on_trial`]).
-    pub(crate) is_on_trial: Cell<bool>,
-    pub(crate) missing_rows: Cell<MissingRows>,
-    /// How many more expressions are bound before the statement is given up.
-    pub(crate) steps_left: Cell<usize>,
-    /// How often a WITH query, or a query inside a view, has been bound.
-    pub(crate) expansions: Cell<usize>,
-    /// The rules whose actions are being bound, the innermost last: the relation, its change, and
-    /// the rows that are `old` and `new`.
-    pub(crate) rules: RefCell<Vec<(common::ids::Oid, AccessKind, scope::Source)>>,
-    /// How many actions of rules have been bound.
-    pub(crate) rule_actions: Cell<usize>,
+    /// If the text is a stored query: its relations, with the names that they have in it.
+    pub(crate) uses: Option<&'a [ViewUse]>,
+    /// If the text is the body of a function: that, and the types of its arguments.
+    pub(crate) arguments: Option<(&'a Routine, &'a [SqlType])>,
+    /// If the text is part of a rule: its relation, and the change that it is for.
+    pub(crate) rule: Option<(Arc<RelationInfo>, AccessKind)>,
+    next_item: Cell<ItemId>,
+    pub(crate) copies_left: Cell<usize>,
 }
 
-/// A part that is bound in several ways to find out what it means, with such parts inside, takes
-/// twice the time for each of them. Nobody waits for more than so many expressions beyond what the
-/// text has.
-const STEPS_MAX: usize = 1_000_000;
-
 impl<'a> Binder<'a> {
-    pub(crate) fn new(
-        view: &'a dyn CatalogView,
+    /// One for a client's text. It notes the types of parameters in `parameters`.
+    pub fn new(
+        catalog: &'a dyn CatalogView,
         settings: &'a SessionSettings,
         parameters: &'a ParameterTypes,
-        length: usize,
     ) -> Self {
         Self {
-            view,
-            settings: ActiveSettings::new(settings),
+            catalog,
+            settings,
             parameters,
-            length,
             names: None,
             is_own: false,
-            inlining: Vec::new(),
-            inlines_sets: false,
+            uses: None,
             arguments: None,
-            calls_routines: Cell::new(false),
-            live_readers: Cell::default(),
-            stamps_rows: Cell::new(false),
-            next_id: Cell::new(0),
-            parts: RefCell::default(),
-            open_literals: RefCell::default(),
-            column_locations: RefCell::default(),
-            merged_values: RefCell::default(),
-            keeps_open: Cell::new(false),
-            is_on_trial: Cell::new(false),
-            missing_rows: Cell::default(),
-            views: RefCell::default(),
-            owners: RefCell::default(),
-            accesses: RefCell::default(),
-            securing: RefCell::default(),
-            locks_rows: Cell::default(),
-            locked_names: RefCell::default(),
-            locking: RefCell::default(),
-            with_row_keys: Cell::new(false),
-            steps_left: Cell::new(STEPS_MAX + length),
-            expansions: Cell::new(0),
-            rules: RefCell::default(),
-            rule_actions: Cell::new(0),
+            rule: None,
+            next_item: Cell::new(ItemId::FIRST),
+            copies_left: Cell::new(COPIES_MAX),
         }
     }
 
+    /// For a statement of a program, or one that the server has built.
+    #[must_use]
+    pub fn in_program(self, names: Option<&'a dyn Names>, is_own: bool) -> Self {
+        Self { names, is_own, ..self }
+    }
+
+    /// For the query of a view, a policy or a rule. It sees no variables.
+    #[must_use]
+    pub fn in_definition(self, uses: &'a [ViewUse]) -> Self {
+        Self { is_own: true, uses: Some(uses), ..self }
+    }
+
+    /// For the body of a function that is inlined.
+    #[must_use]
+    pub fn in_function(self, routine: &'a Routine, arguments: &'a [SqlType]) -> Self {
+        Self { arguments: Some((routine, arguments)), ..self }
+    }
+
+    /// Binds a query or a DML statement.
+    pub fn statement(&self, query: &ast::Query) -> Result<Query> {
+        self.query_at(query, &Environment::root(&Scope::default()), Place::Statement)
+    }
+
+    /// Binds the stored query of a view or a policy.
+    pub fn view(self, view: &'a ViewInfo) -> Result<Query> {
+        self.in_definition(&view.uses).statement(&syntax::parse::parse_query(&view.query)?)
+    }
+
+    /// Binds an expression that stands in no statement, over these rows. If it has no type of its
+    /// own, it gets `wanted`.
+    pub fn standalone(
+        &self,
+        expr: &ast::Expr,
+        rows: &[Arc<Item>],
+        wanted: Option<SqlType>,
+    ) -> Result<Expr> {
+        let mut scope = Scope::default();
+        rows.iter().try_for_each(|row| scope.append(Entry::new(Arc::clone(row)).into()))?;
+        let mut value = self.expression(expr, &Environment::root(&scope))?;
+        if let Some(ty) = wanted {
+            self.decide(&mut value, ty.without_alias())
+                .map_err(|error| at_beginning(expr, error))?;
+        }
+        Ok(value)
+    }
+
     pub(crate) fn cx(&self) -> ExprContext<'_> {
-        // Nearly every expression that is bound passes here.
+        // Nearly every expression passes here.
         interrupt::check();
-        ExprContext { settings: &self.settings, parameters: self.parameters }
+        ExprContext { settings: self.settings, parameters: self.parameters }
     }
 
-    /// A name that no other relation of the statement has.
-    pub(crate) fn unique(&self, prefix: &str) -> String {
-        let id = self.next_id.get();
-        self.next_id.set(id + 1);
-        format!("{prefix}{id}")
+    pub(crate) fn new_id(&self) -> ItemId {
+        self.next_item.replace(ItemId(self.next_item.get().0 + 1))
+    }
+
+    /// A new item whose columns are numbered in order.
+    pub(crate) fn item<Name: Into<String>>(
+        &self,
+        name: &str,
+        columns: Vec<(Name, SqlType)>,
+    ) -> Result<Item> {
+        if i16::try_from(columns.len()).is_err() {
+            let message = format!("an item of FROM can have at most {} columns", i16::MAX);
+            return Err(BindError::new(SqlState::TOO_MANY_COLUMNS, message));
+        }
+        Ok(row_item(self.new_id(), name, columns))
+    }
+
+    /// A second occurrence of an expression.
+    pub(crate) fn repeated(&self, value: &Expr) -> Result<Expr> {
+        let Some(left) =
+            self.copies_left.get().checked_sub(Node::Expr(value).walk(|_| true).count())
+        else {
+            let message = "the statement is too complex: too many of its parts are repeated";
+            return Err(BindError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+        };
+        self.copies_left.set(left);
+        Ok(self.refreshed(value.clone()))
     }
 }
 
-/// The name of a column in a plan: its name in SQL, and what makes it the only one of the name.
-/// DataFusion gives columns of several relations one qualifier when it joins a subquery, so the
-/// qualifier alone does not do.
-pub(crate) fn plan_name(name: &str, unique: &str) -> String {
-    format!("{name}{}{unique}", functions::typed_expr::PLAN_NAME_SEPARATOR)
+/// An item whose columns are numbered in order.
+pub fn row_item<Name: Into<String>>(
+    id: ItemId,
+    name: &str,
+    columns: impl IntoIterator<Item = (Name, SqlType)>,
+) -> Item {
+    let columns = columns.into_iter().zip(1..=i16::MAX);
+    let columns = columns.map(|((name, ty), number)| Column { name: name.into(), ty, number });
+    Item { id, name: name.to_owned(), columns: columns.collect(), aliases: None }
 }
 
-/// Whether an expression must be computed by a plan: it has a subquery, or calls a function that
-/// waits or is user-defined.
-pub(crate) fn needs_plan(expr: &Expr) -> bool {
-    functions::effects::waits(expr) || has_subquery(expr) || functions::routines::has_call(expr)
+/// Binds the stored query of a view or a policy by itself.
+pub fn bind_view(
+    view: &ViewInfo,
+    catalog: &dyn CatalogView,
+    settings: &SessionSettings,
+) -> Result<Query> {
+    Binder::new(catalog, &settings.for_definition(), &ParameterTypes::default()).view(view)
 }

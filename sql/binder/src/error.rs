@@ -1,6 +1,6 @@
 //! Errors of parsing and binding, with PostgreSQL's messages.
 
-use common::error::{ClauseProblem, ErrorKind, Report, SqlError};
+use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use functions::error::FunctionError;
 use syntax::position::Span;
@@ -14,9 +14,7 @@ pub enum BindError {
     /// PostgreSQL's own error, ready to be reported.
     #[error("{0}")]
     Refused(Report),
-    /// Building the plan failed: a statement that passed every check of ours.
-    #[error("{0}")]
-    Plan(#[from] datafusion::error::DataFusionError),
+
     #[error(transparent)]
     Function(#[from] FunctionError),
     /// A name that is not in scope. The FROM clause around it may know more.
@@ -43,9 +41,9 @@ impl BindError {
         Report::unsupported(feature).into()
     }
 
-    /// `what`, such as "window functions", may not be in this clause.
-    pub(crate) fn not_allowed(sqlstate: SqlState, what: &str, clause: &str) -> Self {
-        Report::in_clause(sqlstate, clause, ClauseProblem::NotAllowed(what.to_owned())).into()
+    /// 42601.
+    pub(crate) fn syntax(message: impl Into<String>) -> Self {
+        Self::new(SqlState::SYNTAX_ERROR, message)
     }
 
     /// The same with a detail.
@@ -82,7 +80,7 @@ impl SqlError for BindError {
     fn sqlstate(&self) -> SqlState {
         match self {
             Self::Refused(report) | Self::Unresolved(report, _) => report.sqlstate,
-            Self::Plan(_) => SqlState::FEATURE_NOT_SUPPORTED,
+
             Self::Function(error) => error.sqlstate(),
         }
     }
@@ -91,37 +89,18 @@ impl SqlError for BindError {
         match self {
             Self::Refused(report) | Self::Unresolved(report, _) => Report::clone(report),
             Self::Function(error) => error.report(),
-            Self::Plan(error) => match find_report(error) {
-                Some(report) => report.clone(),
-                None => Report::new(
-                    SqlState::FEATURE_NOT_SUPPORTED,
-                    "this form of query is not supported",
-                )
-                .with_detail(error.to_string()),
-            },
         }
     }
-}
-
-/// The report that a kernel raised inside DataFusion.
-fn find_report(error: &datafusion::error::DataFusionError) -> Option<&Report> {
-    let mut current: Option<&(dyn std::error::Error + 'static)> = Some(error);
-    while let Some(error) = current {
-        if let Some(report) = error.downcast_ref::<Report>() {
-            return Some(report);
-        }
-        if let Some(datafusion::error::DataFusionError::External(inner)) = error.downcast_ref()
-            && let Some(report) = inner.downcast_ref::<Report>()
-        {
-            return Some(report);
-        }
-        current = error.source();
-    }
-    None
 }
 
 impl From<BindError> for Report {
     fn from(error: BindError) -> Self {
         error.report()
     }
+}
+
+/// The error for TABLESAMPLE on anything but stored rows.
+pub fn cannot_sample() -> BindError {
+    let message = "TABLESAMPLE clause can only be applied to tables and materialized views";
+    BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
 }

@@ -29,7 +29,7 @@ pub(crate) fn of_stored(name: &str) -> Option<Oid> {
 }
 
 /// The stored rows with their corrections.
-pub(crate) fn corrected(view: &RelationInfo) -> Query {
+pub fn corrected(view: &RelationInfo) -> Query {
     let table = |name: &str| Source::table(ObjectName::new([name]));
     let [added, removed] = corrections(view.oid);
     let is_removed = Select::of([Expr::number(1)])

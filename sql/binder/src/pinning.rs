@@ -6,135 +6,158 @@
 //! outlives new names, and constants are written as the default settings write them. Who binds such
 //! a text does so with [`SessionSettings::for_definition`], where a bare name is a built-in one.
 //!
-//! What a part means is for the binder to say. So each part that may be concerned is tried in its
-//! other forms, and has the one with which the whole is still bound to the same ([`pinned`]);
-//! `'01/02/2024'` stays a text where it is compared with one.
+//! The typed tree tells what each part means ([`pinned`]), so `'01/02/2024'` stays a text where it
+//! is compared with one.
 
-use std::collections::BTreeSet;
-use std::ops::{ControlFlow, Range};
+use std::collections::HashMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use common::error::{Report, SqlError};
+use common::datum::Datum;
+use common::error::Report;
 use common::ids::{FIRST_USER_OID, Oid};
-use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
-use functions::context::SessionSettings;
-use syntax::ast::visit::changing::{Node, Visitor, walk_expr};
-use syntax::ast::{Expr, Kind, Literal, ObjectName, OperatorName, Query, TypeName};
+use functions::context::{ParameterTypes, SessionSettings};
+use syntax::ast::visit::changing::{Node as Changing, Visitor, walk_expr};
+use syntax::ast::{self, Literal, ObjectName, TypeName, visit};
 use syntax::references::split_at_references;
+use tree::{Expr, Function, Item, Kind, Node, Span};
 use types::format_settings::FormatSettings;
 use types::text::quoting::quote_ident;
+use types::value::text_input;
+use types::value::text_output::to_text;
 
-use crate::schema::{CatalogView, ViewInfo};
+use crate::context::Binder;
+use crate::error::Result;
+use crate::schema::{AccessKind, CatalogView, NoCatalog, RelationInfo, ViewUse};
 
-/// How often a definition is bound for this at most.
-const TRIALS_MAX: usize = 1_000;
-
-/// The types whose texts settings have a say in; arrays, ranges and multiranges of them have too.
-const READ_BY_SETTINGS: &[Scalar] = &[
-    Scalar::Timestamptz,
-    Scalar::Date,
-    Scalar::Timetz,
-    Scalar::Interval,
-    Scalar::Range(RangeKind::Tstz),
-    Scalar::Range(RangeKind::Date),
-    Scalar::Multirange(RangeKind::Tstz),
-    Scalar::Multirange(RangeKind::Date),
-];
-
-/// The tree in a form that means to every session what it means to this one; `meaning` returns what
-/// a tree is bound to with some settings, `None` when it is refused.
-///
-/// All positions are tried at once, and halves of them where that means something else.
+/// A syntax tree in a form that means to every session what it means to this one. One that `bind`
+/// refuses gets only its types and collations pinned.
 ///
 /// # Errors
 ///
-/// [`common::sqlstate::SqlState::FEATURE_NOT_SUPPORTED`] when no such form is found.
-pub fn pinned<T: Clone + Node, M: PartialEq>(
+/// 0A000 if the text has no place for an oid that it needs, as IN has none for its operator.
+fn pinned<T: Clone + Changing>(
     original: &T,
     settings: &SessionSettings,
-    meaning: impl Fn(&T, &SessionSettings) -> Option<M>,
+    bind: impl Fn(&T, &SessionSettings) -> Result<Expr>,
 ) -> Result<T, Report> {
-    let mut tree = original.clone();
-    let mut names = Names { settings, has_changed: false };
+    let (mut tree, mut count) = (original.clone(), 0);
+    // By these numbers the nodes of the two trees find each other.
+    visit::change(&mut tree, |part| {
+        count += 1;
+        part.focus = Span::new(0, 0, count);
+    });
+    let (meant, mut names) = (bind(&tree, settings), Names { settings, has_changed: false });
     let _ = tree.accept(&mut names);
-    let positions = Attempt::of(&mut tree.clone(), settings, 0..0, 0).positions;
-    if positions == 0 && !names.has_changed {
-        return Ok(tree);
-    }
-    let Some(meant) = meaning(original, settings) else { return Ok(tree) };
-    let reader = settings.for_definition();
-    let is_it = |tree: &T, settings: &SessionSettings| {
-        meaning(tree, settings).is_some_and(|new| new == meant)
+    let Ok(meant) = meant else { return Ok(tree) };
+    let parts: HashMap<_, _> =
+        Node::Expr(&meant).expressions().map(|it| (it.focus.position(), it)).collect();
+    let mut has_changed = names.has_changed;
+    visit::change(&mut tree, |part| {
+        has_changed |=
+            parts.get(&part.focus.position()).and_then(|it| pin(part, it, settings)).is_some();
+    });
+    let is_user_defined = |part: &Expr| match &part.kind {
+        Kind::Operator(operator, _) => operator.oid.is_some(),
+        Kind::Comparison(it) => !it.operator.user_defined.is_empty(),
+        Kind::Case(case) => {
+            case.operand.iter().flat_map(|(_, equal)| equal).any(|it| it.oid.is_some())
+        }
+        _ => part.as_call().is_some_and(|call| matches!(call.function, Function::User(_))),
     };
-    // The last positions come first: one that has its form is a position no longer, and those
-    // before it keep their numbers.
-    let mut open = vec![(0..positions, 0)];
-    for _ in 0..TRIALS_MAX {
-        let Some((range, form)) = open.pop() else { break };
-        let mut trial = tree.clone();
-        if !Attempt::of(&mut trial, settings, range.clone(), form).has_changed {
-            continue;
-        }
-        if is_it(&trial, settings) {
-            tree = trial;
-        } else if range.len() == 1 {
-            open.push((range, form + 1));
-        } else {
-            let middle = range.start + range.len() / 2;
-            open.extend([(range.start..middle, 0), (middle..range.end, 0)]);
-        }
+    let may_differ = has_changed || Node::Expr(&meant).expressions().any(is_user_defined);
+    // NaN equals nothing, but prints alike.
+    let is_same = |again: Expr| again == meant || format!("{again:?}") == format!("{meant:?}");
+    if may_differ && !bind(&tree, &settings.for_definition()).is_ok_and(is_same) {
+        return Err(Report::unsupported(
+            "a definition whose meaning depends on the session's settings",
+        ));
     }
-    match is_it(&tree, &reader) {
-        true => Ok(tree),
-        false => {
-            Err(Report::unsupported("a definition whose meaning depends on the session's settings"))
+    Ok(tree)
+}
+
+/// Rewrites one node to say what it is bound to; `None` if it does so already.
+fn pin(written: &mut ast::Expr, meant: &Expr, settings: &SessionSettings) -> Option<()> {
+    match &mut written.kind {
+        ast::Kind::Call(call) => {
+            let Function::User(function) = &meant.as_call()?.function else { return None };
+            call.name = ObjectName::new([&*function.oid.reference(), call.name.last()]);
+        }
+        ast::Kind::Prefix(name, _)
+        | ast::Kind::Binary(_, name, _)
+        | ast::Kind::Quantified { operator: name, .. } => {
+            let operator = match &meant.kind {
+                Kind::Operator(operator, _) | Kind::AnyAll { operator, .. } => operator,
+                Kind::Comparison(it) => &it.operator.user_defined.first()?.1,
+                _ => return None,
+            };
+            name.schema = Some(operator.oid?.reference());
+        }
+        ast::Kind::Literal(Literal::String(text)) => {
+            *text = pinned_constant(text, meant, settings)?
+        }
+        _ => return None,
+    }
+    Some(())
+}
+
+/// The text to store for a constant whose own text means something else to others, or may later:
+/// labels and text search objects get other names.
+fn pinned_constant(text: &str, constant: &Expr, settings: &SessionSettings) -> Option<String> {
+    let (ty, usual) = (constant.ty, FormatSettings::default());
+    match (ty.scalar, constant.as_constant()?) {
+        (Scalar::Enum(of), _) if !ty.is_array => {
+            Some(of.definition().label_named(text)?.oid.reference())
+        }
+        (Scalar::Regconfig | Scalar::Regdictionary, Datum::Oid(oid)) => {
+            let mut defined = settings.types.search_objects().map(|(_, object)| object.oid);
+            defined.find(|it| it.0 == *oid).map(Oid::reference)
+        }
+        _ => {
+            let read =
+                |format| Some(to_text(&text_input::parse(text, ty, format).ok()?, ty, &usual));
+            read(&settings.format).filter(|own| read(&usual).as_ref() != Some(own))
         }
     }
 }
 
-/// The text to store of an expression.
-///
-/// # Errors
-///
-/// As [`pinned`].
-pub fn pinned_text<M: PartialEq>(
-    tree: &Expr,
+/// The text to store of an expression over some rows. It is of type `ty` if it has none of its own.
+pub fn pinned_text(
+    expr: &ast::Expr,
+    rows: &[Arc<Item>],
+    ty: SqlType,
     settings: &SessionSettings,
-    meaning: impl Fn(&Expr, &SessionSettings) -> Option<M>,
 ) -> Result<String, Report> {
-    Ok(pinned(tree, settings, meaning)?.to_string())
+    let bind = |expr: &ast::Expr, settings: &SessionSettings| {
+        Binder::new(&NoCatalog, settings, &ParameterTypes::default()).standalone(
+            expr,
+            rows,
+            Some(ty),
+        )
+    };
+    Ok(pinned(expr, settings, bind)?.to_string())
 }
 
-/// The same for the query of a view, whose text names relations by oid already.
-///
-/// # Errors
-///
-/// As [`pinned`].
-pub fn pinned_view(
-    query: &Query,
-    view: &ViewInfo,
+/// The same for a query that names its relations by oid already: that of a view or a policy, or an
+/// action of a `rule` for a change of a relation.
+pub fn pinned_query(
+    query: &ast::Query,
+    uses: &[ViewUse],
+    rule: Option<(&Arc<RelationInfo>, AccessKind)>,
     catalog: &dyn CatalogView,
     settings: &SessionSettings,
-) -> Result<Query, Report> {
-    pinned(query, settings, |query, settings| {
-        let view = Arc::new(ViewInfo { query: query.to_string(), ..view.clone() });
-        crate::view::bind_view(&view, catalog, settings).ok()
-    })
-}
-
-/// The columns that a view depends on, as relation and attnum.
-///
-/// # Errors
-///
-/// Whatever keeps its query from being bound.
-pub fn columns_used(
-    view: ViewInfo,
-    catalog: &dyn CatalogView,
-    settings: &SessionSettings,
-) -> Result<BTreeSet<(Oid, i16)>, Report> {
-    crate::context::Binder::columns_used(view, catalog, &settings.for_definition())
-        .map_err(|error| error.report())
+) -> Result<String, Report> {
+    let bind = |query: &ast::Query, settings: &SessionSettings| {
+        let parameters = ParameterTypes::default();
+        let binder = Binder::new(catalog, settings, &parameters).in_definition(uses);
+        let query = match rule {
+            Some((relation, change)) => binder.rule_action(query.clone(), relation, change),
+            None => binder.statement(query),
+        };
+        Ok(Expr::boolean(Kind::Exists(Box::new(query?))))
+    };
+    Ok(pinned(query, settings, bind)?.to_string())
 }
 
 /// A type as a definition names it.
@@ -230,8 +253,8 @@ impl Names<'_> {
 impl Visitor for Names<'_> {
     type Break = ();
 
-    fn expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        if let Kind::Collate(_, collation) = &mut expr.kind {
+    fn expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
+        if let ast::Kind::Collate(_, collation) = &mut expr.kind {
             self.pin_collation(collation);
         }
         walk_expr(self, expr)
@@ -243,127 +266,5 @@ impl Visitor for Names<'_> {
             self.has_changed = true;
         }
         ControlFlow::Continue(())
-    }
-}
-
-/// Puts some positions into one of their other forms, and counts all.
-struct Attempt<'s> {
-    settings: &'s SessionSettings,
-    changed: Range<usize>,
-    form: usize,
-    positions: usize,
-    has_changed: bool,
-}
-
-impl<'s> Attempt<'s> {
-    fn of<T: Node>(
-        tree: &mut T,
-        settings: &'s SessionSettings,
-        changed: Range<usize>,
-        form: usize,
-    ) -> Self {
-        let mut attempt = Self { settings, changed, form, positions: 0, has_changed: false };
-        let _ = tree.accept(&mut attempt);
-        attempt
-    }
-
-    fn attempt<T>(&mut self, part: &mut T, mut forms: Vec<T>) {
-        if forms.is_empty() {
-            return;
-        }
-        if self.changed.contains(&self.positions) && self.form < forms.len() {
-            *part = forms.swap_remove(self.form);
-            self.has_changed = true;
-        }
-        self.positions += 1;
-    }
-
-    /// A function's name as that of each function that it may mean.
-    fn function_names(&self, name: &ObjectName) -> Vec<ObjectName> {
-        let (schema, only) = match name.0.as_slice() {
-            [name] => (None, &name.name),
-            [schema, name] if Oid::of_reference(&schema.name).is_none() => {
-                (Some(self.settings.schema_meant(&schema.name)), &name.name)
-            }
-            _ => return Vec::new(),
-        };
-        let found = self.settings.routines.named(&self.settings.search_path, schema, only);
-        found.iter().map(|routine| ObjectName::new([&routine.oid.reference(), only])).collect()
-    }
-
-    /// An operator's name as that of each operator that it may mean.
-    fn operator_names(&self, name: &OperatorName) -> Vec<OperatorName> {
-        if name.schema.as_deref().and_then(Oid::of_reference).is_some() {
-            return Vec::new();
-        }
-        let schema = name.schema.as_deref().map(|schema| self.settings.schema_meant(schema));
-        let found =
-            self.settings.routines.operators(&self.settings.search_path, schema, &name.symbol);
-        let schemas = found.iter().map(|operator| Some(operator.signature.oid.reference()));
-        schemas.map(|schema| OperatorName { schema, ..name.clone() }).collect()
-    }
-
-    /// What a constant is written as by default, when its own text means something else to others,
-    /// or may later: labels get other names.
-    fn constants(&self, text: &str) -> Vec<String> {
-        if Oid::of_reference(text).is_some() {
-            return Vec::new();
-        }
-        let usual = FormatSettings::default();
-        let as_type = |ty: SqlType| {
-            let value = types::value::text_input::parse(text, ty, &self.settings.format).ok()?;
-            let is_same =
-                types::value::text_input::parse(text, ty, &usual).is_ok_and(|read| read == value);
-            (!is_same).then(|| types::value::text_output::to_text(&value, ty, &usual))
-        };
-        let types = READ_BY_SETTINGS
-            .iter()
-            .flat_map(|scalar| [SqlType::from(*scalar), SqlType::array_of((*scalar).into())]);
-        let mut forms: Vec<String> =
-            self.settings.types.labels_named(text).map(Oid::reference).collect();
-        let searched = [Scalar::Regconfig, Scalar::Regdictionary]
-            .into_iter()
-            .filter(|_| self.settings.types.search_objects().next().is_some());
-        let searched = searched.filter_map(|kind| {
-            functions::resolve::search_object_named(self.settings, kind, text).ok()
-        });
-        forms.extend(
-            searched
-                .filter(|oid| {
-                    self.settings.types.search_objects().any(|(_, object)| object.oid == *oid)
-                })
-                .map(Oid::reference),
-        );
-        for form in types.filter_map(as_type) {
-            if form != text && !forms.contains(&form) {
-                forms.push(form);
-            }
-        }
-        forms
-    }
-}
-
-impl Visitor for Attempt<'_> {
-    type Break = ();
-
-    fn expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        match &mut expr.kind {
-            Kind::Call(call) => {
-                let forms = self.function_names(&call.name);
-                self.attempt(&mut call.name, forms);
-            }
-            Kind::Prefix(operator, _)
-            | Kind::Binary(_, operator, _)
-            | Kind::Quantified { operator, .. } => {
-                let forms = self.operator_names(operator);
-                self.attempt(operator, forms);
-            }
-            Kind::Literal(Literal::String(text)) => {
-                let forms = self.constants(text);
-                self.attempt(text, forms);
-            }
-            _ => {}
-        }
-        walk_expr(self, expr)
     }
 }

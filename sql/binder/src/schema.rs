@@ -5,12 +5,48 @@ use std::sync::Arc;
 use common::collations::Collation;
 use common::error::Report;
 use common::ids::{Oid, REFERENCE};
-use common::types::SqlType;
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
 use common::version::PostgresVersion;
-use datafusion::logical_expr::TableSource;
 use functions::context::SessionSettings;
 
-use crate::accesses::AccessKind;
+use crate::error::Result;
+
+/// A kind of access to a relation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AccessKind {
+    Select,
+    Insert,
+    Update,
+    Delete,
+}
+
+impl AccessKind {
+    /// The statement that makes such an access.
+    pub fn keyword(self) -> &'static str {
+        match self {
+            Self::Select => "SELECT",
+            Self::Insert => "INSERT",
+            Self::Update => "UPDATE",
+            Self::Delete => "DELETE",
+        }
+    }
+}
+
+/// What gives a relation's rows to a plan. Only the compiler looks into it.
+#[derive(Clone)]
+pub struct Provider(pub Arc<dyn std::any::Any + Send + Sync>);
+
+/// The names, types and numbers of the system columns. Only the server can name the last.
+pub const SYSTEM_COLUMNS: [(&str, Scalar, i16); 7] = [
+    (TABLE_OID, Scalar::Oid, -6),
+    ("ctid", Scalar::Tid, -1),
+    ("xmin", Scalar::Xid, -2),
+    ("cmin", Scalar::Cid, -3),
+    ("xmax", Scalar::Xid, -4),
+    ("cmax", Scalar::Cid, -5),
+    (crate::incremental::KEY, Scalar::Bytea, -7),
+];
 
 /// A column of a relation, as SQL sees it.
 #[derive(Clone, Debug)]
@@ -145,14 +181,30 @@ pub struct RelationInfo {
     pub view: Option<Arc<ViewInfo>>,
     /// The provider of its rows and of those of the tables that inherit from it, which its name
     /// means then: as [`Self::source`], with [`TABLE_OID`] at the end.
-    pub tree: Option<Arc<dyn TableSource>>,
+    pub tree: Option<Provider>,
     /// Its rows are in partitions, which inherit from it.
     pub is_declaratively_partitioned: bool,
     /// The provider. Its schema has the visible columns under their names, in order; a table's has
     /// three more at the end: [`ROW_KEY`] (Binary: the row's encoded key), [`ROW_VERSION`] (UInt64:
     /// the commit timestamp that wrote it) and [`ROW_XMIN`] (UInt32); a system view's has
     /// [`TABLE_OID`] (UInt32).
-    pub source: Arc<dyn TableSource>,
+    pub source: Provider,
+}
+
+impl RelationInfo {
+    /// 42809 unless it is a table or a view.
+    pub(crate) fn check_writable(&self) -> Result<(), Report> {
+        let kind = match self.kind {
+            RelationKind::Table | RelationKind::View => return Ok(()),
+            RelationKind::MaterializedView => "materialized view",
+            RelationKind::Sequence => "sequence",
+            RelationKind::SystemView => "relation",
+        };
+        Err(Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("cannot change {kind} \"{}\"", self.name),
+        ))
+    }
 }
 
 pub use common::row::{ROW_KEY, ROW_VERSION, ROW_XMIN, TABLE_OID};
@@ -203,6 +255,11 @@ pub enum RuleAction {
 pub trait CatalogView: Send + Sync {
     /// The relation of that name in that schema.
     fn relation(&self, schema: &str, name: &str) -> Option<Arc<RelationInfo>>;
+    /// The relation of an oid.
+    fn relation_of(&self, oid: Oid) -> Option<Arc<RelationInfo>> {
+        self.relation_in_version(oid, PostgresVersion::V15)
+    }
+
     /// A system relation with the columns that it has in a version; [`Self::relation`] has 15's.
     fn system_relation(
         &self,
@@ -212,6 +269,20 @@ pub trait CatalogView: Send + Sync {
     ) -> Option<Arc<RelationInfo>> {
         self.relation(schema, name)
     }
+    /// [`Self::relation_of`], of a system relation with the columns that it has in a version.
+    fn relation_in_version(&self, oid: Oid, version: PostgresVersion) -> Option<Arc<RelationInfo>> {
+        let (schema, name) = self.relation_by_oid(oid)?;
+        match version {
+            PostgresVersion::V15 => self.relation(&schema, &name),
+            PostgresVersion::V18 => self.system_relation(&schema, &name, version),
+        }
+    }
+
+    /// The name of a user's schema.
+    fn schema_name(&self, _schema: Oid) -> Option<String> {
+        None
+    }
+
     /// The rules that apply to a change of a relation, in order.
     fn rules(&self, _relation: Oid, _change: AccessKind, _is_replica: bool) -> Vec<RuleInfo> {
         Vec::new()
@@ -228,7 +299,7 @@ pub trait CatalogView: Send + Sync {
     }
     /// What reads a sample of a table's blocks, if that is possible. The `filters` of its scan are
     /// the percentage, as a `real`, and optionally the seed, as a `double precision`.
-    fn sampled(&self, _table: &Arc<dyn TableSource>) -> Option<Arc<dyn TableSource>> {
+    fn sampled(&self, _table: &Provider) -> Option<Provider> {
         None
     }
     /// False for expressions that are bound by themselves, as those of a table's definition are.
@@ -244,7 +315,7 @@ pub trait CatalogView: Send + Sync {
 }
 
 /// A catalog without any relation: for expressions that stand for themselves.
-pub(crate) struct NoCatalog;
+pub struct NoCatalog;
 
 impl CatalogView for NoCatalog {
     fn relation(&self, _schema: &str, _name: &str) -> Option<Arc<RelationInfo>> {

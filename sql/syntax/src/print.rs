@@ -1,7 +1,7 @@
 //! Prints trees as SQL that parses to equal trees, with no more parentheses than precedence needs.
 //!
 //! This is the form in which definitions are stored. PostgreSQL's own way to show them, with
-//! types and qualified names, is the binder's matter.
+//! types and qualified names, is the printer's matter.
 
 mod dml;
 mod expressions;

@@ -35,7 +35,7 @@ pub trait Names: Debug + Send + Sync {
     /// What a name of one or several parts stands for; `$1` is a name too.
     fn find(&self, parts: &[String]) -> Result<Option<NamedValue>, Report>;
     /// The rows of a name that stands in FROM, if the program has some: the trigger's OLD TABLE and
-    /// NEW TABLE. A plan reads them as the binder's `GivenRows`, named by [`rows_of`].
+    /// NEW TABLE. A plan reads them as the compiler's `GivenRows`, named by [`rows_of`].
     fn rows(&self, name: &str) -> Option<RowType>;
     /// What wins over what.
     fn preference(&self) -> Preference;

@@ -315,7 +315,7 @@ fn compile(
 ) -> Result<RowExpression, Report> {
     let named: Vec<_> = relation.columns.iter().map(|it| (it.name.clone(), it.ty, None)).collect();
     let (ty, reader) = (Scalar::Bool.into(), settings.for_definition());
-    let bound = binder::bind_stored(filter, &named, ty, &reader).map_err(|e| e.report())?;
+    let bound = compiler::bind_stored(filter, &named, ty, &reader).map_err(|e| e.report())?;
     RowExpression::compile(&bound.expr, &[("t", &relation.types())], &[], ty, settings)
 }
 

@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use binder::bound::{BoundStatement, OutputColumn};
 use binder::schema::defining_query;
 use common::collations::in_effect;
 use common::composites::{RowDefinition, RowType};
@@ -17,6 +16,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use compiler::bound::{BoundStatement, OutputColumn};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
 use executor::execute::execute_inside;

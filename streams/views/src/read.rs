@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use binder::bound::BoundStatement;
 use binder::incremental::{corrections, stored};
 use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
@@ -12,6 +11,7 @@ use common::error::Report;
 use common::ids::{Oid, Timestamp};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use compiler::bound::BoundStatement;
 use executor::prepared::Prepared;
 use executor::session::SessionState;
 use syntax::variables::{NamedValue, Names, Preference};

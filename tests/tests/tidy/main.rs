@@ -25,8 +25,8 @@ const FORBIDDEN: [(&str, &str); 6] = [
     ("sql/syntax", "catalog"),
     ("sql/syntax", "functions"),
 ];
-/// Crates that build and test without DataFusion.
-const WITHOUT_DATAFUSION: [&str; 10] = [
+/// Crates that do not import DataFusion.
+const WITHOUT_DATAFUSION: [&str; 13] = [
     "transport",
     "replication",
     "common",
@@ -37,6 +37,9 @@ const WITHOUT_DATAFUSION: [&str; 10] = [
     "catalog",
     "sql/syntax",
     "sql/plpgsql",
+    "sql/tree",
+    "sql/binder",
+    "sql/printer",
 ];
 /// The files that parse a client's statements, or those in the body of a routine.
 const PARSING_STATEMENTS: [&str; 7] = [
@@ -44,8 +47,8 @@ const PARSING_STATEMENTS: [&str; 7] = [
     "coordinator/routines/src/cursors.rs",
     "coordinator/routines/src/evaluate.rs",
     "coordinator/src/statement_cache.rs",
-    "sql/binder/src/expr/routines.rs",
-    "sql/binder/src/query/inlined_sets.rs",
+    "sql/compiler/src/expr/routines.rs",
+    "sql/compiler/src/query/inlined_sets.rs",
     "sql/syntax/src/parse.rs",
 ];
 

@@ -154,7 +154,7 @@ impl TableBuilder<'_> {
     ) -> Result<String, Report> {
         let (symbol, ty) = (tree.symbol.as_str(), column.ty(table));
         let operand = [("c".to_owned(), ty, None)];
-        binder::bind_expression(
+        compiler::bind_expression(
             &Expr::column(["c"]).binary(symbol, Expr::column(["c"])),
             &operand,
             Scalar::Bool.into(),

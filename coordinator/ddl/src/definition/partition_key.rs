@@ -1,11 +1,11 @@
 //! The key of a declaratively partitioned table, and the rule that its unique keys must include it.
 
-use binder::IndexPart;
 use catalog::objects::declarative_partitions::{LocaleOrder, PartitionKey, PartitionStrategy};
 use catalog::objects::{Generated, IndexColumn, RowComputation, Table, UniqueConstraint};
 use common::collations::in_effect;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use compiler::IndexPart;
 use functions::context::SessionSettings;
 use syntax::ast::Expr;
 use syntax::position::Span;

@@ -57,7 +57,7 @@ pub(crate) fn range_lowers(
         }
         let mut values = Vec::with_capacity(split.len());
         for (at, (value, column)) in split.iter().zip(&key.columns).enumerate() {
-            let bound = binder::bind_expression(value, &[], column.ty, settings);
+            let bound = compiler::bind_expression(value, &[], column.ty, settings);
             let computed = bound.map_err(|e| e.report()).and_then(|bound| {
                 RowExpression::compile(&bound.expr, &[], &[], column.ty, settings)?
                     .evaluate(&[], &[])

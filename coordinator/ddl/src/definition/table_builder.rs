@@ -21,7 +21,6 @@ use partition::hash::buckets_for;
 use partition::key::{KeyColumn, KeySchema};
 use schema::names::generated_name;
 use schema::storage_parameters::{IndexShape, colocation};
-use syntax::ast::Expr;
 use syntax::table::partition_clause::{Method, PartitionClause};
 
 use crate::change::ids::Ids;
@@ -353,11 +352,8 @@ impl<'a> TableBuilder<'a> {
         let not_valid = draft.not_valid || not_enforced;
         let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
         let tree = stored_expression::unqualified(&expression, &table.name);
-        binder::bind_check(&tree, &columns, self.settings)?;
-        let meaning = |tree: &Expr, settings: &SessionSettings| {
-            Some(binder::bind_check(tree, &columns, settings).ok()?.expr)
-        };
-        let expression = pinned_text(&tree, self.settings, meaning)?;
+        let ty = compiler::bind_check(&tree, &columns, self.settings)?.ty;
+        let expression = pinned_text(&tree, &compiler::one_row_of(&columns), ty, self.settings)?;
         // A check of one column has the column in its name.
         let named = stored_expression::column_names(&tree);
         let used: Vec<&str> = columns

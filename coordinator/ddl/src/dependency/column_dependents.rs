@@ -119,7 +119,7 @@ fn expires_by(context: &DdlContext, table: &Table, attnum: i16) -> bool {
 pub(crate) fn names_of(text: &str, table: &Table, ty: SqlType, context: &DdlContext) -> Vec<i16> {
     let visible: Vec<&Column> = table.visible_columns().collect();
     let columns: Vec<_> = visible.iter().map(|c| c.named()).collect();
-    let Ok(bound) = binder::bind_stored(text, &columns, ty, &context.settings.for_definition())
+    let Ok(bound) = compiler::bind_stored(text, &columns, ty, &context.settings.for_definition())
     else {
         return Vec::new();
     };

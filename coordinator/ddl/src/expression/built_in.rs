@@ -3,9 +3,8 @@
 
 use binder::pinning::{pinned_text, used};
 use catalog::objects::{Column, Table};
-use common::error::{Report, SqlError};
+use common::error::Report;
 use common::types::SqlType;
-use functions::context::SessionSettings;
 use functions::routines::{has_call, is_immutable};
 use syntax::ast::Expr;
 
@@ -31,13 +30,8 @@ pub(crate) fn over_row(
     let tree = with_oids(&unqualified(expr, &table.name), context)?;
     let visible: Vec<&Column> = table.visible_columns().collect();
     let named: Vec<_> = visible.iter().map(|column| column.named()).collect();
-    let bind = |tree: &Expr, settings: &SessionSettings| {
-        binder::bind_expression_in(clause, tree, &named, ty, settings)
-            .map_err(|error| error.report())
-    };
-    let bound = bind(&tree, &context.settings)?;
-    let meaning = |tree: &Expr, settings: &SessionSettings| Some(bind(tree, settings).ok()?.expr);
-    let text = pinned_text(&tree, &context.settings, meaning)?;
+    let bound = compiler::bind_expression_in(clause, &tree, &named, ty, &context.settings)?;
+    let text = pinned_text(&tree, &compiler::one_row_of(&named), ty, &context.settings)?;
     let read = bound.expr.column_refs().into_iter().filter_map(|it| it.name.parse::<usize>().ok());
     Ok(OverRow {
         columns: read.filter_map(|at| visible.get(at).copied().cloned()).collect(),

@@ -40,12 +40,9 @@ pub(crate) fn default_text(
         _ => None,
     };
     visit::find(&tree, misplaced).map_or(Ok(()), Err)?;
-    binder::bind_expression_in(DEFAULT_CLAUSE, &tree, &[], ty, &context.settings)
+    compiler::bind_expression_in(DEFAULT_CLAUSE, &tree, &[], ty, &context.settings)
         .map_err(|e| naming_column(e.report(), "default", name, ty))?;
-    let meaning = |tree: &Expr, settings: &SessionSettings| {
-        Some(binder::bind_expression(tree, &[], ty, settings).ok()?.expr)
-    };
-    pinned_text(&tree, &context.settings, meaning)
+    pinned_text(&tree, &[], ty, &context.settings)
 }
 
 /// The default of a column; `None` for NULL, which is the same as none unless a domain or a cast to
@@ -80,7 +77,7 @@ pub(crate) fn check_generated(
             Some((_, tree)) => tree.clone(),
             None => syntax::parse::parse_expression(column.default.as_deref().unwrap_or("NULL"))?,
         };
-        let bound = binder::bind_expression(tree, &names, column.ty, settings)
+        let bound = compiler::bind_expression(tree, &names, column.ty, settings)
             .map_err(|e| naming_column(e.report(), "generation", &column.name, column.ty))?;
         if visit::has_query(tree) {
             let message = "cannot use subquery in column generation expression";
@@ -112,11 +109,8 @@ pub(crate) fn check_generated(
                 "generation expression is not immutable",
             ));
         }
-        let ty = column.ty;
-        let meaning = |tree: &Expr, settings: &SessionSettings| {
-            binder::bind_expression(tree, &names, ty, settings).ok().map(|bound| bound.expr)
-        };
-        column.default = Some(pinned_text(tree, settings, meaning)?);
+        column.default =
+            Some(pinned_text(tree, &compiler::one_row_of(&names), column.ty, settings)?);
     }
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! Index expressions and predicates: their conversion from SQL text to the form in the catalog.
 
-use binder::IndexPart;
 use binder::expr::collation::named_collation;
 use binder::pinning::pinned_text;
 use catalog::objects::{Column, Index, IndexColumn, RowComputation, Table};
 use common::collations::Collation;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
+use compiler::IndexPart;
 use functions::context::SessionSettings;
 use functions::routines::{has_call, is_immutable};
 use query::stored_expression;
@@ -183,15 +183,12 @@ pub(crate) fn computation(
     settings: &SessionSettings,
 ) -> Result<RowComputation, Report> {
     let stored = schema::sync_index::stored_columns(columns);
-    let bound = binder::bind_index_part(tree, &stored, part, settings).map_err(|e| e.report())?;
+    let bound = compiler::bind_index_part(tree, &stored, part, settings).map_err(|e| e.report())?;
     if !is_immutable(&bound.expr, &settings.routines) {
         let message = format!("functions in {} must be marked IMMUTABLE", part.singular());
         return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
-    let meaning = |tree: &Expr, settings: &SessionSettings| {
-        binder::bind_index_part(tree, &stored, part, settings).ok().map(|bound| bound.expr)
-    };
-    let text = pinned_text(tree, settings, meaning)?;
+    let text = pinned_text(tree, &compiler::one_row_of(&stored), bound.ty, settings)?;
     Ok(RowComputation {
         name: String::new(),
         text,
@@ -208,8 +205,12 @@ pub(crate) fn collation_of(
     settings: &SessionSettings,
 ) -> Result<Option<Collation>, Report> {
     let (stored, reader) = (schema::sync_index::stored_columns(columns), settings.for_definition());
-    let bound =
-        binder::bind_index_part(&parse_expression(text)?, &stored, IndexPart::Expression, &reader);
+    let bound = compiler::bind_index_part(
+        &parse_expression(text)?,
+        &stored,
+        IndexPart::Expression,
+        &reader,
+    );
     Ok(bound.map_err(|e| e.report())?.collation.collation())
 }
 

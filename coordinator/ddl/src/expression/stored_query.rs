@@ -4,7 +4,8 @@ use std::ops::ControlFlow;
 
 use common::version::PostgresVersion;
 
-use binder::pinning::{columns_used, pinned_view};
+use binder::dependencies::columns_used;
+use binder::pinning::pinned_query;
 use catalog::objects::{ViewQuery, ViewUse};
 use catalog::state::CatalogState;
 use common::error::Report;
@@ -29,8 +30,8 @@ pub(crate) fn stored_query(
     let mut uses = Vec::new();
     let query = with_references(context, query, &mut uses)?;
     let info = query_info(&ViewQuery { text: String::new(), uses: uses.clone() });
-    let query = pinned_view(&query, &info, session.view().as_ref(), &context.settings)?;
-    Ok(with_needed_columns(session, ViewQuery { text: query.to_string(), uses }))
+    let text = pinned_query(&query, &info.uses, None, session.view().as_ref(), &context.settings)?;
+    Ok(with_needed_columns(session, ViewQuery { text, uses }))
 }
 
 /// A statement that names relations by their oids. They are added to `uses`.
@@ -46,9 +47,9 @@ pub(crate) fn with_references(
 
 /// The query with exactly the columns that it depends on; as it is if it cannot be bound now.
 fn with_needed_columns(session: &SessionState, mut query: ViewQuery) -> ViewQuery {
-    if let Ok(needed) =
-        columns_used(query_info(&query), session.view().as_ref(), &session.expression_settings())
-    {
+    let settings = session.expression_settings();
+    if let Ok(tree) = binder::bind_view(&query_info(&query), session.view().as_ref(), &settings) {
+        let needed = columns_used(&tree, &settings);
         for used in &mut query.uses {
             used.needed = used
                 .columns

@@ -1,6 +1,5 @@
 //! CREATE AGGREGATE.
 
-use binder::IndexPart;
 use catalog::objects::routines::{
     Aggregate, AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType,
     Step, Volatility,
@@ -9,6 +8,7 @@ use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use compiler::IndexPart;
 use functions::context::{ExprContext, ParameterTypes};
 use functions::resolve::routines::{Chosen, choose, concrete};
 use schema::built_in::functions::any_function_named;
@@ -181,7 +181,7 @@ fn check_transition(
 
 fn check_initial(context: &DdlContext, initial: &str, ty: SqlType) -> Result<(), Report> {
     let tree = Expr::string(initial).cast(binder::pinning::type_name(ty)?);
-    binder::bind_index_part(&tree, &[], IndexPart::Expression, &context.settings)?;
+    compiler::bind_index_part(&tree, &[], IndexPart::Expression, &context.settings)?;
     Ok(())
 }
 
@@ -241,8 +241,9 @@ fn called(
                 .iter()
                 .map(|ty| Ok(Expr::from(Literal::Null).cast(binder::pinning::type_name(*ty)?)));
             let call = Call::new(function.clone(), nulls.collect::<Result<Vec<_>, Report>>()?);
-            let bound = binder::bind_index_part(&call.into(), &[], IndexPart::Expression, settings)
-                .map_err(|_| missing())?;
+            let bound =
+                compiler::bind_index_part(&call.into(), &[], IndexPart::Expression, settings)
+                    .map_err(|_| missing())?;
             RoutineType::Value(bound.ty.without_typmod())
         }
     };

@@ -15,7 +15,6 @@ use common::types::Scalar;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use functions::context::SessionSettings;
 use schema::privileges::check_routine;
 use syntax::ast::{Expr, ObjectName, TypeName, visit};
 use syntax::statement::operator_and_cast::{CastStatement, OperatorStatement};
@@ -481,10 +480,7 @@ fn default_text(default: &Expr, ty: &RoutineType, context: &DdlContext) -> Resul
     }
     // Whatever a polymorphic one is, it can be written.
     let ty = if let RoutineType::Value(ty) = ty { *ty } else { Scalar::Text.into() };
-    let meaning = |tree: &Expr, settings: &SessionSettings| {
-        binder::bind_expression(tree, &[], ty, settings).ok().map(|bound| bound.expr)
-    };
-    binder::pinning::pinned_text(default, &context.settings, meaning)
+    binder::pinning::pinned_text(default, &[], ty, &context.settings)
 }
 
 fn domain_of(context: &DdlContext, ty: &TypeName) -> Option<Oid> {

@@ -167,7 +167,7 @@ pub(super) async fn set_type(
     if let Some(default) = &default {
         // Casts to the new type as an assignment does.
         let typed = parse_expression(default)?.cast(type_name(column.ty)?);
-        binder::bind_expression(&typed, &[], ty, &context.settings.for_definition()).map_err(
+        compiler::bind_expression(&typed, &[], ty, &context.settings.for_definition()).map_err(
             |_| {
                 Report::new(
                     SqlState::DATATYPE_MISMATCH,
@@ -222,7 +222,7 @@ fn converted_default(
 ) -> Result<String, Report> {
     let tree = parse_expression(&default)?;
     let is_plain = tree.as_string().is_none()
-        && binder::bind_expression(&tree, &[], ty, &context.settings.for_definition()).is_ok();
+        && compiler::bind_expression(&tree, &[], ty, &context.settings.for_definition()).is_ok();
     Ok(if is_plain { default } else { tree.cast(type_name(from)?).to_string() })
 }
 
@@ -302,7 +302,7 @@ fn new_value(
     let name = &column.name;
     if let Some(using) = using {
         let tree = stored_expression::with_oids(using, context)?;
-        binder::bind_expression(&tree, &columns, ty, &context.settings).map_err(|e| {
+        compiler::bind_expression(&tree, &columns, ty, &context.settings).map_err(|e| {
             let report = e.report();
             if report.sqlstate != SqlState::DATATYPE_MISMATCH {
                 return report;
@@ -317,7 +317,7 @@ fn new_value(
         return Ok(tree);
     }
     let own = Expr::column([name]);
-    binder::bind_expression(&own, &columns, ty, &context.settings).map_err(|_| {
+    compiler::bind_expression(&own, &columns, ty, &context.settings).map_err(|_| {
         let message = format!("column \"{name}\" cannot be cast automatically to type {ty}");
         Report::new(SqlState::DATATYPE_MISMATCH, message)
             .with_hint(format!("You might need to specify \"USING {own}::{ty}\"."))

@@ -388,7 +388,7 @@ pub(super) async fn add_column(
 
 fn is_volatile(column: &Column, context: &DdlContext) -> Result<bool, Report> {
     let Some(text) = &column.default else { return Ok(false) };
-    let bound = binder::bind_stored(text, &[], column.ty, &context.settings.for_definition())
+    let bound = compiler::bind_stored(text, &[], column.ty, &context.settings.for_definition())
         .map_err(|e| e.report())?;
     Ok(bound.expr.is_volatile())
 }
@@ -451,7 +451,7 @@ fn default_now(
     match default {
         None => Ok(Datum::Null),
         Some(text) => {
-            let bound = binder::bind_stored(text, &[], ty, &context.settings.for_definition())
+            let bound = compiler::bind_stored(text, &[], ty, &context.settings.for_definition())
                 .map_err(|e| e.report())?;
             if bound.expr.is_volatile() {
                 return Err(Report::unsupported("ADD COLUMN with a volatile default"));

@@ -4,7 +4,6 @@ mod as_execute;
 
 use std::sync::Arc;
 
-use binder::bound::BoundStatement;
 use catalog::objects::declarative_partitions::PartitionBound;
 use catalog::objects::{Column, Inheritance, Materialized, OnCommit, Table};
 use catalog::state::changes::Change;
@@ -13,6 +12,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use compiler::bound::BoundStatement;
 use executor::execute::Origin;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;

@@ -149,7 +149,7 @@ fn read(
     }
     let constant = |expr: &Expr, ty: SqlType| -> Result<Datum, Report> {
         let settings = &context.settings;
-        let bound = binder::bind_expression_in("partition bound", expr, &[], ty, settings)
+        let bound = compiler::bind_expression_in("partition bound", expr, &[], ty, settings)
             .map_err(|e| e.report())?;
         RowExpression::compile(&bound.expr, &[], &[], ty, settings)?.evaluate(&[], &[])
     };

@@ -155,11 +155,8 @@ fn add_check(
     settings: &SessionSettings,
 ) -> Result<(), Report> {
     let value = [(VALUE.to_owned(), domain.base, None)];
-    binder::bind_check(condition, &value, settings)?;
-    let meaning = |tree: &Expr, settings: &SessionSettings| {
-        Some(binder::bind_check(tree, &value, settings).ok()?.expr)
-    };
-    let expression = pinned_text(condition, settings, meaning)?;
+    let ty = compiler::bind_check(condition, &value, settings)?.ty;
+    let expression = pinned_text(condition, &compiler::one_row_of(&value), ty, settings)?;
     let is_taken = |name: &str| domain.checks.iter().any(|check| check.name == name);
     let name = match called {
         Some(name) if is_taken(&name) => {

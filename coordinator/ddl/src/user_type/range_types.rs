@@ -181,7 +181,7 @@ fn subtype(
         let null =
             Expr::from(Literal::Null).cast(binder::pinning::type_name(subtype.without_typmod())?);
         let call = Call::new(name, [null.clone(), null]).into();
-        binder::bind_expression(&call, &[], Scalar::Float8.into(), &context.settings)
+        compiler::bind_expression(&call, &[], Scalar::Float8.into(), &context.settings)
             .map_err(|error| error.report().with(|fields| fields.hint = None))?;
     }
     Ok((subtype, in_effect(collation, subtype, context.settings.types.default_collation)))

@@ -1,6 +1,5 @@
 //! CREATE VIEW and ALTER VIEW.
 
-use binder::bound::BoundStatement;
 use catalog::objects::{View, ViewQuery};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
@@ -8,6 +7,7 @@ use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use compiler::bound::BoundStatement;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
@@ -179,8 +179,11 @@ fn updatable_columns(
             .with_detail("Valid values are \"local\" and \"cascaded\"."));
     }
     let info = schema::schema_view::view_info(view, schema);
-    match binder::updatable_columns(&info, session.view().as_ref(), &session.expression_settings())
-    {
+    match compiler::updatable_columns(
+        &info,
+        session.view().as_ref(),
+        &session.expression_settings(),
+    ) {
         Ok(columns) => Ok(columns),
         Err(error) if named.is_some() => {
             let message = "WITH CHECK OPTION is supported only on automatically updatable views";

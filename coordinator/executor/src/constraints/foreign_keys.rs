@@ -37,12 +37,12 @@
 
 use std::sync::Arc;
 
-use binder::bound::BoundStatement;
 use catalog::objects::{ForeignKey, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{IdMap, Oid};
+use compiler::bound::BoundStatement;
 use functions::context::SessionSettings;
 use schema::foreign_keys::CompiledKey;
 use schema::schema_view::SchemaView;

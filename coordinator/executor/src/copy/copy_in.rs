@@ -222,7 +222,7 @@ fn sources(
             (None, None) => Source::Default(None),
             (None, Some(text)) => {
                 let bound =
-                    binder::bind_stored(text, &[], column.ty, &reader).map_err(|e| e.report())?;
+                    compiler::bind_stored(text, &[], column.ty, &reader).map_err(|e| e.report())?;
                 if has_call(&bound.expr)
                     && let Some(called) = Expression::new(&bound.expr, column.ty, &[], settings)?
                 {
@@ -305,7 +305,7 @@ fn condition(
         .map(|column| (column.name.clone(), column.ty, column.collation))
         .collect();
     let types: Vec<SqlType> = columns.iter().map(|(_, ty, _)| *ty).collect();
-    let bound = binder::bind_copy_condition(wanted, &columns, settings)?;
+    let bound = compiler::bind_copy_condition(wanted, &columns, settings)?;
     RowExpression::compile_here(
         &bound.expr,
         &[("t", &types)],

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use binder::bound::{BoundStatement, OutputColumn};
 use common::error::Report;
 use common::sqlstate::SqlState;
+use compiler::bound::{BoundStatement, OutputColumn};
 use schema::privileges;
 use syntax::ast::{Expr, ObjectName, Select, Source};
 use syntax::parse::ParsedStatement;

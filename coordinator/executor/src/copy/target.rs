@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use binder::accesses::{AccessKind, Accesses};
 use binder::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
+use compiler::accesses::{AccessKind, Accesses};
 use schema::privileges;
 use syntax::ast::{Ident, ObjectName};
 

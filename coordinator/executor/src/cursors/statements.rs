@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
-use binder::bound::{BoundCursor, BoundDeclare, BoundStatement, OutputColumn};
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use compiler::bound::{BoundCursor, BoundDeclare, BoundStatement, OutputColumn};
 use syntax::statement::cursor::Movement;
 
 use crate::cursors::{self, Cursor, CursorParts, KEY_COLUMNS, Scroll, ScrollRows, missing};

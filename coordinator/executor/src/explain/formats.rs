@@ -4,8 +4,8 @@
 use std::iter::Peekable;
 use std::vec::IntoIter;
 
-use binder::bound::ExplainFormat;
 use common::types::Scalar;
+use compiler::bound::ExplainFormat;
 use types::json::quote;
 
 /// The indentation of each level of operators.

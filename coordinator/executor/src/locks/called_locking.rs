@@ -4,11 +4,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use binder::given_rows::fill_in;
 use common::composites::encode_record;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
+use compiler::given_rows::fill_in;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::datasource::MemTable;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;

@@ -17,12 +17,12 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Field, Schema};
-use binder::LockedRows;
-use binder::bound::{BoundLocking, BoundRowLock, BoundStatement, ROW_IDENTITY, RowCount};
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use compiler::LockedRows;
+use compiler::bound::{BoundLocking, BoundRowLock, BoundStatement, ROW_IDENTITY, RowCount};
 use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::{MemTable, provider_as_source};
 use datafusion::error::DataFusionError;

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use arrow::datatypes::Field;
-use binder::bound::{Bound, BoundLocking, BoundStatement, RowCount};
 use common::datum::Datum;
 use common::types::Scalar;
+use compiler::bound::{Bound, BoundLocking, BoundStatement, RowCount};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::expr::Placeholder;

@@ -1,10 +1,10 @@
 //! UPDATE and DELETE of one row by its key.
 
-use binder::bound::{BoundDelete, BoundUpdate};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Timestamp;
+use compiler::bound::{BoundDelete, BoundUpdate};
 use rpc::row_change::{ChangeRequest, ChangeResponse};
 use rpc::worker_api::{LockMode, Precondition};
 use schema::isolation::concurrent_change;

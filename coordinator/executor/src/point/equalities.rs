@@ -1,9 +1,9 @@
 //! The values that a query of one table requires of its columns.
 
-use binder::bound::BoundStatement;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
+use compiler::bound::BoundStatement;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::logical_expr::utils::split_conjunction;

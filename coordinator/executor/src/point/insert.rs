@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use binder::bound::{BoundInsert, FirstRow};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use compiler::bound::{BoundInsert, FirstRow};
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use binder::bound::{BoundLocking, BoundRowLock};
 use common::datum::Datum;
 use common::error::Report;
+use compiler::bound::{BoundLocking, BoundRowLock};
 use rpc::worker_api::LockMode;
 use syntax::ast::LockPolicy;
 

@@ -8,10 +8,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use binder::bound::{Bound, BoundReturning, BoundStatement};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
+use compiler::bound::{Bound, BoundReturning, BoundStatement};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction;
 use parking_lot::Mutex;

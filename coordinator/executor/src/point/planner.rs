@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use binder::bound::BoundReturning;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
+use compiler::bound::BoundReturning;
 use datafusion::logical_expr::Expr;
 use functions::context::SessionSettings;
 use query::row_expression::RowExpression;

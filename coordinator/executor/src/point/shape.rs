@@ -1,8 +1,8 @@
 //! What the point path needs to know of a SELECT, UPDATE or DELETE, from the plan of its rows.
 
-use binder::bound::{Bound, BoundLocking, BoundStatement, ROW_IDENTITY};
 use catalog::state::CatalogState;
 use common::ids::Oid;
+use compiler::bound::{Bound, BoundLocking, BoundStatement, ROW_IDENTITY};
 
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::effects::{has_part, is_required_row};

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use binder::bound::{Bound, BoundUpdate, ROW_IDENTITY};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
+use compiler::bound::{Bound, BoundUpdate, ROW_IDENTITY};
 use datafusion::common::{DFSchema, DFSchemaRef, ScalarValue};
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, Projection, lit};

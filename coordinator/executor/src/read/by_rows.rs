@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use binder::bound::BoundStatement;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
+use compiler::bound::BoundStatement;
 use datafusion::common::DFSchemaRef;
 use datafusion::logical_expr::LogicalPlan;
 use futures::{StreamExt, stream};

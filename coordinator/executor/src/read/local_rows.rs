@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
-use binder::bound::WRITTEN_ROWS;
-use binder::given_rows::{fill_in, schema_of};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
+use compiler::bound::WRITTEN_ROWS;
+use compiler::given_rows::{fill_in, schema_of};
 use datafusion::datasource::{MemTable, provider_as_source};
 use datafusion::logical_expr::{LogicalPlan, TableSource};
 use functions::sizes::row_bytes;

@@ -4,13 +4,13 @@
 use arrow::array::{AsArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::UInt64Type;
-use binder::bound::ROW_IDENTITY;
 use bytes::Bytes;
 use common::columns;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::{Oid, Timestamp};
 use common::types::{Scalar, SqlType};
+use compiler::bound::ROW_IDENTITY;
 use futures::StreamExt;
 
 use crate::read::by_rows;

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use binder::bound::BoundQuery;
-use binder::given_rows::fill_in;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::CatalogVersion;
 use common::types::{Scalar, SqlType};
+use compiler::bound::BoundQuery;
+use compiler::given_rows::fill_in;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use query::context::StatementContext;
 use rpc::worker_api::{ReadAt, Reading};

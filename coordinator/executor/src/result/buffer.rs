@@ -2,11 +2,11 @@
 //! batches that may spill when they are many.
 
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use binder::given_rows::schema_of;
 use common::columns::array_from;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::SqlType;
+use compiler::given_rows::schema_of;
 use functions::sizes::row_bytes;
 use query::memory::{Spool, batch_bytes};
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use arrow::array::RecordBatchOptions;
 use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
-use binder::bound::OutputColumn;
 use common::columns::{self, array_from};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::SqlType;
+use compiler::bound::OutputColumn;
 use futures::{Stream, StreamExt};
 
 /// Batches of a result. Dropping it cancels the statement's work on every worker.

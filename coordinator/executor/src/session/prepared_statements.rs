@@ -128,7 +128,7 @@ pub fn prepared_with_values(
     let mut values = Vec::with_capacity(types.len());
     for (number, (tree, ty)) in (1..).zip(arguments.iter().zip(types.iter())) {
         let bound =
-            binder::bind_parameter_value(tree, number, *ty, &settings).map_err(|e| e.report())?;
+            compiler::bind_parameter_value(tree, number, *ty, &settings).map_err(|e| e.report())?;
         values.push(match resolve::constant(&bound.expr, *ty) {
             Some(value) => value,
             None => {

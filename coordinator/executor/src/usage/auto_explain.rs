@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use binder::bound::{BoundStatement, ExplainFormat};
 use common::datum::Datum;
 use common::error::{Report, Severity};
 use common::sqlstate::SqlState;
+use compiler::bound::{BoundStatement, ExplainFormat};
 use schema::settings::auto_explain::AutoExplain;
 use syntax::constants::may_have_secret;
 use telemetry::tally;

@@ -2,13 +2,13 @@
 //! are found by, and where their values come from. It follows from the statement and not from its
 //! plan, so it holds under every layout.
 
-use binder::bound::{Bound, BoundInsert, BoundStatement};
 use catalog::objects::Table;
 use catalog::state::CatalogState;
 use common::columns::cell;
 use common::datum::Datum;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
+use compiler::bound::{Bound, BoundInsert, BoundStatement};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use query::access::shape::{Compared, Conditions, ScanColumn};
 use telemetry::sample::Kind;

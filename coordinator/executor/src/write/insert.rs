@@ -4,11 +4,11 @@
 
 use std::sync::Arc;
 
-use binder::bound::{BoundInsert, RowCheckKind};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::SqlType;
+use compiler::bound::{BoundInsert, RowCheckKind};
 use futures::StreamExt;
 use schema::target_table::TargetTable;
 use schema::target_tree::TargetTree;
@@ -85,7 +85,7 @@ impl Added {
         [self.old.as_deref(), Some(&self.row)]
     }
 
-    /// What RETURNING is given beside the row ([`binder::bound::BoundReturning`]).
+    /// What RETURNING is given beside the row ([`compiler::bound::BoundReturning`]).
     pub(crate) fn given(&self, targets: &TargetTree) -> Vec<Datum> {
         targets
             .is_declaratively_partitioned()

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use binder::bound::{BoundReturning, BoundStatement, MergeAction, ROW_IDENTITY, RowCheck};
 use catalog::objects::View;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
+use compiler::bound::{BoundReturning, BoundStatement, MergeAction, ROW_IDENTITY, RowCheck};
 use datafusion::logical_expr::LogicalPlan;
 
 use super::merge::action_of;

@@ -1,13 +1,13 @@
-//! What MERGE does with the rows of its plan ([`BoundMerge`](binder::bound::BoundMerge)).
+//! What MERGE does with the rows of its plan ([`BoundMerge`](compiler::bound::BoundMerge)).
 
 use arrow::array::RecordBatch;
-use binder::bound::{MergeAction, ROW_IDENTITY};
 use bytes::Bytes;
 use common::columns;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
+use compiler::bound::{MergeAction, ROW_IDENTITY};
 use datafusion::logical_expr::LogicalPlan;
 use futures::StreamExt;
 use query::memory::Spool;

@@ -16,15 +16,15 @@
 
 use std::sync::Arc;
 
-use binder::bound::{
-    BoundInsert, BoundMerge, BoundPart, BoundQuery, BoundReturning, BoundStatement, RowCheckKind,
-};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use compiler::bound::{
+    BoundInsert, BoundMerge, BoundPart, BoundQuery, BoundReturning, BoundStatement, RowCheckKind,
+};
 use futures::StreamExt;
 use query::memory::Spool;
 use rpc::worker_api::LockMode;

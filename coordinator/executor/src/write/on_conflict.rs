@@ -14,7 +14,6 @@ mod do_update;
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
-use binder::bound::{OnConflict, RowCheckKind};
 use bytes::Bytes;
 use catalog::objects::UniqueConstraint;
 use common::datum::Datum;
@@ -22,6 +21,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use compiler::bound::{OnConflict, RowCheckKind};
 use functions::sizes::row_bytes;
 use futures::StreamExt;
 use query::memory::{Reservation, batch_bytes};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use binder::bound::BoundReturning;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
+use compiler::bound::BoundReturning;
 use datafusion::logical_expr::LogicalPlan;
 use functions::context::{CatalogLookup, SessionSettings};
 use functions::sizes::row_bytes;

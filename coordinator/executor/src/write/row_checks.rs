@@ -3,13 +3,13 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use binder::bound::{RowCheck, RowCheckKind};
 use catalog::objects::routines::Volatility;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::row::encode_row;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use compiler::bound::{RowCheck, RowCheckKind};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::Expr;
 use functions::effects::{has_subquery, plan_has_part, waits};

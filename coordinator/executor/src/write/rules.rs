@@ -1,11 +1,11 @@
-//! Runs the statements that rules have made of a change ([`binder::rules`]).
+//! Runs the statements that rules have made of a change ([`compiler::rules`]).
 
 use std::sync::Arc;
 
-use binder::accesses::AccessKind;
-use binder::bound::BoundRules;
 use common::datum::Datum;
 use common::error::Report;
+use compiler::accesses::AccessKind;
+use compiler::bound::BoundRules;
 use futures::TryStreamExt;
 
 use crate::execute::execute_step;

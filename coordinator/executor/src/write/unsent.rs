@@ -10,12 +10,12 @@
 
 use std::sync::{Arc, Weak};
 
-use binder::bound::BoundStatement;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use compiler::bound::BoundStatement;
 use rpc::worker_api::LockMode;
 use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;

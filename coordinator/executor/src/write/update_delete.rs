@@ -9,14 +9,14 @@
 
 use std::sync::Arc;
 
-use binder::bound::{
-    BoundDelete, BoundReturning, BoundUpdate, ROW_IDENTITY, RowCheck, RowCheckKind,
-};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::SqlType;
+use compiler::bound::{
+    BoundDelete, BoundReturning, BoundUpdate, ROW_IDENTITY, RowCheck, RowCheckKind,
+};
 use datafusion::logical_expr::LogicalPlan;
 use rpc::worker_api::{LockMode, Precondition};
 use schema::isolation::concurrent_change;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use binder::bound::ExplainFormat;
 use common::error::Severity;
+use compiler::bound::ExplainFormat;
 
 use super::values::parse_duration;
 

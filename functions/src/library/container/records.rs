@@ -171,7 +171,8 @@ pub fn row_field(row: &TypedExpr, name: &str) -> Option<TypedExpr> {
     Some(field_at(row, at, attribute.ty))
 }
 
-fn field_at(row: &TypedExpr, at: usize, ty: SqlType) -> TypedExpr {
+/// The column at a position of the row type's definition, which is of type `ty`.
+pub fn field_at(row: &TypedExpr, at: usize, ty: SqlType) -> TypedExpr {
     let entry = row_entries(row).and_then(|entries| entries.into_iter().nth(at));
     entry
         .filter(|entry| entry.ty == ty)

@@ -1,259 +1,194 @@
-//! Values for columns: SET lists, defaults, and the columns that refuse a value.
+//! SET lists, and the columns and parts of columns that take values.
 
-use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::composites::Attribute;
 use common::sqlstate::SqlState;
-use datafusion::logical_expr::Expr;
+use common::types::{Scalar, SqlType};
 use functions::resolve;
-use functions::typed_expr::TypedExpr;
-use syntax::ast::{Assignment, Expr as Tree, Kind, Step, TargetColumn};
+use syntax::ast::{self, Ident};
+use tree::{Assignment, Expr, Kind, Span, Step, TargetColumn};
 
 use crate::context::Binder;
-use crate::context::environment::Environment;
-use crate::context::scope::Scope;
 use crate::error::{BindError, Result};
-use crate::expr::positions::at_beginning;
-use crate::schema::{ColumnInfo, Generated, RelationInfo};
-use crate::view::updatable::assigned_twice;
+use crate::expr::columns::{runs_of, subscript_stand_ins};
+use crate::schema::{ColumnInfo, RelationInfo};
+use crate::scope::Environment;
+use crate::typing::of_type;
 
-/// How many parts of one column a statement may assign to.
-const PARTS_MAX: usize = 200;
+/// What takes a value.
+pub(super) struct Destination<'r> {
+    pub(super) target: TargetColumn,
+    /// That of the column, or of its last field.
+    name: &'r str,
+    /// That of the value, or of the container if the last step is a subscript.
+    ty: SqlType,
+}
+
+impl<'r> Destination<'r> {
+    pub(super) fn whole(column: &'r ColumnInfo, span: Span) -> Self {
+        Self {
+            target: TargetColumn { attnum: column.attnum, steps: Vec::new(), span },
+            name: &column.name,
+            ty: column.ty,
+        }
+    }
+}
 
 impl Binder<'_> {
-    /// SET lists: (index of the column, its new value).
-    pub(crate) fn assignments(
+    pub(super) fn assignments(
         &self,
         info: &RelationInfo,
-        list: &[Assignment],
+        list: &[ast::Assignment],
         env: &Environment<'_>,
-    ) -> Result<Vec<(usize, Expr)>> {
-        let mut assigned = Assigned::default();
+    ) -> Result<Vec<Assignment>> {
+        let mut all = Vec::with_capacity(list.len());
         for assignment in list {
-            let (targets, tree) = match assignment {
-                Assignment::Column(target, tree) => {
-                    self.assign_one(info, target, tree, env, &mut assigned)?;
-                    continue;
-                }
-                Assignment::Row(targets, tree) => (targets, tree),
-            };
-            let check_count = |count: usize| {
+            let destinations =
+                assignment.columns().iter().map(|it| self.destination(info, it, env));
+            let destinations = destinations.collect::<Result<Vec<_>>>()?;
+            let (ast::Assignment::Column(_, expr) | ast::Assignment::Row(_, expr)) = assignment;
+            let check_count = |count| {
                 let message = "number of columns does not match number of values";
-                let error = || BindError::new(SqlState::SYNTAX_ERROR, message).at(tree.span);
-                if count == targets.len() { Ok(()) } else { Err(error()) }
+                if count == destinations.len() {
+                    Ok(())
+                } else {
+                    Err(BindError::syntax(message).at(expr.span))
+                }
             };
-            match &tree.kind {
-                Kind::Row { entries, .. } if entries.iter().any(Tree::is_star) => {
-                    let values = self.row_entries(tree, env)?;
-                    check_count(values.len())?;
-                    self.assign_values(info, targets, values, env, &mut assigned)?;
-                }
-                Kind::Row { entries, .. } => {
-                    check_count(entries.len())?;
-                    for (target, tree) in targets.iter().zip(entries) {
-                        self.assign_one(info, target, tree, env, &mut assigned)?;
-                    }
-                }
-                Kind::Subquery(query) => {
-                    let values = self.assigned_subquery(query, targets.len(), env)?;
-                    self.assign_values(info, targets, values, env, &mut assigned)?;
+            let values = match (assignment, &expr.kind) {
+                (ast::Assignment::Column(..), _) => vec![self.value_or_default(expr, env)?],
+                (_, ast::Kind::Row { entries, .. }) => self.given_row(entries, env)?,
+                (_, ast::Kind::Subquery(query)) => {
+                    let query = self.subquery(query, env)?;
+                    check_count(query.columns().len())?;
+                    all.push(Assignment::Row(
+                        destinations.into_iter().map(|it| it.target).collect(),
+                        query,
+                    ));
+                    continue;
                 }
                 _ => {
                     let message = "source for a multiple-column UPDATE item must be a sub-SELECT \
                                    or ROW() expression";
                     return Err(
-                        BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(tree.span)
+                        BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(expr.span)
                     );
                 }
+            };
+            check_count(values.len())?;
+            for (destination, mut value) in destinations.into_iter().zip(values) {
+                self.assign(&mut value, &destination)?;
+                all.push(Assignment::Column(destination.target, value));
             }
         }
-        Ok(assigned.values)
+        Ok(all)
     }
 
-    /// Several targets and as many values.
-    fn assign_values(
-        &self,
-        info: &RelationInfo,
-        targets: &[TargetColumn],
-        values: Vec<TypedExpr>,
-        env: &Environment<'_>,
-        assigned: &mut Assigned,
-    ) -> Result<()> {
-        for (TargetColumn { name, steps }, value) in targets.iter().zip(values) {
-            let at = self.column_index(info, name)?;
-            let column = &info.columns[at];
-            refuse_generated(column, |name| {
-                format!("column \"{name}\" can only be updated to DEFAULT")
-            })?;
-            if steps.is_empty() {
-                assigned.whole(
-                    column,
-                    at,
-                    resolve::assignment_cast(&self.cx(), value, column.ty, &column.name)?.expr,
-                )?;
-            } else {
-                self.assign_part(column, (at, steps), value, env, assigned)?;
+    fn value_or_default(&self, expr: &ast::Expr, env: &Environment<'_>) -> Result<Expr> {
+        match expr.kind {
+            ast::Kind::Default => {
+                Ok(Expr { span: expr.span, ..Expr::new(Kind::Default, Scalar::Unknown) })
+            }
+            _ => self.expression(expr, env),
+        }
+    }
+
+    /// A list of values for columns.
+    pub(super) fn given_row(&self, row: &[ast::Expr], env: &Environment<'_>) -> Result<Vec<Expr>> {
+        let mut values = Vec::with_capacity(row.len());
+        for expr in row {
+            match self.expanded(expr, env)? {
+                Some(columns) => values.extend(columns.into_iter().map(|column| column.value)),
+                None => values.push(self.value_or_default(expr, env)?),
             }
         }
-        Ok(())
+        Ok(values)
     }
 
-    /// One target and its value.
-    fn assign_one(
+    pub(super) fn destination<'r>(
         &self,
-        info: &RelationInfo,
-        TargetColumn { name, steps }: &TargetColumn,
-        tree: &Tree,
+        info: &'r RelationInfo,
+        written: &ast::TargetColumn,
         env: &Environment<'_>,
-        assigned: &mut Assigned,
-    ) -> Result<()> {
-        let at = self.column_index(info, name)?;
-        let column = &info.columns[at];
-        if tree.kind == Kind::Default {
-            refuse_default(steps)?;
-            return assigned.whole(column, at, self.default_value(info, at)?);
+    ) -> Result<Destination<'r>> {
+        let Ident { name, span } = &written.name;
+        let Some(column) = info.columns.iter().find(|column| column.name == *name) else {
+            let message = format!("column \"{name}\" of relation \"{}\" does not exist", info.name);
+            return Err(BindError::new(SqlState::UNDEFINED_COLUMN, message).at(*span));
+        };
+        let (mut found, mut selected) = (Destination::whole(column, *span), column.ty);
+        for run in runs_of(&written.steps) {
+            found.target.steps.push(match run {
+                [ast::Step::Star] => {
+                    let message = "row expansion via \"*\" is not supported here";
+                    return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(*span));
+                }
+                [ast::Step::Field(field)] => {
+                    let (at, field) = assigned_field(selected, &field.name, name)
+                        .map_err(|error| error.at(*span))?;
+                    (found.name, found.ty, selected) = (&field.name, field.ty, field.ty);
+                    Step::Field(at)
+                }
+                _ => {
+                    let (subscripts, element) =
+                        self.subscripts(selected, run, env).map_err(|error| error.at(*span))?;
+                    selected = element;
+                    Step::Subscripts(subscripts)
+                }
+            });
         }
-        refuse_generated(column, |name| {
-            format!("column \"{name}\" can only be updated to DEFAULT")
-        })?;
-        if !steps.is_empty() {
-            return self
-                .assign_part(column, (at, steps), self.expression(tree, env)?, env, assigned)
-                .map_err(|error| match error.report().sqlstate {
-                    SqlState::DATATYPE_MISMATCH => error.at(name.span),
-                    _ => error,
-                });
-        }
-        assigned.whole(column, at, self.assigned(self.expression(tree, env)?, column, Some(tree))?)
+        Ok(found)
     }
 
-    /// `SET a[1] = x`, `SET c.f = x`: the column with one part changed, on top of the parts that
-    /// were changed before.
-    fn assign_part(
+    /// Casts a value to what its destination takes.
+    pub(super) fn assign(
         &self,
-        column: &ColumnInfo,
-        (at, steps): (usize, &[Step]),
-        value: TypedExpr,
-        env: &Environment<'_>,
-        assigned: &mut Assigned,
+        value: &mut Expr,
+        Destination { target, name, ty }: &Destination<'_>,
     ) -> Result<()> {
-        let before = assigned.values.iter().position(|(other, _)| *other == at);
-        if before.is_some() && !assigned.parts.contains(&at) {
-            return Err(assigned_twice(column));
+        if value.ty == *ty && target.steps.is_empty() {
+            return Ok(());
         }
-        // Each is written around the one before.
-        if assigned.parts.iter().filter(|part| **part == at).count() >= PARTS_MAX {
-            return Err(Report::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
-                .with_detail(format!("A statement may assign to {PARTS_MAX} parts of one column."))
-                .into());
-        }
-        let whole = match before {
-            Some(position) => TypedExpr::new(assigned.values[position].1.clone(), column.ty),
-            None => {
-                let missing = || {
-                    BindError::new(
-                        SqlState::UNDEFINED_COLUMN,
-                        format!("column \"{}\" does not exist", column.name),
+        let span =
+            if target.steps.is_empty() || value.is_unknown() { value.span } else { target.span };
+        let refused = |what| {
+            Err(BindError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("cannot set {what} to DEFAULT"),
+            ))
+        };
+        let cast = match (target.steps.last(), &value.kind) {
+            (None, Kind::Default) => Ok(Expr { ty: *ty, ..value.take() }),
+            (Some(Step::Field(_)), Kind::Default) => return refused("a subfield"),
+            (Some(Step::Subscripts(_)), Kind::Default) => return refused("an array element"),
+            (None, _) => self.assigned(value.take(), *ty, "column", name),
+            (Some(Step::Field(_)), _) => self.assigned(value.take(), *ty, "subfield", name),
+            (Some(Step::Subscripts(at)), _) => {
+                let changed = self.probe(std::slice::from_mut(value), |cx, mut new| {
+                    resolve::assign_subscript(
+                        cx,
+                        of_type(*ty),
+                        subscript_stand_ins(at),
+                        new.remove(0),
+                        name,
                     )
-                };
-                env.scope
-                    .tables
-                    .first()
-                    .and_then(|t| t.columns.get(at))
-                    .map(|c| c.value.clone())
-                    .ok_or_else(missing)?
+                });
+                changed.map(|_| value.take())
             }
         };
-        let changed = self.with_part(whole, column, steps, env, &mut || Ok(value.clone()))?;
-        let changed = resolve::assignment_cast(&self.cx(), changed, column.ty, &column.name)?.expr;
-        assigned.parts.push(at);
-        match before {
-            Some(position) => assigned.values[position].1 = changed,
-            None => assigned.values.push((at, changed)),
-        }
-        Ok(())
-    }
-
-    /// The default of a column: its expression, or NULL.
-    pub(crate) fn default_value(&self, info: &RelationInfo, at: usize) -> Result<Expr> {
-        let column = &info.columns[at];
-        match &column.default {
-            None => Ok(resolve::literal(&Datum::Null, column.ty).expr),
-            Some(text) => {
-                let tree = syntax::parse::parse_expression(text)?;
-                let scope = Scope::default();
-                let env = Environment::new(&scope, None, None, "DEFAULT expressions");
-                self.in_definition(|| {
-                    Ok(resolve::assignment_cast(
-                        &self.cx(),
-                        self.expression(&tree, &env)?,
-                        column.ty,
-                        &column.name,
-                    )?
-                    .expr)
-                })
-            }
-        }
-    }
-
-    /// A value as a column takes it.
-    pub(super) fn assigned(
-        &self,
-        value: TypedExpr,
-        column: &ColumnInfo,
-        tree: Option<&Tree>,
-    ) -> Result<Expr> {
-        let is_constant = value.is_unknown();
-        match (resolve::assignment_cast(&self.cx(), value, column.ty, &column.name), tree) {
-            (Ok(value), Some(tree)) if is_constant => {
-                self.check_parts(&value).map_err(|error| error.at(tree.span))?;
-                Ok(value.expr)
-            }
-            (Ok(value), _) => Ok(value.expr),
-            (Err(error), Some(tree)) => Err(at_beginning(tree, error.into())),
-            (Err(error), None) => Err(error.into()),
-        }
+        cast.map(|cast| *value = cast).map_err(|error| error.at(span))
     }
 }
 
-/// What a SET list has assigned so far.
-#[derive(Default)]
-struct Assigned {
-    /// By column index.
-    values: Vec<(usize, Expr)>,
-    /// The column of each part that was assigned: other parts may follow.
-    parts: Vec<usize>,
-}
-
-impl Assigned {
-    fn whole(&mut self, column: &ColumnInfo, at: usize, value: Expr) -> Result<()> {
-        if self.values.iter().any(|(other, _)| *other == at) {
-            return Err(assigned_twice(column));
+fn assigned_field(row: SqlType, field: &str, column: &str) -> Result<(usize, &'static Attribute)> {
+    let ty = row.plain_name();
+    let (code, reason) = match row.row_definition().map(|row| row.named(field)) {
+        Some(Some(found)) => return Ok(found),
+        Some(None) => {
+            (SqlState::UNDEFINED_COLUMN, format!("there is no such column in data type {ty}"))
         }
-        self.values.push((at, value));
-        Ok(())
-    }
-}
-
-/// A part of a column has no default.
-pub(super) fn refuse_default(steps: &[Step]) -> Result<()> {
-    let what = match steps.last() {
-        None => return Ok(()),
-        Some(Step::Index(_) | Step::Slice(..)) => "an array element",
-        Some(Step::Field(_) | Step::Star) => "a subfield",
+        None => (SqlState::DATATYPE_MISMATCH, format!("its type {ty} is not a composite type")),
     };
-    Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot set {what} to DEFAULT")))
-}
-
-/// 428C9 for a value of a column that makes its own always.
-pub(super) fn refuse_generated(
-    column: &ColumnInfo,
-    message: impl Fn(&str) -> String,
-) -> Result<()> {
-    let what = match column.generated {
-        None | Some(Generated::IdentityByDefault) => return Ok(()),
-        Some(Generated::Stored) => "a generated column",
-        Some(Generated::IdentityAlways) => "an identity column defined as GENERATED ALWAYS",
-    };
-    let report = Report::new(SqlState::GENERATED_ALWAYS, message(&column.name));
-    Err(report.with_detail(format!("Column \"{}\" is {what}.", column.name)).into())
+    let message =
+        format!("cannot assign to field \"{field}\" of column \"{column}\" because {reason}");
+    Err(BindError::new(code, message))
 }

@@ -1,232 +1,262 @@
-//! Calls of aggregates, and of GROUPING. A call belongs to the innermost query whose columns it
-//! names, which may be one that encloses the call.
+//! Calls of aggregates and window functions.
 
+use std::sync::Arc;
+
+use common::error::ErrorKind;
 use common::sqlstate::SqlState;
-use common::types::Scalar;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::functions_aggregate::grouping::grouping_udaf;
-use datafusion::logical_expr::{Expr, when};
-use functions::effects::{has_subquery, needs_guard};
+use common::types::{Scalar, SqlType};
+use functions::error::FunctionError;
+use functions::resolve::routines::{Chosen, choose, concrete};
 use functions::resolve::{self, AggregateCall, SortKey};
-use functions::typed_expr::TypedExpr;
-use syntax::ast::{Call, SortItem};
+use functions::routines::{Routine, RoutineType};
+use syntax::ast;
+use tree::{Aggregate, Call, Expr, Function, Kind, SortItem, UserFunction};
 
 use crate::context::Binder;
-use crate::context::environment::{Collected, Environment};
-use crate::context::outer_references::refers_to;
-use crate::context::relation::result_column;
-use crate::context::sort_keys::{depends_on_order, direction, sorted_by};
 use crate::error::{BindError, Result};
-use crate::expr::positions::at_beginning;
-
-/// The clause of an ordered-set aggregate's arguments that are the same for all rows of a group.
-pub(crate) const DIRECT_ARGUMENTS: &str = "direct arguments";
+use crate::expr::call::{function_name, is_hypothetical};
+use crate::scope::Environment;
+use crate::typing::{of_type, types_of};
 
 impl Binder<'_> {
-    pub(crate) fn aggregate(
+    /// The call with its remaining clauses.
+    pub(super) fn with_clauses(
         &self,
-        name: &str,
-        function: &Call,
+        written: &ast::Call,
+        call: Call,
+        mut order_by: Vec<SortItem>,
+        ty: SqlType,
         env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let mut call =
-            self.aggregate_call(name, function, &env.inside("aggregate", false, false))?;
-        // The arguments before WITHIN GROUP do not determine which query the aggregate belongs to.
-        let args = call
-            .args
-            .iter()
-            .filter(|_| !call.within_group)
-            .chain(call.order_by.iter().map(|key| &key.expr));
-        if let Some(owner) = outer_owner(args.map(|arg| &arg.expr).chain(&call.filter), env) {
-            let collected = collector(owner, "aggregate functions")?;
-            return Ok(self.exported(self.aggregate(name, function, owner)?, collected));
+    ) -> Result<Expr> {
+        // DISTINCT sorts the arguments, which have been cast.
+        for key in order_by.iter_mut().filter(|_| written.is_distinct) {
+            if let Some(argument) = call.arguments.iter().find(|it| *it.as_written() == key.value) {
+                key.value = self.repeated(argument)?;
+            }
         }
-        let collected = collector(env, "aggregate functions")?;
-        if call.order_by.is_empty() && !call.distinct && depends_on_order(name) {
-            call.order_by.extend(collected.row_order.clone());
-        }
-
-        if call.within_group {
-            collected
-                .direct_arguments
-                .borrow_mut()
-                .extend(call.args.iter().map(|arg| arg.expr.clone()));
-        }
-        let bound = resolve::aggregate(&self.cx(), call)?;
-        // What the aggregate is wrapped in (a cast, say) stays around the column that stands for
-        // it.
-        let expr = take_aggregates(bound.expr.clone(), &collected.aggregates)?;
-        Ok(TypedExpr { expr, ..bound })
+        let aggregate = Aggregate {
+            call,
+            is_star: written.is_star,
+            is_distinct: written.is_distinct,
+            order_by,
+            is_within_group: !written.within_group.is_empty(),
+            filter: self.filter(written.filter.as_ref(), env, "FILTER")?,
+            over: written.over.as_ref().map(|over| self.over(over, env)).transpose()?,
+        };
+        Ok(Expr::new(Kind::Aggregate(Box::new(aggregate)), ty))
     }
 
-    /// `GROUPING(…)`: which of the arguments the row's grouping set leaves out.
-    pub(crate) fn grouping_call(
+    /// The type of a built-in one's result. It casts the arguments.
+    pub(super) fn aggregate_type(
         &self,
-        function: &Call,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let (args, _) =
-            self.arguments("grouping", function, &env.inside("GROUPING", false, false))?;
-        let args: Vec<Expr> = args.into_iter().map(|arg| arg.expr).collect();
-        let owner = outer_owner(args.iter(), env);
-        let collected = collector(owner.unwrap_or(env), "grouping operations")?;
-        Ok(match owner {
-            Some(owner) => self.exported(self.grouping_call(function, owner)?, collected),
-            None => TypedExpr::new(
-                take_aggregates(grouping_udaf().call(args), &collected.aggregates)?,
-                Scalar::Int4,
-            ),
+        name: &str,
+        written: &ast::Call,
+        call: &mut Call,
+        order: &mut [SortItem],
+    ) -> Result<SqlType> {
+        check_form(name, written)?;
+        let (within_group, arguments) = (!written.within_group.is_empty(), &mut call.arguments);
+        if within_group && written.over.is_none() && is_hypothetical(name) {
+            return self.hypothetical(name, arguments, order);
+        }
+        let ordered: Vec<SqlType> =
+            order.iter().filter(|_| within_group).map(|key| key.value.ty).collect();
+        if let Some(signature) = resolve::call_signature(
+            &self.cx(),
+            name,
+            &[&*types_of(arguments), &ordered].concat(),
+            false,
+        ) {
+            self.convert_all(arguments, &signature)?;
+        }
+        if let ("lag" | "lead", [value, _, default]) = (name, &mut **arguments) {
+            self.decide(default, value.ty)?;
+        }
+        self.probe(arguments, |cx, values| {
+            let key = |ty: &SqlType| SortKey {
+                expr: of_type(*ty),
+                descending: false,
+                nulls_first: false,
+            };
+            let (star, order_by) = (written.is_star, ordered.iter().map(key).collect());
+            let call = AggregateCall {
+                star,
+                within_group,
+                order_by,
+                ..AggregateCall::plain(name, values)
+            };
+            if written.over.is_some() {
+                resolve::window_type(cx, call)
+            } else {
+                Ok(resolve::aggregate(cx, call)?.ty)
+            }
         })
     }
 
-    pub(crate) fn aggregate_call(
+    /// Each direct argument of a hypothetical-set aggregate has the type of its key.
+    fn hypothetical(
         &self,
         name: &str,
-        function: &Call,
-        env: &Environment<'_>,
-    ) -> Result<AggregateCall> {
-        let within_group = !function.within_group.is_empty();
-        let direct = within_group.then(|| env.inside(DIRECT_ARGUMENTS, false, false));
-        if let Some(name) = function.arguments.iter().find_map(|argument| argument.name.as_ref()) {
-            let message = "aggregates cannot use named arguments";
-            return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(name.span));
+        arguments: &mut [Expr],
+        keys: &[SortItem],
+    ) -> Result<SqlType> {
+        if arguments.len() != keys.len() {
+            let all: Vec<Expr> =
+                arguments.iter().chain(keys.iter().map(|key| &key.value)).cloned().collect();
+            return Err(argument_count_mismatch(name, &all, arguments.len(), keys.len()));
         }
-        let args = function.values().map(|it| self.expression(it, direct.as_ref().unwrap_or(env)));
-        let mut call = AggregateCall {
-            name: name.to_owned(),
-            args: args.collect::<Result<_>>()?,
-            star: function.is_star,
-            distinct: function.is_distinct,
-            order_by: self.sort_keys(&function.order_by, env)?,
-            filter: None,
-            within_group,
-        };
-        self.check_distinct_order(&call, &function.order_by)?;
-        if name == "count" && call.args.is_empty() && !call.star {
-            let message = "count(*) must be used to call a parameterless aggregate function";
-            return Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        for (value, key) in arguments.iter_mut().zip(keys) {
+            let ty =
+                self.common_type([&key.value, value].map(|it| (it.ty, it.span)), "WITHIN GROUP")?;
+            self.decide(value, ty)?;
         }
-        if call.within_group {
-            call.order_by = self.sort_keys(&function.within_group, env)?;
-        }
-        if let Some(filter) = &function.filter {
-            let inside = env.inside("FILTER", false, false);
-            let condition = self.condition(filter, &inside, "FILTER")?;
-            // Arguments are computed for whole batches, before the filter is looked at.
-            let may_guard = !(call.within_group
-                || condition.is_volatile()
-                || call.distinct && !call.order_by.is_empty());
-            for arg in call
-                .args
-                .iter_mut()
-                .filter(|arg| may_guard && (needs_guard(&arg.expr) || has_subquery(&arg.expr)))
-            {
-                arg.expr = when(condition.clone(), std::mem::take(&mut arg.expr)).end()?;
-            }
-            call.filter = Some(condition);
-        }
-        Ok(call)
+        Ok(if matches!(name, "rank" | "dense_rank") { Scalar::Int8 } else { Scalar::Float8 }.into())
     }
 
-    /// An aggregate of DISTINCT values has an order of these alone.
-    fn check_distinct_order(&self, call: &AggregateCall, items: &[SortItem]) -> Result<()> {
-        if !call.distinct || items.is_empty() {
-            return Ok(());
-        }
-        let keys = call
-            .args
-            .iter()
-            .map(|arg| Ok(resolve::sort_key_expr(&self.cx(), arg.clone())?))
-            .collect::<Result<Vec<_>>>()?;
-        let is_argument = |order: &SortKey| {
-            keys.iter()
-                .any(|key| key.expr == order.expr.expr && key.ty.scalar == order.expr.ty.scalar)
-        };
-        match call.order_by.iter().position(|order| !is_argument(order)) {
-            Some(at) => {
-                let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in \
-                               argument list";
-                Err(at_beginning(
-                    &items[at].value,
-                    BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message),
-                ))
-            }
-            None => Ok(()),
-        }
-    }
-
-    pub(crate) fn sort_keys(
+    /// Makes a call one of the user-defined aggregate that it means, and returns its type. `None`
+    /// if it means something else under the name, be it one of `others`.
+    pub(super) fn user_aggregate(
         &self,
-        items: &[SortItem],
-        env: &Environment<'_>,
-    ) -> Result<Vec<SortKey>> {
-        let key = |item: &SortItem| {
-            let (descending, nulls_first) = direction(item)?;
-            let value = resolve::settle_unknown(&self.cx(), self.expression(&item.value, env)?)?;
-            Ok(SortKey {
-                expr: resolve::sort_key_expr(&self.cx(), sorted_by(value, item))?,
-                descending,
-                nulls_first,
-            })
+        (aggregates, others): (&[Arc<Routine>], &[Arc<Routine>]),
+        written: &ast::Call,
+        call: &mut Call,
+        order: &mut [SortItem],
+    ) -> Result<Option<SqlType>> {
+        if aggregates.is_empty() || !call.names.is_empty() {
+            return Ok(None);
+        }
+        let ordered = order.iter_mut().skip(written.order_by.len()).map(|key| &mut key.value);
+        let mut values: Vec<&mut Expr> = call.arguments.iter_mut().chain(ordered).collect();
+        let types: Vec<SqlType> = values.iter().map(|it| it.ty.without_typmod()).collect();
+        let Some((routine, function)) =
+            self.choose_aggregate(aggregates, others, written, &types)?
+        else {
+            return Ok(None);
         };
-        items.iter().map(key).collect()
-    }
-}
-
-/// The enclosing query that a call with these arguments belongs to; `None`: to the query in which
-/// it stands.
-fn outer_owner<'a, 'e>(
-    args: impl Iterator<Item = &'a Expr> + Clone,
-    env: &Environment<'e>,
-) -> Option<&'e Environment<'e>> {
-    let is_named = |level: &Environment<'_>| {
-        args.clone().any(|arg| refers_to(arg, |column| level.has_column(column)))
-    };
-    if args.clone().any(Expr::any_column_refs) || is_named(env) {
-        return None;
-    }
-    std::iter::successors(env.outer, |level| level.outer).find(|level| is_named(level))
-}
-
-/// The collector for the aggregates of the current clause; 42803 where none are allowed.
-fn collector<'e>(env: &Environment<'e>, what: &str) -> Result<&'e Collected> {
-    env.collected.filter(|_| env.aggregates_allowed).ok_or_else(|| match env.clause {
-        "aggregate" | DIRECT_ARGUMENTS => {
-            BindError::new(SqlState::GROUPING_ERROR, "aggregate function calls cannot be nested")
-        }
-        clause => BindError::not_allowed(SqlState::GROUPING_ERROR, what, clause),
-    })
-}
-
-/// The index of a call among those of one operator, to which it is added if it is new. DataFusion
-/// names a result by its expression without casts, parentheses and subqueries: where that name is
-/// taken, it gets another.
-pub(crate) fn index_among(call: Expr, calls: &mut Vec<Expr>) -> usize {
-    let is_it = |known: &Expr| {
-        if let Expr::Alias(named) = known { *named.expr == call } else { *known == call }
-    };
-    let is_volatile_aggregate = matches!(call, Expr::AggregateFunction(_)) && call.is_volatile();
-    calls.iter().position(is_it).filter(|_| !is_volatile_aggregate).unwrap_or_else(|| {
-        let column = result_column(&call);
-        let is_taken = calls.iter().any(|known| result_column(known) == column);
-        calls.push(if is_taken {
-            call.alias(crate::context::plan_name(&column.name, &calls.len().to_string()))
+        let ty = if let Some(same) = &routine.same_as {
+            self.aggregate_type(same, written, call, order)?
         } else {
-            call
-        });
-        calls.len() - 1
-    })
+            self.pass(&routine, &function, values.iter_mut().map(|value| &mut **value))?;
+            values.iter_mut().try_for_each(|value| self.settle(value))?;
+            let taken: Vec<SqlType> = values.iter().map(|it| it.ty.without_typmod()).collect();
+            let parameters: Vec<_> = routine.parameters.iter().map(|it| it.ty.clone()).collect();
+            concrete(&parameters, &routine.result, &taken)
+                .ok_or(FunctionError::UndecidedPolymorphic)?
+        };
+        call.function = Function::User(function);
+        Ok(Some(ty))
+    }
+
+    fn choose_aggregate(
+        &self,
+        aggregates: &[Arc<Routine>],
+        others: &[Arc<Routine>],
+        written: &ast::Call,
+        types: &[SqlType],
+    ) -> Result<Option<(Arc<Routine>, UserFunction)>> {
+        let own = function_name(&written.name, self.settings)
+            .ok()
+            .filter(|name| !resolve::is_newer(name, types.len()));
+        let is_own = |name: &String| {
+            resolve::is_aggregate(name)
+                || resolve::is_window(name)
+                || resolve::function_exists(name, self.cx().extensions())
+        };
+        // Built-in aggregates take precedence where they take the same arguments.
+        let mut candidates = aggregates.to_vec();
+        match self.taken_by_others(own.as_deref(), others, types, written.is_star) {
+            Some(true) => return Ok(None),
+            Some(false) => candidates.retain(|routine| takes_exactly(routine, types)),
+            None => {}
+        }
+        let shown = || {
+            let list: Vec<String> = types.iter().map(|ty| ty.plain_name()).collect();
+            format!("{}({})", written.name.dotted(), list.join(", "))
+        };
+        match choose(&self.cx(), &candidates, None, types, &[], written.is_variadic) {
+            Chosen::Routine { routine, positions, spreads } => {
+                let function = UserFunction { oid: routine.oid, positions, spreads };
+                Ok(Some((routine, function)))
+            }
+            Chosen::Ambiguous => Err(FunctionError::AmbiguousFunction(shown()).into()),
+            _ if !others.is_empty() || own.as_ref().is_some_and(is_own) => Ok(None),
+            _ => Err(FunctionError::UndefinedFunction(shown()).into()),
+        }
+    }
+
+    /// Whether something else under the name takes these types, and just these; `None`: nothing
+    /// does.
+    fn taken_by_others(
+        &self,
+        own: Option<&str>,
+        others: &[Arc<Routine>],
+        types: &[SqlType],
+        is_star: bool,
+    ) -> Option<bool> {
+        if is_star {
+            return (own == Some("count")).then_some(true);
+        }
+        let cx = self.cx();
+        let by_own = |name| {
+            resolve::aggregate_takes(&cx, name, types)
+                .or_else(|| resolve::function_takes(&cx, name, types))
+        };
+        own.and_then(by_own).or_else(|| match choose(&cx, others, None, types, &[], false) {
+            Chosen::Nothing => None,
+            _ => Some(false),
+        })
+    }
 }
 
-/// Moves the aggregates of an expression to the list; columns stand for them.
-pub(crate) fn take_aggregates(expr: Expr, list: &std::cell::RefCell<Vec<Expr>>) -> Result<Expr> {
-    let taken = expr.transform_down(|e| {
-        if !matches!(e, Expr::AggregateFunction(_)) {
-            return Ok(Transformed::no(e));
+/// Refuses a call that lacks a clause which its function needs, or has one that it cannot take.
+fn check_form(name: &str, call: &ast::Call) -> Result<()> {
+    if let Some(name) = call.arguments.iter().find_map(|argument| argument.name.as_ref()) {
+        let message = "aggregates cannot use named arguments";
+        return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(name.span));
+    }
+    let message = match (&call.over, resolve::is_window(name)) {
+        (Some(_), false) if !resolve::is_aggregate(name) => {
+            format!("OVER specified, but {name} is not a window function nor an aggregate function")
         }
-        let mut list = list.borrow_mut();
-        let at = index_among(e, &mut list);
-        Ok(Transformed::new(Expr::Column(result_column(&list[at])), true, TreeNodeRecursion::Jump))
-    })?;
-    Ok(taken.data)
+        (None, true) if is_hypothetical(name) && !call.within_group.is_empty() => return Ok(()),
+        (None, true) if is_hypothetical(name) && !call.arguments.is_empty() => {
+            format!("WITHIN GROUP is required for ordered-set aggregate {name}")
+        }
+        (None, true) => format!("window function {name} requires an OVER clause"),
+        _ if name == "count" && call.arguments.is_empty() && !call.is_star => {
+            "count(*) must be used to call a parameterless aggregate function".to_owned()
+        }
+        _ => return Ok(()),
+    };
+    Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message))
+}
+
+/// Whether an aggregate is made for values of just these types.
+fn takes_exactly(routine: &Routine, types: &[SqlType]) -> bool {
+    // To a text it is all the same whether it has a limit.
+    let plain = |ty: SqlType| if ty == Scalar::Varchar.into() { Scalar::Text.into() } else { ty };
+    let is_of = |parameter: &RoutineType, ty: &SqlType| {
+        matches!(parameter, RoutineType::Value(wanted)
+            if plain(*wanted) == plain(*ty))
+    };
+    routine.parameters.len() == types.len()
+        && routine.parameters.iter().zip(types).all(|(parameter, ty)| is_of(&parameter.ty, ty))
+}
+
+/// The error for a call whose direct arguments and ordering columns differ in number.
+fn argument_count_mismatch(
+    name: &str,
+    values: &[Expr],
+    arguments: usize,
+    keys: usize,
+) -> BindError {
+    let types: Vec<String> = values.iter().map(|value| value.ty.plain_name()).collect();
+    let message = format!("function {name}({}) does not exist", types.join(", "));
+    let report = common::error::Report::new(SqlState::UNDEFINED_FUNCTION, message)
+        .with_kind(ErrorKind::UndefinedFunction { name: name.to_owned() });
+    let hint = format!(
+        "To use the hypothetical-set aggregate {name}, the number of hypothetical direct \
+         arguments (here {arguments}) must match the number of ordering columns (here {keys})."
+    );
+    report.with_hint(hint).into()
 }

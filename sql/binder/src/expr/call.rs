@@ -1,27 +1,23 @@
-//! Call calls: scalar functions, aggregates, window functions, set-returning functions, and
-//! calls with a syntax of their own.
+//! Decides what a call means, and binds those of built-in functions.
 
-use std::sync::Arc;
-
-use common::composites::{RowDefinition, RowType};
-use common::datum::Datum;
 use common::error::ErrorKind;
 use common::sqlstate::SqlState;
-use common::types::{Scalar, SqlType};
+use common::types::{SCALARS, Scalar, SqlType};
 use common::user_types::extensions::{Extension, Extensions};
-use datafusion::logical_expr::Expr;
 use functions::context::SessionSettings;
 use functions::error::FunctionError;
-use functions::resolve;
-use functions::routines::Routine;
+use functions::resolve::{self, SetReturning};
 use functions::typed_expr::TypedExpr;
-use syntax::ast::{Argument, Call, Expr as Tree, Ident, ObjectName, Special, XmlFunction};
+use syntax::ast::{self, Ident, ObjectName};
+use tree::keywords::{Special, XmlFunction};
+use tree::{Call, CastKind, Expr, Function, ItemId, Kind};
 
 use crate::context::Binder;
-use crate::context::environment::Environment;
-use crate::context::placeholders::{SET, placeholder};
 use crate::error::{BindError, Result};
-use crate::expr::routines::GivenArguments;
+use crate::expr::json::{json_type, meant};
+use crate::expr::type_name::sql_type;
+use crate::scope::Environment;
+use crate::typing::{record_of, stand_in, types_of};
 
 /// The name of a function, without `pg_catalog` or the schema of its extension. Those of the schema
 /// `partita` keep it.
@@ -62,209 +58,252 @@ pub fn extensions_needed(name: &str) -> impl Iterator<Item = Extension> {
 /// Whether the server has a function of that name, of any kind, or a form that is written as a
 /// call.
 fn is_built_in(name: &str, extensions: Extensions) -> bool {
-    let is_type = || {
-        common::types::SCALARS
-            .iter()
-            .any(|row| row.3 == name && extensions.has(Extension::of_type(row.0)))
-    };
     resolve::function_exists(name, extensions)
         || resolve::is_aggregate(name)
         || resolve::is_window(name)
         || name == "grouping"
-        || is_type()
+        || type_named(name, extensions).is_some()
+}
+
+fn type_named(name: &str, extensions: Extensions) -> Option<Scalar> {
+    let found =
+        SCALARS.iter().find(|row| row.3 == name && extensions.has(Extension::of_type(row.0)));
+    found.map(|row| row.0)
+}
+
+/// Whether a name means a hypothetical-set aggregate when WITHIN GROUP follows.
+pub fn is_hypothetical(name: &str) -> bool {
+    matches!(name, "rank" | "dense_rank" | "percent_rank" | "cume_dist")
+}
+
+/// The values of a built-in function's arguments, in the order of its parameters. The last ones
+/// have `names`.
+pub fn arranged(
+    function: &str,
+    names: &[String],
+    mut values: Vec<TypedExpr>,
+) -> Result<Vec<TypedExpr>, FunctionError> {
+    if names.is_empty() {
+        return Ok(values);
+    }
+    let named = names.iter().cloned().zip(values.split_off(values.len() - names.len()));
+    resolve::arrange_named_arguments(function, values, named.collect())
+}
+
+/// A call as messages show it.
+pub(super) fn shown_call(name: &ObjectName, call: &Call) -> String {
+    let unnamed = std::iter::repeat_n(String::new(), call.arguments.len() - call.names.len());
+    let names = unnamed.chain(call.names.iter().map(|name| format!("{name} => ")));
+    let list: Vec<_> =
+        names.zip(&call.arguments).map(|(name, it)| name + &it.ty.plain_name()).collect();
+    format!("{}({})", name.dotted(), list.join(", "))
 }
 
 impl Binder<'_> {
+    pub(super) fn function(&self, written: &ast::Call, env: &Environment<'_>) -> Result<Expr> {
+        if let Some(action) = merge_action(written, env) {
+            return Ok(action);
+        }
+        let routines = self.routines(&written.name)?;
+        if let Some(function) = meant(written, !routines.is_empty()) {
+            return self.json_call(function, written, env);
+        }
+        let (aggregates, routines): (Vec<_>, Vec<_>) =
+            routines.into_iter().partition(|it| it.is_aggregate);
+        let mut call = self.arguments(written, env)?;
+        let mut order =
+            self.sort_items(written.order_by.iter().chain(&written.within_group), env)?;
+        if let Some(ty) =
+            self.user_aggregate((&aggregates, &routines), written, &mut call, &mut order)?
+        {
+            return self.with_clauses(written, call, order, ty, env);
+        }
+        let name = match (routines.first(), function_name(&written.name, self.settings)) {
+            (Some(routine), _) => routine.name.clone(),
+            (None, Ok(name)) if is_built_in(&name, self.cx().extensions()) => name,
+            _ => return self.call_of_no_function(written, call),
+        };
+        call.function = Function::BuiltIn(name.clone());
+        if name == "grouping" {
+            return Ok(Expr::new(Kind::Grouping(call.arguments), Scalar::Int4));
+        }
+        if written.over.is_some()
+            || resolve::is_window(&name)
+            || resolve::is_aggregate(&name)
+                && (routines.is_empty() || !self.means_routine(&name, written, &call))
+        {
+            let ty = self.aggregate_type(&name, written, &mut call, &mut order)?;
+            return self.with_clauses(written, call, order, ty, env);
+        }
+        refuse_aggregate_clauses(&name, written)?;
+        let is_open = matches!(&*call.arguments, [only] if only.is_unknown()) && !call.is_variadic;
+        if is_open && routines.iter().any(|routine| routine.is_constructor) {
+            return self.call_of_no_function(written, call);
+        }
+        match self.user_function(&routines, &written.name, &mut call)? {
+            Some((_, ty)) => Ok(call.returning(ty)),
+            None => self.built_in_call(&name, call),
+        }
+    }
+
+    /// Whether a call under the name of a built-in aggregate means a user's function.
+    fn means_routine(&self, name: &str, written: &ast::Call, call: &Call) -> bool {
+        refuse_aggregate_clauses(name, written).is_ok()
+            && (resolve::is_newer(name, call.arguments.len())
+                || resolve::aggregate_takes(&self.cx(), name, &types_of(&call.arguments)).is_none())
+    }
+
+    /// A call with its arguments as they are given, and its function by the name that is written.
+    pub(crate) fn arguments(&self, written: &ast::Call, env: &Environment<'_>) -> Result<Call> {
+        let mut call = self.all_arguments(written, env)?;
+        // JDBC passes a parameter of type void in place of an OUT argument.
+        let is_void =
+            |it: &mut Expr| it.ty.scalar == Scalar::Void && matches!(it.kind, Kind::Parameter(..));
+        call.arguments
+            .extract_if(..call.arguments.len() - call.names.len(), is_void)
+            .for_each(drop);
+        Ok(call)
+    }
+
+    pub(super) fn all_arguments(&self, written: &ast::Call, env: &Environment<'_>) -> Result<Call> {
+        let (arguments, mut names) = (self.all(written.values(), env)?, Vec::new());
+        for ast::Argument { name, value } in &written.arguments {
+            match name {
+                Some(Ident { name, span }) if names.contains(name) => {
+                    let message = format!("argument name \"{name}\" used more than once");
+                    return Err(BindError::syntax(message).at(*span));
+                }
+                Some(name) => names.push(name.name.clone()),
+                None if names.is_empty() => {}
+                None => {
+                    let message = "positional argument cannot follow named argument";
+                    return Err(BindError::syntax(message).at(value.span));
+                }
+            }
+        }
+        let function = Function::BuiltIn(written.name.last().to_owned());
+        Ok(Call { function, arguments, names, is_variadic: written.is_variadic })
+    }
+
+    /// A call of a built-in function that is no aggregate.
+    pub(crate) fn built_in_call(&self, name: &str, mut call: Call) -> Result<Expr> {
+        let extensions = self.cx().extensions();
+        if resolve::is_set_returning(name, extensions) {
+            let ty = element_type(&self.built_in_set(name, &mut call)?);
+            return Ok(call.returning(ty));
+        }
+        if let ([row], false) = (&mut *call.arguments, call.is_variadic)
+            && let Some(field) = self.field_by_call(name, row)?
+        {
+            return Ok(field);
+        }
+        let Call { arguments, names, is_variadic, .. } = &mut call;
+        let ty = match (name, arguments.len(), *is_variadic || !names.is_empty()) {
+            ("coalesce" | "greatest" | "least", 1.., false) => {
+                self.unify(arguments, &name.to_ascii_uppercase())?
+            }
+            ("nullif", 2, false) => {
+                self.built_in_operator("=", arguments)?;
+                self.probe(arguments, |cx, it| resolve::call(cx, name, it, false))?.ty
+            }
+            (_, 1, false) if let Some(scalar) = type_named(name, extensions) => {
+                let ty = resolve::call(&self.cx(), name, vec![stand_in(&arguments[0])], false)?.ty;
+                if arguments[0].as_constant().is_some() && arguments[0].is_unknown() {
+                    return self.cast(arguments[0].take(), scalar.into(), CastKind::Explicit);
+                }
+                ty
+            }
+            _ => self.by_signature(name, &mut call)?,
+        };
+        Ok(call.returning(ty))
+    }
+
+    /// The type of a function's result. It casts the arguments.
+    fn by_signature(
+        &self,
+        name: &str,
+        Call { arguments, names, is_variadic, .. }: &mut Call,
+    ) -> Result<SqlType> {
+        let signature =
+            resolve::call_signature(&self.cx(), name, &types_of(arguments), *is_variadic);
+        if let Some(signature) = signature.filter(|_| names.is_empty()) {
+            self.convert_all(arguments, &signature)?;
+            // The columns of a record may follow from the arguments.
+            if !signature.result.scalar.is_row() {
+                return Ok(signature.result);
+            }
+        }
+        let is_variadic = *is_variadic && names.is_empty();
+        Ok(self
+            .probe(arguments, |cx, it| {
+                resolve::call(cx, name, arranged(name, names, it)?, is_variadic)
+            })?
+            .ty)
+    }
+
+    /// The columns of a built-in set-returning function.
+    pub(crate) fn built_in_set(
+        &self,
+        name: &str,
+        Call { arguments, names, .. }: &mut Call,
+    ) -> Result<SetReturning> {
+        self.probe(arguments, |cx, it| resolve::set_returning(cx, name, arranged(name, names, it)?))
+    }
+
     /// `name(row)` is `(row).name` where there is no such function.
-    fn field_by_call(&self, name: &str, row: &TypedExpr) -> Result<Option<TypedExpr>> {
+    fn field_by_call(&self, name: &str, row: &mut Expr) -> Result<Option<Expr>> {
         // Rows become texts by casts that are written as such.
-        let is_cast = matches!(name, "text" | "varchar" | "name" | "bpchar");
-        if !row.ty.scalar.is_row()
-            || row.ty.is_array
+        let (ty, is_cast) = (row.ty, matches!(name, "text" | "varchar" | "name" | "bpchar"));
+        if !ty.scalar.is_row()
+            || ty.is_array
             || resolve::function_exists(name, self.cx().extensions()) && !is_cast
         {
             return Ok(None);
         }
-        match resolve::row_field(&self.with_fields_read(row.clone(), Some(name)), name) {
+        match self.field(row, name) {
             None if is_cast => {
-                Err(FunctionError::UndefinedFunction(format!("{name}({})", row.ty.plain_name()))
-                    .into())
+                Err(FunctionError::UndefinedFunction(format!("{name}({})", ty.plain_name())).into())
             }
             field => Ok(field),
         }
     }
 
-    pub(crate) fn function(&self, function: &Call, env: &Environment<'_>) -> Result<TypedExpr> {
-        if let Some(action) = self.merge_action(function, env) {
-            return action;
-        }
-        let routines = self.routines(&function.name)?;
-        if let Some(kind) = super::json::meant(function, !routines.is_empty()) {
-            return self.json_call(kind, function, env);
-        }
-        let (aggregates, routines): (Vec<_>, Vec<_>) =
-            routines.into_iter().partition(|routine| routine.is_aggregate);
-        if let Some(value) = self.made_aggregate(&aggregates, &routines, function, env)? {
-            return Ok(value);
-        }
-        let name = match routines.first() {
-            Some(routine) => routine.name.clone(),
-            None => match function_name(&function.name, &self.settings) {
-                Ok(name) if is_built_in(&name, self.cx().extensions()) => name,
-                _ => return self.call_of_no_function(function, env),
-            },
+    /// `row.name` where the row has no such field: the function of that name, if one takes it.
+    pub(super) fn function_of_row(&self, row: Expr, ident: &Ident) -> Result<Option<Expr>> {
+        let (name, written) = (&ident.name, ObjectName::from(ident.clone()));
+        let is_cast = row.ty.scalar.is_row() && type_named(name, Extensions::ALL).is_some();
+        let mut call = Call::new(Function::BuiltIn(name.clone()), vec![row]);
+        let ty = match self.user_function(&self.routines(&written)?, &written, &mut call) {
+            Ok(Some((_, ty))) => Some(ty),
+            _ if is_cast || resolve::is_aggregate(name) => None,
+            _ => self.by_signature(name, &mut call).ok(),
         };
-        if let Some(over) = &function.over {
-            return self.window_function(&name, function, over, env);
-        }
-        if !function.within_group.is_empty() && super::hypothetical::is_hypothetical(&name) {
-            return self.hypothetical(&name, function, env);
-        }
-        if name == "grouping" {
-            return self.grouping_call(function, env);
-        }
-        if resolve::is_aggregate(&name) && !self.means_routine(&routines, &name, function, env)? {
-            return self.aggregate(&name, function, env);
-        }
-        if super::hypothetical::is_hypothetical(&name)
-            && !self.given_arguments(function, env)?.positional.is_empty()
-        {
-            return Err(BindError::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!("WITHIN GROUP is required for ordered-set aggregate {name}"),
-            ));
-        }
-        if resolve::is_window(&name) {
-            let message = format!("window function {name} requires an OVER clause");
-            return Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message));
-        }
-        refuse_aggregate_clauses(&name, function)?;
-        let given = self.given_arguments(function, env)?;
-        if name == "coalesce"
-            && given.positional.iter().any(|arg| crate::context::placeholders::has_set(&arg.expr))
-        {
-            return Err(super::sets_not_allowed("COALESCE"));
-        }
-        if routines.iter().any(|routine| routine.is_constructor)
-            && matches!(given.positional.as_slice(), [only] if only.is_unknown())
-            && !given.variadic
-        {
-            return self.call_of_no_function(function, env);
-        }
-        if !routines.is_empty()
-            && let Some(call) = self.routine_call(&routines, &function.name, &given, None)?
-        {
-            return self.routine_value(call, env);
-        }
-        self.built_in_call(&name, function, given.arranged(&name)?, env)
+        Ok(ty.map(|ty| call.returning(ty)))
     }
 
-    /// A call that is no aggregate, no window function and no user's function, with its arguments
-    /// in their places.
-    fn built_in_call(
-        &self,
-        name: &str,
-        function: &Call,
-        (args, variadic): (Vec<TypedExpr>, bool),
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        if resolve::is_set_returning(name, self.cx().extensions()) {
-            return self.set_in_select(name, args, env);
-        }
-        if let ([row], false) = (args.as_slice(), variadic)
-            && let Some(field) = self.field_by_call(name, row)?
-        {
-            return Ok(field);
-        }
-        let args = self.in_domains_of_call(self.with_searchable_tids(name, args)?, |types| {
-            resolve::call_signature(&self.cx(), name, types, variadic)
-        })?;
-        let value = resolve::call(&self.cx(), name, args.clone(), variadic).map_err(|error| {
-            self.mismatched_argument(name, function, &args).unwrap_or(error.into())
-        })?;
-        if matches!(name, "coalesce" | "greatest" | "least") {
-            self.check_literals(&args, value.ty)?;
-        }
-        if name.ends_with("_populate_record") {
-            self.in_domain(value.clone(), &value.ty.into(), false)
-        } else {
-            Ok(value)
-        }
-    }
-
-    /// Whether a call under the name of an aggregate means a user's function.
-    fn means_routine(
-        &self,
-        routines: &[Arc<Routine>],
-        name: &str,
-        function: &Call,
-        env: &Environment<'_>,
-    ) -> Result<bool> {
-        let is_plain = !function.is_distinct
-            && function.order_by.is_empty()
-            && function.within_group.is_empty();
-        if routines.is_empty() || !is_plain || function.is_star {
-            return Ok(false);
-        }
-        if resolve::is_newer(name, function.arguments.len()) {
-            return Ok(true);
-        }
-        let inside = env.inside("aggregate", false, false);
-        let types = function.values().map(|tree| Ok(self.expression(tree, &inside)?.ty));
-        Ok(resolve::aggregate_takes(&self.cx(), name, &types.collect::<Result<Vec<SqlType>>>()?)
-            .is_none())
-    }
-
-    /// For functions that take values of one type: the error of the first argument that has
-    /// another.
-    fn mismatched_argument(
-        &self,
-        name: &str,
-        function: &Call,
-        args: &[TypedExpr],
-    ) -> Option<BindError> {
-        let what = match name {
-            "coalesce" => "COALESCE",
-            "greatest" => "GREATEST",
-            "least" => "LEAST",
-            _ => return None,
-        };
-        self.common_type(&function.values().collect::<Vec<_>>(), args, what).err()
-    }
-
-    /// A call under a name that no function has: a column of its argument, a cast to a
-    /// user-defined type, or an error.
-    fn call_of_no_function(&self, function: &Call, env: &Environment<'_>) -> Result<TypedExpr> {
-        let parts = function.name.parts();
-        self.check_schema(&parts)?;
-        if let Some(name) = function_name(&function.name, &self.settings)
-            .ok()
-            .filter(|name| resolve::is_missing_function(name))
+    /// A call under a name that no function has: a field of its argument, a cast to a user-defined
+    /// type, or an error.
+    fn call_of_no_function(&self, written: &ast::Call, mut call: Call) -> Result<Expr> {
+        self.check_schema(&written.name.parts())?;
+        if let Ok(name) = function_name(&written.name, self.settings)
+            && resolve::is_missing_function(&name)
         {
             return Err(BindError::unsupported(format!("the function {name}")));
         }
-        let given = self.given_arguments(function, env)?;
-        if let ([only], [], None) =
-            (given.positional.as_slice(), given.named.as_slice(), &function.over)
-        {
-            if let Some(field) = self.field_by_call(&parts.join("."), only)? {
+        if let ([only], [], None) = (&mut *call.arguments, &*call.names, &written.over) {
+            if let Some(field) = self.field_by_call(&written.name.dotted(), only)? {
                 return Ok(field);
             }
-            if let Ok(named) =
-                super::type_name::named_type(&function.name.clone().into(), &self.settings)
+            if let Ok(ty) = sql_type(&written.name.clone().into(), self.settings)
                 && (only.is_unknown()
                     || only.ty.scalar.category() == 'S'
-                    || only.ty.without_typmod() == named.ty.without_typmod())
-                && named.ty.row_definition().is_none()
+                    || only.ty.without_typmod() == ty.without_typmod())
+                && ty.row_definition().is_none()
             {
-                return self.in_domain(
-                    self.cast_to(only.clone(), named.ty)?,
-                    &named,
-                    only.is_unknown(),
-                );
+                return self.cast_to(only.take(), ty);
             }
         }
-        Err(FunctionError::UndefinedFunction(given.shown(&parts)).into())
+        Err(FunctionError::UndefinedFunction(shown_call(&written.name, &call)).into())
     }
 
     /// 3F000 for a name in a schema that is not there.
@@ -272,7 +311,7 @@ impl Binder<'_> {
         match name {
             [.., schema, _]
                 if !matches!(schema.as_str(), "pg_catalog" | "information_schema")
-                    && !self.view.schema_exists(self.settings.schema_meant(schema)) =>
+                    && !self.catalog.schema_exists(self.settings.schema_meant(schema)) =>
             {
                 Err(BindError::new(
                     SqlState::INVALID_SCHEMA_NAME,
@@ -283,128 +322,60 @@ impl Binder<'_> {
         }
     }
 
-    /// Arguments of a plain call.
-    pub(crate) fn arguments(
-        &self,
-        name: &str,
-        function: &Call,
-        env: &Environment<'_>,
-    ) -> Result<(Vec<TypedExpr>, bool)> {
-        self.given_arguments(function, env)?.arranged(name)
-    }
-
-    /// Arguments as they are given.
-    pub(crate) fn given_arguments(
-        &self,
-        function: &Call,
-        env: &Environment<'_>,
-    ) -> Result<GivenArguments> {
-        let mut given = GivenArguments {
-            variadic: function.is_variadic,
-            ..GivenArguments::positional(Vec::new())
-        };
-        for Argument { name, value: tree } in &function.arguments {
-            let value = self.expression(tree, env)?;
-            let refused =
-                |message: String, at| Err(BindError::new(SqlState::SYNTAX_ERROR, message).at(at));
-            match name {
-                Some(Ident { name, span })
-                    if given.named.iter().any(|(known, _)| known == name) =>
-                {
-                    return refused(format!("argument name \"{name}\" used more than once"), *span);
-                }
-                Some(name) => given.named.push((name.name.clone(), value)),
-                None if !given.named.is_empty() => {
-                    return refused(
-                        "positional argument cannot follow named argument".to_owned(),
-                        tree.span,
-                    );
-                }
-                // JDBC passes a parameter of type void in place of an OUT argument.
-                None if value.ty.scalar == Scalar::Void
-                    && matches!(value.expr, Expr::Placeholder(_))
-                    && env.clause != "CALL arguments" => {}
-                None => given.positional.push(value),
-            }
-        }
-        Ok(given)
-    }
-
-    /// A set-returning function in the select list.
-    fn set_in_select(
-        &self,
-        name: &str,
-        args: Vec<TypedExpr>,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let collected = env
-            .collected
-            .filter(|_| env.sets_allowed)
-            .ok_or_else(|| crate::context::placeholders::not_allowed(env.clause))?;
-        let mut set = resolve::set_returning(&self.cx(), name, args)?;
-        if set.of_records {
-            set.as_row = Some(RowType::intern(RowDefinition::anonymous(set.columns.clone())));
-        }
-        let ty = match (set.as_row, set.columns.as_slice()) {
-            (Some(row), _) => Scalar::Row(row).into(),
-            (None, [(_, ty)]) => *ty,
-            _ => {
-                return Err(BindError::unsupported(format!(
-                    "the set-returning function {name} in the select list"
-                )));
-            }
-        };
-        let mut sets = collected.sets.borrow_mut();
-        let collation = set.expr.collation;
-        // A call that stands in the list and in GROUP BY or ORDER BY is one call.
-        let at = sets
-            .iter()
-            .position(|known| known.expr == set.expr && !set.expr.expr.is_volatile())
-            .unwrap_or_else(|| {
-                sets.push(set);
-                sets.len() - 1
-            });
-        Ok(TypedExpr::new(placeholder(SET, at), ty).collated(collation))
-    }
-
     /// EXTRACT, TRIM, AT TIME ZONE and their like.
-    pub(crate) fn special_call(
-        &self,
-        special: Special,
-        arguments: &[Tree],
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let mut args = self.all(arguments, env)?;
-        if let (Special::IsNormalized, [_]) = (special, arguments) {
-            args.push(resolve::literal(&Datum::Text("NFC".to_owned()), Scalar::Text.into()));
+    pub(super) fn special(&self, special: Special, arguments: Vec<Expr>) -> Result<Expr> {
+        let mut call = Call::new(Function::Special(special), arguments);
+        let is_defaulted = special == Special::IsNormalized && call.arguments.len() == 1;
+        if is_defaulted
+            || matches!(
+                special,
+                Special::IsJson
+                    | Special::FormatJson
+                    | Special::Xml(XmlFunction::Element | XmlFunction::Forest)
+            )
+        {
+            call.arguments.iter_mut().try_for_each(|value| self.settle(value))?;
         }
-        if let Special::Xml(XmlFunction::Element | XmlFunction::Forest) = special {
-            let settled = args.into_iter().map(|it| resolve::settle_unknown(&self.cx(), it));
-            args = settled.collect::<std::result::Result<_, _>>()?;
-        }
-
-        let args = self.in_domains_of_call(args, |types| {
-            resolve::call_signature(&self.cx(), special.function(), types, false)
-        })?;
-        self.call_of_grammar(special.function(), args)
+        let ty = match special {
+            Special::FormatJson => json_type(types_of(&call.arguments)),
+            _ if special == Special::IsJson || is_defaulted => Scalar::Bool,
+            _ => return self.call_of_grammar(special.function(), call),
+        };
+        Ok(call.returning(ty))
     }
 
     /// A call that has a syntax of its own: it means the server's function, and errors say so.
-    pub(crate) fn call_of_grammar(&self, name: &str, args: Vec<TypedExpr>) -> Result<TypedExpr> {
-        Ok(resolve::call(&self.cx(), name, args, false).map_err(|error| match error {
-            FunctionError::UndefinedFunction(call) => {
-                FunctionError::UndefinedFunction(format!("pg_catalog.{call}"))
-            }
-            FunctionError::AmbiguousFunction(call) => {
-                FunctionError::AmbiguousFunction(format!("pg_catalog.{call}"))
-            }
-            other => other,
-        })?)
+    pub(super) fn call_of_grammar(&self, name: &str, mut call: Call) -> Result<Expr> {
+        use FunctionError::{AmbiguousFunction, UndefinedFunction};
+        let mut ty = self.by_signature(name, &mut call);
+        if let Err(BindError::Function(UndefinedFunction(shown) | AmbiguousFunction(shown))) =
+            &mut ty
+        {
+            shown.insert_str(0, "pg_catalog.");
+        }
+        Ok(call.returning(ty?))
     }
 }
 
+/// The type of one row of a set, as one value.
+pub(crate) fn element_type(set: &SetReturning) -> SqlType {
+    match (&*set.columns, set.of_records) {
+        ([(_, ty)], false) => *ty,
+        (columns, _) => record_of(columns.to_vec()),
+    }
+}
+
+/// The value of a call, if it is `merge_action()` in the RETURNING list of a MERGE.
+fn merge_action(call: &ast::Call, env: &Environment<'_>) -> Option<Expr> {
+    if call.name.last() != "merge_action" || !call.arguments.is_empty() {
+        return None;
+    }
+    let mut entries = env.levels().flat_map(|level| &level.scope.entries);
+    entries.find(|entry| entry.item.id == ItemId::MERGE_ACTION).map(|entry| entry.item.value(0))
+}
+
 /// Refuses what only aggregates have in the call of another function.
-pub(super) fn refuse_aggregate_clauses(name: &str, function: &Call) -> Result<()> {
+pub(super) fn refuse_aggregate_clauses(name: &str, function: &ast::Call) -> Result<()> {
     let star = format!("{name}(*)");
     let clauses = [
         (function.is_star, star.as_str()),

@@ -1,14 +1,12 @@
 //! PostgreSQL's hints for a name that does not exist.
 
 use common::error::Report;
-use common::ids::Oid;
 use common::sqlstate::SqlState;
-use syntax::ast::{FromItem, ObjectName, SourceKind};
+use syntax::ast::{self, ObjectName};
 
 use crate::context::Binder;
-use crate::context::environment::Environment;
-use crate::context::scope::ScopeTable;
 use crate::error::{BindError, Unresolved};
+use crate::scope::{Entry, Environment, missing_from};
 
 /// Names that differ by more are not alike.
 const DISTANCE_MAX: usize = 3;
@@ -46,32 +44,22 @@ impl Binder<'_> {
         name: &str,
         env: &Environment<'_>,
     ) -> BindError {
-        if matches!(name, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
-            && env.scope.columns().any(|column| column.name == common::row::TABLE_OID)
-        {
-            return BindError::unsupported(format!("the system column {name} in this place"));
-        }
         let shown = table.map_or_else(|| format!("\"{name}\""), |table| format!("{table}.{name}"));
         let report =
             Report::new(SqlState::UNDEFINED_COLUMN, format!("column {shown} does not exist"));
         let mut nearest = NearestColumns { distance: DISTANCE_MAX + 1, found: Vec::new() };
-        let mut level = Some(env);
-        while let Some(around) = level {
-            for item in around.scope.tables.iter().filter(|item| !item.name.is_empty()) {
-                let penalty = table.map_or(0, |table| levenshtein(table, &item.name));
-                for column in item.columns.iter().filter(|column| !column.name.is_empty()) {
-                    let distance = levenshtein(&column.name, name);
-                    // More than half of the characters are others.
-                    if distance <= name.len() / 2 {
-                        nearest.consider(
-                            distance + penalty,
-                            &format!("{}.{}", item.name, column.name),
-                        );
-                    }
+        let entries = env.levels().flat_map(|level| &level.scope.entries);
+        for item in entries.map(|entry| &entry.item).filter(|item| !item.name.is_empty()) {
+            let penalty = table.map_or(0, |table| levenshtein(table, &item.name));
+            for column in item.columns.iter().filter(|column| !column.name.is_empty()) {
+                let distance = levenshtein(&column.name, name);
+                // More than half of the characters are others.
+                if distance <= name.len() / 2 {
+                    nearest.consider(distance + penalty, &format!("{}.{}", item.name, column.name));
                 }
             }
-            level = around.outer;
         }
+
         let hint = match nearest.found.as_slice() {
             [one] => Some(format!("Perhaps you meant to reference the column \"{one}\".")),
             [one, other] => Some(format!(
@@ -89,43 +77,37 @@ impl Binder<'_> {
     /// 42P01 for a table that no FROM item is called by; one that has another name here is
     /// mentioned.
     pub(crate) fn missing_item(&self, table: &str, env: &Environment<'_>) -> BindError {
-        let named = self.relation(&ObjectName::new([table]).into()).ok();
-        let is_it = |item: &&ScopeTable, oid: Oid| {
-            item.columns.iter().any(|column| column.origin.is_some_and(|(of, _)| of == oid))
+        let Ok(named) = self.relation(&ObjectName::new([table]).into()) else {
+            return missing_from(table);
         };
-        let mut level = Some(env);
-        while let (Some(around), Some(info)) = (level, &named) {
-            if let Some(item) =
-                around.scope.tables.iter().find(|item| is_it(item, info.oid) && item.name != table)
-            {
-                let message =
-                    format!("invalid reference to FROM-clause entry for table \"{table}\"");
-                return Report::new(SqlState::UNDEFINED_TABLE, message)
-                    .with_hint(format!(
-                        "Perhaps you meant to reference the table alias \"{}\".",
-                        item.name
-                    ))
-                    .into();
-            }
-            level = around.outer;
-        }
-        crate::context::scope::missing_from(table)
+        let is_it = |entry: &&Entry| {
+            entry.item.name != table
+                && entry.relation.as_ref().is_some_and(|it| it.oid == named.info.oid)
+        };
+        let Some(entry) = env.levels().flat_map(|level| &level.scope.entries).find(is_it) else {
+            return missing_from(table);
+        };
+        let message = format!("invalid reference to FROM-clause entry for table \"{table}\"");
+        let hint =
+            format!("Perhaps you meant to reference the table alias \"{}\".", entry.item.name);
+        Report::new(SqlState::UNDEFINED_TABLE, message).with_hint(hint).into()
     }
 
     /// A name that an item of a FROM clause did not find: another item may have it, which it cannot
     /// see.
-    pub(crate) fn out_of_reach(&self, items: &[FromItem], error: BindError) -> BindError {
+    pub(crate) fn out_of_reach(&self, items: &[ast::FromItem], error: BindError) -> BindError {
         const REACH: &str = "but it cannot be referenced from this part of the query.";
         let BindError::Unresolved(report, missing) = &error else { return error };
-        for source in items.iter().flat_map(FromItem::sources) {
-            let (SourceKind::Relation(relation, _), Some(table)) = (&source.kind, source.name())
+        for source in items.iter().flat_map(ast::FromItem::sources) {
+            let (ast::SourceKind::Relation(relation, _), Some(table)) =
+                (&source.kind, source.name())
             else {
                 continue;
             };
             let (report, table) = (Report::clone(report), &table.name);
             let has = |name: &String| {
                 self.relation(relation)
-                    .is_ok_and(|info| info.columns.iter().any(|it| it.name == *name))
+                    .is_ok_and(|found| found.info.columns.iter().any(|it| it.name == *name))
             };
             match missing {
                 Unresolved::Item(name) if name == table => {

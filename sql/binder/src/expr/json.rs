@@ -1,27 +1,28 @@
-//! The functions of SQL/JSON, as calls of those in `functions::library::json::standard`.
+//! The functions of SQL/JSON, and JSON_TABLE.
 
-use common::datum::Datum;
-use common::error::Report;
+use std::collections::HashSet;
+
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use functions::context::CastContext;
-use functions::resolve;
-use functions::typed_expr::TypedExpr;
-use syntax::ast::{
-    Call, Expr as Tree, JsonBehavior, JsonClauses, JsonFunction, JsonResult, JsonWrapper, Kind,
-    ObjectName, Query, Select, Source, Special,
+use syntax::ast::{self, Ident};
+use tree::keywords::{JsonFunction, JsonWrapper, Special};
+use tree::{
+    Call, Expr, Function, Item, JsonBehavior, JsonClauses, JsonColumn, JsonResult, SourceKind,
 };
 
 use crate::context::Binder;
-use crate::context::environment::Environment;
 use crate::error::{BindError, Result};
-use crate::expr::type_name::{NamedType, named_type};
+use crate::expr::call::refuse_aggregate_clauses;
+use crate::expr::type_name::sql_type;
+use crate::scope::Environment;
+use crate::typing::types_of;
 
 /// The function of SQL/JSON that a call means. One without the standard's syntax means a user's
 /// function of the name, or PostgreSQL's older `json_object`.
-pub(crate) fn meant(call: &Call, has_namesake: bool) -> Option<JsonFunction> {
+pub(crate) fn meant(call: &ast::Call, has_namesake: bool) -> Option<JsonFunction> {
     let function = call.json_function()?;
-    let is_formatted = |it: &Tree| matches!(it.kind, Kind::Special(Special::FormatJson, _));
+    let is_formatted =
+        |it: &ast::Expr| matches!(it.kind, ast::Kind::Special(Special::FormatJson, _));
     if call.json.is_some() || call.values().any(is_formatted) {
         return Some(function);
     }
@@ -34,318 +35,210 @@ pub(crate) fn meant(call: &Call, has_namesake: bool) -> Option<JsonFunction> {
         .then_some(function)
 }
 
-fn constant(value: Datum, ty: Scalar) -> TypedExpr {
-    resolve::literal(&value, ty.into())
-}
-
-fn is_string(ty: SqlType) -> bool {
-    !ty.is_array
-        && matches!(
-            ty.scalar,
-            Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Name | Scalar::Unknown
-        )
-}
-
-fn is_document(ty: SqlType) -> bool {
-    !ty.is_array && matches!(ty.scalar, Scalar::Json | Scalar::Jsonb)
-}
-
-/// Whether a column of JSON_TABLE is a JSON_QUERY, and no JSON_VALUE.
-pub(crate) fn takes_documents(result: &JsonResult, ty: SqlType) -> bool {
-    result.is_formatted
-        || result.wrapper.is_some()
-        || result.omits_quotes.is_some()
-        || is_document(ty)
-        || ty.is_array
-        || ty.scalar.is_row()
+/// A constructor works in `jsonb` if any of its values is of that type.
+pub(super) fn json_type(types: impl IntoIterator<Item = SqlType>) -> Scalar {
+    if types.into_iter().any(|ty| ty == Scalar::Jsonb.into()) {
+        Scalar::Jsonb
+    } else {
+        Scalar::Json
+    }
 }
 
 impl Binder<'_> {
-    /// `JSON_ARRAY(query)` is an aggregate over the query's rows.
-    fn json_array_of(
-        &self,
-        query: &Query,
-        json: &JsonClauses,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        if self.subquery(query, env)?.columns.len() != 1 {
-            return Err(BindError::new(
-                SqlState::SYNTAX_ERROR,
-                "subquery must return only one column",
-            ));
-        }
-        let rows = Source::query(query.clone()).with_columns("q", ["a"]);
-        let all = Call {
-            json: Some(Box::new(JsonClauses { query: None, ..json.clone() })),
-            ..Call::new(ObjectName::new(["json_arrayagg"]), [Tree::column(["q", "a"])])
-        };
-        self.scalar_subquery(&Select::of([Tree::from(all)]).reading(rows).into(), env)
-    }
-
-    fn json_serialize(
-        &self,
-        document: &Tree,
-        returned: Option<&NamedType>,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        if let Some(other) =
-            returned.filter(|it| !is_string(it.ty) && it.ty != Scalar::Bytea.into())
-        {
-            let message =
-                format!("cannot use type {} in RETURNING clause of JSON_SERIALIZE()", other.ty);
-            return Err(Report::new(SqlState::DATATYPE_MISMATCH, message)
-                .with_hint("Try returning a string type or bytea.")
-                .into());
-        }
-        self.json_cast(self.document(document, env)?, Scalar::Text.into())
-    }
-
     pub(super) fn json_call(
         &self,
         function: JsonFunction,
-        call: &Call,
+        written: &ast::Call,
         env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
+    ) -> Result<Expr> {
         use JsonFunction as F;
-        let none = JsonClauses::default();
-        let (json, values) =
-            (call.json.as_deref().unwrap_or(&none), call.values().collect::<Vec<_>>());
-        let returned =
-            json.result.ty.as_ref().map(|ty| named_type(ty, &self.settings)).transpose()?;
         let is_aggregate = matches!(function, F::ObjectAggregate | F::ArrayAggregate);
         if !is_aggregate {
-            super::call::refuse_aggregate_clauses(call.name.last(), call)?;
+            refuse_aggregate_clauses(written.name.last(), written)?;
         }
-        let value = match (function, values.as_slice(), &json.query) {
-            (F::Array, _, Some(query)) => return self.json_array_of(query, json, env),
-            (F::Object | F::Array, ..) => {
-                self.json_constructor(function, &values, json, returned.as_ref(), env)?
+        let arguments = self.all(written.values(), env)?;
+        let clauses = written
+            .json
+            .as_ref()
+            .map(|it| self.json_clauses(it, env))
+            .transpose()?
+            .unwrap_or_default();
+        let of_query = clauses.query.iter().flat_map(|query| query.columns()).map(|(_, ty)| ty);
+        let usual = match (function, arguments.len()) {
+            (F::Object | F::Array, _) | (F::ObjectAggregate, 2) | (F::ArrayAggregate, 1) => {
+                json_type(of_query.chain(types_of(&arguments)))
             }
-            (F::ObjectAggregate, [_, _], _) | (F::ArrayAggregate, [_], _) => {
-                self.json_aggregate(function, call, json, returned.as_ref(), env)?
-            }
-            (F::Parse, [only], _) => {
-                let document = self.json_cast(self.document(only, env)?, Scalar::Json.into())?;
-                if json.has_unique_keys {
-                    self.call_of_grammar("unique json", vec![document])?
-                } else {
-                    document
-                }
-            }
-            (F::Scalar, [only], _) => self.call_of_grammar(
-                "to_json",
-                vec![resolve::settle_unknown(&self.cx(), self.expression(only, env)?)?],
-            )?,
-            (F::Serialize, [only], _) => self.json_serialize(only, returned.as_ref(), env)?,
-            (F::Exists | F::Value | F::Query, [document, path], _) => {
-                return self.json_query(function, [document, path], json, returned, env);
-            }
-            (F::Table, ..) => {
-                return Err(BindError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "JSON_TABLE is allowed only in FROM",
-                ));
-            }
+            (F::Parse | F::Scalar, 1) => Scalar::Json,
+            (F::Serialize, 1) | (F::Value, 2) => Scalar::Text,
+            (F::Exists, 2) => Scalar::Bool,
+            (F::Query, 2) => Scalar::Jsonb,
+            (F::Table, _) => return Err(BindError::syntax("JSON_TABLE is allowed only in FROM")),
             _ => {
-                return Err(BindError::new(
-                    SqlState::SYNTAX_ERROR,
-                    format!("wrong number of arguments for {}()", call.name.last().to_uppercase()),
-                ));
+                let name = written.name.last().to_uppercase();
+                return Err(BindError::syntax(format!("wrong number of arguments for {name}()")));
             }
         };
-        let Some(returned) = returned else { return Ok(value) };
-        let value = match returned.ty == Scalar::Bytea.into() {
-            true => self.call_of_grammar(
-                "convert_to",
-                vec![
-                    self.json_cast(value, Scalar::Text.into())?,
-                    resolve::unknown_literal("UTF8".into()),
-                ],
-            )?,
-            false => resolve::cast(&self.cx(), value, returned.ty, CastContext::Assignment)?,
-        };
-        self.in_domain(value, &returned, false)
-    }
-
-    fn json_cast(&self, value: TypedExpr, ty: SqlType) -> Result<TypedExpr> {
-        Ok(resolve::cast(&self.cx(), value, ty, CastContext::Explicit)?)
-    }
-
-    /// The text of a value that is to be read as JSON.
-    fn json_text(&self, value: TypedExpr) -> Result<TypedExpr> {
-        if value.ty == Scalar::Bytea.into() {
-            return self.call_of_grammar(
-                "convert_from",
-                vec![value, resolve::unknown_literal("UTF8".into())],
-            );
+        if function.has_path() {
+            check_result(function, &clauses.result)?;
         }
-        self.json_cast(value, Scalar::Text.into())
-    }
-
-    /// A value as `json`, unless it is `jsonb`.
-    pub(super) fn document(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
-        let value = self.expression(tree, env)?;
-        if is_string(value.ty) || value.ty == Scalar::Bytea.into() {
-            return self.json_cast(self.json_text(value)?, Scalar::Json.into());
+        let ty = clauses.result.ty.unwrap_or(usual.into());
+        let call = Call::new(Function::Json(function, Box::new(clauses)), arguments);
+        match is_aggregate {
+            true => {
+                self.with_clauses(written, call, self.sort_items(&written.order_by, env)?, ty, env)
+            }
+            false => Ok(call.returning(ty)),
         }
-        if is_document(value.ty) { Ok(value) } else { self.json_cast(value, Scalar::Json.into()) }
     }
 
-    /// `value IS JSON …`.
-    pub(super) fn is_json(&self, arguments: &[Tree], env: &Environment<'_>) -> Result<TypedExpr> {
-        let mut args = self.all(arguments, env)?;
-        let ty = args[0].ty;
-        if !is_string(ty) && !is_document(ty) && ty != Scalar::Bytea.into() {
-            let message = format!("cannot use type {ty} in IS JSON predicate");
-            return Err(BindError::new(SqlState::DATATYPE_MISMATCH, message));
-        }
-        args[0] = self.json_text(args[0].clone())?;
-        self.call_of_grammar(Special::IsJson.function(), args)
-    }
-
-    fn json_constructor(
+    fn json_clauses(
         &self,
-        function: JsonFunction,
-        values: &[&Tree],
-        json: &JsonClauses,
-        returned: Option<&NamedType>,
+        written: &ast::JsonClauses,
         env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let flags = [json.skips_null.unwrap_or(!function.has_pairs()), json.has_unique_keys];
-        let mut args = Vec::from(flags.map(|flag| constant(Datum::Bool(flag), Scalar::Bool)));
-        for value in values {
-            args.push(resolve::settle_unknown(&self.cx(), self.expression(value, env)?)?);
-        }
-        let (what, empty) = if function.has_pairs() { ("object", "{}") } else { ("array", "[]") };
-        if values.is_empty() {
-            let ty = if family(returned, &args) == "jsonb" { Scalar::Jsonb } else { Scalar::Json };
-            return self.json_cast(resolve::unknown_literal(empty.into()), ty.into());
-        }
-        self.call_of_grammar(&format!("{} {what}", family(returned, &args)), args)
-    }
-
-    fn json_aggregate(
-        &self,
-        function: JsonFunction,
-        call: &Call,
-        json: &JsonClauses,
-        returned: Option<&NamedType>,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let inside = if call.over.is_some() {
-            env.inside("window", true, false)
-        } else {
-            env.inside("aggregate", false, false)
-        };
-        let args = call
-            .values()
-            .map(|value| self.expression(value, &inside))
-            .collect::<Result<Vec<_>>>()?;
-        let parts = [
-            (function.has_pairs(), "_object"),
-            (true, "_agg"),
-            (json.has_unique_keys, "_unique"),
-            (json.skips_null.unwrap_or(!function.has_pairs()), "_strict"),
-        ];
-        let name = parts
+    ) -> Result<JsonClauses> {
+        let passing = written
+            .passing
             .iter()
-            .filter(|(is_there, _)| *is_there)
-            .fold(family(returned, &args).to_owned(), |name, (_, part)| name + part);
-        self.function(
-            &Call { name: ObjectName::new(["pg_catalog", &name]), json: None, ..call.clone() },
-            env,
-        )
+            .map(|(value, name)| Ok((self.expression(value, env)?, name.name.clone())));
+        let query =
+            written.query.as_ref().map(|query| self.of_one_column(query, env)).transpose()?;
+        let path_name = written.path_name.as_ref().map(|name| name.name.clone());
+        Ok(JsonClauses {
+            query: query.map(|(query, _)| query),
+            skips_null: written.skips_null,
+            has_unique_keys: written.has_unique_keys,
+            passing: passing.collect::<Result<_>>()?,
+            columns: self.json_columns(
+                &written.columns,
+                &mut path_name.iter().cloned().collect(),
+                env,
+            )?,
+            path_name,
+            result: self.json_result(&written.result, env)?,
+        })
     }
 
-    /// JSON_EXISTS, JSON_VALUE and JSON_QUERY. `path_name` is the name of a column of JSON_TABLE.
-    fn json_query(
-        &self,
-        function: JsonFunction,
-        [document, path]: [&Tree; 2],
-        json: &JsonClauses,
-        returned: Option<NamedType>,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let (word, default) = match function {
-            JsonFunction::Exists => ("exists", Scalar::Bool),
-            JsonFunction::Value => ("value", Scalar::Text),
-            _ => ("query", Scalar::Jsonb),
+    fn json_result(&self, written: &ast::JsonResult, env: &Environment<'_>) -> Result<JsonResult> {
+        let ty = written.ty.as_ref().map(|ty| sql_type(ty, self.settings)).transpose()?;
+        let behavior = |written: &ast::JsonBehavior| match written {
+            ast::JsonBehavior::Fixed(words) => Ok::<_, BindError>(JsonBehavior::Fixed(words)),
+            ast::JsonBehavior::Default(expr) => {
+                let mut value = self.expression(expr, env)?;
+                ty.map_or(Ok(()), |ty| self.decide(&mut value, ty.without_alias()))?;
+                Ok(JsonBehavior::Default(value))
+            }
         };
-        let (result, returned) =
-            (&json.result, returned.unwrap_or_else(|| SqlType::from(default).into()));
-        check_result(function, result)?;
-        let fails = Some(JsonBehavior::Fixed("error"));
-        let words = [
-            (true, word),
-            (result.wrapper == Some(JsonWrapper::Always), "wrap"),
-            (result.wrapper == Some(JsonWrapper::Conditional), "wrap_many"),
-            (result.omits_quotes == Some(true), "unquote"),
-            (result.on_empty == fails, "fail_on_empty"),
-            (result.on_error == fails, "fail_on_error"),
-        ];
-        let words: Vec<&str> =
-            words.iter().filter(|(is_there, _)| *is_there).map(|(_, word)| *word).collect();
-        let (ty, not_found) = (returned.ty.without_alias(), JsonBehavior::Fixed("false"));
-        let on_error =
-            result.on_error.as_ref().or((function == JsonFunction::Exists).then_some(&not_found));
-        let column = json.path_name.as_ref().map(|name| name.name.clone()).unwrap_or_default();
-        let args = vec![
-            self.json_cast(self.document(document, env)?, Scalar::Jsonb.into())?,
-            self.json_cast(self.expression(path, env)?, Scalar::Jsonpath.into())?,
-            self.expression(&variables(json), env)?,
-            constant(Datum::Text(words.join(" ")), Scalar::Text),
-            constant(Datum::Text(column), Scalar::Text),
-            constant(Datum::Int4(ty.typmod), Scalar::Int4),
-            self.behavior(result.on_empty.as_ref(), ty, env)?,
-            self.behavior(on_error, ty, env)?,
-        ];
-        let value = self.json_cast(self.call_of_grammar("json query", args)?, returned.ty)?;
-        self.in_domain(value, &returned, false)
+        Ok(JsonResult {
+            ty,
+            is_formatted: written.is_formatted,
+            wrapper: written.wrapper,
+            omits_quotes: written.omits_quotes,
+            on_empty: written.on_empty.as_ref().map(behavior).transpose()?,
+            on_error: written.on_error.as_ref().map(behavior).transpose()?,
+        })
     }
 
-    /// The result ON EMPTY or ON ERROR.
-    fn behavior(
+    /// A COLUMNS clause. `taken` has the names of columns and paths so far.
+    fn json_columns(
         &self,
-        behavior: Option<&JsonBehavior>,
-        ty: SqlType,
+        written: &[ast::JsonColumn],
+        taken: &mut HashSet<String>,
         env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let value = match behavior {
-            Some(JsonBehavior::Default(value)) => self.expression(value, env)?,
-            Some(JsonBehavior::Fixed(word @ ("true" | "false"))) if ty.scalar == Scalar::Int4 => {
-                constant(Datum::Bool(*word == "true"), Scalar::Bool)
-            }
-            Some(JsonBehavior::Fixed(word @ ("true" | "false"))) => {
-                resolve::unknown_literal((*word).to_owned())
-            }
-            Some(JsonBehavior::Fixed("empty array")) if !ty.is_array => {
-                resolve::unknown_literal("[]".into())
-            }
-            Some(JsonBehavior::Fixed("empty array" | "empty object")) => {
-                resolve::unknown_literal("{}".into())
-            }
-            _ => resolve::literal(&Datum::Null, ty),
+    ) -> Result<Vec<JsonColumn>> {
+        let column = |written: &ast::JsonColumn| {
+            Ok(match written {
+                ast::JsonColumn::Ordinality(name) => {
+                    JsonColumn::Ordinality(take_name(name, taken)?)
+                }
+                ast::JsonColumn::Value { name, is_exists, path, result } => {
+                    let result = Box::new(self.json_result(result, env)?);
+                    let function =
+                        if *is_exists { JsonFunction::Exists } else { column_function(&result) };
+                    check_result(function, &result)?;
+                    JsonColumn::Value {
+                        name: take_name(name, taken)?,
+                        function,
+                        path: path.clone(),
+                        result,
+                    }
+                }
+                ast::JsonColumn::Nested { path, name, columns } => JsonColumn::Nested {
+                    path: path.clone(),
+                    name: name.as_ref().map(|name| take_name(name, taken)).transpose()?,
+                    columns: self.json_columns(columns, taken, env)?,
+                },
+            })
         };
-        self.json_cast(self.json_cast(value, ty)?, ty.without_typmod())
+        written.iter().map(column).collect()
+    }
+
+    /// JSON_TABLE. `is_alone`: it has no column definition list and no WITH ORDINALITY.
+    pub(crate) fn json_table(
+        &self,
+        call: &ast::Call,
+        is_alone: bool,
+        env: &Environment<'_>,
+    ) -> Result<(SourceKind, Item)> {
+        let json = call.json.as_deref().filter(|it| is_alone && !it.columns.is_empty());
+        let (Some(json), [document, path]) = (json, call.arguments.as_slice()) else {
+            return Err(BindError::syntax("JSON_TABLE takes a document, a path and COLUMNS"));
+        };
+        if json.result.on_empty.is_some()
+            || !matches!(
+                json.result.on_error,
+                None | Some(ast::JsonBehavior::Fixed("error" | "empty array"))
+            )
+        {
+            return Err(BindError::syntax("invalid ON ERROR behavior"));
+        }
+        let Some(path) = path.value.as_string().map(str::to_owned) else {
+            let message = "only string constants are supported in JSON_TABLE path specification";
+            return Err(
+                BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(path.value.span)
+            );
+        };
+        let document = Box::new(self.expression(&document.value, env)?);
+        let clauses = Box::new(self.json_clauses(json, env)?);
+        let item = self.item("json_table", table_columns(&clauses.columns))?;
+        Ok((SourceKind::JsonTable { document, path, clauses }, item))
     }
 }
 
-/// PASSING as one object.
-pub(crate) fn variables(json: &JsonClauses) -> Tree {
-    if json.passing.is_empty() {
-        return Tree::string("{}").cast(syntax::ast::TypeName::built_in("jsonb"));
+fn take_name(Ident { name, span }: &Ident, taken: &mut HashSet<String>) -> Result<String> {
+    if taken.insert(name.clone()) {
+        return Ok(name.clone());
     }
-    let pairs =
-        json.passing.iter().flat_map(|(value, name)| [Tree::string(&name.name), value.clone()]);
-    Tree::call("jsonb_build_object", pairs)
+    let message = format!("duplicate JSON_TABLE column or path name: {name}");
+    Err(BindError::new(SqlState::DUPLICATE_ALIAS, message).at(*span))
 }
 
-/// Whether a constructor works in `json` or in `jsonb`.
-fn family(returned: Option<&NamedType>, args: &[TypedExpr]) -> &'static str {
-    let is_binary = |ty: SqlType| ty.without_alias() == Scalar::Jsonb.into();
-    let is_binary =
-        returned.map_or_else(|| args.iter().any(|it| is_binary(it.ty)), |it| is_binary(it.ty));
-    if is_binary { "jsonb" } else { "json" }
+/// The columns of a path, and then those of its nested paths.
+fn table_columns(columns: &[JsonColumn]) -> Vec<(&str, SqlType)> {
+    let (mut own, mut nested) = (Vec::new(), Vec::new());
+    for column in columns {
+        match column {
+            JsonColumn::Ordinality(name) => own.push((&**name, Scalar::Int4.into())),
+            JsonColumn::Value { name, result, .. } => {
+                own.push((name, result.ty.unwrap_or(Scalar::Text.into())))
+            }
+            JsonColumn::Nested { columns, .. } => nested.extend(table_columns(columns)),
+        }
+    }
+    [own, nested].concat()
+}
+
+/// A column of JSON_TABLE is a JSON_QUERY if it takes documents, and otherwise a JSON_VALUE.
+fn column_function(result: &JsonResult) -> JsonFunction {
+    let is_structured = |ty: SqlType| {
+        ty.is_array || ty.scalar.is_row() || matches!(ty.scalar, Scalar::Json | Scalar::Jsonb)
+    };
+    let has_clause =
+        result.is_formatted || result.wrapper.is_some() || result.omits_quotes.is_some();
+    if has_clause || result.ty.is_some_and(is_structured) {
+        JsonFunction::Query
+    } else {
+        JsonFunction::Value
+    }
 }
 
 /// Refuses the clauses that a function does not have.

@@ -1,31 +1,47 @@
-//! Variables of the program that a statement stands in ([`syntax::variables`]), and arguments of an
-//! inlined function.
+//! Parameters, variables of the program that a statement stands in ([`syntax::variables`]), and
+//! arguments of an inlined function.
 
-use common::error::Report;
 use common::sqlstate::SqlState;
-use functions::collation::Derivation;
-use functions::resolve;
-use functions::typed_expr::TypedExpr;
-use syntax::variables::Preference;
+use common::types::Scalar;
+use syntax::ast::Ident;
+use syntax::variables::{Names, Preference};
+use tree::{Expr, Kind};
 
 use crate::context::Binder;
-use crate::error::Result;
+use crate::error::{BindError, Result};
+
+/// The protocol counts parameters in 16 bits.
+const PARAMETERS_MAX: usize = 65_535;
 
 impl Binder<'_> {
+    /// `$number`.
+    pub(super) fn parameter(&self, number: usize) -> Result<Expr> {
+        let found = if self.names.is_some_and(Names::has_parameters) || self.arguments.is_some() {
+            self.or_variable(None, &[Ident::new(format!("${number}"))])?
+        } else {
+            (1..=PARAMETERS_MAX).contains(&number).then(|| {
+                let ty = self.parameters.note(number, None).unwrap_or(Scalar::Unknown.into());
+                Expr::new(Kind::Parameter(number, None), ty)
+            })
+        };
+        found.ok_or_else(|| {
+            BindError::new(
+                SqlState::UNDEFINED_PARAMETER,
+                format!("there is no parameter ${number}"),
+            )
+        })
+    }
+
     /// What a name means that may be a variable, where it is this column or none.
-    pub(crate) fn or_variable(
-        &self,
-        column: Option<TypedExpr>,
-        parts: &[String],
-    ) -> Result<Option<TypedExpr>> {
-        // Views and policies see no variables.
-        let Some(names) = self.names.filter(|_| self.views.borrow().is_empty()) else {
-            return Ok(column.or_else(|| self.argument_named(parts)));
+    pub(crate) fn or_variable(&self, column: Option<Expr>, name: &[Ident]) -> Result<Option<Expr>> {
+        let Some(names) = self.names.filter(|_| self.uses.is_none()) else {
+            return Ok(column.or_else(|| self.argument(name)));
         };
         if column.is_some() && names.preference() == Preference::Column {
             return Ok(column);
         }
-        let variable = match names.find(parts) {
+        let parts: Vec<String> = name.iter().map(|part| part.name.clone()).collect();
+        let variable = match names.find(&parts) {
             // A row without such a column is not what is meant.
             Err(_) if column.is_some() => None,
             found => found?,
@@ -33,31 +49,29 @@ impl Binder<'_> {
         let Some(variable) = variable else { return Ok(column) };
         if column.is_some() && names.preference() == Preference::Neither {
             let message = format!("column reference \"{}\" is ambiguous", parts.join("."));
-            return Err(Report::new(SqlState::AMBIGUOUS_COLUMN, message)
-                .with_detail("It could refer to either a PL/pgSQL variable or a table column.")
-                .into());
+            return Err(BindError::new(SqlState::AMBIGUOUS_COLUMN, message)
+                .with_detail("It could refer to either a PL/pgSQL variable or a table column."));
         }
-        self.parameters.note(variable.parameter, Some(variable.ty));
-        let collation = variable.collation.map_or(Derivation::Default, Derivation::Implicit);
-        Ok(Some(resolve::parameter(&self.cx(), variable.parameter).collated(collation)))
+        let ty = self.parameters.note(variable.parameter, Some(variable.ty)).unwrap_or(variable.ty);
+        Ok(Some(Expr::new(Kind::Parameter(variable.parameter, variable.collation), ty)))
     }
 
-    /// `$1`, `name` or `function.name`, or a field of it. Views and policies see no arguments.
-    fn argument_named(&self, parts: &[String]) -> Option<TypedExpr> {
-        let (routine, values) =
-            self.arguments.as_ref().filter(|_| self.views.borrow().is_empty())?;
-        let find = |parts: &[String]| {
-            let (name, fields) = parts.split_first()?;
+    /// `$1`, `name` or `function.name`, or a field of it.
+    fn argument(&self, parts: &[Ident]) -> Option<Expr> {
+        let (routine, types) = self.arguments?;
+        let find = |parts: &[Ident]| {
+            let (Ident { name, .. }, fields) = parts.split_first()?;
             let numbered = || name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1);
             let named = routine.parameters.iter().position(|it| it.name.as_ref() == Some(name));
-            let value = values.get(named.or_else(numbered)?)?;
+            let at = named.or_else(numbered)?;
+            let mut value = Expr::new(Kind::Argument(at), *types.get(at)?);
             match fields {
-                [] => Some(value.clone()),
-                [field] => resolve::row_field(value, field),
+                [] => Some(value),
+                [field] => self.field(&mut value, &field.name),
                 _ => None,
             }
         };
-        let qualified = parts.split_first().filter(|(first, _)| **first == routine.name);
+        let qualified = parts.split_first().filter(|(first, _)| first.name == routine.name);
         qualified.and_then(|(_, rest)| find(rest)).or_else(|| find(parts))
     }
 }

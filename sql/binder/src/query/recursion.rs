@@ -1,16 +1,17 @@
 //! Rejects the self-references that PostgreSQL does not allow in a recursive WITH query.
 
+use std::ops::ControlFlow;
+
 use common::sqlstate::SqlState;
 use functions::resolve;
+use syntax::ast::visit::reading::{Node, Visitor, walk_expr, walk_query, walk_source};
 use syntax::ast::{
     Body, Cte, Expr as Tree, FromItem, GroupItem, Ident, JoinCondition, Query, Select, SetOperator,
     Source, SourceKind, With,
 };
 
 use crate::context::Binder;
-use crate::context::ctes::{definition, in_order_of_need, named, names, reference};
 use crate::error::{BindError, Result};
-use crate::query::row_order::called;
 
 /// The context of a self-reference; most contexts do not allow one.
 #[derive(Clone, Copy, PartialEq)]
@@ -220,4 +221,91 @@ impl Search<'_> {
             }
         }
     }
+}
+
+/// The queries of a WITH clause, each after those that it names; as they are written when they
+/// name each other in a circle.
+pub(crate) fn in_order_of_need(with: &With) -> Vec<&Cte> {
+    let mut rest: Vec<&Cte> = with.queries.iter().collect();
+    if !with.is_recursive {
+        return rest;
+    }
+    let mut ordered = Vec::with_capacity(rest.len());
+    while !rest.is_empty() {
+        let needs_none = |cte: &&Cte| {
+            !rest.iter().any(|other| {
+                !std::ptr::eq(*other, *cte) && names(&cte.query, &other.alias.name.name)
+            })
+        };
+        let next = rest.iter().position(needs_none).unwrap_or(0);
+        ordered.push(rest.remove(next));
+    }
+    ordered
+}
+
+/// Whether a query names a relation of that name anywhere.
+pub(crate) fn names(query: &Query, name: &str) -> bool {
+    reference(query, name).is_some()
+}
+
+/// The first relation of a name, but not where an inner WITH gives the name another meaning.
+fn reference(part: &impl Node, name: &str) -> Option<Ident> {
+    part.accept(&mut FirstReference { name }).break_value()
+}
+
+/// The search for it.
+struct FirstReference<'n> {
+    name: &'n str,
+}
+
+impl Visitor for FirstReference<'_> {
+    type Break = Ident;
+
+    fn query(&mut self, query: &Query) -> ControlFlow<Ident> {
+        match definition(query, self.name) {
+            Some((with, _)) if with.is_recursive => ControlFlow::Continue(()),
+            Some((with, at)) => with.queries[..=at].iter().try_for_each(|it| self.query(&it.query)),
+            None => walk_query(self, query),
+        }
+    }
+
+    fn source(&mut self, source: &Source) -> ControlFlow<Ident> {
+        named(source, self.name)
+            .cloned()
+            .map_or_else(|| walk_source(self, source), ControlFlow::Break)
+    }
+}
+
+/// The WITH clause of a query and the index in it, if it defines the name.
+fn definition<'q>(query: &'q Query, name: &str) -> Option<(&'q With, usize)> {
+    let with = query.with.as_ref()?;
+    Some((with, with.queries.iter().position(|cte| cte.alias.name.name == name)?))
+}
+
+/// The name of a source, if it is a relation of this name without a schema.
+pub(crate) fn named<'s>(source: &'s Source, name: &str) -> Option<&'s Ident> {
+    source.relation()?.single().filter(|ident| ident.name == name)
+}
+
+/// The name of the first function of a kind that a SELECT calls in its list or in HAVING, not in
+/// subqueries and not over a window.
+fn called(select: &Select, is_one: fn(&str) -> bool) -> Option<Ident> {
+    struct Calls(fn(&str) -> bool);
+    impl Visitor for Calls {
+        type Break = Ident;
+
+        fn query(&mut self, _: &Query) -> ControlFlow<Ident> {
+            ControlFlow::Continue(())
+        }
+
+        fn expr(&mut self, part: &Tree) -> ControlFlow<Ident> {
+            let name =
+                part.as_call().filter(|call| call.over.is_none()).and_then(|it| it.name.0.last());
+            name.filter(|name| self.0(&name.name))
+                .cloned()
+                .map_or_else(|| walk_expr(self, part), ControlFlow::Break)
+        }
+    }
+    let mut trees = select.outputs.iter().map(|output| &output.value).chain(&select.having);
+    trees.find_map(|tree| Calls(is_one).expr(tree).break_value())
 }

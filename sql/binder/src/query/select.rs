@@ -1,458 +1,200 @@
-//! One SELECT.
-//!
-//! The order of the steps: FROM, then the select list, WHERE, HAVING and ORDER BY are bound over
-//! the rows; what they hold of aggregates, window functions and set-returning functions is
-//! collected; grouping, windows and unnesting are put on the plan; the bound expressions are
-//! rewritten to read their results; and the projection, DISTINCT and the sort end it.
+//! One SELECT: its list, and the keys of ORDER BY, GROUP BY and DISTINCT ON.
 
-use std::sync::Arc;
-
-use common::error::Report;
 use common::sqlstate::SqlState;
-use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::logical_expr::{Expr, LogicalPlan, Window};
-use functions::resolve::{self, AggregateCall};
-use functions::typed_expr::TypedExpr;
-use syntax::ast::{Expr as Tree, Query, Select, SortItem};
-use syntax::position::Span;
+use syntax::ast;
+use tree::{Body, Expr, GroupItem, Kind, Output, Query, Select};
 
 use crate::context::Binder;
-use crate::context::ctes::Ctes;
-use crate::context::environment::{Collected, Environment};
-use crate::context::placeholders::{SET, WINDOW, has_set, placeholders, replace_placeholders};
-use crate::context::relation::{Output, Relation, filter, result_column};
-use crate::context::scope::Scope;
-use crate::context::sort_keys::{depends_on_order, direction, sorted_by};
 use crate::error::{BindError, Result};
-use crate::expr::positions::at_beginning;
-use crate::query::grouping::Grouping;
-use crate::query::row_order::called;
+use crate::expr::windows::sort_item;
+use crate::positions::at_beginning;
+use crate::scope::{Environment, Place};
 
-/// One ORDER BY item, bound: an output column by index, or an expression of its own.
-pub(crate) enum OrderItem {
-    Output(usize),
-    Value(TypedExpr),
-}
-
-/// Chooses columns of the FROM items.
-type RowColumns<'a> = &'a mut dyn FnMut(&Scope) -> Result<Vec<Output>>;
-
-/// A SELECT's expressions.
-pub(crate) struct Expressions {
+/// A select list.
+#[derive(Default)]
+pub(crate) struct List<'t> {
     pub(crate) outputs: Vec<Output>,
-    pub(crate) order: Vec<(OrderItem, bool, bool)>,
-    pub(crate) distinct_on: Vec<TypedExpr>,
-    having: Option<Expr>,
-    /// What is not in the plan yet of [`Collected`].
-    pub(super) windows: Vec<Expr>,
-    pub(super) sets: Vec<resolve::SetReturning>,
-    exported: Vec<(Column, Expr)>,
-}
-
-impl OrderItem {
-    pub(crate) fn value<'a>(&'a self, outputs: &'a [Output]) -> &'a TypedExpr {
-        match self {
-            Self::Output(at) => &outputs[*at].value,
-            Self::Value(value) => value,
-        }
-    }
+    /// How the output at a position is written, unless it comes from a `*`.
+    written: Vec<(usize, &'t ast::Expr)>,
 }
 
 impl Binder<'_> {
-    /// A SELECT, with the ORDER BY of the query that it is the body of.
-    pub(crate) fn select(
+    /// A SELECT, with the clauses of the query that it is the body of.
+    pub(super) fn select(
         &self,
-        select: &Select,
-        query: &Query,
-        outer: Option<&Environment<'_>>,
-        ctes: Option<&Ctes<'_>>,
-    ) -> Result<Relation> {
-        self.select_rows(select, query, outer, ctes, None)
-    }
-
-    /// A SELECT for a locking clause (worded `clause`): the columns that `rows` chooses stand
-    /// after its own.
-    pub(crate) fn select_with_rows(
-        &self,
-        select: &Select,
-        query: &Query,
-        outer: Option<&Environment<'_>>,
-        ctes: Option<&Ctes<'_>>,
-        clause: &str,
-        mut rows: impl FnMut(&Scope) -> Result<Vec<Output>>,
-    ) -> Result<Relation> {
-        self.select_rows(select, query, outer, ctes, Some((clause, &mut rows)))
-    }
-
-    fn select_rows(
-        &self,
-        select: &Select,
-        query: &Query,
-        outer: Option<&Environment<'_>>,
-        ctes: Option<&Ctes<'_>>,
-        locking: Option<(&str, RowColumns<'_>)>,
-    ) -> Result<Relation> {
-        let keeps_open = self.keeps_open.take();
-        if let Some((_, name)) = &select.into {
-            let message = "SELECT ... INTO is not allowed here";
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, message).at(name.span()));
+        written: &ast::Select,
+        query: &ast::Query,
+        outer: &Environment<'_>,
+        place: Place,
+    ) -> Result<Query> {
+        if let Some((_, name)) = &written.into {
+            return Err(BindError::syntax("SELECT ... INTO is not allowed here").at(name.span()));
         }
-        let source = self.sources(&select.from, outer, ctes)?;
-        let (mut plan, collected) = self.with_row_order(select, source.plan)?;
-        let named_windows = crate::expr::windows::named_windows(&select.windows)?;
-        let env = Environment {
-            collected: Some(&collected),
-            aggregates_allowed: true,
-            windows_allowed: true,
-            sets_allowed: true,
-            named_windows: &named_windows,
-            ..Environment::new(&source.scope, outer, ctes, "SELECT")
-        };
-        let outputs = self.select_list(&select.outputs, &env)?;
-        if let Some(condition) = &select.filter {
-            let env = Environment::new(&source.scope, outer, ctes, "WHERE").filtering();
-            let holds = self.with_full_tids(self.condition(condition, &env, "WHERE")?, &[&plan]);
-            plan = filter(plan, holds)?;
+        let (from, scope) = self.sources(&written.from, outer)?;
+        let windows = self.named_windows(&written.windows, &outer.with(&scope))?;
+        let env = &outer.with(&scope).with_windows(&windows);
+        let mut list = self.select_list(&written.outputs, env)?;
+        let filter = self.filter(written.filter.as_ref(), env, "WHERE")?;
+        let having = self.filter(written.having.as_ref(), env, "HAVING")?;
+        let order = query
+            .order_by
+            .iter()
+            .map(|it| sort_item(self.key(&it.value, "ORDER BY", &mut list, env)?, it));
+        let order = order.collect::<Result<_>>()?;
+        let on =
+            written.distinct.iter().flatten().map(|it| self.key(it, "DISTINCT ON", &mut list, env));
+        let distinct = Some(on.collect::<Result<Vec<_>>>()?).filter(|_| written.distinct.is_some());
+        let group_by = self.group_items(&written.group_by, &mut list, env)?;
+        let (mut outputs, has_distinct_groups) = (list.outputs, written.has_distinct_groups);
+        if place != Place::Operand || distinct.as_ref().is_some_and(Vec::is_empty) {
+            outputs.iter_mut().try_for_each(|output| self.settle(&mut output.value))?;
         }
-        let mut parts = self.expressions(select, outputs, &query.order_by, &env)?;
-        let grouping = self.grouping(select, &mut parts.outputs, &env)?;
-        self.refuse_own_columns(query, &env)?;
-        self.check_windows(&env)?;
-        let is_grouped = grouping.is_some()
-            || parts.having.is_some()
-            || !collected.aggregates.borrow().is_empty();
-        (parts.windows, parts.sets, parts.exported) =
-            (collected.windows.take(), collected.sets.take(), collected.exported.take());
-        if let Some((clause, rows)) = locking {
-            super::row_locks::check_calls(
-                clause,
-                is_grouped,
-                !parts.windows.is_empty(),
-                !parts.sets.is_empty(),
-            )?;
-            parts.outputs.extend(rows(&source.scope)?);
-        }
-        let with_ties = query.with_ties;
-        if is_grouped {
-            let grouping = grouping.unwrap_or_default();
-            plan = self.grouped(plan, grouping, &mut parts, &collected, &source.scope)?;
-        } else if !with_ties {
-            plan = self.inherit_order(plan, &mut parts, select.distinct.as_deref())?;
-        }
-        if parts.windows.iter().any(has_set) {
-            plan = self.with_sets(plan, &mut parts)?.0;
-        }
-        if !parts.windows.is_empty() {
-            plan = with_windows(plan, &mut parts)?;
-        }
-        plan = parts.export(plan)?;
-        let mut distinct = select.distinct.as_deref();
-        if !parts.sets.is_empty() {
-            if parts.is_distinct_before_sets() {
-                (plan, distinct) = (self.first_of_each(plan, &mut parts)?, None);
-            }
-            plan = self.with_ordered_sets(plan, &mut parts, distinct.is_none() && !with_ties)?;
-        }
-        if parts.order.is_empty() && distinct.is_none() {
-            plan = self.settings_before_subqueries(plan, &mut parts.outputs)?;
-        }
-        self.finish(plan, parts, distinct, keeps_open)
-    }
-
-    /// Adds the set-returning functions of the select list. With `is_stable`, the rows of one call
-    /// keep their order through the sort.
-    fn with_ordered_sets(
-        &self,
-        plan: LogicalPlan,
-        parts: &mut Expressions,
-        is_stable: bool,
-    ) -> Result<LogicalPlan> {
-        let plan = self.with_sets(plan, parts)?.0;
-        if parts.order.is_empty() || !is_stable {
-            return Ok(plan);
-        }
-        let (plan, number) = self.with_number(plan, self.row_number(Vec::new(), Vec::new())?)?;
-        parts.order.push((OrderItem::Value(number), false, false));
-        Ok(plan)
-    }
-
-    /// The plan with the result of a window function as one more column, under a name of its own.
-    pub(crate) fn with_number(
-        &self,
-        plan: LogicalPlan,
-        call: TypedExpr,
-    ) -> Result<(LogicalPlan, TypedExpr)> {
-        let name = self.unique("n");
-        Ok((
-            window_plan(plan, vec![call.expr.alias(&name)])?,
-            TypedExpr::new(Expr::Column(Column::from_name(name)), call.ty),
-        ))
-    }
-
-    /// The groups for which HAVING holds; the expressions become ones over these.
-    fn grouped(
-        &self,
-        mut plan: LogicalPlan,
-        mut grouping: Grouping,
-        parts: &mut Expressions,
-        collected: &Collected,
-        scope: &Scope,
-    ) -> Result<LogicalPlan> {
-        if grouping.names_sets() {
-            let results;
-            (plan, results) = self.with_sets(plan, parts)?;
-            grouping.with_sets(&results)?;
-        }
-        parts.rewrite(|value| self.over_groups(value, &mut grouping, scope))?;
-        self.check_direct_arguments(collected, &mut grouping, scope)?;
-        let mut aggregates = collected.aggregates.take();
-        if aggregates.is_empty() && grouping.is_empty() {
-            // One group of all rows, of which nothing is asked.
-            aggregates.push(
-                resolve::aggregate(
-                    &self.cx(),
-                    AggregateCall { star: true, ..AggregateCall::plain("count", Vec::new()) },
-                )?
-                .expr,
-            );
-        }
-        let groups = parts.export(grouping.plan(self, plan, aggregates)?)?;
-        parts.having.take().into_iter().try_fold(groups, filter)
-    }
-
-    /// The rows of the set-returning functions, and the result of each.
-    fn with_sets(
-        &self,
-        plan: LogicalPlan,
-        parts: &mut Expressions,
-    ) -> Result<(LogicalPlan, Vec<Expr>)> {
-        let (plan, results) = self.unnest_select_list(plan, std::mem::take(&mut parts.sets))?;
-        parts.rewrite(|value| replace_placeholders(value, SET, &results))?;
-        Ok((plan, results))
-    }
-
-    /// The rows of FROM, with their order if an aggregate depends on it.
-    fn with_row_order(
-        &self,
-        select: &Select,
-        plan: LogicalPlan,
-    ) -> Result<(LogicalPlan, Collected)> {
-        let numbered = if called(select, depends_on_order).is_some() {
-            self.numbered_by_sort(&self.in_inherited_order(plan.clone(), select.filter.is_some())?)?
-        } else {
-            None
-        };
-        let (numbered, row_order) = numbered.unzip();
-        let has_groups = !select.group_by.is_empty();
-        Ok((numbered.unwrap_or(plan), Collected { row_order, has_groups, ..Collected::default() }))
-    }
-
-    /// Binds HAVING, ORDER BY and DISTINCT ON over the rows of FROM.
-    fn expressions(
-        &self,
-        select: &Select,
-        outputs: Vec<Output>,
-        order: &[SortItem],
-        env: &Environment<'_>,
-    ) -> Result<Expressions> {
-        let having = select
-            .having
-            .as_ref()
-            .map(|tree| {
-                self.condition(tree, &env.inside("HAVING", true, false).filtering(), "HAVING")
-            })
-            .transpose()?;
-        let is_distinct = matches!(select.distinct.as_deref(), Some([]));
-        for (at, output) in outputs.iter().enumerate().filter(|_| is_distinct) {
-            let span = select.outputs.get(at).map_or(Span::NONE, |output| output.value.span);
-            resolve::check_equality(output.value.ty)
-                .map_err(|error| BindError::from(error).at(span))?;
-        }
-        let mut items = Vec::new();
-        for item in order {
-            let (descending, nulls_first) = direction(item)?;
-            let bound = self.order_item(&item.value, "ORDER BY", &outputs, env)?;
-            let value = bound.value(&outputs);
-            resolve::check_order(value.ty)
-                .map_err(|error| at_beginning(&item.value, error.into()))?;
-            if is_distinct && matches!(bound, OrderItem::Value(_)) {
-                let message =
-                    "for SELECT DISTINCT, ORDER BY expressions must appear in select list";
-                return Err(at_beginning(
-                    &item.value,
-                    BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message),
-                ));
-            }
-            let key = sorted_by(value.clone(), item);
-            items.push((
-                if key.collation == value.collation { bound } else { OrderItem::Value(key) },
-                descending,
-                nulls_first,
-            ));
-        }
-        let mut distinct_on = Vec::new();
-        for tree in select.distinct.iter().flatten() {
-            distinct_on
-                .push(self.order_item(tree, "DISTINCT ON", &outputs, env)?.value(&outputs).clone());
-        }
-        Ok(Expressions {
+        let select = Select {
+            distinct,
             outputs,
-            order: items,
-            distinct_on,
+            from,
+            filter,
+            group_by,
+            has_distinct_groups,
             having,
-            windows: Vec::new(),
-            sets: Vec::new(),
-            exported: Vec::new(),
-        })
+            windows,
+        };
+        self.limited(Body::Select(Box::new(select)), order, query, &outer.with(&scope))
     }
 
-    /// An ORDER BY item means an output column by name or number, or else an expression over the
-    /// rows.
-    pub(super) fn order_item(
+    pub(crate) fn select_list<'t>(
         &self,
-        tree: &Tree,
-        clause: &str,
-        outputs: &[Output],
+        items: &'t [ast::Output],
         env: &Environment<'_>,
-    ) -> Result<OrderItem> {
-        if let Some(at) = self.output_meant(tree, clause, outputs)? {
-            return Ok(OrderItem::Output(at));
-        }
-        let value = self.listed_or_new(tree, env)?;
-        // The same expression as an output column: that column.
-        let is_same =
-            |o: &Output| o.value.expr == value.expr && o.value.collation == value.collation;
-        match outputs.iter().position(is_same) {
-            Some(at) => Ok(OrderItem::Output(at)),
-            None => Ok(OrderItem::Value(value)),
-        }
-    }
-}
-
-impl Expressions {
-    /// Set-returning functions come after a sort that none of them is a key of, and so after its
-    /// DISTINCT ON.
-    fn is_distinct_before_sets(&self) -> bool {
-        let mut keys =
-            self.order.iter().map(|(item, ..)| item.value(&self.outputs)).chain(&self.distinct_on);
-        !self.distinct_on.is_empty()
-            && !self.order.is_empty()
-            && !keys.any(|key| has_set(&key.expr) || key.expr.is_volatile())
-    }
-
-    /// The plan with columns for what subqueries name, as far as it can be computed by now.
-    fn export(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        let mut ready =
-            self.exported.extract_if(.., |(_, value)| placeholders(value, WINDOW).is_empty());
-        ready.try_fold(plan, |plan, (column, value)| {
-            crate::context::relation::with_column(plan, column, value)
-        })
-    }
-
-    /// Says all expressions over the next step's rows.
-    fn rewrite(&mut self, mut step: impl FnMut(Expr) -> Result<Expr>) -> Result<()> {
-        let outputs = self.outputs.iter_mut().map(|o| &mut o.value.expr);
-        let order = self.order.iter_mut().filter_map(|(item, ..)| match item {
-            OrderItem::Value(value) => Some(&mut value.expr),
-            OrderItem::Output(_) => None,
-        });
-        let sets = self.sets.iter_mut().map(|set| &mut set.expr.expr);
-        let collected = self
-            .windows
-            .iter_mut()
-            .chain(sets)
-            .chain(self.exported.iter_mut().map(|(_, value)| value));
-        for value in outputs
-            .chain(order)
-            .chain(self.distinct_on.iter_mut().map(|v| &mut v.expr))
-            .chain(self.having.iter_mut())
-            .chain(collected)
-        {
-            *value = step(std::mem::take(value))?;
-        }
-        Ok(())
-    }
-}
-
-/// Window functions on a plan; those with the same partitions and order are computed together.
-pub(crate) fn window_plan(plan: LogicalPlan, windows: Vec<Expr>) -> Result<LogicalPlan> {
-    let mut plan = plan;
-    let mut rest = windows;
-    rest.dedup();
-    while !rest.is_empty() {
-        let key = |e: &Expr| match e.clone().unalias() {
-            Expr::WindowFunction(w) => {
-                Some((w.params.partition_by.clone(), w.params.order_by.clone()))
+    ) -> Result<List<'t>> {
+        let mut list = List::default();
+        for item in items {
+            if let Some(columns) = self.expanded(&item.value, env)? {
+                list.outputs.extend(columns);
+                continue;
             }
-            _ => None,
-        };
-        let first = key(&rest[0]);
-        let (same, others): (Vec<Expr>, Vec<Expr>) =
-            rest.into_iter().partition(|e| key(e) == first);
-        let (input, same) = with_drawn_keys(plan, same)?;
-        plan = LogicalPlan::Window(Window::try_new(same, Arc::new(input))?);
-        rest = others;
-    }
-    Ok(plan)
-}
-
-/// Calls over one window, of which the keys that are volatile or have subqueries are columns of the
-/// plan: the sort and the window would each compute them for themselves, and not know them for the
-/// same.
-fn with_drawn_keys(mut plan: LogicalPlan, calls: Vec<Expr>) -> Result<(LogicalPlan, Vec<Expr>)> {
-    let width = plan.schema().fields().len();
-    let mut changed = Vec::with_capacity(calls.len());
-    for call in calls {
-        let mut bare = call.clone().unalias();
-        let Expr::WindowFunction(window) = &mut bare else {
-            return Err(Report::internal("a window has no window function").into());
-        };
-        let keys = window
-            .params
-            .partition_by
-            .iter_mut()
-            .chain(window.params.order_by.iter_mut().map(|key| &mut key.expr));
-        let mut drawn = Vec::new();
-        for (at, key) in keys
-            .filter(|key| key.is_volatile() || functions::effects::has_subquery(key))
-            .enumerate()
-        {
-            let column =
-                Column::from_name(crate::context::plan_name("", &format!("drawn{}", width + at)));
-            let value = std::mem::replace(key, Expr::Column(column.clone()));
-            drawn.push((value.clone(), key.clone()));
-            if changed.is_empty() {
-                plan = crate::context::relation::with_column(plan, column, value)?;
-            }
+            let value = self.expression(&item.value, env)?;
+            let name = match (&item.alias, &value.kind, syntax::output_name::of_output(item)) {
+                // The text does not show the name of a subquery's column where that is a star.
+                (None, Kind::Subquery(query), "?column?") => query.columns()[0].0.to_owned(),
+                (.., name) => name.to_owned(),
+            };
+            list.written.push((list.outputs.len(), &item.value));
+            list.outputs.push(Output { name, value });
         }
-        // A frame of distances has the key among the arguments.
-        let known = |part: Expr| {
-            Ok(drawn
-                .iter()
-                .find(|(value, _)| *value == part)
-                .map_or(Transformed::no(part), |(_, key)| Transformed::yes(key.clone())))
-        };
-        changed.push(if drawn.is_empty() {
-            call
-        } else {
-            bare.transform_down(known)?.data.alias(result_column(&call).name)
-        });
+        Ok(list)
     }
-    Ok((plan, changed))
+
+    /// A key is an output column by its name or number, or else an expression over the rows.
+    fn key(
+        &self,
+        expr: &ast::Expr,
+        clause: &str,
+        list: &mut List<'_>,
+        env: &Environment<'_>,
+    ) -> Result<Expr> {
+        let at = match output_meant(expr, clause, &list.outputs)? {
+            Some(at) => at,
+            None => match list.repeated_by(expr) {
+                Some(at) => at,
+                None => {
+                    let mut value = self.expression(expr, env)?;
+                    return self.settle(&mut value).map(|()| value);
+                }
+            },
+        };
+        let value = &mut list.outputs[at].value;
+        if clause == "ORDER BY" {
+            self.settle(value)?;
+        }
+        Ok(Expr { kind: Kind::Output(at), ty: value.ty, span: expr.span, focus: expr.focus })
+    }
+
+    fn group_items(
+        &self,
+        items: &[ast::GroupItem],
+        list: &mut List<'_>,
+        env: &Environment<'_>,
+    ) -> Result<Vec<GroupItem>> {
+        let item = |item: &ast::GroupItem| {
+            let mut keys = |expr: &ast::Expr| self.group_keys(expr, list, env);
+            Ok(match item {
+                ast::GroupItem::Empty => GroupItem::Keys(Vec::new()),
+                ast::GroupItem::Value(expr) => GroupItem::Keys(keys(expr)?),
+                ast::GroupItem::Rollup(all) => {
+                    GroupItem::Rollup(all.iter().map(keys).collect::<Result<_>>()?)
+                }
+                ast::GroupItem::Cube(all) => {
+                    GroupItem::Cube(all.iter().map(keys).collect::<Result<_>>()?)
+                }
+                ast::GroupItem::Sets(sets) => GroupItem::Sets(self.group_items(sets, list, env)?),
+            })
+        };
+        items.iter().map(item).collect()
+    }
+
+    /// A key, or a list of them in parentheses.
+    fn group_keys(
+        &self,
+        expr: &ast::Expr,
+        list: &mut List<'_>,
+        env: &Environment<'_>,
+    ) -> Result<Vec<Expr>> {
+        if let ast::Kind::Row { entries, has_keyword: false } = &expr.kind {
+            let lists = entries.iter().map(|entry| self.group_keys(entry, list, env));
+            return Ok(lists.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect());
+        }
+        match expr.as_name() {
+            // A column of FROM comes before an output of its name.
+            Some(name) if env.scope.column(&name.name)?.is_some() => self.all([expr], env),
+            _ => Ok(vec![self.key(expr, "GROUP BY", list, env)?]),
+        }
+    }
 }
 
-/// Adds the window functions to the plan, and replaces their placeholders with the results.
-fn with_windows(plan: LogicalPlan, parts: &mut Expressions) -> Result<LogicalPlan> {
-    let mut calls = Vec::new();
-    let positions: Vec<usize> = parts
-        .windows
-        .drain(..)
-        .map(|call| crate::expr::aggregates::index_among(call, &mut calls))
-        .collect();
-    let results: Vec<Expr> =
-        positions.iter().map(|at| Expr::Column(result_column(&calls[*at]))).collect();
-    let plan = window_plan(plan, calls)?;
-    parts.rewrite(|value| replace_placeholders(value, WINDOW, &results))?;
-    Ok(plan)
+impl List<'_> {
+    /// The output that an expression repeats, if it has a subquery or an aggregate. Each occurrence
+    /// of those is a value of its own, so they could not be matched later.
+    fn repeated_by(&self, expr: &ast::Expr) -> Option<usize> {
+        let (at, _) = self.written.iter().find(|(_, written)| *written == expr)?;
+        let value = &self.outputs[*at].value;
+        (value.has_query() || value.parts().any(|it| matches!(it.kind, Kind::Aggregate(_))))
+            .then_some(*at)
+    }
+}
+
+/// The output column that an item of a clause means by its number or its name; `None` for any
+/// other expression.
+pub(super) fn output_meant(
+    tree: &ast::Expr,
+    clause: &str,
+    outputs: &[Output],
+) -> Result<Option<usize>> {
+    let refused = |code, message: String| Err(at_beginning(tree, BindError::new(code, message)));
+    if let ast::Kind::Literal(_) = tree.kind {
+        return match tree
+            .as_number()
+            .unwrap_or_default()
+            .parse::<i32>()
+            .map(|number| (number, usize::try_from(number)))
+        {
+            Ok((_, Ok(position))) if (1..=outputs.len()).contains(&position) => {
+                Ok(Some(position - 1))
+            }
+            Ok((number, _)) => refused(
+                SqlState::INVALID_COLUMN_REFERENCE,
+                format!("{clause} position {number} is not in select list"),
+            ),
+            Err(_) => refused(SqlState::SYNTAX_ERROR, format!("non-integer constant in {clause}")),
+        };
+    }
+    let Some(ident) = tree.as_name() else { return Ok(None) };
+    let name = ident.name.clone();
+    let first = outputs.iter().position(|output| output.name == name);
+    if first.is_some_and(|at| {
+        outputs.iter().any(|other| other.name == name && other.value != outputs[at].value)
+    }) {
+        return refused(SqlState::AMBIGUOUS_COLUMN, format!("{clause} \"{name}\" is ambiguous"));
+    }
+    Ok(first)
 }

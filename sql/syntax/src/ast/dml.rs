@@ -1,5 +1,7 @@
 //! INSERT, UPDATE, DELETE and MERGE.
 
+pub use tree::keywords::{MergeMatch, Overriding};
+
 use crate::ast::{Expr, FromItem, Ident, ObjectName, Output, Query, RelationName, Step};
 use crate::position::Span;
 
@@ -52,13 +54,6 @@ impl std::ops::Deref for Returning {
     fn deref(&self) -> &[Output] {
         &self.outputs
     }
-}
-
-/// `OVERRIDING … VALUE`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Overriding {
-    System,
-    User,
 }
 
 /// ON CONFLICT.
@@ -125,16 +120,6 @@ pub struct MergeClause {
     pub when: MergeMatch,
     pub condition: Option<Expr>,
     pub action: MergeAction,
-}
-
-/// The rows that a WHEN clause is for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum MergeMatch {
-    Matched,
-    /// A row of the source without one of the target.
-    NotMatched,
-    /// A row of the target without one of the source.
-    NotMatchedBySource,
 }
 
 /// What follows THEN.

@@ -1,5 +1,7 @@
 //! Expressions.
 
+pub use tree::keywords::{FrameExclusion, FrameUnits, Special, Test, XmlFunction};
+
 use crate::ast::{Ident, JsonClauses, JsonFunction, ObjectName, OperatorName, Query, TypeName};
 use crate::position::Span;
 
@@ -130,15 +132,6 @@ pub enum Step {
     Slice(Option<Box<Expr>>, Option<Box<Expr>>),
 }
 
-/// What IS tests for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Test {
-    Null,
-    True,
-    False,
-    Unknown,
-}
-
 /// The syntax of a pattern.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Pattern {
@@ -154,73 +147,6 @@ pub struct Case {
     /// Each WHEN with its THEN.
     pub branches: Vec<(Expr, Expr)>,
     pub otherwise: Option<Expr>,
-}
-
-/// The built-in functions that SQL has a syntax for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Special {
-    /// The field as a string, and the value.
-    Extract,
-    /// The string, and what is searched in it.
-    Position,
-    /// The string, its start or a pattern, and the length or an escape.
-    Substring,
-    Overlay,
-    TrimBoth,
-    TrimLeading,
-    TrimTrailing,
-    /// The string, and the form if one is named.
-    Normalize,
-    IsNormalized,
-    /// The zone, and the value.
-    AtTimeZone,
-    AtLocal,
-    Overlaps,
-    CollationFor,
-    /// The value, its kind as a string, and whether keys must be unique.
-    IsJson,
-    /// `value FORMAT JSON`, an argument of a function of SQL/JSON.
-    FormatJson,
-    /// A function of SQL/XML.
-    Xml(XmlFunction),
-}
-
-/// The functions of SQL/XML. Names and keywords are among their arguments, as strings.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum XmlFunction {
-    Concat,
-    /// The name, the number of attributes, each one's name and value, and the content.
-    Element,
-    /// The path and the document.
-    Exists,
-    /// Each element's name and content.
-    Forest,
-    IsDocument,
-    /// `document` or `content`, and the text.
-    Parse,
-    /// The target, and the data if there are any.
-    Pi,
-    /// The value, its version, and what follows STANDALONE or nothing.
-    Root,
-    /// `document` or `content`, and the value. The result is a text.
-    Serialize,
-}
-
-impl XmlFunction {
-    /// The keyword that begins it, and the function that computes it.
-    pub const fn names(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Concat => ("xmlconcat", "xml concat"),
-            Self::Element => ("xmlelement", "xml element"),
-            Self::Exists => ("xmlexists", "xmlexists"),
-            Self::Forest => ("xmlforest", "xml forest"),
-            Self::IsDocument => ("?column?", "xml is document"),
-            Self::Parse => ("xmlparse", "xml parse"),
-            Self::Pi => ("xmlpi", "xml pi"),
-            Self::Root => ("xmlroot", "xml root"),
-            Self::Serialize => ("xmlserialize", "xml serialize"),
-        }
-    }
 }
 
 /// A call of a function, an aggregate or a window function. COALESCE, NULLIF, GREATEST, LEAST and
@@ -293,28 +219,12 @@ pub struct Frame {
     pub exclusion: Option<FrameExclusion>,
 }
 
-/// What a frame's offsets count.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FrameUnits {
-    Rows,
-    Range,
-    Groups,
-}
-
 /// One end of a frame. Without an offset it is unbounded.
 #[derive(Clone, PartialEq, Debug)]
 pub enum FrameBound {
     CurrentRow,
     Preceding(Option<Box<Expr>>),
     Following(Option<Box<Expr>>),
-}
-
-/// EXCLUDE.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FrameExclusion {
-    CurrentRow,
-    Group,
-    Ties,
 }
 
 impl Expr {
@@ -353,42 +263,6 @@ impl Expr {
         match &self.kind {
             Kind::Indirection(_, steps) => matches!(steps.last(), Some(Step::Star)),
             other => matches!(other, Kind::Star(_)),
-        }
-    }
-}
-
-impl Test {
-    /// As SQL writes it.
-    pub const fn keyword(self) -> &'static str {
-        match self {
-            Self::Null => "NULL",
-            Self::True => "TRUE",
-            Self::False => "FALSE",
-            Self::Unknown => "UNKNOWN",
-        }
-    }
-}
-
-impl Special {
-    /// The function in `pg_catalog`.
-    pub const fn function(self) -> &'static str {
-        match self {
-            Self::Extract => "extract",
-            Self::Position => "position",
-            Self::Substring => "substring",
-            Self::Overlay => "overlay",
-            Self::TrimBoth => "btrim",
-            Self::TrimLeading => "ltrim",
-            Self::TrimTrailing => "rtrim",
-            Self::Normalize => "normalize",
-            Self::IsNormalized => "is_normalized",
-            Self::AtTimeZone | Self::AtLocal => "timezone",
-            Self::IsJson => "is json",
-            Self::FormatJson => "json",
-
-            Self::Xml(function) => function.names().1,
-            Self::Overlaps => "overlaps",
-            Self::CollationFor => "pg_collation_for",
         }
     }
 }

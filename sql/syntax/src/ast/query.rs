@@ -1,5 +1,7 @@
 //! Queries.
 
+pub use tree::keywords::{JoinKind, LockPolicy, RowLockStrength, SetOperator};
+
 use super::dml::{Returning, Target};
 use crate::ast::{
     Delete, Expr, Ident, Insert, Merge, ObjectName, RelationName, SortItem, TypedColumn, Update,
@@ -32,14 +34,6 @@ pub enum Body {
     Update(Box<Update>),
     Delete(Box<Delete>),
     Merge(Box<Merge>),
-}
-
-/// UNION, INTERSECT or EXCEPT.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SetOperator {
-    Union,
-    Intersect,
-    Except,
 }
 
 /// A WITH clause.
@@ -185,15 +179,6 @@ pub struct Join {
     pub condition: JoinCondition,
 }
 
-/// Which rows without a match a join keeps.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum JoinKind {
-    Inner,
-    Left,
-    Right,
-    Full,
-}
-
 /// Which rows a join matches.
 #[derive(Clone, PartialEq, Debug)]
 pub enum JoinCondition {
@@ -211,24 +196,6 @@ pub struct LockClause {
     /// The tables that OF names; none: all.
     pub tables: Vec<ObjectName>,
     pub policy: LockPolicy,
-}
-
-/// How strongly rows are locked.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum RowLockStrength {
-    KeyShare,
-    Share,
-    NoKeyUpdate,
-    Update,
-}
-
-/// What happens to a row that another transaction has locked. Where a table has several clauses,
-/// the last of these counts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum LockPolicy {
-    Wait,
-    SkipLocked,
-    NoWait,
 }
 
 impl Query {
@@ -313,18 +280,6 @@ impl FromItem {
     }
 }
 
-impl JoinKind {
-    /// Whether the join may lack a row of its left side.
-    pub fn may_miss_left(self) -> bool {
-        matches!(self, Self::Right | Self::Full)
-    }
-
-    /// Whether it may lack one of its right side.
-    pub fn may_miss_right(self) -> bool {
-        matches!(self, Self::Left | Self::Full)
-    }
-}
-
 impl Source {
     /// Its alias, or else the name of its relation.
     pub fn name(&self) -> Option<&Ident> {
@@ -334,31 +289,5 @@ impl Source {
     /// The name of the relation, if it is one.
     pub fn relation(&self) -> Option<&ObjectName> {
         if let SourceKind::Relation(relation, _) = &self.kind { Some(&relation.name) } else { None }
-    }
-}
-
-impl SetOperator {
-    /// As SQL writes it.
-    pub const fn keyword(self) -> &'static str {
-        match self {
-            Self::Union => "UNION",
-            Self::Intersect => "INTERSECT",
-            Self::Except => "EXCEPT",
-        }
-    }
-}
-
-impl RowLockStrength {
-    /// All, the weakest first.
-    pub const ALL: [Self; 4] = [Self::KeyShare, Self::Share, Self::NoKeyUpdate, Self::Update];
-
-    /// As the clause words it, after FOR.
-    pub const fn clause(self) -> &'static str {
-        match self {
-            Self::KeyShare => "KEY SHARE",
-            Self::Share => "SHARE",
-            Self::NoKeyUpdate => "NO KEY UPDATE",
-            Self::Update => "UPDATE",
-        }
     }
 }

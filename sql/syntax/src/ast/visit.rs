@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::ast::{Expr, Query, Source};
+use crate::ast::{Expr, Query};
 
 /// Defines a visitor and its walks, for one kind of reference.
 macro_rules! walks {
@@ -409,22 +409,6 @@ pub fn find<T>(tree: &impl reading::Node, found: impl FnMut(&Expr) -> Option<T>)
 /// Whether any expression of a tree passes a test.
 pub fn any(tree: &impl reading::Node, mut test: impl FnMut(&Expr) -> bool) -> bool {
     find(tree, |expr| test(expr).then_some(())).is_some()
-}
-
-/// The first result of a function over all sources of a tree, parents first.
-pub fn find_source<T>(
-    tree: &impl reading::Node,
-    found: impl FnMut(&Source) -> Option<T>,
-) -> Option<T> {
-    struct Search<F>(F);
-    impl<T, F: FnMut(&Source) -> Option<T>> reading::Visitor for Search<F> {
-        type Break = T;
-
-        fn source(&mut self, source: &Source) -> ControlFlow<T> {
-            self.0(source).map_or_else(|| reading::walk_source(self, source), ControlFlow::Break)
-        }
-    }
-    tree.accept(&mut Search(found)).break_value()
 }
 
 /// Whether an expression has a subquery.

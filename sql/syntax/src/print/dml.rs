@@ -6,7 +6,7 @@ use super::expressions::{nulls, quoted};
 use super::{clause, enclosed, list};
 use crate::ast::{
     Arbiter, Assignment, Delete, Ident, IndexElement, Insert, Merge, MergeAction, MergeClause,
-    MergeMatch, OnConflict, Overriding, Returning, Target, TargetColumn, Update,
+    MergeMatch, OnConflict, Returning, Target, TargetColumn, Update,
 };
 
 impl Display for Target {
@@ -29,12 +29,6 @@ impl Display for Assignment {
             Self::Column(column, value) => write!(f, "{column} = {value}"),
             Self::Row(columns, value) => write!(f, "({}) = {value}", list(columns)),
         }
-    }
-}
-
-impl Display for Overriding {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "OVERRIDING {} VALUE", if *self == Self::System { "SYSTEM" } else { "USER" })
     }
 }
 

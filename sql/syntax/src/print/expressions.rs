@@ -7,8 +7,8 @@ use types::text::quoting::quote_literal;
 
 use super::{clause, list, only_if};
 use crate::ast::{
-    Argument, Call, Case, Direction, Expr, Frame, FrameBound, FrameExclusion, FrameUnits,
-    JsonFunction, Kind, Literal, Over, Pattern, SortItem, Special, Step, Window, XmlFunction,
+    Argument, Call, Case, Direction, Expr, Frame, FrameBound, JsonFunction, Kind, Literal, Over,
+    Pattern, SortItem, Special, Step, Window, XmlFunction,
 };
 use crate::grammar::operators::Precedence;
 
@@ -386,26 +386,6 @@ impl Display for Frame {
             None => write!(f, "{} {}", self.units, self.start)?,
         }
         clause(f, " EXCLUDE ", self.exclusion.as_slice())
-    }
-}
-
-impl Display for FrameUnits {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Rows => "ROWS",
-            Self::Range => "RANGE",
-            Self::Groups => "GROUPS",
-        })
-    }
-}
-
-impl Display for FrameExclusion {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::CurrentRow => "CURRENT ROW",
-            Self::Group => "GROUP",
-            Self::Ties => "TIES",
-        })
     }
 }
 

@@ -28,12 +28,7 @@ impl Display for JsonClauses {
 }
 
 fn after_type(f: &mut Formatter<'_>, result: &JsonResult) -> fmt::Result {
-    f.write_str(match result.wrapper {
-        None => "",
-        Some(JsonWrapper::Never) => " WITHOUT WRAPPER",
-        Some(JsonWrapper::Conditional) => " WITH CONDITIONAL WRAPPER",
-        Some(JsonWrapper::Always) => " WITH UNCONDITIONAL WRAPPER",
-    })?;
+    f.write_str(result.wrapper.map_or("", JsonWrapper::clause))?;
     f.write_str(
         result.omits_quotes.map_or("", |omits| if omits { " OMIT QUOTES" } else { " KEEP QUOTES" }),
     )?;

@@ -5,8 +5,8 @@ use std::fmt::{self, Display, Formatter};
 use super::expressions::closed;
 use super::{clause, enclosed, list, only_if};
 use crate::ast::{
-    Alias, Body, Cte, FromCall, FromItem, GroupItem, Join, JoinCondition, JoinKind, LockClause,
-    LockPolicy, Output, Persistence, Query, Select, SetOperator, Source, SourceKind,
+    Alias, Body, Cte, FromCall, FromItem, GroupItem, Join, JoinCondition, LockClause, LockPolicy,
+    Output, Persistence, Query, Select, SetOperator, Source, SourceKind,
 };
 
 impl Display for Query {
@@ -154,18 +154,6 @@ impl Display for Join {
                 write!(f, "{kind} {right} USING ({})", list(columns))?;
                 clause(f, " AS ", alias.as_slice())
             }
-        }
-    }
-}
-
-impl JoinKind {
-    /// As SQL writes it.
-    pub const fn keyword(self) -> &'static str {
-        match self {
-            Self::Inner => "JOIN",
-            Self::Left => "LEFT JOIN",
-            Self::Right => "RIGHT JOIN",
-            Self::Full => "FULL JOIN",
         }
     }
 }

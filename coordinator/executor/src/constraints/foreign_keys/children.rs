@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt64Type;
-use binder::bound::{BoundStatement, ROW_IDENTITY};
 use bytes::Bytes;
 use catalog::objects::ReferentialAction;
 use catalog::state::CatalogState;
@@ -15,6 +14,7 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Timestamp;
 use common::types::{Scalar, SqlType};
+use compiler::bound::{BoundStatement, ROW_IDENTITY};
 use futures::StreamExt;
 use query::context::StatementContext;
 use query::freshness::IndexFreshness;

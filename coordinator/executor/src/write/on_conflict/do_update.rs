@@ -1,9 +1,9 @@
 //! The SET list and the WHERE clause of ON CONFLICT DO UPDATE.
 
-use binder::bound::ConflictAction;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
+use compiler::bound::ConflictAction;
 use datafusion::logical_expr::LogicalPlan;
 use query::row_expression::RowExpression;
 

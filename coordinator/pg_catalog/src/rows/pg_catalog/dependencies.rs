@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use binder::deparse::Deparser;
 use binder::pinning::used;
 use catalog::objects::operators::CastMethod;
 use catalog::objects::{Generated, IndexScope, Table, ViewQuery};
@@ -251,11 +250,7 @@ fn of_routines(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
 /// indexes whose scope follows from it.
 fn on_primary_keys(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
     let (catalog, constraint) = (reading.catalog, class("pg_constraint"));
-    let deparser = Deparser {
-        view: reading.system.schema_view(),
-        settings: &reading.system.settings,
-        pretty: false,
-    };
+    let (schemas, settings) = (reading.system.schema_view(), &reading.system.settings);
     let materialized =
         catalog.tables().filter_map(|table| Some((table.oid, &table.materialized.as_ref()?.query)));
     let mut rows = Vec::new();
@@ -264,7 +259,8 @@ fn on_primary_keys(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Ro
         let keys = query.uses.iter().filter_map(|used| {
             Some((used.relation, catalog.table(used.relation)?.primary_key()?.oid))
         });
-        let needed = keys.filter(|(table, _)| deparser.needs_primary_key(&info, *table));
+        let needed =
+            keys.filter(|(table, _)| compiler::needs_primary_key(&info, *table, schemas, settings));
         rows.extend(needed.map(|(_, key)| {
             dependency((class("pg_rewrite"), objects::rule_oid(view)), (constraint, key, 0), "n")
         }));

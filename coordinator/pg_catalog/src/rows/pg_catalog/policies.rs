@@ -8,7 +8,6 @@ use catalog::objects::privileges::PUBLIC;
 use common::datum::Datum;
 use common::ids::Oid;
 use schema::built_in::objects;
-use types::text::quoting::quote_ident;
 
 use crate::roles::role_name;
 use crate::rows::{NULL, Reading, Row, oid, text};
@@ -16,53 +15,7 @@ use crate::view_text;
 
 /// A condition as SQL writes it: that of the query which is kept of it.
 fn condition(reading: &Reading<'_>, query: Option<&ViewQuery>) -> Datum {
-    let Some(query) = query else { return NULL };
-    let table = query
-        .uses
-        .first()
-        .and_then(|of| objects::by_oid(reading.catalog, of.relation))
-        .map(|(name, _)| name);
-    let prefix = format!("{}.", quote_ident(&table.unwrap_or_default()));
-    let whole = view_text::definition(reading.system, query, &["?column?".to_owned()], false);
-    let condition = whole.split_once("WHERE ").map_or(whole.as_str(), |(_, condition)| condition);
-    // A subquery is set in as if it stood alone.
-    text(without_prefix(condition.trim_end_matches(';'), &prefix).replace("\n        ", "\n"))
-}
-
-/// The condition with its table's columns by their names alone, as far as no subquery is around
-/// them.
-fn without_prefix(condition: &str, prefix: &str) -> String {
-    let (mut out, mut rest) = (String::with_capacity(condition.len()), condition);
-    // For each open parenthesis, whether a subquery stands in it.
-    let mut open = Vec::new();
-    while let Some(next) = rest.chars().next() {
-        let is_inside = open.contains(&true);
-        let begins_word =
-            !out.ends_with(|c: char| c.is_alphanumeric() || matches!(c, '_' | '.' | '"'));
-        if begins_word
-            && !is_inside
-            && let Some(after) = rest.strip_prefix(prefix).filter(|after| !after.starts_with('*'))
-        {
-            rest = after;
-            continue;
-        }
-        // Strings and quoted names stay as they are.
-        if let Some(length) = matches!(next, '\'' | '"').then(|| rest[1..].find(next)).flatten() {
-            out.push_str(&rest[..length + 2]);
-            rest = &rest[length + 2..];
-            continue;
-        }
-        match next {
-            '(' => open.push(rest[1..].trim_start().starts_with("SELECT")),
-            ')' => {
-                open.pop();
-            }
-            _ => {}
-        }
-        out.push(next);
-        rest = &rest[next.len_utf8()..];
-    }
-    out
+    query.map_or(NULL, |query| text(view_text::policy(reading.system, query)))
 }
 
 pub(crate) fn pg_policy(reading: &Reading<'_>) -> Vec<Row> {

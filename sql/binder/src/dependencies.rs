@@ -1,0 +1,63 @@
+//! The columns that the query of a view or a policy depends on.
+
+use std::collections::{BTreeSet, HashMap};
+
+use common::ids::Oid;
+use functions::context::SessionSettings;
+use tree::{Column, ColumnRef, ItemId, Kind, Node, Query, Source, SourceKind};
+
+/// The columns that a query cannot do without, as relation and attnum. As in PostgreSQL, a whole
+/// row depends on none of its columns until a field is selected from it.
+pub fn columns_used(query: &Query, settings: &SessionSettings) -> BTreeSet<(Oid, i16)> {
+    let sources: HashMap<ItemId, &Source> =
+        Node::Query(query).sources().map(|it| (it.item.id, it)).collect();
+    let (mut named, mut rows, mut fields) = (Vec::new(), Vec::new(), Vec::new());
+    for value in Node::Query(query).expressions() {
+        match &value.kind {
+            Kind::Column(column) => named.push(*column),
+            Kind::WholeRow(item) => rows.push(*item),
+            Kind::Field(row, at) => fields.extend(row.ty.row_definition().map(|row| (row, *at))),
+            _ => {}
+        }
+    }
+    for Source { kind, item, .. } in sources.values() {
+        let own = match kind {
+            SourceKind::Relation(relation, _) if !fields.is_empty() => {
+                settings.types.of_relation(relation.oid).map(|it| it.oid)
+            }
+            // Aliases go by position, which would shift if one of these columns were dropped.
+            SourceKind::Joined(_, Some(columns)) => {
+                named.extend(&columns[..item.aliases.unwrap_or(0)]);
+                None
+            }
+            _ => continue,
+        };
+        let is_selected = |column: &&Column| {
+            fields.iter().any(|(row, at)| match own {
+                Some(oid) => row.oid == oid && usize::try_from(column.number) == Ok(at + 1),
+                None => {
+                    row.is_anonymous()
+                        && rows.contains(&item.id)
+                        && row.attributes[*at].name == column.name
+                }
+            })
+        };
+        named.extend(
+            item.columns
+                .iter()
+                .filter(is_selected)
+                .map(|it| ColumnRef { item: item.id, number: it.number }),
+        );
+    }
+    let of_relation = |mut column: ColumnRef| loop {
+        let Source { kind, item, .. } = sources.get(&column.item)?;
+        match kind {
+            SourceKind::Relation(relation, _) => return Some((relation.oid, column.number)),
+            SourceKind::Joined(_, Some(columns)) => {
+                column = columns[item.position(column.number)?]
+            }
+            _ => return None,
+        }
+    };
+    named.into_iter().filter_map(of_relation).collect()
+}

@@ -1,0 +1,47 @@
+//! The relations and routines that a statement accesses, for privilege checks.
+
+use std::collections::BTreeSet;
+
+use common::ids::Oid;
+
+pub use binder::schema::AccessKind;
+
+/// One use of a relation.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Access {
+    pub relation: Oid,
+    /// The view in whose query it stands: the view's owner must be allowed to.
+    pub through: Option<Oid>,
+    pub kind: AccessKind,
+    /// The columns that are concerned, by attnum; none when it is about the rows as such.
+    pub columns: BTreeSet<i16>,
+}
+
+/// All that a statement uses, in the order in which it is named.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Accesses {
+    pub relations: Vec<Access>,
+    /// The user-defined functions.
+    pub routines: Vec<Oid>,
+}
+
+impl Accesses {
+    /// The index of a use; one is added if there was none of the kind.
+    pub fn of(&mut self, relation: Oid, through: Option<Oid>, kind: AccessKind) -> &mut Access {
+        let same = |known: &Access| {
+            (known.relation, known.through, known.kind) == (relation, through, kind)
+        };
+        let at = self.relations.iter().position(same).unwrap_or_else(|| {
+            self.relations.push(Access { relation, through, kind, columns: BTreeSet::new() });
+            self.relations.len() - 1
+        });
+        &mut self.relations[at]
+    }
+
+    /// A call of a user-defined function.
+    pub fn call(&mut self, routine: Oid) {
+        if !self.routines.contains(&routine) {
+            self.routines.push(routine);
+        }
+    }
+}

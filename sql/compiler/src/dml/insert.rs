@@ -1,0 +1,286 @@
+//! INSERT.
+
+use binder::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
+use common::datum::Datum;
+use common::error::SqlError;
+use common::types::SqlType;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use functions::resolve;
+use functions::typed_expr::TypedExpr;
+use tree::keywords::Overriding;
+use tree::{Expr as Tree, Insert, InsertedRows, Kind, Query, Span, TargetColumn};
+
+use crate::accesses::AccessKind;
+use crate::bound::{BoundInsert, ConflictAction, FirstRow, RowCheckKind};
+use crate::context::ctes::Ctes;
+use crate::context::environment::Environment;
+use crate::context::relation::{Output, Relation};
+use crate::context::scope::{Scope, row_table};
+use crate::context::{Compiler, needs_plan, system_columns};
+use crate::dml::assignments::refuse_generated;
+use crate::dml::returning::given_columns;
+use crate::dml::target::column_index;
+use crate::error::{CompileError, Result};
+use crate::view::updatable::{InsertTarget, ViewChange, ViewTarget};
+
+/// The plan of the rows to insert, and the first of them if it can be computed without it.
+type InsertSource = (LogicalPlan, Option<FirstRow>);
+
+impl Compiler<'_> {
+    pub(crate) fn insert(&self, insert: &Insert, ctes: Option<&Ctes<'_>>) -> Result<BoundInsert> {
+        let (info, view) = self.written(insert.target.relation, ViewChange::Insert)?;
+        let shape = view.as_ref().map_or(&info, |view| &view.shape);
+        let positions = self.insert_columns(shape, view.as_ref(), &insert.columns)?;
+        let (source, first_row) = self.insert_source(insert, &info, &positions, ctes)?;
+        let mut scope = Scope::from(row_table("t", &insert.target.item, shape));
+        let mut on_conflict = self.on_conflict(insert.on_conflict.as_ref(), shape, &scope, ctes)?;
+        let is_upsert = on_conflict.is_some()
+            && system_columns::is_returned(system_columns::XMAX, &insert.returning);
+        let given = given_columns(&mut scope, info.is_declaratively_partitioned, is_upsert);
+        self.stamp_rows(&mut scope, &insert.returning);
+        let mut returning = self.returning(&insert.returning, &scope, &given, ctes)?;
+        let reads = returning.is_some() || on_conflict.is_some();
+        let checked = self.beneath(view.as_ref(), || self.checked_insert(&source, &info, reads))?;
+        let first_row = first_row.filter(|_| checked.is_none());
+        let source = checked.unwrap_or(source);
+        let updates = on_conflict
+            .as_ref()
+            .is_some_and(|conflict| matches!(conflict.action, ConflictAction::Update { .. }));
+        let kinds =
+            [RowCheckKind::Inserted].into_iter().chain(updates.then_some(RowCheckKind::Updated));
+        let checks = self.row_checks(&info, view.as_ref(), kinds, reads)?;
+        if let Some(view) = &view {
+            on_conflict = on_conflict.map(|conflict| view.conflict(self, conflict)).transpose()?;
+            returning = returning.map(|returning| view.returning(self, returning)).transpose()?;
+        }
+        if let Some(conflict) = on_conflict {
+            on_conflict =
+                Some(self.beneath(view.as_ref(), || self.checked_conflict(conflict, &info))?);
+        }
+        Ok(BoundInsert {
+            target: info.oid,
+            source,
+            first_row: first_row.filter(|_| checks.is_empty() && info.kind == RelationKind::Table),
+            on_conflict,
+            returning,
+            checks,
+        })
+    }
+
+    /// The VALUES list or the query of an INSERT.
+    fn insert_source(
+        &self,
+        insert: &Insert,
+        info: &RelationInfo,
+        positions: &[InsertTarget],
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<InsertSource> {
+        let values = match &insert.rows {
+            InsertedRows::Values(values) => values,
+            InsertedRows::Query(query) => {
+                return Ok((
+                    self.insert_query(info, positions, query, insert.overriding, ctes)?.plan,
+                    None,
+                ));
+            }
+        };
+        let lists = self.listed_columns(info, positions, values, insert.overriding)?;
+        let needed = if lists.is_empty() { values } else { &values[..1] };
+        let mut rows = self.insert_values(info, positions, needed, insert.overriding, ctes)?;
+        let first =
+            rows.first().filter(|row| positions.is_empty() || !row.iter().any(needs_plan)).cloned();
+        let first = first.map(|row| FirstRow { values: row, is_only: values.len() == 1 });
+        let types: Vec<SqlType> = info.columns.iter().map(|column| column.ty).collect();
+        let plan = if lists.is_empty() {
+            self.rows_plan(rows, &types)
+        } else {
+            self.rows_of_lists(lists, rows.remove(0), &types)
+        };
+        Ok((plan?, first))
+    }
+
+    /// Where the values go in the table's row. It notes that these columns are written.
+    pub(crate) fn insert_columns(
+        &self,
+        shape: &RelationInfo,
+        view: Option<&ViewTarget>,
+        columns: &[TargetColumn],
+    ) -> Result<Vec<InsertTarget>> {
+        let target = |it: &TargetColumn| {
+            Ok(InsertTarget {
+                at: column_index(shape, it.attnum)?,
+                steps: it.steps.clone(),
+                span: it.span,
+            })
+        };
+        let named = columns.iter().map(target).collect::<Result<Vec<_>>>()?;
+        self.note_written(
+            shape,
+            view,
+            AccessKind::Insert,
+            &named.iter().map(|it| it.at).collect::<Vec<_>>(),
+        );
+        match view {
+            Some(view) => view.positions(&named),
+            None => Ok(named),
+        }
+    }
+
+    /// A row of all columns: the given ones cast, defaults in the others. Values beyond those given
+    /// take their defaults too.
+    pub(crate) fn completed(
+        &self,
+        info: &RelationInfo,
+        positions: &[InsertTarget],
+        given: Vec<Option<Given>>,
+        overriding: Option<Overriding>,
+    ) -> Result<Vec<Expr>> {
+        let row = self.given_columns(info, positions, given, overriding)?.into_iter().enumerate();
+        row.map(|(at, value)| value.map_or_else(|| self.default_value(info, at), Ok)).collect()
+    }
+
+    /// The same with `None` in place of each default.
+    fn given_columns(
+        &self,
+        info: &RelationInfo,
+        positions: &[InsertTarget],
+        given: Vec<Option<Given>>,
+        overriding: Option<Overriding>,
+    ) -> Result<Vec<Option<Expr>>> {
+        let mut row: Vec<Option<Expr>> = vec![None; info.columns.len()];
+        let scope = Scope::default();
+        let env = Environment::new(&scope, None, None, "INSERT");
+        for (value, InsertTarget { at, steps, span }) in given.into_iter().zip(positions) {
+            let at = *at;
+
+            if let Some(Given { value, span: written }) = value {
+                let column = &info.columns[at];
+                if !overriding_allows(column, overriding)? {
+                    continue;
+                }
+                if !steps.is_empty() {
+                    let before = row[at].take().map(|expr| TypedExpr::new(expr, column.ty));
+                    let before =
+                        before.unwrap_or_else(|| resolve::literal(&Datum::Null, column.ty));
+
+                    let changed = self.with_part(before, &column.name, steps, &env, value);
+                    row[at] = Some(changed.map_err(|error| error.at(*span))?.expr);
+                    continue;
+                }
+                let cast = resolve::assignment_cast(&self.cx(), value, column.ty, &column.name);
+                row[at] = Some(cast.map_err(|error| CompileError::from(error).at(written))?.expr);
+            }
+        }
+        Ok(row)
+    }
+
+    /// A column's default for one of many rows. It is compiled once, unless it has names of its
+    /// own.
+    fn shared_default(
+        &self,
+        info: &RelationInfo,
+        at: usize,
+        known: &mut Option<Expr>,
+    ) -> Result<Expr> {
+        if let Some(known) = known {
+            return Ok(known.clone());
+        }
+        let next_id = self.next_id.get();
+        let default = self.default_value(info, at)?;
+        *known = (self.next_id.get() == next_id).then(|| default.clone());
+        Ok(default)
+    }
+
+    fn insert_values(
+        &self,
+        info: &RelationInfo,
+        positions: &[InsertTarget],
+        values: &[Vec<Tree>],
+
+        overriding: Option<Overriding>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Vec<Vec<Expr>>> {
+        let scope = Scope::default();
+        let env = Environment::new(&scope, None, ctes, "VALUES");
+
+        let mut rows = Vec::with_capacity(values.len());
+        let mut defaults = vec![None; info.columns.len()];
+        for row in values {
+            let given = self.given_row(row, &env)?;
+            let placed =
+                self.given_columns(info, positions, given, overriding)?.into_iter().enumerate();
+            let row = placed.map(|(at, value)| {
+                value.map_or_else(|| self.shared_default(info, at, &mut defaults[at]), Ok)
+            });
+            rows.push(row.collect::<Result<_>>()?);
+        }
+        Ok(rows)
+    }
+
+    /// A row of VALUES that is inserted; `None` stands for DEFAULT.
+    pub(crate) fn given_row(
+        &self,
+        row: &[Tree],
+        env: &Environment<'_>,
+    ) -> Result<Vec<Option<Given>>> {
+        let given = |tree: &Tree| match tree.kind {
+            Kind::Default => Ok(None),
+            _ => Ok(Some(Given { value: self.expression(tree, env)?, span: tree.span })),
+        };
+        row.iter().map(given).collect()
+    }
+
+    fn insert_query(
+        &self,
+        info: &RelationInfo,
+        positions: &[InsertTarget],
+        query: &Query,
+        overriding: Option<Overriding>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Relation> {
+        let relation = self.query(query, None, ctes)?;
+        let given = relation
+            .columns
+            .iter()
+            .enumerate()
+            .map(|(at, c)| Some(Given { value: c.value.clone(), span: query.column_span(at) }))
+            .collect();
+        let row = self.completed(info, positions, given, overriding)?;
+        let outputs = row.into_iter().zip(&info.columns);
+        let outputs = outputs.map(|(expr, column)| Output {
+            name: column.name.clone(),
+            value: TypedExpr::new(expr, column.ty),
+            origin: None,
+        });
+        self.project(relation.plan, outputs.collect())
+    }
+}
+
+/// A value for a column, and where it is written.
+pub(crate) struct Given {
+    value: TypedExpr,
+    span: Span,
+}
+
+/// Whether a value that an INSERT gives for the column is taken; `false`: the column's own value
+/// comes in its place.
+fn overriding_allows(column: &ColumnInfo, overriding: Option<Overriding>) -> Result<bool> {
+    match (column.generated, overriding) {
+        (
+            Some(Generated::IdentityAlways | Generated::IdentityByDefault),
+            Some(Overriding::User),
+        ) => Ok(false),
+        (Some(Generated::IdentityAlways), Some(Overriding::System)) => Ok(true),
+        _ => {
+            let message =
+                |name: &str| format!("cannot insert a non-DEFAULT value into column \"{name}\"");
+            refuse_generated(column, message).map_err(|error| match column.generated {
+                Some(Generated::IdentityAlways) => SqlError::report(&error)
+                    .with_hint("Use OVERRIDING SYSTEM VALUE to override.")
+                    .into(),
+                _ => error,
+            })?;
+            Ok(true)
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! ON CONFLICT and its action.
+
+use binder::schema::RelationInfo;
+use common::types::SqlType;
+use datafusion::logical_expr::Expr;
+use functions::typed_expr::TypedExpr;
+
+use crate::accesses::AccessKind;
+use crate::bound::{ConflictAction, OnConflict};
+use crate::context::Compiler;
+use crate::context::ctes::Ctes;
+use crate::context::environment::Environment;
+use crate::context::relation::Output;
+use crate::context::scope::{Scope, row_table};
+use crate::error::Result;
+
+impl Compiler<'_> {
+    pub(super) fn on_conflict(
+        &self,
+        on: Option<&tree::OnConflict>,
+        info: &RelationInfo,
+        table: &Scope,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Option<OnConflict>> {
+        let Some(conflict) = on else { return Ok(None) };
+        let arbiter = conflict
+            .arbiter
+            .as_ref()
+            .map(|target| self.arbiter(info, target, table))
+            .transpose()?;
+        if let Some(key) =
+            arbiter.and_then(|oid| info.unique_keys.iter().find(|key| key.oid == oid))
+        {
+            self.note_use(info.oid, AccessKind::Select, key.attnums.iter().copied());
+        }
+        let action = match conflict.assignments.as_slice() {
+            [] => ConflictAction::Nothing,
+            assignments => {
+                let mut scope = table.clone();
+                scope.tables.push(row_table("excluded", &conflict.excluded, info));
+                let env = Environment::new(&scope, None, ctes, "ON CONFLICT DO UPDATE");
+                let assignments = self.assignments(info, assignments, &env)?;
+                self.note_use(
+                    info.oid,
+                    AccessKind::Update,
+                    assignments.iter().map(|(at, _)| info.columns[*at].attnum),
+                );
+                let filter = conflict
+                    .filter
+                    .as_ref()
+                    .map(|tree| self.condition(tree, &env, "WHERE"))
+                    .transpose()?;
+                self.conflict_update(info, assignments, None, filter)?
+            }
+        };
+        Ok(Some(OnConflict { arbiter, action }))
+    }
+
+    /// DO UPDATE; with a plan where its parts hold subqueries, or calls that do more than compute.
+    /// That gives the new values, or no row. Nothing sees the existing row before `guard`, with
+    /// which row security refuses a hidden one.
+    pub(crate) fn conflict_update(
+        &self,
+        info: &RelationInfo,
+        assignments: Vec<(usize, Expr)>,
+        guard: Option<Expr>,
+        filter: Option<Expr>,
+    ) -> Result<ConflictAction> {
+        if guard.is_none()
+            && !assignments
+                .iter()
+                .map(|(_, value)| value)
+                .chain(&filter)
+                .any(|part| crate::context::needs_plan(part) || part.is_volatile())
+        {
+            return Ok(ConflictAction::Update { assignments, filter, plan: None });
+        }
+        let types: Vec<SqlType> = info.columns.iter().map(|c| c.ty).collect();
+        let rows = self.written_rows(&[("t", &types), ("excluded", &types)])?;
+        let rows = guard.iter().chain(&filter).try_fold(rows, |rows, condition| {
+            let rows = crate::context::relation::filter(rows, condition.clone())?;
+            if guard.is_some() { self.security_barrier(rows) } else { Ok(rows) }
+        })?;
+        let output = |(at, value): &(usize, Expr)| Output {
+            name: String::new(),
+            value: TypedExpr::new(value.clone(), types[*at]),
+            origin: None,
+        };
+        let plan = self.project(rows, assignments.iter().map(output).collect())?.plan;
+        Ok(ConflictAction::Update { assignments, filter, plan: Some(Box::new(plan)) })
+    }
+}

@@ -1,0 +1,63 @@
+//! The relation and the columns that a statement writes to.
+
+use std::sync::Arc;
+
+use binder::schema::{RelationInfo, RelationKind};
+use common::error::Report;
+use tree::RelationRef;
+
+use crate::context::Compiler;
+use crate::error::{CompileError, Result};
+use crate::view::updatable::{ViewChange, ViewTarget};
+
+impl Compiler<'_> {
+    /// The table that is written to, be it through a view.
+    pub(crate) fn written(
+        &self,
+        relation: RelationRef,
+        change: ViewChange,
+    ) -> Result<(Arc<RelationInfo>, Option<ViewTarget>)> {
+        let info = self.relation(relation)?;
+        match (info.kind, &info.view) {
+            // Triggers carry it out: it is written like a table.
+            (RelationKind::View, Some(view)) if change.is_instead_of(view.instead) => {
+                self.note_write(&info, None, change);
+                Ok((info, None))
+            }
+            (RelationKind::View, Some(view)) => {
+                let target = self.view_target(&info, view, change)?;
+                if target.chain.iter().any(|(view, _)| self.has_rules(*view, change.access())) {
+                    return Err(CompileError::unsupported(
+                        "a rule on a view that is updated automatically",
+                    ));
+                }
+                self.note_write(&info, Some(&target), change);
+                let mut base = Arc::clone(&target.base);
+                // The view's own defaults come before the table's.
+                for (at, column) in
+                    info.columns.iter().enumerate().filter(|(_, column)| column.default.is_some())
+                {
+                    if let Ok(position) = target.position(at, change) {
+                        Arc::make_mut(&mut base).columns[position]
+                            .default
+                            .clone_from(&column.default);
+                    }
+                }
+                Ok((base, Some(target)))
+            }
+            _ => {
+                self.note_write(&info, None, change);
+                Ok((info, None))
+            }
+        }
+    }
+}
+
+/// The position of a target's column. The shape of a view has the numbers of its table.
+pub(super) fn column_index(info: &RelationInfo, attnum: i16) -> Result<usize> {
+    let found = match info.kind {
+        RelationKind::View => usize::try_from(attnum - 1).ok(),
+        _ => info.columns.iter().position(|column| column.attnum == attnum),
+    };
+    found.ok_or_else(|| Report::internal("an assigned column has gone").into())
+}

@@ -1,0 +1,107 @@
+//! Domains: the constraints that a value of the type must satisfy.
+
+use std::cell::LazyCell;
+use std::sync::Arc;
+
+use common::composites::RowType;
+use common::datum::Datum;
+use common::ids::Oid;
+use common::types::{Scalar, SqlType};
+use common::user_types::UserType;
+use functions::context::SessionSettings;
+use functions::domains::{Check, Conditions, DomainConditions};
+use functions::resolve;
+use functions::typed_expr::TypedExpr;
+use syntax::statement::user_type::VALUE;
+
+use crate::context::Compiler;
+use crate::error::Result;
+
+impl Compiler<'_> {
+    /// Checks what a constant has in it, as reading it does.
+    pub(crate) fn check_parts(&self, constant: &Datum, ty: SqlType) -> Result<()> {
+        if may_have_parts(ty)
+            && let Some(conditions) = domain_conditions(ty, ty.alias_oid(), &self.settings)?
+        {
+            conditions.check_parts(constant, &self.settings)?;
+        }
+        Ok(())
+    }
+
+    /// The value, if it fulfils the conditions of the type's domain and of those in the type.
+    pub(crate) fn in_domain(&self, value: TypedExpr, ty: SqlType) -> Result<TypedExpr> {
+        let Some(conditions) = domain_conditions(ty, ty.alias_oid(), &self.settings)? else {
+            return Ok(value);
+        };
+        self.calls_routines.set(self.calls_routines.get() || conditions.calls_routines());
+        Ok(resolve::in_domain(value, Arc::new(conditions)))
+    }
+}
+
+/// Whether there may be values of domains in those of a type.
+fn may_have_parts(ty: SqlType) -> bool {
+    ty.scalar.is_made() || ty.is_array && ty.alias.is_some()
+}
+
+/// What the domains in a type want of its values; `domain` is that of the values, or of arrays of
+/// it. `None`: nothing.
+pub fn domain_conditions(
+    ty: SqlType,
+    domain: Option<Oid>,
+    settings: &SessionSettings,
+) -> Result<Option<Conditions>> {
+    let elements = |conditions| Conditions::Elements(Box::new(conditions));
+    Ok(match (domain.and_then(|domain| settings.types.by_either_oid(domain)), ty.scalar) {
+        (Some((domain, false)), _) => of_domain(domain, settings)?,
+        (Some((domain, true)), _) => of_domain(domain, settings)?.map(elements),
+        (None, _) if ty.is_array => domain_conditions(ty.element(), None, settings)?.map(elements),
+        (None, Scalar::Range(kind) | Scalar::Multirange(kind)) => {
+            domain_conditions(kind.element(), kind.element().alias_oid(), settings)?
+                .map(|of| Conditions::Bounds(ty.scalar, Box::new(of)))
+        }
+        (None, Scalar::Row(of)) => of_columns(of, settings)?,
+        (None, _) => None,
+    })
+}
+
+fn of_columns(row: RowType, settings: &SessionSettings) -> Result<Option<Conditions>> {
+    let mut columns = Vec::new();
+    for (at, attribute) in row.definition().visible() {
+        columns.extend(
+            domain_conditions(attribute.ty, attribute.domain, settings)?
+                .map(|conditions| (at, conditions)),
+        );
+    }
+    Ok((!columns.is_empty()).then_some(Conditions::Columns(columns)))
+}
+
+fn of_domain(ty: &UserType, settings: &SessionSettings) -> Result<Option<Conditions>> {
+    let (chain, reader) =
+        (settings.types.domain_chain(ty.oid), LazyCell::new(|| settings.for_definition()));
+    let Some(innermost) = chain.last().and_then(|ty| ty.domain()) else { return Ok(None) };
+    let (base, mut checks) = (innermost.base, Vec::new());
+    for domain in chain.iter().rev().filter_map(|ty| ty.domain()) {
+        let mut sorted: Vec<_> = domain.checks.iter().collect();
+        sorted.sort_by(|a, b| a.name.cmp(&b.name));
+        for check in sorted {
+            let condition = super::standalone::bind_check(
+                &syntax::parse::parse_expression(&check.expression)?,
+                &[(VALUE.to_owned(), base, domain.base.domain_collation())],
+                &reader,
+            )?;
+            checks.push(Check::new(&check.name, &check.expression, condition.expr));
+        }
+    }
+    let within = domain_conditions(base, innermost.over, settings)?;
+    let not_null = chain.iter().filter_map(|ty| ty.domain()).any(|domain| domain.not_null);
+    if within.is_none() && !not_null && checks.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Conditions::Domain(Box::new(DomainConditions {
+        name: ty.value_type().plain_name(),
+        base,
+        within,
+        not_null,
+        checks,
+    }))))
+}

@@ -1,0 +1,251 @@
+//! Expressions that are bound outside a statement: defaults, checks, index expressions, trigger
+//! conditions, arguments of EXECUTE.
+
+use std::sync::Arc;
+
+use binder::row_item;
+use common::error::SqlError;
+use common::sqlstate::SqlState;
+use common::types::SqlType;
+use functions::context::{ParameterTypes, SessionSettings};
+use functions::effects::has_subquery;
+use functions::error::FunctionError;
+use functions::resolve;
+use functions::typed_expr::TypedExpr;
+use syntax::ast;
+use syntax::parse::parse_expression;
+use tree::{Item, ItemId};
+
+use crate::context::Compiler;
+use crate::context::environment::Environment;
+use crate::context::scope::{NamedColumn, Scope, ScopeTable};
+use crate::error::{CompileError, Result};
+use crate::expr::positions::at_beginning;
+
+/// Binds one expression over named columns, which become `t.<i>`, and casts it to `ty` as an
+/// assignment does: defaults, checks, partition bounds.
+pub fn bind_expression(
+    tree: &ast::Expr,
+    columns: &[NamedColumn],
+    ty: SqlType,
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
+    bind_expression_in("this expression", tree, columns, ty, settings)
+}
+
+/// The same for the text of a stored expression.
+pub fn bind_stored(
+    text: &str,
+    columns: &[NamedColumn],
+    ty: SqlType,
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
+    bind_expression(&parse_expression(text)?, columns, ty, settings)
+}
+
+/// The same, with the name that errors give the `clause`.
+pub fn bind_expression_in(
+    clause: &'static str,
+    tree: &ast::Expr,
+    columns: &[NamedColumn],
+    ty: SqlType,
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
+    bind_alone(tree, columns, Some(ty), settings, clause, |compiler, bound| {
+        Ok(resolve::assignment_cast(&compiler.cx(), bound, ty, "?column?")?)
+    })
+}
+
+/// Binds what EXECUTE gives for the parameter `$number`, which is of type `ty`.
+pub fn bind_parameter_value(
+    tree: &ast::Expr,
+    number: usize,
+    ty: SqlType,
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
+    bind_alone(tree, &[], Some(ty), settings, "EXECUTE parameters", |compiler, bound| {
+        if has_subquery(&bound.expr) {
+            return Err(CompileError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use subquery in EXECUTE parameter",
+            ));
+        }
+        let (from, to) = (bound.ty.plain_name(), ty.plain_name());
+        resolve::assignment_cast(&compiler.cx(), bound, ty, "").map_err(|error| match error {
+            FunctionError::TypeMismatch { .. } | FunctionError::Unassignable { .. } => {
+                let message = format!(
+                    "parameter ${number} of type {from} cannot be coerced to the expected type \
+                     {to}"
+                );
+                FunctionError::TypeMismatch { message, hint: error.hint() }.into()
+            }
+            other => other.into(),
+        })
+    })
+}
+
+/// Binds the condition of a CHECK constraint.
+pub fn bind_check(
+    tree: &ast::Expr,
+    columns: &[NamedColumn],
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
+    let bound =
+        bind_alone(tree, columns, None, settings, "check constraints", |compiler, bound| {
+            if has_subquery(&bound.expr) {
+                return Err(CompileError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "cannot use subquery in check constraint",
+                ));
+            }
+            Ok(resolve::to_boolean(&compiler.cx(), bound, "CHECK")?)
+        })?;
+    Ok(bound)
+}
+
+/// Binds the condition of a COPY … FROM.
+pub fn bind_copy_condition(
+    tree: &ast::Expr,
+    columns: &[NamedColumn],
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
+    bind_alone(tree, columns, None, settings, "COPY FROM WHERE conditions", |compiler, bound| {
+        if has_subquery(&bound.expr) {
+            return Err(CompileError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use subquery in COPY FROM WHERE condition",
+            ));
+        }
+        Ok(resolve::to_boolean(&compiler.cx(), bound, "WHERE")?)
+    })
+}
+
+/// A part of an index that is computed of rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum IndexPart {
+    Expression,
+    Predicate,
+    /// An expression in the key of a declaratively partitioned table, which has the same rules.
+    PartitionKey,
+}
+
+impl IndexPart {
+    /// As messages name one.
+    pub fn singular(self) -> &'static str {
+        match self {
+            Self::Expression => "index expression",
+            Self::Predicate => "index predicate",
+            Self::PartitionKey => "partition key expression",
+        }
+    }
+
+    fn plural(self) -> &'static str {
+        match self {
+            Self::Expression => "index expressions",
+            Self::Predicate => "index predicates",
+            Self::PartitionKey => "partition key expressions",
+        }
+    }
+}
+
+/// Binds an expression or the condition of an index.
+pub fn bind_index_part(
+    tree: &ast::Expr,
+    columns: &[NamedColumn],
+    part: IndexPart,
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
+    bind_alone(tree, columns, None, settings, part.plural(), |compiler, bound| {
+        if has_subquery(&bound.expr) {
+            return Err(CompileError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("cannot use subquery in {}", part.singular()),
+            ));
+        }
+        match part {
+            // A constant of no type is text.
+            IndexPart::Expression | IndexPart::PartitionKey if bound.is_unknown() => {
+                Ok(resolve::assignment_cast(
+                    &compiler.cx(),
+                    bound,
+                    common::types::Scalar::Text.into(),
+                    "expr",
+                )?)
+            }
+            IndexPart::Expression | IndexPart::PartitionKey => Ok(bound),
+            IndexPart::Predicate => Ok(resolve::to_boolean(&compiler.cx(), bound, "WHERE")?),
+        }
+    })
+}
+
+/// Binds the condition of a trigger, over the old and the new row.
+pub fn bind_trigger_condition(
+    tree: &ast::Expr,
+    columns: &[NamedColumn],
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
+    let parameters = ParameterTypes::default();
+    let compiler = Compiler::new(&binder::schema::NoCatalog, settings, &parameters, 0);
+    let rows = trigger_rows(columns);
+    let tables =
+        rows.iter().map(|row| Scope::of_row(&row.name, columns).tables.remove(0).called(row));
+    let (scope, tree) =
+        (Scope { tables: tables.collect() }, compiler.binder().standalone(tree, &rows, None)?);
+    let bound = compiler
+        .expression(&tree, &Environment::new(&scope, None, None, "trigger WHEN conditions"))?;
+    Ok(resolve::to_boolean(&compiler.cx(), bound, "WHEN")?)
+}
+
+fn bind_alone(
+    tree: &ast::Expr,
+    columns: &[NamedColumn],
+    ty: Option<SqlType>,
+    settings: &SessionSettings,
+    clause: &'static str,
+    finish: impl FnOnce(&Compiler<'_>, TypedExpr) -> Result<TypedExpr>,
+) -> Result<TypedExpr> {
+    let parameters = ParameterTypes::default();
+    let compiler = Compiler::new(&binder::schema::NoCatalog, settings, &parameters, 0);
+    let tree = &compiler.binder().standalone(tree, &one_row_of(columns), ty)?;
+    let mut scope = Scope::of_row("t", columns);
+    scope.tables[0].id = ItemId::ROW;
+    let bound = compiler.expression(tree, &Environment::new(&scope, None, None, clause))?;
+    finish(&compiler, bound).map_err(|error| at_beginning(tree, error))
+}
+
+/// What the binder sees of the columns of an expression that stands in no statement.
+pub fn one_row_of(columns: &[NamedColumn]) -> [Arc<Item>; 1] {
+    [item_of(ItemId::ROW, "", columns)]
+}
+
+/// The same for the condition of a trigger.
+pub fn trigger_rows(columns: &[NamedColumn]) -> [Arc<Item>; 2] {
+    [item_of(ItemId::OLD, "old", columns), item_of(ItemId::NEW, "new", columns)]
+}
+
+fn item_of(id: ItemId, name: &str, columns: &[NamedColumn]) -> Arc<Item> {
+    Arc::new(row_item(id, name, columns.iter().map(|(name, ty, _)| (name, *ty))))
+}
+
+impl Compiler<'_> {
+    /// A stored expression over a row. It is of type `ty` if it has none of its own.
+    pub(crate) fn stored(
+        &self,
+        text: &str,
+        row: ScopeTable,
+        ty: Option<SqlType>,
+        clause: &'static str,
+    ) -> Result<TypedExpr> {
+        let item =
+            row_item(ItemId::ROW, &row.name, row.columns.iter().map(|it| (&it.name, it.value.ty)));
+        let scope = ScopeTable { id: item.id, attnums: Vec::new(), ..row }.into();
+        self.in_definition(|| {
+            let tree = self.binder().in_definition(&[]).standalone(
+                &parse_expression(text)?,
+                &[item.into()],
+                ty,
+            )?;
+            self.expression(&tree, &Environment::new(&scope, None, None, clause))
+        })
+    }
+}

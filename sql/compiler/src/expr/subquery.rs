@@ -1,0 +1,385 @@
+//! Subqueries in expressions.
+//!
+//! EXISTS and IN stay as they are in filters where NULL counts as FALSE ([`Truth`]), and become
+//! joins; elsewhere both are said by counting.
+
+use std::sync::Arc;
+
+use common::datum::Datum;
+use common::sqlstate::SqlState;
+use common::types::Scalar;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::{Expr, LogicalPlan, lit, when};
+use functions::resolve::{self, AggregateCall};
+use functions::tid;
+use functions::typed_expr::TypedExpr;
+use tree::{Operator, Query, RowOperator};
+
+use crate::context::Compiler;
+use crate::context::environment::{Environment, Truth};
+use crate::context::outer_references::{as_subquery, is_correlated};
+use crate::context::placeholders::has_set;
+use crate::context::relation::{Relation, filter};
+use crate::error::{CompileError, Result};
+
+/// The rows that decide a quantified comparison: those of which the operator says this.
+#[derive(Clone, Copy)]
+struct DecidingRows<'a> {
+    op: &'a RowOperator,
+    truth: bool,
+}
+
+impl Compiler<'_> {
+    /// Compiles a subquery that stands in `env`.
+    pub(super) fn subquery(&self, query: &Query, env: &Environment<'_>) -> Result<Relation> {
+        self.query(query, Some(env), env.ctes)
+    }
+
+    fn one_column(relation: &Relation) -> Result<TypedExpr> {
+        match relation.columns.as_slice() {
+            [column] => Ok(column.value.clone()),
+            _ => Err(CompileError::new(
+                SqlState::SYNTAX_ERROR,
+                "subquery must return only one column",
+            )),
+        }
+    }
+
+    /// `(SELECT …)` as a value.
+    pub(crate) fn scalar_subquery(
+        &self,
+        query: &Query,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        let relation = self.subquery(query, env)?;
+        let value = Self::one_column(&relation)?;
+        Ok(TypedExpr { expr: scalar(relation.plan), ..value })
+    }
+
+    /// The columns of a subquery's one row.
+    pub(crate) fn row_subquery(
+        &self,
+        query: &Query,
+        env: &Environment<'_>,
+    ) -> Result<Vec<TypedExpr>> {
+        let rows = self.as_rows(self.subquery(query, env)?)?;
+        let row = TypedExpr { expr: scalar(rows.plan.clone()), ..Self::one_column(&rows)? };
+        Ok(super::rows::fields(&row)?.into_iter().map(|(_, value)| value).collect())
+    }
+
+    /// `EXISTS (SELECT …)`.
+    pub(crate) fn exists(
+        &self,
+        query: &Query,
+        negated: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        Ok(exists(self.subquery(query, env)?.plan, negated))
+    }
+
+    /// `x IN (SELECT …)`, also of a row.
+    pub(crate) fn in_subquery(
+        &self,
+        left: Vec<TypedExpr>,
+        op: &RowOperator,
+        query: &Query,
+        negated: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        let relation = self.subquery(query, env)?;
+        let is_join = match env.truth.get() {
+            Truth::Value => false,
+            Truth::Positive => !negated,
+            // Only this form knows NULLs without looking at each pair of rows, and only without
+            // correlation.
+            Truth::Conjunct => !negated || !is_correlated(&relation.plan),
+        };
+        if let ([value], [column]) = (left.as_slice(), relation.columns.as_slice())
+            && tid::is_tid(value.ty)
+            && tid::is_tid(column.value.ty)
+        {
+            let value = value.clone();
+            if is_join
+                && tid::is_of_row(&value.expr)
+                && self.is_ctid(&column.value.expr, &relation.plan)
+            {
+                let within =
+                    InSubquery::new(Box::new(value.expr), as_subquery(relation.plan), negated);
+                return Ok(TypedExpr::new(Expr::InSubquery(within), Scalar::Bool));
+            }
+            // As EXISTS, these would run the query for each row.
+            if negated || functions::effects::is_volatile_plan(&relation.plan) {
+                let (op, array) = (if negated { "<>" } else { "=" }, self.array_of_rows(relation)?);
+                return Ok(resolve::any_all(&self.cx(), value, op, array, negated)?);
+            }
+        }
+        if let ([value], true) = (left.as_slice(), is_join)
+            && !value.expr.is_volatile()
+            && op.user_defined.is_empty()
+            && let Expr::BinaryExpr(equal) =
+                self.binary("=", value.clone(), Self::one_column(&relation)?)?.expr
+            && equal.op == datafusion::logical_expr::Operator::Eq
+        {
+            // Both sides in the form in which they are compared.
+            let keys =
+                self.only_column(relation.plan, TypedExpr::new(*equal.right, Scalar::Bytea))?;
+            let expr =
+                Expr::InSubquery(InSubquery::new(equal.left, as_subquery(keys.plan), negated));
+            return Ok(TypedExpr::new(expr, Scalar::Bool));
+        }
+        self.any(left, DecidingRows { op, truth: true }, relation, negated, env)
+    }
+
+    /// `x op ANY (SELECT …)` and `x op ALL (SELECT …)`.
+    pub(crate) fn quantified(
+        &self,
+        left: Vec<TypedExpr>,
+        op: &RowOperator,
+        query: &Query,
+        all: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        if op.symbol == "=" && !all || op.symbol == "<>" && all && op.user_defined.is_empty() {
+            let equal = RowOperator { symbol: "=".to_owned(), ..op.clone() };
+            return self.in_subquery(left, &equal, query, all, env);
+        }
+        let relation = self.subquery(query, env)?;
+        // For all rows: for none is it false, or might it be.
+        self.any(left, DecidingRows { op, truth: !all }, relation, all, env)
+    }
+
+    /// `x op ANY (array)` and ALL with an operator that no function of arrays knows: over the
+    /// elements as the rows of a query.
+    pub(crate) fn over_elements(
+        &self,
+        left: TypedExpr,
+        operator: &Operator,
+        array: TypedExpr,
+        all: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        let user_defined = operator.oid.iter().map(|_| (0, operator.clone())).collect();
+        let op = &RowOperator { symbol: operator.symbol.clone(), user_defined };
+        let elements = self.elements_of(self.as_outer(array.clone(), env)?)?;
+        let found = self.any(
+            vec![left],
+            DecidingRows { op, truth: !all },
+            elements,
+            all,
+            &env.inside(env.clause, true, true),
+        )?;
+        Ok(TypedExpr::new(when(array.expr.is_not_null(), found.expr).end()?, Scalar::Bool))
+    }
+
+    /// TRUE when a row is the sought one, NULL when one might be, FALSE otherwise; or the opposite.
+    fn any(
+        &self,
+        left: Vec<TypedExpr>,
+        sought: DecidingRows<'_>,
+        relation: Relation,
+        negated: bool,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        if left.iter().any(|value| has_set(&value.expr)) {
+            return Err(CompileError::new(
+                SqlState::DATATYPE_MISMATCH,
+                "row comparison operator must not return a set",
+            ));
+        }
+        if let Some(found) = self.in_array(&left, sought, &relation, env) {
+            return Ok(TypedExpr::new(
+                if negated == sought.truth { !found } else { found },
+                Scalar::Bool,
+            ));
+        }
+        let inner = left
+            .iter()
+            .map(|value| self.as_outer(value.clone(), env))
+            .collect::<Result<Vec<_>>>()?;
+        let columns: Vec<TypedExpr> =
+            relation.columns.iter().map(|column| column.value.clone()).collect();
+        let holds = self.compare_rows(&inner, sought.op, &columns)?.expr;
+        let holds = self.with_full_tids(holds, &[&relation.plan]);
+        let matches = if sought.truth { holds } else { !holds };
+        if env.truth.get() != Truth::Value {
+            // Where NULL counts as FALSE, existence says it all.
+            return Ok(exists(
+                filter(relation.plan, if negated { matches.is_not_false() } else { matches })?,
+                negated,
+            ));
+        }
+        let found = match self.found_by_bounds(&left, sought, &relation)? {
+            Some(found) => found,
+            None => has_row(filter(relation.plan.clone(), matches.clone())?),
+        };
+        let open = self.open(&left, relation, matches)?;
+        let answer = when(found, lit(!negated))
+            .when(open, lit(ScalarValue::Boolean(None)))
+            .otherwise(lit(negated))?;
+        Ok(TypedExpr::new(answer, Scalar::Bool))
+    }
+
+    /// `x op ANY (ARRAY(…))` or ALL, for an `x` that has to stay where it is written: a volatile
+    /// one, or what may be a key of the groups.
+    fn in_array(
+        &self,
+        left: &[TypedExpr],
+        sought: DecidingRows<'_>,
+        relation: &Relation,
+        env: &Environment<'_>,
+    ) -> Option<Expr> {
+        let [value] = left else { return None };
+        let is_of_groups =
+            env.aggregates_allowed && env.collected.is_some_and(|collected| collected.has_groups);
+        let stays =
+            value.expr.is_volatile() || is_of_groups && !matches!(value.expr, Expr::Column(_));
+        if !stays || value.ty.is_array || !sought.op.user_defined.is_empty() {
+            return None;
+        }
+        let array = self.array_of_rows(relation.clone()).ok()?;
+        Some(
+            resolve::any_all(&self.cx(), value.clone(), &sought.op.symbol, array, !sought.truth)
+                .ok()?
+                .expr,
+        )
+    }
+
+    /// Whether the operator gives NULL for a row. A comparison of one value does so for NULLs
+    /// alone, and then no pair of rows need be looked at.
+    fn open(&self, left: &[TypedExpr], relation: Relation, matches: Expr) -> Result<Expr> {
+        let ([value], [column], false) =
+            (left, relation.columns.as_slice(), is_correlated(&relation.plan))
+        else {
+            return Ok(has_row(filter(relation.plan, matches.is_null())?));
+        };
+        let nulls = has_row(filter(relation.plan.clone(), column.value.expr.clone().is_null())?);
+        let value =
+            resolve::settle_unknown(&self.cx(), resolve::refreshed(&self.cx(), value.clone()))?;
+        Ok(nulls.or(value.expr.is_null().and(has_row(relation.plan))))
+    }
+
+    /// `x < ANY (…)` is `x < max(…)`; the like for the other orders. Only where the bound is the
+    /// same for all rows.
+    fn found_by_bounds(
+        &self,
+        left: &[TypedExpr],
+        sought: DecidingRows<'_>,
+        relation: &Relation,
+    ) -> Result<Option<Expr>> {
+        let bound = match (&*sought.op.symbol, sought.truth) {
+            _ if !sought.op.user_defined.is_empty() => return Ok(None),
+            ("<" | "<=", true) | (">" | ">=", false) => "max",
+            (">" | ">=", true) | ("<" | "<=", false) => "min",
+            _ => return Ok(None),
+        };
+        let ([value], [column], true) =
+            (left, relation.columns.as_slice(), !is_correlated(&relation.plan))
+        else {
+            return Ok(None);
+        };
+        // The column's own order must be the comparison's.
+        let has_own_order = |side: &TypedExpr| {
+            matches!(side.ty.scalar, Scalar::Bpchar | Scalar::Citext | Scalar::Oid)
+        };
+        if value.collation != column.value.collation
+            || has_own_order(value) != has_own_order(&column.value)
+        {
+            return Ok(None);
+        }
+        let Ok(bound) =
+            resolve::aggregate(&self.cx(), AggregateCall::plain(bound, vec![column.value.clone()]))
+        else {
+            return Ok(None);
+        };
+        let bound = self.aggregated(relation.plan.clone(), bound)?;
+        let holds = self.binary(&sought.op.symbol, value.clone(), bound)?.expr;
+        Ok(Some(if sought.truth { holds.is_true() } else { holds.is_false() }))
+    }
+
+    /// One aggregate over a plan as a value.
+    pub(super) fn aggregated(&self, plan: LogicalPlan, aggregate: TypedExpr) -> Result<TypedExpr> {
+        let list = std::cell::RefCell::default();
+        let expr = super::aggregates::take_aggregates(aggregate.expr.clone(), &list)?;
+        let node = datafusion::logical_expr::Aggregate::try_new(
+            Arc::new(plan),
+            Vec::new(),
+            list.into_inner(),
+        )?;
+        let relation =
+            self.only_column(LogicalPlan::Aggregate(node), TypedExpr { expr, ..aggregate })?;
+        let value = Self::one_column(&relation)?;
+        Ok(TypedExpr { expr: scalar(relation.plan), ..value })
+    }
+
+    /// `ARRAY(SELECT …)`.
+    pub(crate) fn array_subquery(&self, query: &Query, env: &Environment<'_>) -> Result<TypedExpr> {
+        let relation = self.subquery(query, env)?;
+        let element = Self::one_column(&relation)?.ty;
+
+        let mut array = self.array_of_rows(relation)?;
+        array.ty.typmod = element.typmod.max(-1);
+        Ok(array)
+    }
+
+    /// The values of a query's one column.
+    pub(crate) fn array_of_rows(&self, relation: Relation) -> Result<TypedExpr> {
+        let (plan, list) = self.over_rows("array_agg", relation)?;
+        let empty = resolve::literal(&Datum::Array(common::array::Array::default()), list.ty);
+        self.aggregated(plan, self.call("coalesce", vec![list, empty])?)
+    }
+
+    /// An aggregate of a query's one column in the query's order, and the rows that it reads.
+    pub(super) fn over_rows(
+        &self,
+        name: &str,
+        relation: Relation,
+    ) -> Result<(LogicalPlan, TypedExpr)> {
+        let value = Self::one_column(&relation)?;
+        let (plan, order_by) = match self.numbered_by_sort(&relation.plan)? {
+            Some((plan, order)) => (plan, vec![order]),
+            None => (relation.plan, Vec::new()),
+        };
+        Ok((
+            plan,
+            resolve::aggregate(
+                &self.cx(),
+                AggregateCall { order_by, ..AggregateCall::plain(name, vec![value]) },
+            )?,
+        ))
+    }
+}
+
+/// The sort that ends a plan, below a limit and a projection, and a value over the rows there.
+pub(crate) fn at_sort(
+    plan: &LogicalPlan,
+    value: &Expr,
+) -> Option<(LogicalPlan, Expr, Vec<datafusion::logical_expr::SortExpr>)> {
+    match plan {
+        LogicalPlan::Sort(sort) => Some((plan.clone(), value.clone(), sort.expr.clone())),
+        LogicalPlan::Projection(projection) => {
+            let Expr::Column(column) = value else { return None };
+            let at = projection.schema.index_of_column(column).ok()?;
+            at_sort(&projection.input, &projection.expr[at].clone().unalias())
+        }
+        LogicalPlan::Limit(limit) => {
+            let (below, value, order) = at_sort(&limit.input, value)?;
+            let limited =
+                datafusion::logical_expr::Limit { input: Arc::new(below), ..limit.clone() };
+            Some((LogicalPlan::Limit(limited), value, order))
+        }
+        _ => None,
+    }
+}
+
+fn exists(plan: LogicalPlan, negated: bool) -> TypedExpr {
+    TypedExpr::new(Expr::Exists(Exists::new(as_subquery(plan), negated)), Scalar::Bool)
+}
+
+fn scalar(plan: LogicalPlan) -> Expr {
+    Expr::ScalarSubquery(as_subquery(plan))
+}
+
+fn has_row(plan: LogicalPlan) -> Expr {
+    exists(plan, false).expr
+}

@@ -1,0 +1,79 @@
+//! User-defined aggregates: the values of their arguments are collected into an array, as rows
+//! if there are several, and the aggregate's function iterates over it.
+
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use functions::resolve::routines::call_aggregate;
+use functions::typed_expr::TypedExpr;
+use tree::{Aggregate, Call, Expr as Tree, Function, Kind, SortItem};
+
+use crate::context::Compiler;
+use crate::context::environment::Environment;
+use crate::error::{CompileError, Result};
+
+impl Compiler<'_> {
+    /// A call of one.
+    pub(super) fn user_aggregate(
+        &self,
+        oid: Oid,
+        function: &Aggregate,
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        let routine = self.routine(oid)?;
+        self.accesses.borrow_mut().call(oid);
+        if let Some(same) = &routine.same_as {
+            return self.built_in_aggregate(same, function, env);
+        }
+        let ordered =
+            function.order_by.iter().filter(|_| function.is_within_group).map(|key| &key.value);
+        let trees: Vec<Tree> = function.call.arguments.iter().chain(ordered).cloned().collect();
+        let types: Vec<SqlType> = trees.iter().map(|tree| tree.ty.without_typmod()).collect();
+        let rows = self.any_aggregate(&collected(function, trees, &types)?, env)?;
+        self.calls_routines.set(true);
+        Ok(call_aggregate(routine, rows, &types)?)
+    }
+}
+
+/// The call that collects the values of the arguments with all clauses of the aggregate's own call.
+fn collected(function: &Aggregate, mut trees: Vec<Tree>, types: &[SqlType]) -> Result<Aggregate> {
+    let is_plain = |ty: &SqlType| {
+        !ty.is_array
+            && ty.row_definition().is_none_or(|row| !row.is_anonymous())
+            && ty.scalar != Scalar::Record
+    };
+    let mut order_by = function.order_by.clone();
+    if function.is_distinct && trees.len() > 1 {
+        // Rows without duplicates come in their own order.
+        check_order_of_rows(&std::mem::take(&mut order_by), &trees)?;
+    }
+    let value = match (trees.len(), types.first()) {
+        (0, _) => Tree::constant(Datum::Int4(1), Scalar::Int4),
+        (1, Some(ty)) if is_plain(ty) => trees.remove(0),
+        _ => Tree::new(Kind::Row(trees), Scalar::Record),
+    };
+    let call = Call::new(Function::BuiltIn("array_agg".to_owned()), vec![value]);
+    Ok(Aggregate { call, order_by, is_star: false, is_within_group: false, ..function.clone() })
+}
+
+/// DISTINCT of several arguments with an ORDER BY: by the first of them, ascending, is their own
+/// order.
+fn check_order_of_rows(items: &[SortItem], values: &[Tree]) -> Result<()> {
+    if !items.iter().all(|item| values.contains(&item.value)) {
+        let message =
+            "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
+        return Err(Report::new(SqlState::INVALID_COLUMN_REFERENCE, message).into());
+    }
+    let is_own_order = |(item, value): (&SortItem, &Tree)| {
+        item.value == *value && !(item.descending || item.nulls_first || item.by_code_points)
+    };
+    if items.iter().zip(values).all(is_own_order) {
+        return Ok(());
+    }
+    Err(CompileError::unsupported(
+        "DISTINCT of several arguments in another order than theirs, in an aggregate of CREATE \
+         AGGREGATE,",
+    ))
+}

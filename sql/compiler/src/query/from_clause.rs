@@ -1,0 +1,282 @@
+//! FROM items.
+
+use std::sync::Arc;
+
+use arrow::datatypes::DataType;
+use binder::incremental;
+use binder::schema::{ROW_KEY, ROW_XMIN, RelationInfo, RelationKind, ViewInfo};
+use common::error::Report;
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use datafusion::common::{Column, TableReference};
+use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
+use functions::collation::Derivation;
+use functions::typed_expr::TypedExpr;
+use tree::{ColumnRef, FromItem, Item, ItemId, RelationRef, SourceKind};
+
+use crate::accesses::AccessKind;
+use crate::context::ctes::Ctes;
+use crate::context::environment::Environment;
+use crate::context::placeholders::IN_FROM;
+use crate::context::providers::source_of;
+use crate::context::relation::{Output, Relation, one_row};
+use crate::context::scope::{Scope, ScopeColumn, ScopeRow, ScopeTable, Source, attnums};
+use crate::context::{Compiler, system_columns};
+use crate::error::{CompileError, Result};
+use crate::query::set_returning::FunctionItem;
+
+impl Compiler<'_> {
+    /// The FROM clause: its items joined in order. None: one row without columns.
+    pub(crate) fn sources(
+        &self,
+        items: &[FromItem],
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Source> {
+        let mut whole: Option<Source> = None;
+        for item in items {
+            let left = whole.take();
+            whole = Some(self.item_with_joins(left, item, outer, ctes)?);
+        }
+        Ok(whole.unwrap_or_else(|| Source { plan: one_row(), scope: Scope::default() }))
+    }
+
+    /// The plan with one more column, the others as they are.
+    pub(crate) fn extend(
+        &self,
+        plan: LogicalPlan,
+        value: TypedExpr,
+    ) -> Result<(LogicalPlan, TypedExpr)> {
+        let alias = TableReference::bare(self.unique("x"));
+        let name = crate::context::plan_name("", alias.table());
+        let column = Column::new(Some(alias), name);
+        Ok((
+            crate::context::relation::with_column(plan, column.clone(), value.expr)?,
+            TypedExpr { expr: Expr::Column(column), ..value },
+        ))
+    }
+
+    pub(crate) fn factor(
+        &self,
+        factor: &tree::Source,
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Source> {
+        let (item, missing) = (&*factor.item, || Report::internal("a source is not in scope"));
+        let relation = match &factor.kind {
+            SourceKind::ChangedRows => {
+                return Ok(self.rules.borrow().last().ok_or_else(missing)?.2.clone());
+            }
+            SourceKind::Relation(relation, sample) => {
+                let source = self.named(*relation, item, outer)?;
+                return sample
+                    .iter()
+                    .try_fold(source, |source, it| self.sampled(source, it, (outer, ctes)));
+            }
+            SourceKind::Joined(joins, shown) => {
+                let source = self.item_with_joins(None, joins, outer, ctes)?;
+                let Some(shown) = shown else { return Ok(source) };
+                let column = |it: &ColumnRef| {
+                    source.scope.table(it.item).ok_or_else(missing)?.column(it.number).cloned()
+                };
+                let table = ScopeTable::of(item, shown.iter().map(column).collect::<Result<_>>()?);
+                return Ok(Source { plan: source.plan, scope: table.into() });
+            }
+            SourceKind::Functions { calls, with_ordinality } => {
+                let item = FunctionItem { calls, item, with_ordinality: *with_ordinality };
+                return Ok(self.function_source(&item, outer, ctes)?.0);
+            }
+            SourceKind::Cte(id) => {
+                let (cte, seen) = ctes.and_then(|ctes| ctes.find(*id)).ok_or_else(missing)?;
+                self.cte_relation(&cte, &seen)?
+            }
+            SourceKind::Given(name) => self.program_rows(name, item)?,
+            SourceKind::Subquery(query) => self.query(query, outer, ctes)?,
+            SourceKind::JsonTable { document, path, clauses } => self.json_table(
+                document,
+                path,
+                clauses,
+                &Environment::new(&Scope::default(), outer, ctes, IN_FROM),
+            )?,
+        };
+        as_item(Self::with_effects(relation)?, item)
+    }
+
+    /// The volatile columns of a subquery are computed whether or not they are read: a
+    /// condition that always holds does.
+    pub(super) fn with_effects(relation: Relation) -> Result<Relation> {
+        fn is_volatile(plan: &LogicalPlan, column: &Column) -> bool {
+            match plan {
+                LogicalPlan::Projection(projection) => {
+                    projection.schema.maybe_index_of_column(column).is_some_and(|at| {
+                        let value = &projection.expr[at];
+                        value.is_volatile()
+                            || value
+                                .column_refs()
+                                .iter()
+                                .any(|below| is_volatile(&projection.input, below))
+                    })
+                }
+                LogicalPlan::Limit(_) | LogicalPlan::Sort(_) => {
+                    is_volatile(plan.inputs()[0], column)
+                }
+                _ => false,
+            }
+        }
+        let columns = relation.columns.iter().filter_map(|column| column.value.expr.try_as_col());
+        let read = |column: &Column| Expr::Column(column.clone()).is_null().is_not_null();
+        let all = datafusion::logical_expr::utils::conjunction(
+            columns.filter(|column| is_volatile(&relation.plan, column)).map(read),
+        );
+        Ok(Relation {
+            plan: all.into_iter().try_fold(relation.plan, crate::context::relation::filter)?,
+            columns: relation.columns,
+        })
+    }
+
+    /// A table or a view, with the rows that its policies show.
+    fn named(
+        &self,
+        relation: RelationRef,
+        item: &Item,
+        outer: Option<&Environment<'_>>,
+    ) -> Result<Source> {
+        let info = self.relation(relation)?;
+        self.note_use(info.oid, AccessKind::Select, []);
+        let (plan, table) = self.scan(&info)?;
+        let commands: &[char] =
+            if outer.is_none() && self.locks(item) { &['r', 'w'] } else { &['r'] };
+        Ok(Source {
+            plan: self.secured(plan, &table, &info, commands)?,
+            scope: table.called(item).into(),
+        })
+    }
+
+    /// Rows that the program around the statement has under a name.
+    fn program_rows(&self, name: &str, item: &Item) -> Result<Relation> {
+        let types: Vec<SqlType> = item.columns.iter().map(|column| column.ty).collect();
+        let plan = self.given_rows(&syntax::variables::rows_of(name), &types)?;
+        let output = |(column, ty)| Output {
+            name: String::new(),
+            value: TypedExpr::new(Expr::Column(column), ty),
+            origin: None,
+        };
+        Ok(Relation {
+            columns: plan.schema().columns().into_iter().zip(types).map(output).collect(),
+            plan,
+        })
+    }
+
+    /// Refuses to read a materialized view that has not been filled, or to lock rows in one.
+    fn check_materialized(&self, info: &RelationInfo) -> Result<()> {
+        if info.view.as_ref().is_some_and(|view| !view.is_populated) {
+            let message = format!("materialized view \"{}\" has not been populated", info.name);
+            let report = Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+            return Err(report.with_hint("Use the REFRESH MATERIALIZED VIEW command.").into());
+        }
+        if self.locks_rows.get() {
+            let message = format!("cannot lock rows in materialized view \"{}\"", info.name);
+            return Err(CompileError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        Ok(())
+    }
+
+    /// The query that an incremental view is read by, unless its stored rows will do.
+    fn computed_view(&self, info: &RelationInfo) -> Option<Arc<ViewInfo>> {
+        let view = info.view.as_ref().filter(|view| view.is_incremental)?;
+        let has = |name: &str| self.names.is_some_and(|names| names.rows(name).is_some());
+        if has(&incremental::corrections(info.oid)[0]) {
+            return Some(Arc::new(ViewInfo {
+                query: incremental::corrected(info).to_string(),
+                ..ViewInfo::clone(view)
+            }));
+        }
+        (!has(&incremental::stored(info.oid))).then(|| Arc::clone(view))
+    }
+
+    /// A scan of a relation, under a new name in the plan.
+    pub(crate) fn scan(&self, info: &RelationInfo) -> Result<(LogicalPlan, ScopeTable)> {
+        if let Some(view) = info.view.as_ref().filter(|_| info.kind == RelationKind::View) {
+            if self.locks_rows.get()
+                && let Some((plan, table)) = self.lockable_view(info, view)?
+                && table.row.is_some()
+            {
+                return Ok((self.in_view_order(plan, info, &table)?, table));
+            }
+            return self.view(info, view);
+        }
+        if info.kind == RelationKind::MaterializedView {
+            self.check_materialized(info)?;
+            if let Some(view) = self.computed_view(info) {
+                return self.view(info, &view);
+            }
+        }
+        let alias = TableReference::bare(self.unique("r"));
+        let source = source_of(info.tree.as_ref().unwrap_or(&info.source))
+            .ok_or_else(|| Report::internal("a relation without a source"))?;
+        let plan = LogicalPlan::TableScan(TableScanBuilder::new(alias.clone(), source).build()?);
+        let columns = info.columns.iter().map(|column| {
+            let expr = Expr::Column(Column::new(Some(alias.clone()), column.name.clone()));
+            ScopeColumn {
+                name: column.name.clone(),
+                value: TypedExpr::new(expr, column.ty)
+                    .collated(column.collation.map_or_else(Default::default, Derivation::Implicit)),
+                arrow: column.ty.arrow(),
+                origin: Some((info.oid, column.attnum)),
+            }
+        });
+        let primary = info
+            .unique_keys
+            .iter()
+            .find(|k| k.is_primary)
+            .map(|k| k.attnums.as_slice())
+            .unwrap_or_default();
+        let position = |attnum: &i16| info.columns.iter().position(|c| c.attnum == *attnum);
+        let mut system = system_columns::of_scan(info, &alias);
+        if info.kind == RelationKind::MaterializedView && info.view.is_none() {
+            let key = Expr::Column(Column::new(Some(alias.clone()), ROW_KEY));
+            system
+                .push(system_columns::named(incremental::KEY, TypedExpr::new(key, Scalar::Bytea)));
+        }
+        let table = ScopeTable {
+            id: ItemId::default(),
+            name: info.name.clone(),
+            columns: columns.collect(),
+            attnums: attnums(info),
+            beneath: [(ROW_KEY, DataType::Binary), (ROW_XMIN, DataType::UInt32)]
+                .map(|(name, ty)| (Column::new(Some(alias.clone()), name), ty))
+                .into(),
+            system,
+            primary_key: primary.iter().filter_map(position).collect(),
+            row: (info.kind == RelationKind::Table).then_some(ScopeRow {
+                reference: alias,
+                relation: info.oid,
+                has_descendants: info.tree.is_some(),
+            }),
+
+            optional: false,
+        };
+        Ok((plan, table))
+    }
+}
+
+/// The columns of a compiled query as a FROM item's.
+pub(crate) fn scope_columns(relation: &Relation) -> Result<Vec<ScopeColumn>> {
+    let column = |output: &Output| {
+        Ok(ScopeColumn {
+            name: output.name.clone(),
+            value: output.value.clone(),
+            arrow: crate::context::relation::arrow_type(&output.value, &relation.plan)?,
+            origin: output.origin,
+        })
+    };
+    relation.columns.iter().map(column).collect()
+}
+
+/// A query's rows as an item of FROM.
+pub(super) fn as_item(relation: Relation, item: &Item) -> Result<Source> {
+    Ok(Source {
+        scope: ScopeTable::of(item, scope_columns(&relation)?).into(),
+        plan: relation.plan,
+    })
+}

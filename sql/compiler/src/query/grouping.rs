@@ -1,0 +1,512 @@
+//! GROUP BY, grouping sets and aggregation.
+//!
+//! Expressions are compiled over the rows first; [`Compiler::over_groups`] then replaces what
+//! equals a grouping expression by the group's column, and refuses any other column of the rows,
+//! unless its table is grouped by its primary key: then the column joins the grouping, which
+//! changes no group.
+
+use std::sync::Arc;
+
+use common::sqlstate::SqlState;
+use datafusion::common::Column;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::functions_aggregate::first_last::first_value;
+use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, Projection, when};
+use functions::effects::{has_subquery, subquery_of};
+use functions::resolve;
+use functions::typed_expr::TypedExpr;
+use tree::{Expr as Tree, GroupItem, Kind, Select};
+
+use crate::context::Compiler;
+use crate::context::environment::{Collected, Environment};
+use crate::context::placeholders::{SET, placeholders, replace_placeholders};
+use crate::context::relation::{Output, result_column};
+use crate::context::scope::Scope;
+use crate::error::{CompileError, Result};
+use crate::expr::positions::at_beginning;
+
+/// As in PostgreSQL.
+const SETS_MAX: usize = 4096;
+
+/// A grouping expression.
+#[derive(Clone)]
+struct Key {
+    value: Expr,
+    /// The form by which values are compared; when it is another one, `shown` gives a value of the
+    /// group.
+    compared: Expr,
+    shown: Option<Expr>,
+    /// What is computed before the aggregation, where `compared` is a column that is made for it.
+    computed: Option<Expr>,
+}
+
+/// GROUP BY.
+#[derive(Clone, Default)]
+pub(crate) struct Grouping {
+    keys: Vec<Key>,
+    /// GROUPING SETS: indexes in `keys`.
+    sets: Option<Vec<Vec<usize>>>,
+    /// The output columns that it names.
+    named: Vec<usize>,
+}
+
+impl Grouping {
+    /// Whether all rows are one group.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    /// Whether a key is made of set-returning functions: then these come before the groups.
+    pub(crate) fn names_sets(&self) -> bool {
+        self.keys.iter().any(|k| crate::context::placeholders::has_set(&k.value))
+    }
+
+    /// The keys over the results of set-returning functions.
+    pub(crate) fn with_sets(&mut self, results: &[Expr]) -> Result<()> {
+        for key in &mut self.keys {
+            for expr in [
+                Some(&mut key.value),
+                Some(&mut key.compared),
+                key.shown.as_mut(),
+                key.computed.as_mut(),
+            ]
+            .into_iter()
+            .flatten()
+            {
+                *expr = replace_placeholders(std::mem::take(expr), SET, results)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The arguments of GROUPING, as the aggregation knows its keys.
+    fn grouping_arguments(&self, args: &[Expr]) -> Result<Vec<Expr>> {
+        let compared = |arg: &Expr| {
+            self.keys.iter().find(|k| k.value == *arg).map(|k| k.compared.clone()).ok_or_else(
+                || {
+                    let message = "arguments to GROUPING must be grouping expressions of the \
+                                   associated query level";
+                    CompileError::new(SqlState::GROUPING_ERROR, message)
+                },
+            )
+        };
+        args.iter().map(compared).collect()
+    }
+
+    /// The aggregation on a plan.
+    pub(crate) fn plan(
+        &self,
+        compiler: &Compiler<'_>,
+        mut input: LogicalPlan,
+        mut aggregates: Vec<Expr>,
+    ) -> Result<LogicalPlan> {
+        for key in &self.keys {
+            if let Some(computed) = &key.computed {
+                input = crate::context::relation::with_column(
+                    input,
+                    result_column(&key.compared),
+                    computed.clone(),
+                )?;
+            }
+        }
+        let compared = |at: &usize| self.keys[*at].compared.clone();
+        let group: Vec<Expr> = match &self.sets {
+            None => self.keys.iter().map(|k| k.compared.clone()).collect(),
+            Some(sets) => {
+                let sets = sets.iter().map(|set| set.iter().map(compared).collect()).collect();
+                vec![Expr::GroupingSet(GroupingSet::GroupingSets(sets))]
+            }
+        };
+        for aggregate in &mut aggregates {
+            let name = aggregate.schema_name().to_string();
+            let mut bare = aggregate.clone().unalias();
+            if let Expr::AggregateFunction(call) = &mut bare
+                && call.func.name() == "grouping"
+            {
+                let args = self.grouping_arguments(&call.params.args)?;
+                if args != call.params.args {
+                    call.params.args = args;
+                    *aggregate = bare.alias(name);
+                }
+            } else if let Expr::AggregateFunction(call) = &mut bare
+                && call.params.args.iter().any(has_subquery)
+            {
+                // In a projection a subquery can become a join.
+                for arg in call.params.args.iter_mut().filter(|arg| has_subquery(arg)) {
+                    let column =
+                        Column::from_name(crate::context::plan_name("", &compiler.unique("a")));
+                    input = crate::context::relation::with_column(
+                        input,
+                        column.clone(),
+                        std::mem::replace(arg, Expr::Column(column)),
+                    )?;
+                }
+                *aggregate = bare.alias(name);
+            }
+        }
+        for shown in self.keys.iter().filter_map(|k| k.shown.clone()) {
+            if !aggregates.contains(&shown) {
+                aggregates.push(shown);
+            }
+        }
+        let groups =
+            LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), group, aggregates)?);
+        if self.sets.is_none() { Ok(groups) } else { self.outputs_of_sets(groups) }
+    }
+
+    /// What the aggregation over grouping sets gives to the outside: not the number of the set, and
+    /// NULL for a key that the set leaves out.
+    fn outputs_of_sets(&self, groups: LogicalPlan) -> Result<LogicalPlan> {
+        let output = |column: Column| {
+            let shows =
+                |key: &&Key| key.shown.as_ref().is_some_and(|shown| result_column(shown) == column);
+            let value = Expr::Column(column.clone());
+            match self.keys.iter().find(shows) {
+                Some(key) => {
+                    let is_there = Expr::Column(result_column(&key.compared)).is_not_null();
+                    Ok(when(is_there, value).end()?.alias_qualified(column.relation, column.name))
+                }
+                None => Ok(value),
+            }
+        };
+        let columns = groups
+            .schema()
+            .columns()
+            .into_iter()
+            .filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID);
+        let outputs = columns.map(output).collect::<Result<_>>()?;
+        Ok(LogicalPlan::Projection(Projection::try_new(outputs, Arc::new(groups))?))
+    }
+}
+
+impl Key {
+    fn result(&self) -> Expr {
+        Expr::Column(result_column(self.shown.as_ref().unwrap_or(&self.compared)))
+    }
+}
+
+impl Compiler<'_> {
+    /// Compiles GROUP BY; `None` when there is none.
+    pub(crate) fn grouping(
+        &self,
+        select: &Select,
+        outputs: &mut [Output],
+        env: &Environment<'_>,
+    ) -> Result<Option<Grouping>> {
+        if select.group_by.is_empty() {
+            return Ok(None);
+        }
+        let (is_distinct, items) = (select.has_distinct_groups, &select.group_by);
+        let mut grouping = Grouping::default();
+        // The product of the items' sets; a plain item is a set of one.
+        let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
+        let mut has_sets = false;
+        for item in items {
+            let choices = self.group_item(item, outputs, env, &mut grouping, &mut has_sets)?;
+            if sets.len() * choices.len() > SETS_MAX {
+                return Err(CompileError::new(
+                    SqlState::STATEMENT_TOO_COMPLEX,
+                    format!("too many grouping sets present (maximum {SETS_MAX})"),
+                ));
+            }
+            sets = sets
+                .iter()
+                .flat_map(|set| choices.iter().map(move |choice| merged(set, choice)))
+                .collect();
+        }
+        if has_sets {
+            if is_distinct {
+                let mut seen = std::collections::HashSet::new();
+                sets.retain(|set| {
+                    let mut positions = set.clone();
+                    positions.sort_unstable();
+                    seen.insert(positions)
+                });
+            }
+            grouping.sets = Some(sets);
+        }
+        Ok(Some(grouping))
+    }
+
+    fn group_item(
+        &self,
+        item: &GroupItem,
+        outputs: &mut [Output],
+        env: &Environment<'_>,
+        grouping: &mut Grouping,
+        has_sets: &mut bool,
+    ) -> Result<Vec<Vec<usize>>> {
+        Ok(match item {
+            GroupItem::Sets(sets) => {
+                *has_sets = true;
+                let mut all = Vec::with_capacity(sets.len());
+                for set in sets {
+                    all.extend(self.group_item(set, outputs, env, grouping, has_sets)?);
+                }
+                all
+            }
+            GroupItem::Rollup(parts) => {
+                *has_sets = true;
+                let parts = self.group_lists(parts, outputs, env, grouping)?;
+                (0..=parts.len()).rev().map(|n| parts[..n].concat()).collect()
+            }
+            GroupItem::Cube(parts) => {
+                *has_sets = true;
+                let parts = self.group_lists(parts, outputs, env, grouping)?;
+                let width = u32::try_from(parts.len()).unwrap_or(u32::MAX);
+                if width > 12 {
+                    return Err(CompileError::new(
+                        SqlState::TOO_MANY_COLUMNS,
+                        "CUBE is limited to 12 elements",
+                    ));
+                }
+                let chosen = |bits: usize| {
+                    parts
+                        .iter()
+                        .enumerate()
+                        .filter(move |(at, _)| bits & (1 << at) != 0)
+                        .flat_map(|(_, p)| p.clone())
+                        .collect()
+                };
+                (0..1usize << width).rev().map(chosen).collect()
+            }
+            GroupItem::Keys(keys) => {
+                self.group_lists(std::slice::from_ref(keys), outputs, env, grouping)?
+            }
+        })
+    }
+
+    fn group_lists(
+        &self,
+        lists: &[Vec<Tree>],
+        outputs: &mut [Output],
+        env: &Environment<'_>,
+        grouping: &mut Grouping,
+    ) -> Result<Vec<Vec<usize>>> {
+        lists
+            .iter()
+            .map(|list| {
+                list.iter().map(|key| self.group_key(key, outputs, env, grouping)).collect()
+            })
+            .collect()
+    }
+
+    /// The index of a key, added where it is new.
+    fn group_key(
+        &self,
+        tree: &Tree,
+        outputs: &mut [Output],
+        env: &Environment<'_>,
+        grouping: &mut Grouping,
+    ) -> Result<usize> {
+        let value = match tree.kind {
+            Kind::Output(at) => {
+                // Two columns of one value are two keys: a set may have one without the other.
+                while grouping.named.iter().any(|other| {
+                    *other != at && outputs[*other].value.expr == outputs[at].value.expr
+                }) {
+                    outputs[at].value = resolve::possibly_null(outputs[at].value.clone());
+                }
+                grouping.named.push(at);
+                outputs[at].value.clone()
+            }
+            _ => self.expression(
+                tree,
+                &Environment { sets_allowed: true, ..env.inside("GROUP BY", false, false) },
+            )?,
+        };
+        let holds_aggregate =
+            value.expr.exists(|e| Ok(matches!(e, Expr::Column(c) if c.relation.is_none())))?;
+        if holds_aggregate {
+            return Err(CompileError::new(
+                SqlState::GROUPING_ERROR,
+                "aggregate functions are not allowed in GROUP BY",
+            )
+            .at(tree.span));
+        }
+        if !placeholders(&value.expr, crate::context::placeholders::WINDOW).is_empty() {
+            return Err(CompileError::new(
+                SqlState::WINDOWING_ERROR,
+                "window functions are not allowed in GROUP BY",
+            ));
+        }
+        self.add_key(value, grouping).map_err(|error| at_beginning(tree, error))
+    }
+
+    fn add_key(&self, value: TypedExpr, grouping: &mut Grouping) -> Result<usize> {
+        if let Some(at) = grouping.keys.iter().position(|k| k.value == value.expr) {
+            return Ok(at);
+        }
+        let cx = self.cx();
+        let original = value.expr.clone();
+        let value = resolve::settle_unknown(&cx, value)?;
+        let compared = resolve::group_key_expr(&cx, value.clone())?;
+        let name = crate::context::plan_name("", &self.unique("k"));
+        let shown = (compared.expr != value.expr)
+            .then(|| first_value(value.expr, Vec::new()).alias(format!("first{name}")));
+        // The name that DataFusion makes of an expression may be another's too.
+        let (compared, computed) = match compared.expr {
+            column @ Expr::Column(_) => (column, None),
+            computed => (Expr::Column(Column::from_name(format!("key{name}"))), Some(computed)),
+        };
+        grouping.keys.push(Key { value: original, compared, shown, computed });
+        Ok(grouping.keys.len() - 1)
+    }
+
+    /// An expression over the rows as one over the groups.
+    pub(crate) fn over_groups(
+        &self,
+        expr: Expr,
+        grouping: &mut Grouping,
+        scope: &Scope,
+    ) -> Result<Expr> {
+        let mut failure = None;
+        let rewritten = expr.transform_down(|e| {
+            if let Some(key) = grouping.keys.iter().find(|k| k.value == e) {
+                return Ok(Transformed::new(key.result(), true, TreeNodeRecursion::Jump));
+            }
+            let is_system_column = || {
+                let mut system = scope.tables.iter().flat_map(|item| &item.system);
+                e.any_column_refs() && system.any(|c| c.value.expr == e)
+            };
+            if matches!(&e, Expr::Column(Column { relation: Some(relation), .. })
+                if !relation.table().starts_with('\u{1}'))
+                || is_system_column()
+            {
+                return match self.ungrouped(&e, grouping, scope, false) {
+                    Ok(column) => Ok(Transformed::new(column, true, TreeNodeRecursion::Jump)),
+                    Err(error) => {
+                        failure = Some(error);
+                        Ok(Transformed::new(e, false, TreeNodeRecursion::Stop))
+                    }
+                };
+            }
+            let mut moved = Vec::new();
+            for reference in subquery_of(&e).map_or(&[][..], |s| s.outer_ref_columns.as_slice()) {
+                let Expr::OuterReferenceColumn(_, before) = reference else { continue };
+                let column = Expr::Column(before.clone());
+                if !scope.columns().any(|c| c.value.expr == column) {
+                    continue;
+                }
+                let after = match grouping.keys.iter().find(|k| k.value == column) {
+                    Some(key) => Ok(key.result()),
+                    None => self.ungrouped(&column, grouping, scope, true),
+                };
+                match after {
+                    Ok(Expr::Column(after)) if after != *before => {
+                        moved.push((before.clone(), after))
+                    }
+                    Ok(_) => {}
+                    Err(error) => failure = Some(error),
+                }
+            }
+            if !moved.is_empty() {
+                return Ok(Transformed::yes(crate::context::outer_references::with_outer_columns(
+                    e, &moved,
+                )?));
+            }
+            Ok(Transformed::no(e))
+        })?;
+        match failure {
+            Some(error) => Err(error),
+            None => Ok(rewritten.data),
+        }
+    }
+
+    /// Refuses what ordered-set aggregates take once for a group, unless the group decides it.
+    pub(crate) fn check_direct_arguments(
+        &self,
+        collected: &Collected,
+        grouping: &mut Grouping,
+        scope: &Scope,
+    ) -> Result<()> {
+        for argument in collected.direct_arguments.take() {
+            let decided = self.over_groups(argument, grouping, scope);
+            decided.map_err(|e| {
+                e.with_detail(
+                    "Direct arguments of an ordered-set aggregate must use only grouped columns.",
+                )
+            })?;
+        }
+        Ok(())
+    }
+
+    /// A column that is no grouping expression: fine when the primary key of its table is.
+    fn ungrouped(
+        &self,
+        column: &Expr,
+        grouping: &mut Grouping,
+        scope: &Scope,
+        in_subquery: bool,
+    ) -> Result<Expr> {
+        if let Some(value) = self.merged_values.borrow().get(column).filter(|_| !in_subquery) {
+            return self.over_groups(value.clone(), grouping, scope);
+        }
+        for table in &scope.tables {
+            let Some(found) =
+                table.columns.iter().chain(&table.system).find(|c| c.value.expr == *column)
+            else {
+                continue;
+            };
+            let is_key = |at: &usize| {
+                let position =
+                    grouping.keys.iter().position(|k| k.value == table.columns[*at].value.expr);
+                position.is_some_and(|position| {
+                    grouping.sets.iter().flatten().all(|set| set.contains(&position))
+                })
+            };
+            if !table.primary_key.is_empty() && table.primary_key.iter().all(is_key) {
+                // Its type need not have an equality: all rows of a group have the very same bytes.
+                let ty = if resolve::check_equality(found.value.ty).is_ok() {
+                    found.value.ty
+                } else {
+                    common::types::Scalar::Bytea.into()
+                };
+                let at = self.add_key(TypedExpr { ty, ..found.value.clone() }, grouping)?;
+                grouping.sets.iter_mut().flatten().for_each(|set| set.push(at));
+                return Ok(grouping.keys[at].result());
+            }
+            let name = if table.name.is_empty() {
+                found.name.clone()
+            } else {
+                format!(
+                    "{}.{}",
+                    table.name,
+                    if found.name == crate::expr::rows::PRESENT { "*" } else { &found.name }
+                )
+            };
+            let message = if in_subquery {
+                format!("subquery uses ungrouped column \"{name}\" from outer query")
+            } else {
+                format!(
+                    "column \"{name}\" must appear in the GROUP BY clause or be used in an \
+                     aggregate function"
+                )
+            };
+            return Err(self.at_ungrouped_column(
+                column,
+                CompileError::new(SqlState::GROUPING_ERROR, message),
+            ));
+        }
+
+        let merged = scope
+            .columns()
+            .find(|c| c.value.expr == *column)
+            .map_or("?column?", |c| c.name.as_str());
+        let message = format!(
+            "column \"{merged}\" must appear in the GROUP BY clause or be used in an aggregate \
+             function"
+        );
+        Err(self.at_ungrouped_column(column, CompileError::new(SqlState::GROUPING_ERROR, message)))
+    }
+}
+
+fn merged(set: &[usize], choice: &[usize]) -> Vec<usize> {
+    let mut both = set.to_vec();
+    for at in choice {
+        if !both.contains(at) {
+            both.push(*at);
+        }
+    }
+    both
+}

@@ -1,0 +1,137 @@
+//! LIMIT, OFFSET and FETCH FIRST.
+
+use std::sync::Arc;
+
+use common::sqlstate::SqlState;
+use common::types::Scalar;
+use datafusion::logical_expr::{Expr, Limit, LogicalPlan, lit};
+use functions::resolve::{self, SortKey};
+use functions::typed_expr::TypedExpr;
+use tree::{Expr as Tree, Query};
+
+use crate::context::Compiler;
+use crate::context::environment::Environment;
+use crate::context::relation::Relation;
+use crate::error::{CompileError, Result};
+use crate::expr::subquery::at_sort;
+use crate::query::sorted;
+
+impl Compiler<'_> {
+    /// LIMIT, OFFSET, FETCH FIRST.
+    pub(crate) fn limit(
+        &self,
+        relation: Relation,
+        query: &Query,
+        env: &Environment<'_>,
+    ) -> Result<Relation> {
+        let [skip, fetch] = self.row_counts(query, env)?;
+        if fetch.is_none() && skip.is_none() {
+            return Ok(relation);
+        }
+        let with_ties = query.with_ties;
+        let is_computed = |count: &Option<Expr>| {
+            count.as_ref().is_some_and(|e| crate::context::needs_plan(e) || e.contains_outer())
+        };
+        if with_ties || is_computed(&fetch) || is_computed(&skip) {
+            return self.limit_by_number(relation, fetch, skip, with_ties);
+        }
+        let plan = LogicalPlan::Limit(Limit {
+            skip: skip.map(Box::new),
+            fetch: fetch.map(Box::new),
+            input: Arc::new(relation.plan),
+        });
+        Ok(Relation { plan, columns: relation.columns })
+    }
+
+    /// OFFSET and LIMIT of a query, as bigints.
+    pub(crate) fn row_counts(
+        &self,
+        query: &Query,
+        env: &Environment<'_>,
+    ) -> Result<[Option<Expr>; 2]> {
+        let [offset, limit] = counts(query);
+        if query.with_ties && limit.is_none() {
+            let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
+            return Err(CompileError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
+        }
+        let bound = |count: Option<&Tree>, clause| {
+            count.map(|tree| self.row_count(tree, env, clause)).transpose()
+        };
+        Ok([bound(offset, "OFFSET")?, bound(limit, "LIMIT")?])
+    }
+
+    /// A limit that is no plain number of rows: each row's number, or its rank among its equals,
+    /// decides.
+    pub(crate) fn limit_by_number(
+        &self,
+        relation: Relation,
+        fetch: Option<Expr>,
+        skip: Option<Expr>,
+        with_ties: bool,
+    ) -> Result<Relation> {
+        let mut plan = relation.plan.clone();
+        let mut order = Vec::new();
+        let mut columns = relation.columns.clone();
+        for column in &mut columns {
+            if let Some((below, value, keys)) = at_sort(&relation.plan, &column.value.expr) {
+                (plan, order) = (below, keys);
+                column.value.expr = value;
+            }
+        }
+
+        let keys: Vec<SortKey> = order.iter().map(super::row_order::key).collect();
+        let number = self.ranking("row_number", Vec::new(), keys.clone())?.expr;
+        let rank =
+            if with_ties { self.ranking("rank", Vec::new(), keys)?.expr } else { number.clone() };
+        let column = |window: &Expr| Expr::Column(crate::context::relation::result_column(window));
+        let (number_column, rank_column) = (column(&number), column(&rank));
+        plan = super::select::window_plan(plan, vec![number, rank])?;
+        // A count may be a subquery with counts of its own: each stands in the plan once, or the
+        // plan would double at each level.
+        let mut first = lit(0_i64);
+        if let Some(mut skip) = skip {
+            if crate::context::needs_plan(&skip) {
+                let computed;
+                (plan, computed) = self.extend(plan, TypedExpr::new(skip, Scalar::Int8))?;
+                skip = computed.expr;
+            }
+            first = datafusion::logical_expr::when(skip.clone().is_null(), lit(0_i64))
+                .otherwise(skip)?;
+        }
+        let in_type = |column: Expr| {
+            datafusion::logical_expr::cast(column, arrow::datatypes::DataType::Int64)
+        };
+        plan = crate::context::relation::filter(plan, in_type(number_column).gt(first.clone()))?;
+        if let Some(fetch) = fetch {
+            plan = crate::context::relation::filter(
+                plan,
+                in_type(rank_column).lt_eq(first + fetch).is_not_false(),
+            )?;
+        }
+        self.project(sorted(plan, order), columns)
+    }
+
+    fn row_count(&self, tree: &Tree, env: &Environment<'_>, clause: &'static str) -> Result<Expr> {
+        let count =
+            resolve::row_count(self.expression(tree, &env.inside(clause, false, false))?, clause)?;
+        Ok(self.once(count)?.expr)
+    }
+
+    /// A value that is computed once, and not for each row, though it is volatile.
+    pub(crate) fn once(&self, value: TypedExpr) -> Result<TypedExpr> {
+        if !value.expr.is_volatile() {
+            return Ok(value);
+        }
+        let ty = value.ty;
+        let query = self.only_column(crate::context::relation::one_row(), value)?;
+        Ok(TypedExpr::new(
+            Expr::ScalarSubquery(crate::context::outer_references::as_subquery(query.plan)),
+            ty,
+        ))
+    }
+}
+
+/// How many rows a query skips, and how many it gives; NULL says nothing.
+fn counts(query: &Query) -> [Option<&Tree>; 2] {
+    [&query.offset, &query.limit].map(|count| count.as_deref().filter(|tree| !tree.is_null()))
+}

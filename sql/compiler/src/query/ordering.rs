@@ -1,0 +1,180 @@
+//! The end of a SELECT: its projection, DISTINCT and ORDER BY.
+
+use common::sqlstate::SqlState;
+use datafusion::logical_expr::{LogicalPlan, SortExpr, lit};
+use functions::collation::Derivation;
+use functions::resolve::{self, SortKey};
+use functions::typed_expr::TypedExpr;
+use tree::Expr as Tree;
+
+use crate::context::Compiler;
+use crate::context::relation::{Output, Relation, filter};
+use crate::error::{CompileError, Result};
+use crate::expr::positions::at_beginning;
+use crate::query::select::{Expressions, OrderItem};
+use crate::query::sorted;
+
+/// The index of an output that rows are sorted by, whether descending, and whether NULLs come
+/// first.
+type OutputOrder = (usize, bool, bool);
+
+impl Compiler<'_> {
+    pub(crate) fn finish(
+        &self,
+        plan: LogicalPlan,
+        parts: Expressions,
+        distinct: Option<&[Tree]>,
+    ) -> Result<Relation> {
+        let visible = parts.outputs.len();
+
+        let mut outputs = parts.outputs;
+        let mut order = Vec::with_capacity(parts.order.len());
+        for (item, descending, nulls_first) in parts.order {
+            let at = match item {
+                OrderItem::Output(at) => at,
+                OrderItem::Value(value) => {
+                    outputs.push(Output { name: String::new(), value, origin: None });
+                    outputs.len() - 1
+                }
+            };
+            order.push((at, descending, nulls_first));
+        }
+        let on: Vec<usize> =
+            parts.distinct_on.into_iter().map(|value| index_among(value, &mut outputs)).collect();
+        refuse_conflicts(&outputs, order.iter().map(|(at, ..)| *at).chain(on.iter().copied()))?;
+        // Volatile functions are called for the rows in their order, and not for those beyond a
+        // limit.
+        let is_late = |at: usize| {
+            outputs[at].value.expr.is_volatile() && order.iter().all(|(key, ..)| *key != at)
+        };
+        let relation = match distinct.is_none() && !order.is_empty() && (0..visible).any(is_late) {
+            true => self.sorted_first(plan, outputs, &order)?,
+            false => self.sorted_last(self.project(plan, outputs)?, &order, distinct, &on)?,
+        };
+        if relation.columns.len() > visible {
+            self.project(relation.plan, relation.columns[..visible].to_vec())
+        } else {
+            Ok(relation)
+        }
+    }
+
+    fn order_keys(&self, outputs: &[Output], order: &[OutputOrder]) -> Result<Vec<SortKey>> {
+        let key = |&(at, descending, nulls_first): &OutputOrder| {
+            Ok(SortKey {
+                expr: resolve::sort_key_expr(&self.cx(), outputs[at].value.clone())?,
+                descending,
+                nulls_first,
+            })
+        };
+        order.iter().map(key).collect()
+    }
+
+    fn in_order(
+        &self,
+        plan: LogicalPlan,
+        outputs: &[Output],
+        order: &[OutputOrder],
+    ) -> Result<LogicalPlan> {
+        let keys = self
+            .order_keys(outputs, order)?
+            .into_iter()
+            .map(|key| SortExpr::new(key.expr.expr, !key.descending, key.nulls_first));
+        Ok(sorted(plan, keys.collect()))
+    }
+
+    /// The sort, and then the outputs that are none of its keys.
+    fn sorted_first(
+        &self,
+        mut plan: LogicalPlan,
+        mut outputs: Vec<Output>,
+        order: &[OutputOrder],
+    ) -> Result<Relation> {
+        for (at, ..) in order {
+            (plan, outputs[*at].value) = self.extend(plan, outputs[*at].value.clone())?;
+        }
+        self.project(self.in_order(plan, &outputs, order)?, outputs)
+    }
+
+    /// DISTINCT, and then the sort.
+    fn sorted_last(
+        &self,
+        relation: Relation,
+        order: &[OutputOrder],
+        distinct: Option<&[Tree]>,
+        on: &[usize],
+    ) -> Result<Relation> {
+        let relation = match distinct {
+            Some([]) => self.distinct(relation)?,
+            Some(trees) => {
+                let firsts = self.distinct_on(relation.plan, &relation.columns, on, order);
+                self.project(
+                    firsts.map_err(|error| at_beginning(&trees[0], error))?,
+                    relation.columns,
+                )?
+            }
+            None => relation,
+        };
+        Ok(Relation { plan: self.in_order(relation.plan, &relation.columns, order)?, ..relation })
+    }
+
+    /// The first row, in the order of ORDER BY, of each set of rows with equal ON values.
+    fn distinct_on(
+        &self,
+        plan: LogicalPlan,
+        columns: &[Output],
+        on: &[usize],
+        order: &[OutputOrder],
+    ) -> Result<LogicalPlan> {
+        let leading = order.iter().take_while(|(at, ..)| on.contains(at)).count();
+        if leading < order.len()
+            && !on.iter().all(|key| order[..leading].iter().any(|(at, ..)| at == key))
+        {
+            let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
+            return Err(CompileError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+        }
+        let mut partition_by = Vec::with_capacity(on.len());
+        for &at in on {
+            partition_by.push(resolve::group_key_expr(&self.cx(), columns[at].value.clone())?.expr);
+        }
+        let (plan, number) = self
+            .with_number(plan, self.row_number(partition_by, self.order_keys(columns, order)?)?)?;
+        filter(plan, number.expr.eq(lit(1_i64)))
+    }
+
+    /// Carries out DISTINCT ON before the select list is computed.
+    pub(crate) fn first_of_each(
+        &self,
+        plan: LogicalPlan,
+        parts: &mut Expressions,
+    ) -> Result<LogicalPlan> {
+        let mut keys = Vec::new();
+        let mut position = |value: &TypedExpr| {
+            Ok(index_among(resolve::settle_unknown(&self.cx(), value.clone())?, &mut keys))
+        };
+        let order = parts.order.iter().map(|(item, descending, nulls)| {
+            Ok((position(item.value(&parts.outputs))?, *descending, *nulls))
+        });
+        let order = order.collect::<Result<Vec<_>>>()?;
+        let on = std::mem::take(&mut parts.distinct_on)
+            .iter()
+            .map(position)
+            .collect::<Result<Vec<_>>>()?;
+        self.distinct_on(plan, &keys, &on, &order)
+    }
+}
+
+/// The index of a value among outputs, to which it is added if it is new.
+fn index_among(value: TypedExpr, outputs: &mut Vec<Output>) -> usize {
+    outputs.iter().position(|output| output.value.expr == value.expr).unwrap_or_else(|| {
+        outputs.push(Output { name: String::new(), value, origin: None });
+        outputs.len() - 1
+    })
+}
+
+/// A value by which rows are sorted or distinguished has one collation.
+fn refuse_conflicts(outputs: &[Output], positions: impl Iterator<Item = usize>) -> Result<()> {
+    for at in positions {
+        outputs[at].value.collation.in_one_column(Derivation::Default, false)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,473 @@
+//! One SELECT.
+//!
+//! The order of the steps: FROM, then the select list, WHERE, HAVING and ORDER BY are compiled over
+//! the rows; what they hold of aggregates, window functions and set-returning functions is
+//! collected; grouping, windows and unnesting are put on the plan; the expressions are
+//! rewritten to read their results; and the projection, DISTINCT and the sort end it.
+
+use std::sync::Arc;
+
+use common::error::Report;
+use common::sqlstate::SqlState;
+use datafusion::common::Column;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::logical_expr::{Expr, LogicalPlan, Window};
+use functions::resolve::{self, AggregateCall};
+use functions::typed_expr::TypedExpr;
+use tree::{Expr as Tree, Kind, Query, Select, SortItem, Span};
+
+use crate::context::Compiler;
+use crate::context::ctes::Ctes;
+use crate::context::environment::{Collected, Environment};
+use crate::context::placeholders::{SET, WINDOW, has_set, placeholders, replace_placeholders};
+use crate::context::relation::{Output, Relation, filter, result_column};
+use crate::context::scope::Scope;
+use crate::context::sort_keys::sorted_by;
+use crate::error::{CompileError, Result};
+use crate::expr::positions::at_beginning;
+use crate::query::grouping::Grouping;
+use crate::query::row_order::needs_order;
+
+/// One ORDER BY item, compiled: an output column by index, or an expression of its own.
+pub(crate) enum OrderItem {
+    Output(usize),
+    Value(TypedExpr),
+}
+
+/// Chooses columns of the FROM items.
+type RowColumns<'a> = &'a mut dyn FnMut(&Scope) -> Result<Vec<Output>>;
+
+/// A SELECT's expressions.
+pub(crate) struct Expressions {
+    pub(crate) outputs: Vec<Output>,
+    pub(crate) order: Vec<(OrderItem, bool, bool)>,
+    pub(crate) distinct_on: Vec<TypedExpr>,
+    having: Option<Expr>,
+    /// What is not in the plan yet of [`Collected`].
+    pub(super) windows: Vec<Expr>,
+    pub(super) sets: Vec<resolve::SetReturning>,
+    exported: Vec<(Column, Expr)>,
+}
+
+impl OrderItem {
+    pub(crate) fn value<'a>(&'a self, outputs: &'a [Output]) -> &'a TypedExpr {
+        match self {
+            Self::Output(at) => &outputs[*at].value,
+            Self::Value(value) => value,
+        }
+    }
+}
+
+impl Compiler<'_> {
+    /// A SELECT, with the ORDER BY of the query that it is the body of.
+    pub(crate) fn select(
+        &self,
+        select: &Select,
+        query: &Query,
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Relation> {
+        self.select_rows(select, query, outer, ctes, None)
+    }
+
+    /// A SELECT for a locking clause (worded `clause`): the columns that `rows` chooses stand
+    /// after its own.
+    pub(crate) fn select_with_rows(
+        &self,
+        select: &Select,
+        query: &Query,
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+        clause: &str,
+        mut rows: impl FnMut(&Scope) -> Result<Vec<Output>>,
+    ) -> Result<Relation> {
+        self.select_rows(select, query, outer, ctes, Some((clause, &mut rows)))
+    }
+
+    fn select_rows(
+        &self,
+        select: &Select,
+        query: &Query,
+        outer: Option<&Environment<'_>>,
+        ctes: Option<&Ctes<'_>>,
+        locking: Option<(&str, RowColumns<'_>)>,
+    ) -> Result<Relation> {
+        let source = self.sources(&select.from, outer, ctes)?;
+        let (mut plan, collected) = self.with_row_order(select, source.plan)?;
+
+        let env = Environment {
+            collected: Some(&collected),
+            aggregates_allowed: true,
+            windows_allowed: true,
+            sets_allowed: true,
+            named_windows: &select.windows,
+            ..Environment::new(&source.scope, outer, ctes, "SELECT")
+        };
+        let outputs = self.select_list(&select.outputs, &env)?;
+        if let Some(condition) = &select.filter {
+            let env = Environment::new(&source.scope, outer, ctes, "WHERE").filtering();
+            let holds = self.with_full_tids(self.condition(condition, &env, "WHERE")?, &[&plan]);
+            plan = filter(plan, holds)?;
+        }
+        let mut parts = self.expressions(select, outputs, &query.order_by, &env)?;
+        let grouping = self.grouping(select, &mut parts.outputs, &env)?;
+
+        self.check_windows(&env)?;
+        let is_grouped = grouping.is_some()
+            || parts.having.is_some()
+            || !collected.aggregates.borrow().is_empty();
+        (parts.windows, parts.sets, parts.exported) =
+            (collected.windows.take(), collected.sets.take(), collected.exported.take());
+        if let Some((clause, rows)) = locking {
+            super::row_locks::check_calls(
+                clause,
+                is_grouped,
+                !parts.windows.is_empty(),
+                !parts.sets.is_empty(),
+            )?;
+            parts.outputs.extend(rows(&source.scope)?);
+        }
+        let with_ties = query.with_ties;
+        if is_grouped {
+            let grouping = grouping.unwrap_or_default();
+            plan = self.grouped(plan, grouping, &mut parts, &collected, &source.scope)?;
+        } else if !with_ties {
+            plan = self.inherit_order(plan, &mut parts, select.distinct.as_deref())?;
+        }
+        if parts.windows.iter().any(has_set) {
+            plan = self.with_sets(plan, &mut parts)?.0;
+        }
+        if !parts.windows.is_empty() {
+            plan = with_windows(plan, &mut parts)?;
+        }
+        plan = parts.export(plan)?;
+        let mut distinct = select.distinct.as_deref();
+        if !parts.sets.is_empty() {
+            if parts.is_distinct_before_sets() {
+                (plan, distinct) = (self.first_of_each(plan, &mut parts)?, None);
+            }
+            plan = self.with_ordered_sets(plan, &mut parts, distinct.is_none() && !with_ties)?;
+        }
+        if parts.order.is_empty() && distinct.is_none() {
+            plan = self.settings_before_subqueries(plan, &mut parts.outputs)?;
+        }
+        self.finish(plan, parts, distinct)
+    }
+
+    /// The columns of a select list.
+    pub(crate) fn select_list(
+        &self,
+        list: &[tree::Output],
+        env: &Environment<'_>,
+    ) -> Result<Vec<Output>> {
+        let output = |tree::Output { name, value: tree }: &tree::Output| {
+            let value = self.expression(tree, env)?;
+            let own = match tree.kind {
+                Kind::Column(it) if it.number > 0 => {
+                    env.scope.table(it.item).map(|table| table.column(it.number))
+                }
+                _ => None,
+            };
+            Ok(Output {
+                name: name.clone(),
+                value,
+                origin: own.transpose()?.and_then(|it| it.origin),
+            })
+        };
+        list.iter().map(output).collect()
+    }
+
+    /// Adds the set-returning functions of the select list. With `is_stable`, the rows of one call
+    /// keep their order through the sort.
+    fn with_ordered_sets(
+        &self,
+        plan: LogicalPlan,
+        parts: &mut Expressions,
+        is_stable: bool,
+    ) -> Result<LogicalPlan> {
+        let plan = self.with_sets(plan, parts)?.0;
+        if parts.order.is_empty() || !is_stable {
+            return Ok(plan);
+        }
+        let (plan, number) = self.with_number(plan, self.row_number(Vec::new(), Vec::new())?)?;
+        parts.order.push((OrderItem::Value(number), false, false));
+        Ok(plan)
+    }
+
+    /// The plan with the result of a window function as one more column, under a name of its own.
+    pub(crate) fn with_number(
+        &self,
+        plan: LogicalPlan,
+        call: TypedExpr,
+    ) -> Result<(LogicalPlan, TypedExpr)> {
+        let name = self.unique("n");
+        Ok((
+            window_plan(plan, vec![call.expr.alias(&name)])?,
+            TypedExpr::new(Expr::Column(Column::from_name(name)), call.ty),
+        ))
+    }
+
+    /// The groups for which HAVING holds; the expressions become ones over these.
+    fn grouped(
+        &self,
+        mut plan: LogicalPlan,
+        mut grouping: Grouping,
+        parts: &mut Expressions,
+        collected: &Collected,
+        scope: &Scope,
+    ) -> Result<LogicalPlan> {
+        if grouping.names_sets() {
+            let results;
+            (plan, results) = self.with_sets(plan, parts)?;
+            grouping.with_sets(&results)?;
+        }
+        parts.rewrite(|value| self.over_groups(value, &mut grouping, scope))?;
+        self.check_direct_arguments(collected, &mut grouping, scope)?;
+        let mut aggregates = collected.aggregates.take();
+        if aggregates.is_empty() && grouping.is_empty() {
+            // One group of all rows, of which nothing is asked.
+            aggregates.push(
+                resolve::aggregate(
+                    &self.cx(),
+                    AggregateCall { star: true, ..AggregateCall::plain("count", Vec::new()) },
+                )?
+                .expr,
+            );
+        }
+        let groups = parts.export(grouping.plan(self, plan, aggregates)?)?;
+        parts.having.take().into_iter().try_fold(groups, filter)
+    }
+
+    /// The rows of the set-returning functions, and the result of each.
+    fn with_sets(
+        &self,
+        plan: LogicalPlan,
+        parts: &mut Expressions,
+    ) -> Result<(LogicalPlan, Vec<Expr>)> {
+        let (plan, results) = self.unnest_select_list(plan, std::mem::take(&mut parts.sets))?;
+        parts.rewrite(|value| replace_placeholders(value, SET, &results))?;
+        Ok((plan, results))
+    }
+
+    /// The rows of FROM, with their order if an aggregate depends on it.
+    fn with_row_order(
+        &self,
+        select: &Select,
+        plan: LogicalPlan,
+    ) -> Result<(LogicalPlan, Collected)> {
+        let numbered = if needs_order(select) {
+            self.numbered_by_sort(&self.in_inherited_order(plan.clone(), select.filter.is_some())?)?
+        } else {
+            None
+        };
+        let (numbered, row_order) = numbered.unzip();
+        let has_groups = !select.group_by.is_empty();
+        Ok((numbered.unwrap_or(plan), Collected { row_order, has_groups, ..Collected::default() }))
+    }
+
+    /// Compiles HAVING, ORDER BY and DISTINCT ON over the rows of FROM.
+    fn expressions(
+        &self,
+        select: &Select,
+        outputs: Vec<Output>,
+        order: &[SortItem],
+        env: &Environment<'_>,
+    ) -> Result<Expressions> {
+        let having = select
+            .having
+            .as_ref()
+            .map(|tree| {
+                self.condition(tree, &env.inside("HAVING", true, false).filtering(), "HAVING")
+            })
+            .transpose()?;
+        let is_distinct = matches!(select.distinct.as_deref(), Some([]));
+        for (at, output) in outputs.iter().enumerate().filter(|_| is_distinct) {
+            let span = select.outputs.get(at).map_or(Span::NONE, |output| output.value.span);
+            resolve::check_equality(output.value.ty)
+                .map_err(|error| CompileError::from(error).at(span))?;
+        }
+        let mut items = Vec::new();
+        for item in order {
+            let (descending, nulls_first) = (item.descending, item.nulls_first);
+            let bound = self.order_item(&item.value, &outputs, env)?;
+            let value = bound.value(&outputs);
+            resolve::check_order(value.ty)
+                .map_err(|error| at_beginning(&item.value, error.into()))?;
+            if is_distinct && matches!(bound, OrderItem::Value(_)) {
+                let message =
+                    "for SELECT DISTINCT, ORDER BY expressions must appear in select list";
+                return Err(at_beginning(
+                    &item.value,
+                    CompileError::new(SqlState::INVALID_COLUMN_REFERENCE, message),
+                ));
+            }
+            let key = sorted_by(value.clone(), item);
+            items.push((
+                if key.collation == value.collation { bound } else { OrderItem::Value(key) },
+                descending,
+                nulls_first,
+            ));
+        }
+        let mut distinct_on = Vec::new();
+        for tree in select.distinct.iter().flatten() {
+            distinct_on.push(self.order_item(tree, &outputs, env)?.value(&outputs).clone());
+        }
+        Ok(Expressions {
+            outputs,
+            order: items,
+            distinct_on,
+            having,
+            windows: Vec::new(),
+            sets: Vec::new(),
+            exported: Vec::new(),
+        })
+    }
+
+    /// An ORDER BY item means an output column by name or number, or else an expression over the
+    /// rows.
+    pub(super) fn order_item(
+        &self,
+        tree: &Tree,
+        outputs: &[Output],
+        env: &Environment<'_>,
+    ) -> Result<OrderItem> {
+        if let Kind::Output(at) = tree.kind {
+            return Ok(OrderItem::Output(at));
+        }
+        let value = self.expression(tree, env)?;
+        // The same expression as an output column: that column.
+        let is_same =
+            |o: &Output| o.value.expr == value.expr && o.value.collation == value.collation;
+        match outputs.iter().position(is_same) {
+            Some(at) => Ok(OrderItem::Output(at)),
+            None => Ok(OrderItem::Value(value)),
+        }
+    }
+}
+
+impl Expressions {
+    /// Set-returning functions come after a sort that none of them is a key of, and so after its
+    /// DISTINCT ON.
+    fn is_distinct_before_sets(&self) -> bool {
+        let mut keys =
+            self.order.iter().map(|(item, ..)| item.value(&self.outputs)).chain(&self.distinct_on);
+        !self.distinct_on.is_empty()
+            && !self.order.is_empty()
+            && !keys.any(|key| has_set(&key.expr) || key.expr.is_volatile())
+    }
+
+    /// The plan with columns for what subqueries name, as far as it can be computed by now.
+    fn export(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let mut ready =
+            self.exported.extract_if(.., |(_, value)| placeholders(value, WINDOW).is_empty());
+        ready.try_fold(plan, |plan, (column, value)| {
+            crate::context::relation::with_column(plan, column, value)
+        })
+    }
+
+    /// Says all expressions over the next step's rows.
+    fn rewrite(&mut self, mut step: impl FnMut(Expr) -> Result<Expr>) -> Result<()> {
+        let outputs = self.outputs.iter_mut().map(|o| &mut o.value.expr);
+        let order = self.order.iter_mut().filter_map(|(item, ..)| match item {
+            OrderItem::Value(value) => Some(&mut value.expr),
+            OrderItem::Output(_) => None,
+        });
+        let sets = self.sets.iter_mut().map(|set| &mut set.expr.expr);
+        let collected = self
+            .windows
+            .iter_mut()
+            .chain(sets)
+            .chain(self.exported.iter_mut().map(|(_, value)| value));
+        for value in outputs
+            .chain(order)
+            .chain(self.distinct_on.iter_mut().map(|v| &mut v.expr))
+            .chain(self.having.iter_mut())
+            .chain(collected)
+        {
+            *value = step(std::mem::take(value))?;
+        }
+        Ok(())
+    }
+}
+
+/// Window functions on a plan; those with the same partitions and order are computed together.
+pub(crate) fn window_plan(plan: LogicalPlan, windows: Vec<Expr>) -> Result<LogicalPlan> {
+    let mut plan = plan;
+    let mut rest = windows;
+    rest.dedup();
+    while !rest.is_empty() {
+        let key = |e: &Expr| match e.clone().unalias() {
+            Expr::WindowFunction(w) => {
+                Some((w.params.partition_by.clone(), w.params.order_by.clone()))
+            }
+            _ => None,
+        };
+        let first = key(&rest[0]);
+        let (same, others): (Vec<Expr>, Vec<Expr>) =
+            rest.into_iter().partition(|e| key(e) == first);
+        let (input, same) = with_drawn_keys(plan, same)?;
+        plan = LogicalPlan::Window(Window::try_new(same, Arc::new(input))?);
+        rest = others;
+    }
+    Ok(plan)
+}
+
+/// Calls over one window, of which the keys that are volatile or have subqueries are columns of the
+/// plan: the sort and the window would each compute them for themselves, and not know them for the
+/// same.
+fn with_drawn_keys(mut plan: LogicalPlan, calls: Vec<Expr>) -> Result<(LogicalPlan, Vec<Expr>)> {
+    let width = plan.schema().fields().len();
+    let mut changed = Vec::with_capacity(calls.len());
+    for call in calls {
+        let mut bare = call.clone().unalias();
+        let Expr::WindowFunction(window) = &mut bare else {
+            return Err(Report::internal("a window has no window function").into());
+        };
+        let keys = window
+            .params
+            .partition_by
+            .iter_mut()
+            .chain(window.params.order_by.iter_mut().map(|key| &mut key.expr));
+        let mut drawn = Vec::new();
+        for (at, key) in keys
+            .filter(|key| key.is_volatile() || functions::effects::has_subquery(key))
+            .enumerate()
+        {
+            let column =
+                Column::from_name(crate::context::plan_name("", &format!("drawn{}", width + at)));
+            let value = std::mem::replace(key, Expr::Column(column.clone()));
+            drawn.push((value.clone(), key.clone()));
+            if changed.is_empty() {
+                plan = crate::context::relation::with_column(plan, column, value)?;
+            }
+        }
+        // A frame of distances has the key among the arguments.
+        let known = |part: Expr| {
+            Ok(drawn
+                .iter()
+                .find(|(value, _)| *value == part)
+                .map_or(Transformed::no(part), |(_, key)| Transformed::yes(key.clone())))
+        };
+        changed.push(if drawn.is_empty() {
+            call
+        } else {
+            bare.transform_down(known)?.data.alias(result_column(&call).name)
+        });
+    }
+    Ok((plan, changed))
+}
+
+/// Adds the window functions to the plan, and replaces their placeholders with the results.
+fn with_windows(plan: LogicalPlan, parts: &mut Expressions) -> Result<LogicalPlan> {
+    let mut calls = Vec::new();
+    let positions: Vec<usize> = parts
+        .windows
+        .drain(..)
+        .map(|call| crate::expr::aggregates::index_among(call, &mut calls))
+        .collect();
+    let results: Vec<Expr> =
+        positions.iter().map(|at| Expr::Column(result_column(&calls[*at]))).collect();
+    let plan = window_plan(plan, calls)?;
+    parts.rewrite(|value| replace_placeholders(value, WINDOW, &results))?;
+    Ok(plan)
+}

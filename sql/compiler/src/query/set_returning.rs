@@ -1,0 +1,307 @@
+//! Set-returning functions: in FROM, and in the select list.
+//!
+//! A call gives each row a list; unnesting makes rows of it. Several lists beside each other are
+//! padded with NULLs to the longest.
+
+use binder::expr::call::arranged;
+use common::types::{Scalar, SqlType};
+use datafusion::common::{Column, NullHandling, UnnestOptions};
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, TableScanBuilder};
+use functions::resolve::{self, SetReturning};
+use functions::typed_expr::TypedExpr;
+use tree::{Call, Function, Item, SourceKind};
+
+use crate::context::Compiler;
+use crate::context::ctes::Ctes;
+use crate::context::environment::Environment;
+use crate::context::placeholders::{IN_FROM, SET, placeholders, replace_placeholders};
+use crate::context::relation::{Output, Relation, name_columns};
+use crate::context::scope::{ScopeTable, Source};
+use crate::error::Result;
+use crate::query::from_clause::scope_columns;
+use crate::query::series::{Series, SeriesTable};
+
+/// A function in FROM, or those of ROWS FROM.
+pub(crate) struct FunctionItem<'t> {
+    pub(crate) calls: &'t [tree::FromCall],
+    pub(crate) item: &'t Item,
+    pub(crate) with_ordinality: bool,
+}
+
+/// One function of a FROM item, compiled.
+struct FromCall {
+    set: SetReturning,
+    /// The types of its column definition list.
+    definitions: Vec<SqlType>,
+    /// Its rows are filled from a document, and not known to be of their domain.
+    is_populated: bool,
+}
+
+impl<'t> FunctionItem<'t> {
+    /// The call of a FROM item, when it is one.
+    pub(crate) fn of(source: &'t tree::Source) -> Option<Self> {
+        let SourceKind::Functions { calls, with_ordinality, .. } = &source.kind else {
+            return None;
+        };
+        Some(Self { calls, item: &source.item, with_ordinality: *with_ordinality })
+    }
+}
+
+impl Compiler<'_> {
+    /// A function in FROM, over each row of what stands left of it. `keeps_left`: a row for which
+    /// it gives nothing stays, with NULLs.
+    pub(crate) fn function_item(
+        &self,
+        left: Source,
+        item: &FunctionItem<'_>,
+        keeps_left: bool,
+        around: (Option<&Environment<'_>>, Option<&Ctes<'_>>),
+    ) -> Result<Source> {
+        let (outer, ctes) = around;
+        let env = Environment::new(&left.scope, outer, ctes, IN_FROM);
+        let mut calls = Vec::with_capacity(item.calls.len());
+        for call in item.calls {
+            calls.extend(self.calls_of(call, &env).map_err(|error| error.at(call.call.span))?);
+        }
+        let mut sets: Vec<SetReturning> = calls.iter().map(|call| call.set.clone()).collect();
+        let mut plan = left.plan;
+        if item.with_ordinality {
+            // Counting a set's rows is no second call.
+            for set in &mut sets {
+                (plan, set.expr) = self.extend(plan, set.expr.clone())?;
+            }
+            sets.push(resolve::ordinality(&sets));
+        }
+        let (plan, results) = self.unnest(plan, sets, keeps_left)?;
+        let mut results = results.into_iter();
+        let mut outputs = Vec::new();
+        for call in &calls {
+            outputs.extend(self.columns_of_call(
+                call,
+                results.by_ref().take(call.set.columns.len()).collect(),
+                !keeps_left,
+            )?);
+        }
+        outputs.extend(results);
+        name_columns(&mut outputs, item.item);
+        let kept = plan.schema().columns();
+        let (plan, columns) = self.put_beside(plan, kept, outputs)?;
+        let relation = Relation { plan, columns };
+        let (mut scope, table) = (left.scope, ScopeTable::of(item.item, scope_columns(&relation)?));
+        scope.tables.push(ScopeTable { optional: keeps_left, ..table });
+        Ok(Source { plan: relation.plan, scope })
+    }
+
+    /// One function of a FROM item. `unnest(a, b)` is one call for each argument.
+    fn calls_of(&self, item: &tree::FromCall, env: &Environment<'_>) -> Result<Vec<FromCall>> {
+        let (cx, record) = (self.cx(), (!item.definitions.is_empty()).then_some(item.call.ty));
+        let name = item.call.as_call().and_then(Call::built_in_name).unwrap_or_default();
+        let args = |call: &Call| self.all(&call.arguments, env);
+        let mut sets = match item.call.as_call() {
+            Some(call @ Call { function: Function::User(function), .. }) => {
+                let found = self.routine_call(function, args(call)?, record)?;
+                vec![if found.routine.returns_set {
+                    found.into_set()
+                } else {
+                    resolve::set_of_one(found.value)
+                }]
+            }
+            Some(call) if record.is_some() && resolve::is_defined_record_set(name) => {
+                vec![resolve::defined_record_set(
+                    &cx,
+                    name,
+                    &args(call)?,
+                    item.definitions.clone(),
+                )?]
+            }
+            Some(call) if name == "unnest" => args(call)?
+                .into_iter()
+                .map(|it| resolve::set_returning(&cx, name, vec![it]))
+                .collect::<Result<_, _>>()?,
+            Some(call) if resolve::is_set_returning(name, cx.extensions()) => {
+                vec![resolve::set_returning(&cx, name, arranged(name, &call.names, args(call)?)?)?]
+            }
+            _ => vec![resolve::set_of_one(self.expression(&item.call, env)?)],
+        };
+        for set in &mut sets {
+            self.note_changed_settings(&set.expr);
+            if let ([(_, ty)], Some(record)) = (&mut *set.columns, record)
+                && !set.of_records
+                && !name.is_empty()
+            {
+                *ty = record;
+            }
+        }
+        let definitions = || item.definitions.iter().map(|(_, ty)| *ty).collect();
+        let is_populated = name.ends_with("_populate_recordset");
+        Ok(sets
+            .into_iter()
+            .map(|set| FromCall { set, definitions: definitions(), is_populated })
+            .collect())
+    }
+
+    /// What FROM shows of a call's results: of rows, their columns. With `checks` they fulfil the
+    /// conditions of their domains.
+    fn columns_of_call(
+        &self,
+        call: &FromCall,
+        mut columns: Vec<Output>,
+        checks: bool,
+    ) -> Result<Vec<Output>> {
+        if let ([only], false) = (columns.as_mut_slice(), call.set.of_records) {
+            if call.is_populated && checks {
+                only.value = self.in_domain(only.value.clone(), only.value.ty)?;
+            }
+            if only.value.ty.row_definition().is_some() {
+                columns = crate::expr::rows::row_outputs(&only.value)?;
+            }
+        }
+        for (column, ty) in columns.iter_mut().zip(&call.definitions).filter(|_| checks) {
+            column.value = self.in_domain(column.value.clone(), *ty)?;
+        }
+        Ok(columns)
+    }
+
+    /// The elements of an array as the rows of a query.
+    pub(crate) fn elements_of(&self, array: TypedExpr) -> Result<Relation> {
+        let (plan, columns) = self.unnest(
+            crate::context::relation::one_row(),
+            vec![resolve::set_returning(&self.cx(), "unnest", vec![array])?],
+            false,
+        )?;
+        Ok(Relation { plan, columns })
+    }
+
+    /// A long series: a scan that makes its numbers.
+    fn series(&self, series: Series, ty: SqlType) -> Result<(LogicalPlan, Vec<Output>)> {
+        let alias = datafusion::common::TableReference::bare(self.unique("q"));
+        let column = crate::context::plan_name("generate_series", &format!("{}_0", alias.table()));
+        let source = provider_as_source(std::sync::Arc::new(SeriesTable::new(series, &column)));
+        let scan = LogicalPlan::TableScan(TableScanBuilder::new(alias.clone(), source).build()?);
+        let value = TypedExpr::new(Expr::Column(Column::new(Some(alias), column)), ty);
+        Ok((scan, vec![Output { name: String::new(), value, origin: None }]))
+    }
+
+    /// The sets of a select list; the result of each, in order. A set whose arguments name
+    /// another's result is unnested after that one.
+    pub(crate) fn unnest_select_list(
+        &self,
+        plan: LogicalPlan,
+        sets: Vec<SetReturning>,
+    ) -> Result<(LogicalPlan, Vec<Expr>)> {
+        let mut plan = plan;
+        let mut results: Vec<Option<Expr>> = vec![None; sets.len()];
+        while results.iter().any(Option::is_none) {
+            let is_ready = |set: &SetReturning| {
+                placeholders(&set.expr.expr, SET)
+                    .iter()
+                    .all(|at| results.get(*at).is_some_and(Option::is_some))
+            };
+            let round: Vec<usize> = (0..sets.len())
+                .filter(|at| results[*at].is_none() && is_ready(&sets[*at]))
+                .collect();
+            let known: Vec<Expr> = results.iter().map(|r| r.clone().unwrap_or_default()).collect();
+            let mut together = Vec::with_capacity(round.len());
+            for at in &round {
+                let mut set = sets[*at].clone();
+                set.expr.expr = replace_placeholders(set.expr.expr, SET, &known)?;
+                together.push(set);
+            }
+            let (unnested, columns) = self.unnest(plan, together, false)?;
+            plan = unnested;
+            for (at, column) in round.into_iter().zip(columns) {
+                results[at] = Some(column.value.expr);
+            }
+        }
+        Ok((plan, results.into_iter().flatten().collect()))
+    }
+
+    /// Unnests lists beside each other, padded with NULLs to the longest; the other columns stay.
+    /// One output for each column of each set.
+    pub(super) fn unnest(
+        &self,
+        plan: LogicalPlan,
+        sets: Vec<SetReturning>,
+        keeps_empty: bool,
+    ) -> Result<(LogicalPlan, Vec<Output>)> {
+        if let ([set], LogicalPlan::EmptyRelation(empty)) = (sets.as_slice(), &plan)
+            && let (true, Some(series)) = (empty.produce_one_row, Series::of_set(set))
+        {
+            return self.series(series, set.columns[0].1);
+        }
+        let kept = plan.schema().columns();
+        // Unnesting takes the qualifier from a column's name: what is unnested has a name of its
+        // own.
+        let mut exprs: Vec<Expr> = kept.iter().cloned().map(Expr::Column).collect();
+        let mut lists = Vec::with_capacity(sets.len());
+        let mut outputs = Vec::new();
+        for set in sets {
+            let list = Column::from_name(self.unique("u"));
+            exprs.push(set.expr.expr.alias(list.name.clone()));
+            outputs.push((
+                Expr::Column(list.clone()),
+                (set.of_records, set.as_row, set.expr.collation),
+                set.columns,
+            ));
+            lists.push(list);
+        }
+        let handling =
+            if keeps_empty { NullHandling::PreserveAndExpandEmpty } else { NullHandling::Drop };
+        let options = UnnestOptions::new().with_null_handling(handling);
+        let plan = LogicalPlanBuilder::from(plan)
+            .project(exprs)?
+            .unnest_columns_with_options(lists, options)?
+            .build()?;
+        let mut results = Vec::new();
+        for (element, (of_records, as_row, collation), fields) in outputs {
+            let part = |at: usize| {
+                datafusion::functions::core::expr_fn::get_field(element.clone(), at.to_string())
+            };
+            if let Some(row) = as_row {
+                let parts = fields
+                    .into_iter()
+                    .enumerate()
+                    .map(|(at, (name, ty))| (name, TypedExpr::new(part(at), ty)));
+                let value = TypedExpr {
+                    ty: Scalar::Row(row).into(),
+                    ..resolve::row_value(parts.collect(), None, true)
+                };
+                results.push(Output { name: String::new(), value, origin: None });
+                continue;
+            }
+            for (at, (field, ty)) in fields.into_iter().enumerate() {
+                let value = match of_records {
+                    true => part(at),
+                    false => element.clone(),
+                };
+                results.push(Output {
+                    name: field,
+                    value: TypedExpr::new(value, ty).collated(collation),
+                    origin: None,
+                });
+            }
+        }
+        self.put_beside(plan, kept, results)
+    }
+
+    /// A plan of some of its columns, as they are, and outputs of new names.
+    fn put_beside(
+        &self,
+        plan: LogicalPlan,
+        kept: Vec<Column>,
+        outputs: Vec<Output>,
+    ) -> Result<(LogicalPlan, Vec<Output>)> {
+        let alias = datafusion::common::TableReference::bare(self.unique("q"));
+        let mut exprs: Vec<Expr> = kept.into_iter().map(Expr::Column).collect();
+        let mut columns = Vec::with_capacity(outputs.len());
+        for (at, output) in outputs.into_iter().enumerate() {
+            let name = crate::context::plan_name(&output.name, &format!("{}_{at}", alias.table()));
+            let column = Expr::Column(Column::new(Some(alias.clone()), name.clone()));
+            exprs.push(output.value.expr.clone().alias_qualified(Some(alias.clone()), name));
+            columns.push(Output { value: TypedExpr { expr: column, ..output.value }, ..output });
+        }
+        let plan = datafusion::logical_expr::Projection::try_new(exprs, std::sync::Arc::new(plan))?;
+        Ok((LogicalPlan::Projection(plan), columns))
+    }
+}

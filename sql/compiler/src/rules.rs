@@ -1,0 +1,367 @@
+//! Rules. A change is compiled first, to the plan of the rows that it would write. Each action of a
+//! rule is then compiled as a statement with that plan in its FROM list, as `old` and `new`.
+//!
+//! So, as in PostgreSQL, an action runs once for all rows, and computes the plan again: a volatile
+//! value such as a serial default differs between the action and the change itself.
+
+use std::sync::Arc;
+
+use binder::schema::{CatalogView, ColumnInfo, RelationInfo, RuleAction, RuleInfo, ViewUse};
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::SqlType;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use functions::context::{ParameterTypes, SessionSettings};
+use functions::resolve;
+use functions::typed_expr::TypedExpr;
+use syntax::ast;
+use syntax::statement::Statement;
+use tree::{ItemId, Query};
+
+use crate::accesses::AccessKind;
+use crate::bound::{BoundReturning, BoundRules, BoundStatement, OutputColumn, ROW_IDENTITY};
+use crate::context::Compiler;
+use crate::context::environment::Environment;
+use crate::context::outer_references::substituted;
+use crate::context::relation::filter;
+use crate::context::scope::{Scope, ScopeTable, Source, row_scope};
+use crate::error::{CompileError, Result};
+
+/// How deep rules nest, and how many actions they add to a statement. Rules whose actions have
+/// rules multiply them.
+const DEPTH_MAX: usize = 16;
+const ACTIONS_MAX: usize = 10_000;
+
+/// A rule that is being created.
+pub struct RuleDefinition {
+    pub relation: Oid,
+    pub change: AccessKind,
+    pub uses: Vec<ViewUse>,
+}
+
+impl RuleDefinition {
+    /// Checks an action, whose relations are named by oid, and gives the text to store.
+    pub fn pinned(
+        &self,
+        action: &ast::Query,
+        view: &dyn CatalogView,
+        settings: &SessionSettings,
+    ) -> Result<String, Report> {
+        let parameters = ParameterTypes::default();
+        let compiler = Compiler { is_own: true, ..Compiler::new(view, settings, &parameters, 0) };
+        let info = compiler.relation_of(self.relation)?;
+        let types: Vec<SqlType> = info.columns.iter().map(|column| column.ty).collect();
+        let rows =
+            changed_rows(&info, self.change, compiler.given_rows("changed", &types.repeat(2))?, 0);
+        let bound =
+            compiler.in_rule((&info, self.change), &self.uses, &rows, action.clone(), |it| {
+                compiler.query_statement(it)
+            })?;
+        bound.returning().map_or(Ok(()), |list| check_returning(list, &info))?;
+        binder::pinning::pinned_query(
+            action,
+            &self.uses,
+            Some((&info, self.change)),
+            view,
+            settings,
+        )
+    }
+}
+
+/// A change that is compiled, and the rules for it.
+struct Rewriting {
+    info: Arc<RelationInfo>,
+    change: AccessKind,
+    rows: Source,
+    bound: BoundRules,
+}
+
+impl Compiler<'_> {
+    /// Whether rules apply to a change. The server's own statements ignore them.
+    pub(crate) fn has_rules(&self, relation: Oid, change: AccessKind) -> bool {
+        !self.is_own && !self.view.rules(relation, change, self.settings.is_replica).is_empty()
+    }
+
+    /// 0A000 for a change in a position where its rules cannot be applied.
+    pub(crate) fn refuse_rules(&self, statement: &BoundStatement, position: &str) -> Result<()> {
+        match change_of(statement).filter(|(relation, change)| self.has_rules(*relation, *change)) {
+            Some(_) => Err(CompileError::unsupported(format!("a rule for {position}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// A statement with its rules applied.
+    pub(crate) fn with_rules(&self, mut statement: BoundStatement) -> Result<BoundStatement> {
+        let Some((relation, change)) = change_of(&statement) else { return Ok(statement) };
+        if matches!(&statement, BoundStatement::Insert(insert) if insert.on_conflict.is_some())
+            && [AccessKind::Insert, AccessKind::Update]
+                .iter()
+                .any(|it| self.has_rules(relation, *it))
+        {
+            let message = "INSERT with ON CONFLICT clause cannot be used with table that has INSERT or UPDATE rules";
+            return Err(CompileError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        if !self.has_rules(relation, change) {
+            return Ok(statement);
+        }
+        let (info, rules) = (
+            self.relation_of(relation)?,
+            self.view.rules(relation, change, self.settings.is_replica),
+        );
+        if self.rules.borrow().iter().any(|rule| (rule.0, rule.1) == (relation, change)) {
+            let message =
+                format!("infinite recursion detected in rules for relation \"{}\"", info.name);
+            return Err(CompileError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
+        let returning = statement.returning().cloned();
+        let Some(source) = plan_of(&mut statement) else { return Ok(statement) };
+        let first = if change == AccessKind::Insert { 0 } else { ROW_IDENTITY };
+        let rows = changed_rows(&info, change, source.clone(), first);
+        let bound = BoundRules { change, steps: Vec::new(), counted: None, returned: None };
+        let mut all = Rewriting { info, change, rows, bound };
+        for rule in &rules {
+            if let Some(condition) =
+                self.add_actions(&mut all, rule, returning.as_ref())?.filter(|_| rule.is_instead)
+            {
+                *source = filter(source.clone(), condition.is_not_true())?;
+            }
+        }
+        let Rewriting { info, mut bound, .. } = all;
+        if returning.is_some() && bound.returned.is_none() && rules.iter().any(|it| it.is_instead) {
+            return Err(no_returning(&info, change));
+        }
+        if !rules.iter().any(|rule| rule.is_instead && rule.condition.is_none()) {
+            // The actions see new rows, and the rows that are about to change.
+            let at = if change == AccessKind::Insert { 0 } else { bound.steps.len() };
+            bound.steps.insert(at, statement);
+            (bound.counted, bound.returned) = (Some(at), returning.map(|_| at));
+        }
+        Ok(BoundStatement::Rules(Box::new(bound)))
+    }
+
+    /// Adds the steps of a rule, and gives its condition.
+    fn add_actions(
+        &self,
+        all: &mut Rewriting,
+        rule: &RuleInfo,
+        returning: Option<&BoundReturning>,
+    ) -> Result<Option<Expr>> {
+        let Rewriting { info, change, rows, bound } = all;
+        let mut rows = rows.clone();
+        let mut condition = None;
+        if let Some(text) = &rule.condition {
+            let query = binder::rules::tree_of(text, &rule.uses, self.view)?;
+            let compile = |query: &Query| {
+                let tree = query.as_select().and_then(|select| select.filter.as_ref());
+                let env = Environment::new(&rows.scope, None, None, "WHERE");
+                tree.map(|tree| self.condition(tree, &env, "WHERE")).transpose()
+            };
+            condition = self.in_definition(|| {
+                self.in_rule((info, *change), &rule.uses, &rows, query, compile)
+            })?;
+        }
+        if let Some(condition) = &condition {
+            rows.plan = filter(rows.plan, condition.clone())?;
+        }
+        for action in &rule.actions {
+            self.count_action()?;
+            let mut query = match action.clone() {
+                RuleAction::Statement(text) => {
+                    binder::rules::tree_of(&text, &rule.uses, self.view)?
+                }
+                RuleAction::Notify { channel, payload } => {
+                    bound.steps.push(BoundStatement::Utility(Arc::new(Statement::Notify {
+                        channel,
+                        payload,
+                    })));
+                    continue;
+                }
+            };
+            if let Some(list) =
+                query.returning_mut().filter(|_| returning.is_none() || bound.returned.is_some())
+            {
+                *list = ast::Returning::default();
+            }
+            let compile = |action: &Query| self.query_statement(action);
+            let mut step = self.in_definition(|| {
+                self.in_rule((info, *change), &rule.uses, &rows, query, compile)
+            })?;
+            if let Some(wanted) = returning.filter(|_| step.returning().is_some()) {
+                self.return_through(&mut step, wanted, info)?;
+                bound.returned = Some(bound.steps.len());
+            }
+            if rule.is_instead && kind_of(&step) == Some(*change) {
+                bound.counted = Some(bound.steps.len());
+            }
+            bound.steps.push(step);
+        }
+        Ok(condition)
+    }
+
+    fn count_action(&self) -> Result<()> {
+        self.rule_actions.set(self.rule_actions.get() + 1);
+        if self.rules.borrow().len() >= DEPTH_MAX || self.rule_actions.get() > ACTIONS_MAX {
+            return Err(CompileError::new(
+                SqlState::STATEMENT_TOO_COMPLEX,
+                "too many rules apply to the statement",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Binds and compiles a part of a rule, with the privileges of the relation's owner.
+    fn in_rule<T>(
+        &self,
+        (info, change): (&Arc<RelationInfo>, AccessKind),
+        uses: &[ViewUse],
+        rows: &Source,
+        part: ast::Query,
+        compile: impl FnOnce(&Query) -> Result<T>,
+    ) -> Result<T> {
+        let query = self.binder().in_definition(uses).rule_action(part, info, change)?;
+        self.rules.borrow_mut().push((info.oid, change, rows.clone()));
+        self.owners.borrow_mut().push(info.oid);
+        let done = compile(&query);
+        self.owners.borrow_mut().pop();
+        self.rules.borrow_mut().pop();
+        done
+    }
+
+    /// An action's RETURNING list is the relation's row. Replaces it with the change's own list
+    /// over that row.
+    fn return_through(
+        &self,
+        step: &mut BoundStatement,
+        wanted: &BoundReturning,
+        info: &RelationInfo,
+    ) -> Result<()> {
+        if let BoundStatement::Rules(rules) = step
+            && let Some(at) = rules.returned
+        {
+            return self.return_through(&mut rules.steps[at], wanted, info);
+        }
+        if wanted.has_versions || !wanted.from_types.is_empty() {
+            return Err(CompileError::unsupported(
+                "RETURNING of more than the new row through a rule",
+            ));
+        }
+        let Some(((target, _), list)) = change_of(step).zip(step.returning_mut()) else {
+            return Ok(());
+        };
+        check_returning(list, info)?;
+        let target = self.relation_of(target)?;
+        let cast = |((value, given), column): ((&Expr, &OutputColumn), &ColumnInfo)| {
+            resolve::assignment_cast(
+                &self.cx(),
+                TypedExpr::new(value.clone(), given.ty),
+                column.ty,
+                &column.name,
+            )
+        };
+        let row = list
+            .expressions
+            .iter()
+            .zip(&list.columns)
+            .zip(&info.columns)
+            .map(cast)
+            .collect::<std::result::Result<Vec<_>, _>>()?;
+        let beneath: Vec<TypedExpr> =
+            row_scope("t", "", &target).columns().map(|it| it.value.clone()).collect();
+        let values = wanted.expressions.iter().zip(&wanted.columns).map(|(value, column)| {
+            Ok(TypedExpr::new(substituted(value.clone(), "t", &row, &beneath)?, column.ty))
+        });
+        let values = values.collect::<Result<Vec<_>>>()?;
+        list.columns.clone_from(&wanted.columns);
+        let own: Vec<SqlType> = target.columns.iter().map(|column| column.ty).collect();
+        self.set_returned(list, values, &own)
+    }
+}
+
+/// The relation that an INSERT, an UPDATE or a DELETE writes, and which of them it is.
+fn change_of(statement: &BoundStatement) -> Option<(Oid, AccessKind)> {
+    match statement {
+        BoundStatement::Insert(insert) => Some((insert.target, AccessKind::Insert)),
+        BoundStatement::Update(update) => Some((update.target, AccessKind::Update)),
+        BoundStatement::Delete(delete) => Some((delete.target, AccessKind::Delete)),
+        _ => None,
+    }
+}
+
+fn kind_of(step: &BoundStatement) -> Option<AccessKind> {
+    match step {
+        BoundStatement::Rules(rules) => Some(rules.change),
+        BoundStatement::Parts(parts) => kind_of(&parts.main),
+        other => change_of(other).map(|(_, change)| change),
+    }
+}
+
+/// The plan of a change, which from now on is the only source of its rows.
+fn plan_of(statement: &mut BoundStatement) -> Option<&mut LogicalPlan> {
+    match statement {
+        BoundStatement::Insert(insert) => {
+            insert.first_row = None;
+            Some(&mut insert.source)
+        }
+        BoundStatement::Update(update) => Some(&mut update.source),
+        BoundStatement::Delete(delete) => Some(&mut delete.source),
+        _ => None,
+    }
+}
+
+fn no_returning(info: &RelationInfo, change: AccessKind) -> CompileError {
+    let command = change.keyword();
+    Report::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        format!("cannot perform {command} RETURNING on relation \"{}\"", info.name),
+    )
+    .with_hint(format!(
+        "You need an unconditional ON {command} DO INSTEAD rule with a RETURNING clause."
+    ))
+    .into()
+}
+
+/// 42P17 unless the RETURNING list of an action has the columns of the rule's relation.
+fn check_returning(list: &BoundReturning, info: &RelationInfo) -> Result<()> {
+    let other_type = list
+        .columns
+        .iter()
+        .zip(&info.columns)
+        .zip(1..)
+        .find(|((given, own), _)| given.ty.oid() != own.ty.oid());
+    let message = match other_type {
+        Some(((_, own), number)) => format!(
+            "RETURNING list's entry {number} has different type from column \"{}\"",
+            own.name
+        ),
+        None if list.columns.len() > info.columns.len() => {
+            "RETURNING list has too many entries".to_owned()
+        }
+        None if list.columns.len() < info.columns.len() => {
+            "RETURNING list has too few entries".to_owned()
+        }
+        None => return Ok(()),
+    };
+    Err(CompileError::new(SqlState::INVALID_OBJECT_DEFINITION, message))
+}
+
+/// `old` and `new`, as far as a change has them, over a plan's columns from `first` on.
+fn changed_rows(
+    info: &RelationInfo,
+    change: AccessKind,
+    plan: LogicalPlan,
+    first: usize,
+) -> Source {
+    let mut fields = plan.schema().columns().into_iter().skip(first);
+    let row = |(id, name): &(ItemId, &str)| {
+        let mut table = row_scope("t", name, info).tables.remove(0);
+        for (column, field) in table.columns.iter_mut().zip(&mut fields) {
+            (column.value.expr, column.origin) = (Expr::Column(field), None);
+        }
+        ScopeTable { id: *id, system: Vec::new(), ..table }
+    };
+    Source {
+        scope: Scope { tables: binder::rules::rows_of(change).iter().map(row).collect() },
+        plan,
+    }
+}

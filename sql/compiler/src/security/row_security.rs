@@ -1,0 +1,420 @@
+//! Row security: the policies of a table become conditions on the rows that are read, and on those
+//! that are written.
+//!
+//! A new row is checked where its values become final: in the statement's plan, or by the executor
+//! if the table has BEFORE row triggers.
+
+use std::sync::Arc;
+
+use binder::schema::{RelationInfo, RelationKind, RowPolicy, RowSecurity, ViewInfo};
+use common::datum::Datum;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::Scalar;
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use functions::effects::{has_part, subquery_of};
+use functions::resolve;
+use functions::typed_expr::TypedExpr;
+
+use crate::bound::{ConflictAction, OnConflict};
+use crate::context::Compiler;
+use crate::context::environment::Environment;
+use crate::context::relation::{Output, filter};
+use crate::context::scope::{ScopeColumn, ScopeTable, attnums, row_scope};
+use crate::dml::merge::case;
+use crate::error::{CompileError, Result};
+use crate::view::updatable::ViewTarget;
+
+/// What a condition is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// To leave rows out.
+    Filter,
+    /// To refuse rows, which are called so; `true`: by the condition on rows that are there.
+    Check(&'static str, bool),
+}
+
+impl Compiler<'_> {
+    /// The policies that count for a table now.
+    fn row_security(&self, info: &RelationInfo) -> Result<Option<Arc<RowSecurity>>> {
+        if info.kind != RelationKind::Table {
+            return Ok(None);
+        }
+        let through = self.owners.borrow().last().copied();
+        Ok(self.view.row_security(info.oid, through, &self.settings)?)
+    }
+
+    /// Whether policies count for a table.
+    pub(crate) fn is_secured(&self, info: &RelationInfo) -> Result<bool> {
+        Ok(self.row_security(info)?.is_some())
+    }
+
+    /// Does something with a table that is changed through a view: the view's owner does it.
+    pub(crate) fn beneath<T>(
+        &self,
+        view: Option<&ViewTarget>,
+        run: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        let Some((view, _)) = view.and_then(|view| view.chain.first()) else { return run() };
+        self.owners.borrow_mut().push(*view);
+        let done = run();
+        self.owners.borrow_mut().pop();
+        done
+    }
+
+    /// The rows of an INSERT, which must fulfil the policies; `None` where there are none.
+    pub(crate) fn checked_insert(
+        &self,
+        source: &LogicalPlan,
+        info: &RelationInfo,
+        reads: bool,
+    ) -> Result<Option<LogicalPlan>> {
+        let columns = source.schema().columns().into_iter().map(Expr::Column);
+        let mut values: Vec<TypedExpr> = columns
+            .zip(&info.columns)
+            .map(|(value, column)| TypedExpr::new(value, column.ty))
+            .collect();
+        if !self.demand_of_new(info, &mut values, 'a', reads)? {
+            return Ok(None);
+        }
+        let outputs = values.into_iter().zip(&info.columns);
+        let outputs = outputs
+            .map(|(value, column)| Output { name: column.name.clone(), value, origin: None })
+            .collect();
+        Ok(Some(self.project(source.clone(), outputs)?.plan))
+    }
+
+    /// ON CONFLICT DO UPDATE, with what the policies say of the row that is there and of what
+    /// becomes of it.
+    pub(crate) fn checked_conflict(
+        &self,
+        conflict: OnConflict,
+        info: &RelationInfo,
+    ) -> Result<OnConflict> {
+        let ConflictAction::Update { assignments, filter: given, .. } = &conflict.action else {
+            return Ok(conflict);
+        };
+        if !self.is_secured(info)? {
+            return Ok(conflict);
+        }
+        let scope = row_scope("t", &info.name, info);
+        let old: Vec<TypedExpr> = scope
+            .tables
+            .iter()
+            .flat_map(|table| &table.columns)
+            .map(|column| column.value.clone())
+            .collect();
+        let mut new = old.clone();
+        for (at, value) in assignments {
+            new[*at].expr = value.clone();
+        }
+        let mut demands = self.demands(info, &old, 'w', Purpose::Check("new", true))?;
+        let visible = self.demands(info, &old, 'r', Purpose::Check("new", true))?;
+        // Whether WHERE holds for a hidden row would tell of its values, however it is computed.
+        let reads_old = |part: &Expr| {
+            subquery_of(part).is_some()
+                || part.try_as_col().is_some_and(|column| {
+                    column.relation.as_ref().is_none_or(|row| row.table() != "excluded")
+                })
+        };
+        let guard = match given {
+            Some(given) if !has_part(given, reads_old) => {
+                demands.extend(visible);
+                lit(true)
+            }
+            _ => demanded(lit(true), visible),
+        };
+        demands.extend(self.demands_in_plan(info, &new, 'w')?);
+        demands.extend(self.demands_in_plan(info, &new, 'r')?);
+        let filter = Some(demanded(given.clone().unwrap_or_else(|| lit(true)), demands));
+        Ok(OnConflict {
+            action: self.conflict_update(info, assignments.clone(), Some(guard), filter)?,
+            ..conflict
+        })
+    }
+
+    /// The condition of a clause of MERGE, with what the policies say of the row that it changes
+    /// (`old`) and of the row that it makes, for each of the commands.
+    pub(crate) fn checked_clause(
+        &self,
+        info: &RelationInfo,
+        condition: Expr,
+        old: Option<(&[TypedExpr], char)>,
+        new: Option<(&[Expr], &[char])>,
+    ) -> Result<Expr> {
+        if !self.is_secured(info)? {
+            return Ok(condition);
+        }
+        let mut demands = Vec::new();
+        if let Some((old, command)) = old {
+            demands.extend(self.demands(info, old, command, Purpose::Check("target", true))?);
+        }
+        if let Some((new, commands)) = new {
+            let new: Vec<TypedExpr> = new
+                .iter()
+                .zip(&info.columns)
+                .map(|(v, column)| TypedExpr::new(v.clone(), column.ty))
+                .collect();
+            for command in commands {
+                demands.extend(self.demands_in_plan(info, &new, *command)?);
+            }
+        }
+        Ok(demanded(condition, demands))
+    }
+
+    /// The rows of a scan that commands may see.
+    pub(crate) fn secured(
+        &self,
+        plan: LogicalPlan,
+        table: &ScopeTable,
+        info: &RelationInfo,
+        commands: &[char],
+    ) -> Result<LogicalPlan> {
+        let Some(security) = self.row_security(info)? else { return Ok(plan) };
+        let mut plan = plan;
+        for command in commands {
+            for (_, condition) in
+                self.conditions(&security, table, info, *command, Purpose::Filter)?
+            {
+                plan = filter(plan, condition)?;
+            }
+        }
+        self.security_barrier(plan)
+    }
+
+    /// Makes the first of the values of new rows demand what the policies say of these, so that
+    /// nothing but what is written is looked at; `reads`: they must be seen too. Whether there are
+    /// policies.
+    pub(crate) fn demand_of_new(
+        &self,
+        info: &RelationInfo,
+        values: &mut [TypedExpr],
+        command: char,
+        reads: bool,
+    ) -> Result<bool> {
+        if !self.is_secured(info)? {
+            return Ok(false);
+        }
+        let mut demands = self.demands_in_plan(info, values, command)?;
+        if reads {
+            demands.extend(self.demands_in_plan(info, values, 'r')?);
+        }
+        let Some(first) = values.first_mut() else {
+            return Err(CompileError::unsupported("row-level security of a table without columns"));
+        };
+        let null = resolve::literal(&Datum::Null, first.ty).expr;
+        let holds = demanded(lit(true), demands);
+        first.expr = case(std::iter::once((holds, first.expr.clone())), null);
+        Ok(true)
+    }
+
+    /// What the policies demand of a new row `t.<i>` that BEFORE triggers may have changed; `None`
+    /// where the plan checks it.
+    pub(crate) fn demand_after_triggers(
+        &self,
+        info: &RelationInfo,
+        command: char,
+        reads: bool,
+    ) -> Result<Option<Expr>> {
+        if !self.row_security(info)?.is_some_and(|security| security.has_before_triggers) {
+            return Ok(None);
+        }
+        let scope = row_scope("t", &info.name, info);
+        let row: Vec<TypedExpr> =
+            scope.tables[0].columns.iter().map(|column| column.value.clone()).collect();
+        let (mut demands, purpose) = (Vec::new(), Purpose::Check("new", false));
+        for command in std::iter::once(command).chain(reads.then_some('r')) {
+            demands.extend(self.demands(info, &row, command, purpose)?);
+        }
+        Ok(Some(demanded(lit(true), demands)))
+    }
+
+    /// What the plan must demand of a new row.
+    fn demands_in_plan(
+        &self,
+        info: &RelationInfo,
+        values: &[TypedExpr],
+        command: char,
+    ) -> Result<Vec<Expr>> {
+        if self.row_security(info)?.is_some_and(|security| security.has_before_triggers) {
+            return Ok(Vec::new());
+        }
+        self.demands(info, values, command, Purpose::Check("new", false))
+    }
+
+    /// What the policies demand of a row, each of which fails unless it holds.
+    fn demands(
+        &self,
+        info: &RelationInfo,
+        values: &[TypedExpr],
+        command: char,
+        purpose: Purpose,
+    ) -> Result<Vec<Expr>> {
+        let Some(security) = self.row_security(info)? else { return Ok(Vec::new()) };
+        let mut table = table_of(info, values);
+        if matches!(purpose, Purpose::Check(_, false)) {
+            self.generate(info, &mut table)?;
+        }
+        // Of rows to be seen nothing but USING counts.
+        let checks = self.conditions(&security, &table, info, command, purpose)?;
+        let (row, by) = match purpose {
+            Purpose::Check(row, true) => (row, " (USING expression)"),
+            Purpose::Check(row, false) => (row, ""),
+            Purpose::Filter => ("new", ""),
+        };
+        let demand = |(policy, condition): (Option<String>, Expr)| {
+            let policy = policy.map(|name| format!(" \"{name}\"")).unwrap_or_default();
+            let message = format!(
+                "{row} row violates row-level security policy{policy}{by} for table \"{}\"",
+                info.name
+            );
+            functions::required_row(
+                condition,
+                resolve::literal(&Datum::Text(message), Scalar::Text.into()).expr,
+            )
+        };
+        Ok(checks.into_iter().map(demand).collect())
+    }
+
+    /// Gives the columns of a new row that are generated the values that they will have.
+    fn generate(&self, info: &RelationInfo, table: &mut ScopeTable) -> Result<()> {
+        let given = table.clone();
+        for (column, of) in table.columns.iter_mut().zip(&info.columns) {
+            let Some(text) = &of.generation else { continue };
+            let value =
+                self.stored(text, given.clone(), Some(of.ty), "column generation expressions")?;
+            column.value = resolve::assignment_cast(&self.cx(), value, of.ty, &of.name)?;
+        }
+        Ok(())
+    }
+
+    /// What must hold for a command, each with the name of the policy that alone demands it.
+    fn conditions(
+        &self,
+        security: &RowSecurity,
+        table: &ScopeTable,
+        info: &RelationInfo,
+        command: char,
+        purpose: Purpose,
+    ) -> Result<Vec<(Option<String>, Expr)>> {
+        if self.securing.borrow().contains(&info.oid) {
+            let message =
+                format!("infinite recursion detected in policy for relation \"{}\"", info.name);
+            return Err(CompileError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
+        self.securing.borrow_mut().push(info.oid);
+        let found = self.conditions_of(security, table, info, command, purpose);
+        self.securing.borrow_mut().pop();
+        found
+    }
+
+    fn conditions_of(
+        &self,
+        security: &RowSecurity,
+        table: &ScopeTable,
+        info: &RelationInfo,
+        command: char,
+        purpose: Purpose,
+    ) -> Result<Vec<(Option<String>, Expr)>> {
+        let said = |policy: &RowPolicy| match purpose {
+            // Of rows that are to be seen USING alone speaks.
+            Purpose::Check(_, false) if command != 'r' => {
+                policy.check.clone().or_else(|| policy.using.clone())
+            }
+            _ => policy.using.clone(),
+        };
+        let of_command = security
+            .policies
+            .iter()
+            .filter(|policy| policy.command == command || policy.command == '*');
+        let (mut any, mut all) = (None::<Expr>, Vec::new());
+        for policy in of_command {
+            let Some(text) = said(policy) else { continue };
+            let condition = self.policy_condition(&text, table, info, purpose)?;
+            if policy.is_permissive {
+                any = Some(match any {
+                    Some(before) => before.or(condition),
+                    None => condition,
+                });
+            } else {
+                all.push((Some(policy.name.clone()), condition));
+            }
+        }
+        // Without a permissive one nothing is allowed.
+        all.insert(0, (None, any.unwrap_or_else(|| lit(false))));
+        Ok(all)
+    }
+
+    fn policy_condition(
+        &self,
+        text: &Arc<ViewInfo>,
+        table: &ScopeTable,
+        info: &RelationInfo,
+        purpose: Purpose,
+    ) -> Result<Expr> {
+        let wrong = || CompileError::unsupported("a policy of this form");
+        let query = self.in_definition(|| self.binder().view(text))?;
+        let select = query.as_select().ok_or_else(wrong)?;
+        let condition = select.filter.as_ref().ok_or_else(wrong)?;
+        let item = &select.from.first().ok_or_else(wrong)?.first.item;
+        let through = self.owners.borrow().last().copied();
+        let before = self.reads_of(info.oid, through);
+        let scope = table.clone().called(item).into();
+        let env = Environment::new(&scope, None, None, "policy expressions");
+        let env = if purpose == Purpose::Filter { env.filtering() } else { env };
+        let bound = self.in_definition(|| self.condition(condition, &env, "POLICY"));
+        // What a policy reads of its own table is no business of the user's privileges.
+        self.set_reads_of(info.oid, through, before);
+        bound
+    }
+
+    fn reads_of(&self, relation: Oid, through: Option<Oid>) -> Option<crate::accesses::Access> {
+        let accesses = self.accesses.borrow();
+        accesses.relations.iter().find(|known| is_read(known, relation, through)).cloned()
+    }
+
+    fn set_reads_of(
+        &self,
+        relation: Oid,
+        through: Option<Oid>,
+        reads: Option<crate::accesses::Access>,
+    ) {
+        let mut accesses = self.accesses.borrow_mut();
+        let at = accesses.relations.iter().position(|known| is_read(known, relation, through));
+        match (at, reads) {
+            (Some(at), Some(reads)) => accesses.relations[at] = reads,
+            (Some(at), None) => {
+                accesses.relations.remove(at);
+            }
+            (None, _) => {}
+        }
+    }
+}
+
+/// A row of these values, under the table's name.
+fn table_of(info: &RelationInfo, values: &[TypedExpr]) -> ScopeTable {
+    let columns = info.columns.iter().zip(values).map(|(column, value)| ScopeColumn {
+        name: column.name.clone(),
+        arrow: column.ty.arrow(),
+        value: value.clone(),
+        origin: None,
+    });
+    ScopeTable {
+        attnums: attnums(info),
+        name: info.name.clone(),
+        columns: columns.collect(),
+        ..ScopeTable::default()
+    }
+}
+
+/// A condition that looks at the demands where it holds, one after the other.
+fn demanded(condition: Expr, demands: Vec<Expr>) -> Expr {
+    demands
+        .into_iter()
+        .fold(condition, |holds, demand| case(std::iter::once((holds, demand)), lit(false)))
+}
+
+fn is_read(access: &crate::accesses::Access, relation: Oid, through: Option<Oid>) -> bool {
+    (access.relation, access.through, access.kind)
+        == (relation, through, crate::accesses::AccessKind::Select)
+}

@@ -1,0 +1,137 @@
+//! Views. In FROM, the view's query is compiled in place of its name. [`updatable`] handles views
+//! as targets of DML.
+
+pub(crate) mod updatable;
+
+use std::sync::Arc;
+
+use binder::schema::{CatalogView, RelationInfo, ViewInfo};
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use datafusion::logical_expr::LogicalPlan;
+use functions::context::{ParameterTypes, SessionSettings};
+use tree::Query;
+
+use crate::context::Compiler;
+use crate::context::relation::Output;
+use crate::context::scope::{ScopeColumn, ScopeTable};
+use crate::error::{CompileError, Result};
+
+/// How deep views may stand in views.
+const NESTING_MAX: usize = 64;
+
+impl Compiler<'_> {
+    /// Does something with the query of a view, with the privileges of its owner.
+    pub(crate) fn in_view<T>(
+        &self,
+        info: &RelationInfo,
+        view: &ViewInfo,
+        compile: impl FnOnce(&Query) -> Result<T>,
+    ) -> Result<T> {
+        if self.owners.borrow().len() >= NESTING_MAX {
+            return Err(CompileError::new(
+                SqlState::STATEMENT_TOO_COMPLEX,
+                "stack depth limit exceeded",
+            ));
+        }
+        self.owners.borrow_mut().push(info.oid);
+        let done = self.in_definition(|| compile(&self.binder().view(view)?));
+        self.owners.borrow_mut().pop();
+        done
+    }
+
+    /// The view's rows, and the names of its columns.
+    pub(crate) fn view(
+        &self,
+        info: &RelationInfo,
+        view: &Arc<ViewInfo>,
+    ) -> Result<(LogicalPlan, ScopeTable)> {
+        let relation = self.in_view(info, view, |query| self.query(query, None, None))?;
+        let named = relation.columns.iter().zip(&info.columns);
+        let outputs =
+            named.map(|(column, shown)| Output { name: shown.name.clone(), ..column.clone() });
+        let relation = self.project(relation.plan, outputs.collect())?;
+        let mut columns = Vec::with_capacity(relation.columns.len());
+        for (column, shown) in relation.columns.iter().zip(&info.columns) {
+            columns.push(ScopeColumn {
+                name: shown.name.clone(),
+                value: column.value.clone(),
+                arrow: crate::context::relation::arrow_type(&column.value, &relation.plan)?,
+                origin: Some((info.oid, shown.attnum)),
+            });
+        }
+
+        let table = ScopeTable {
+            attnums: info.columns.iter().map(|column| column.attnum).collect(),
+            name: info.name.clone(),
+            columns,
+
+            ..ScopeTable::default()
+        };
+        let plan =
+            if view.is_barrier { self.security_barrier(relation.plan)? } else { relation.plan };
+        Ok((plan, table))
+    }
+}
+
+/// The columns of a view's query.
+fn columns_of(
+    view: &ViewInfo,
+    catalog: &dyn CatalogView,
+    settings: &SessionSettings,
+) -> Result<Vec<Output>> {
+    let (reader, parameters) = (settings.for_definition(), ParameterTypes::default());
+    let compiler = Compiler::new(catalog, &reader, &parameters, view.query.len());
+    Ok(compiler.query(&compiler.binder().view(view)?, None, None)?.columns)
+}
+
+/// For each column of a view, the relation and column that it shows unchanged, if any.
+pub fn column_origins(
+    view: &ViewInfo,
+    catalog: &dyn CatalogView,
+    settings: &SessionSettings,
+) -> Vec<Option<(Oid, i16)>> {
+    columns_of(view, catalog, settings).into_iter().flatten().map(|column| column.origin).collect()
+}
+
+/// Whether a view could not be created while a table has no primary key: with `GROUP BY id` it may
+/// select the other columns only because `id` is the key.
+pub fn needs_primary_key(
+    view: &ViewInfo,
+    table: Oid,
+    catalog: &dyn CatalogView,
+    settings: &SessionSettings,
+) -> bool {
+    view.query.contains("GROUP BY")
+        && columns_of(view, &WithoutKey { catalog, table }, settings)
+            .is_err_and(|error| Report::from(error).sqlstate == SqlState::GROUPING_ERROR)
+}
+
+struct WithoutKey<'a> {
+    catalog: &'a dyn CatalogView,
+    table: Oid,
+}
+
+impl CatalogView for WithoutKey<'_> {
+    fn relation(&self, schema: &str, name: &str) -> Option<Arc<RelationInfo>> {
+        let found = self.catalog.relation(schema, name)?;
+        Some(if found.oid == self.table {
+            Arc::new(RelationInfo { unique_keys: Vec::new(), ..RelationInfo::clone(&found) })
+        } else {
+            found
+        })
+    }
+
+    fn schema_exists(&self, schema: &str) -> bool {
+        self.catalog.schema_exists(schema)
+    }
+
+    fn relation_by_oid(&self, oid: Oid) -> Option<(String, String)> {
+        self.catalog.relation_by_oid(oid)
+    }
+
+    fn relation_oid(&self, schema: &str, name: &str) -> Option<Oid> {
+        self.catalog.relation_oid(schema, name)
+    }
+}
