@@ -393,14 +393,6 @@ impl UserTypes {
         Some((found, found.array_oid == oid))
     }
 
-    /// The labels of a name, of all enums.
-    pub fn labels_named(&self, name: &str) -> impl Iterator<Item = Oid> {
-        let enums = self.types.values().filter_map(|ty| {
-            if let UserTypeKind::Enum(ty) = &ty.kind { Some(ty.definition()) } else { None }
-        });
-        enums.filter_map(move |definition| definition.label_named(name)).map(|label| label.oid)
-    }
-
     /// The schema and the name of a type.
     pub fn name_of(&self, oid: Oid) -> Option<(&str, &str)> {
         self.types.name_of(oid).or_else(|| {

@@ -5,7 +5,7 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | [`resolve`] | what the binder calls: overload resolution, coercion, the registry of all definitions |
+//! | [`resolve`] | what the binder and the compiler call: overload resolution, coercion, the registry of all definitions |
 //! | `library`, `operators`, `casts`, `aggregates`, `windows` | the built-in definitions |
 //! | [`domains`] | the checks of casts to domains |
 //! | [`answers`] | results of user-defined functions for checks, generated columns and index entries |

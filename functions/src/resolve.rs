@@ -1,5 +1,5 @@
-//! What the binder calls: resolves operators, functions, casts and aggregates by name, with
-//! PostgreSQL's types and errors. This file re-exports the binder's whole interface.
+//! What the binder and the compiler call: resolves operators, functions, casts and aggregates by
+//! name, with PostgreSQL's types and errors. This file re-exports their whole interface.
 //!
 //! | module | contents |
 //! | --- | --- |

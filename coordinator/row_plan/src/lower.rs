@@ -57,7 +57,7 @@ enum WorkTable {
 struct Scope {
     schema: DFSchemaRef,
     values: Vec<Expr>,
-    /// The scalar subqueries so far. The binder repeats one for each column that it assigns.
+    /// The scalar subqueries so far. The compiler repeats one for each column that it assigns.
     subqueries: Vec<(Arc<LogicalPlan>, Expr)>,
 }
 

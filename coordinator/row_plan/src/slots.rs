@@ -93,7 +93,7 @@ pub(crate) fn parameter_of(expr: &Expr) -> Option<usize> {
     placeholder.id.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)
 }
 
-/// The error for a shape of plan that the binder does not produce.
+/// The error for a shape of plan that the compiler does not produce.
 pub(crate) fn not_covered<T>(what: &str) -> Result<T> {
     Err(DataFusionError::NotImplemented(what.to_owned()))
 }

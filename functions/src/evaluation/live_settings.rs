@@ -1,7 +1,7 @@
 //! Calls that see the settings which their own statement has changed.
 //!
 //! A stable function is usually computed once, before the statement's first row, or at a worker.
-//! Where `set_config` or a user-defined function may run before it, the binder makes the call
+//! Where `set_config` or a user-defined function may run before it, the compiler makes the call
 //! *live*: volatile, computed at the coordinator, with the settings of that moment.
 
 use datafusion::common::tree_node::{Transformed, TreeNode};

@@ -36,7 +36,7 @@ use crate::optimizer::sort_order::{KeepWrittenSorts, SortWhereOrderIsLost};
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
-/// The analyzer. It needs no type coercion, because the binder has cast everything.
+/// The analyzer. It needs no type coercion, because the compiler has cast everything.
 pub(crate) fn analyzer() -> Analyzer {
     Analyzer::with_rules(vec![Arc::new(ResolveGroupingFunction)])
 }

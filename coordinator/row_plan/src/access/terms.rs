@@ -1,6 +1,6 @@
 //! From conditions to tests of one *subject*: a column, or an expression that an index computes.
 //!
-//! The binder compares values in one type, and through keys where Arrow's order is not SQL's. A
+//! The compiler compares values in one type, and through keys where Arrow's order is not SQL's. A
 //! subject is found within such wrappers as keep its order; the other side stays in the form in
 //! which it is compared, and is fitted to the subject's type when it has a value
 //! ([`super::values`]).

@@ -98,7 +98,7 @@ impl Lowering<'_> {
             };
             let calls: Vec<Expr> = aggregate.aggr_expr.iter().zip(calls).map(call).collect();
             let mut branch = self.grouped(rows.relation.clone(), &own, &calls)?;
-            // After the keys comes DataFusion's number of the set, which the binder does not use.
+            // After the keys comes DataFusion's number of the set, which the compiler does not use.
             for at in (0..=keys.len()).filter(|at| !is_in_set(*at)) {
                 branch.outputs.insert(
                     at,

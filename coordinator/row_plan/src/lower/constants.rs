@@ -58,7 +58,7 @@ impl Lowering<'_> {
     }
 
     fn simplified_case(&self, mut case: Case) -> Result<Expr> {
-        // The binder protects volatile operands, and takes STABLE functions for such.
+        // The compiler protects volatile operands, and takes STABLE functions for such.
         for (when, then) in &mut case.when_then_expr {
             if let Some(value) =
                 held_value(when).filter(|value| !self.symbols.is_volatile(value)).cloned()

@@ -138,7 +138,7 @@ impl Lowering<'_> {
         self.slot_for(Query { relation: relation.first(1), outputs: Vec::new() }, DataType::Boolean)
     }
 
-    /// The binder leaves IN a subquery only where NULL counts as FALSE.
+    /// The compiler leaves IN a subquery only where NULL counts as FALSE.
     fn in_subquery(
         &mut self,
         InSubquery { expr: value, subquery, negated }: InSubquery,

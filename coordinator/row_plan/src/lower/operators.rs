@@ -90,7 +90,7 @@ impl Lowering<'_> {
                 .slots
                 .add(field.data_type().clone(), SlotName::Plain(format!("{name}()")));
             match &mut relation {
-                // The binder gives the calls of one operator the same window.
+                // The compiler gives the calls of one operator the same window.
                 Relation::Window { calls, .. } if outputs.len() > width => {
                     calls.push((slot, *call))
                 }

@@ -73,7 +73,7 @@ impl Compiler<'_> {
         Some(if has_variants { converted(node, form) } else { (node, form) })
     }
 
-    /// One of Arrow's casts, which the binder uses only to widen numbers.
+    /// One of Arrow's casts, which the compiler uses only to widen numbers.
     fn cast(self, operand: &Expr, to: &DataType) -> Option<(Node, Form)> {
         use DataType::{Decimal128, Decimal256, Float32, Float64, Int16, Int32, Int64};
         let (node, from) = self.node(operand, None)?;

@@ -1,5 +1,5 @@
-//! What the SQL/JSON syntax computes with. The binder turns its clauses into the arguments of these
-//! functions, whose names have a space so that they take no name from a user.
+//! What the SQL/JSON syntax computes with. The compiler turns its clauses into the arguments of
+//! these functions, whose names have a space so that they take no name from a user.
 
 use common::datum::Datum;
 use common::error::SqlError;

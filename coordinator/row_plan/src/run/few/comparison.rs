@@ -150,7 +150,7 @@ fn is_comparable(arrow: &DataType) -> bool {
         || *arrow == SqlType::from(Scalar::Text).arrow()
 }
 
-/// The binder casts an integer only to a wider one.
+/// The compiler casts an integer only to a wider one.
 fn without_widening(column: &Expr) -> &Expr {
     match column {
         Expr::Cast(cast) if cast.field.data_type().is_signed_integer() => &cast.expr,
