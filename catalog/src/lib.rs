@@ -24,6 +24,7 @@ pub mod client;
 pub mod dependencies;
 pub mod error;
 pub mod format_12;
+pub mod format_14;
 pub mod objects;
 pub mod oracle;
 pub mod partition_value;

@@ -28,9 +28,9 @@ id! {
     Oid(u32)
 }
 impl Oid {
-    /// How the texts of definitions name an object: an identifier that no user can write. Relations
-    /// are named by it alone; before a function, a type or an operator it replaces a
-    /// schema, and the name after it is the one that was written.
+    /// How built-in statements and definitions that are texts name an object: an identifier that no
+    /// user can write. Relations are named by it alone; before a function, a type or an operator it
+    /// replaces a schema, and the name after it is the one that was written.
     pub fn reference(self) -> String {
         format!("{REFERENCE}{self}")
     }

@@ -16,7 +16,6 @@ pub mod composites;
 pub mod datum;
 pub mod enums;
 pub mod error;
-pub mod fail_point;
 pub mod floats;
 pub mod ids;
 pub mod interned;
@@ -27,9 +26,12 @@ pub mod ranges;
 pub mod row;
 pub mod simulation;
 
+pub mod definitions;
 pub mod sqlstate;
 pub mod tasks;
 pub mod type_aliases;
 pub mod types;
 pub mod user_types;
 pub mod version;
+
+pub use tasks::fail_point;

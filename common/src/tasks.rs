@@ -3,6 +3,7 @@
 //! [`interrupt`] ends the long computations of a task, a [`Flag`] ends its waits, `lanes` runs the
 //! tasks of clients, and `pacing` makes the most of a CPU quota.
 
+pub mod fail_point;
 mod flag;
 pub mod interrupt;
 mod lanes;

@@ -16,6 +16,7 @@ use self::extensions::{Extension, Extensions};
 use self::text_search::SearchObject;
 use crate::collations::Collation;
 use crate::composites::{RowType, relation_of_row_type};
+use crate::definitions::Stored;
 use crate::enums::EnumType;
 use crate::ids::Oid;
 use crate::ranges::{RangeKind, RangeType};
@@ -27,8 +28,7 @@ use crate::types::{Scalar, SqlType};
 pub struct DomainCheck {
     pub oid: Oid,
     pub name: String,
-    /// SQL text of the condition.
-    pub expression: String,
+    pub expression: Stored,
 }
 
 /// A type of CREATE DOMAIN: values are its base type's, and fulfil conditions.
@@ -37,8 +37,7 @@ pub struct Domain {
     pub base: SqlType,
     /// The domain that this one is made over, if it is no plain type.
     pub over: Option<Oid>,
-    /// SQL text of the default.
-    pub default: Option<String>,
+    pub default: Option<Stored>,
     pub not_null: bool,
     pub checks: Vec<DomainCheck>,
     /// What marks types as this one.
@@ -327,6 +326,11 @@ impl UserTypes {
         self.collations.named(schema, name).copied()
     }
 
+    /// The same by oid.
+    pub fn collation_by_oid(&self, oid: Oid) -> Option<Collation> {
+        self.collations.get(oid).copied()
+    }
+
     /// All of these.
     pub fn collations(&self) -> impl Iterator<Item = Collation> {
         self.collations.values().copied()
@@ -338,6 +342,11 @@ impl UserTypes {
         self.types
             .named(schema, name)
             .or_else(|| self.relations.named(schema, name).map(|ty| &**ty))
+    }
+
+    /// The types of CREATE TYPE and CREATE DOMAIN.
+    pub fn created(&self) -> impl Iterator<Item = &Arc<UserType>> {
+        self.types.values()
     }
 
     /// The row types of all relations.

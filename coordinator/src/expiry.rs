@@ -182,15 +182,16 @@ impl Pass {
             !key.is_empty() && key.iter().all(|column| !column.ty.is_array && !column.hidden);
         let key = if has_key { key.iter().map(|it| &*it.name).collect() } else { vec!["ctid"] };
         let key: Vec<Expr> = key.into_iter().map(|name| Expr::column([name])).collect();
-        let expiry = parse_expression(table.expiry().unwrap_or("NULL"))?;
-        let expired = expiry.clone().binary("<=", Expr::call("now", []));
+        let written = parse_expression(table.expiry().unwrap_or("NULL"))?;
+        let expiry = table.hints.expiry.as_ref().map_or_else(|| written.clone(), Expr::stored);
+        let expired = expiry.binary("<=", Expr::call("now", []));
         let keys = |condition: Expr| {
             let source = Source::from(name.clone());
             Query::from(Select::of(key.clone()).reading(source).filtered(condition))
         };
         let find = |condition| bind(session, keys(condition).limited(PASS_ROWS), &[]);
         let by_index =
-            bound_on_column(&expiry).and_then(|it| find(Expr::all([it, expired.clone()])).ok());
+            bound_on_column(&written).and_then(|it| find(Expr::all([it, expired.clone()])).ok());
         let find = by_index.map_or_else(|| find(expired.clone()), Ok)?;
         let found =
             key.iter().zip(1..).map(|(column, at)| column.clone().is_among(Expr::parameter(at)));

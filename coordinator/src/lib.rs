@@ -12,7 +12,7 @@
 //! - `statement_cache`: parsed and bound statements by text, shared by all sessions.
 //! - `own_session`: internal sessions. In them `salting` salts keys, `plan_steps` changes keys,
 //!   `subscriber` applies a publisher's changes, [`maintainer`] maintains incremental views,
-//!   `expiry` deletes expired rows, and `old_indexes` fills the GIN indexes of earlier releases.
+//!   `expiry` deletes expired rows, and `upgrade` converts what earlier releases have stored.
 //! - `utility`: SET, SHOW, PREPARE, DISCARD, LISTEN and the other statements that are neither
 //!   queries nor DML.
 //!
@@ -31,12 +31,12 @@
 pub mod dispatcher;
 mod expiry;
 pub mod maintainer;
-mod old_indexes;
 mod own_session;
 mod plan_steps;
 mod salting;
 pub mod session;
 mod statement_cache;
 mod subscriber;
+mod upgrade;
 mod utility;
 pub mod wire;

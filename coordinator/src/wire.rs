@@ -194,7 +194,7 @@ fn start_own_sessions(dispatcher: &Arc<Dispatcher>, stop: &CancellationToken) {
     spawn("auto_salt", crate::salting::watch(dispatcher(), stop()));
     spawn("plan_steps", crate::plan_steps::follow_plans(dispatcher(), stop()));
     spawn("subscriptions", crate::subscriber::follow_subscriptions(dispatcher(), stop()));
-    spawn("old_indexes", crate::old_indexes::fill(dispatcher(), stop()));
+    spawn("upgrade", crate::upgrade::run(dispatcher(), stop()));
     spawn("views", crate::maintainer::maintain_views(dispatcher(), stop()));
     spawn("expiry", crate::expiry::run(dispatcher(), stop()));
     spawn("slots", changes::slots::sweep(Arc::clone(&dispatcher().coordinator), stop()));

@@ -147,9 +147,8 @@ struct WireSettings {
 pub const TEMPORARY_SCHEMA: &str = "pg_temp";
 
 impl SessionSettings {
-    /// What the text of a stored definition is read with, whoever reads it: its bare names are the
-    /// server's own, since it names what users made by [`Oid::reference`], and its constants are
-    /// written in one form. Which schemas it names is the business of whoever made it.
+    /// Those for stored definitions, which mean the same in every session: a bare name is a
+    /// built-in one, constants have the default formats, and no schema is barred.
     #[must_use]
     pub fn for_definition(&self) -> Self {
         if self.around.is_some() {

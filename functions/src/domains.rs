@@ -9,12 +9,12 @@
 //! look at it; rows that are written are checked without a plan ([`Guard`]).
 
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use common::columns::{array_from, cell};
 use common::composites::decode_record;
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -40,8 +40,7 @@ use crate::typed_expr::TypedExpr;
 #[derive(Debug)]
 pub struct Check {
     name: String,
-    /// SQL text of the condition.
-    text: String,
+    definition: Stored,
     /// The same over the column `t.0`, which is the value.
     condition: Expr,
     ready: Mutex<Option<Ready>>,
@@ -57,14 +56,14 @@ struct Ready {
 
 impl PartialEq for Check {
     fn eq(&self, other: &Self) -> bool {
-        (&self.name, &self.text) == (&other.name, &other.text)
+        (&self.name, &self.definition) == (&other.name, &other.definition)
     }
 }
 
 impl Check {
-    /// A constraint; `condition` is what its text means, over the column `t.0`.
-    pub fn new(name: &str, text: &str, condition: Expr) -> Self {
-        Self { name: name.to_owned(), text: text.to_owned(), condition, ready: Mutex::default() }
+    /// A constraint; `condition` is what its definition means, over the column `t.0`.
+    pub fn new(name: &str, definition: Stored, condition: Expr) -> Self {
+        Self { name: name.to_owned(), definition, condition, ready: Mutex::default() }
     }
 
     fn ready(&self, base: SqlType, config: &Arc<ConfigOptions>) -> DataFusionResult<Ready> {

@@ -58,7 +58,7 @@ pub use large_values::sizes;
 pub use library::system::catalog_information::{
     CURSOR_ROW_KEY, CURSOR_ROW_TABLE, cursor_row_key, cursor_row_table, required_row,
 };
-pub use library::text::operators::{with_native_operators, with_own_operators};
+pub use library::text::operators::with_own_operators;
 pub use operators::{collation_classes, tid};
 pub use vectorised::{DescribedCall, described_call, described_types};
 

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::ids::Oid;
 use common::types::SqlType;
 use datafusion::logical_expr::Expr;
@@ -39,8 +40,7 @@ impl PartialEq for RoutineType {
 pub struct Parameter {
     pub name: Option<String>,
     pub ty: RoutineType,
-    /// SQL text.
-    pub default: Option<String>,
+    pub default: Option<Stored>,
     /// The domain whose conditions its values fulfil.
     pub domain: Option<Oid>,
 }

@@ -1,15 +1,15 @@
-//! Expressions that the catalog keeps for those who cannot bind SQL: what indexes compute of a row,
-//! and which rows they have.
+//! What indexes compute of a row, and which rows they have, for nodes that cannot compile SQL.
 //!
-//! An expression is bound once, when its index is made, over columns
-//! `t.<position in the stored row>`. The catalog keeps it as DataFusion's logical expression in
-//! protobuf, beside its text.
+//! An expression is compiled when its index is built, over columns `t.<position in the stored
+//! row>`. The catalog keeps that code beside the definition.
+
+mod code;
+mod format_1;
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use catalog::objects::{Index, IndexScope, RowComputation, Table};
 use common::collations::Collation;
@@ -17,24 +17,15 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::catalog::TableProvider;
-use datafusion::common::TableReference;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::error::{DataFusionError, Result as DataFusionResult};
-use datafusion::execution::TaskContext;
-use datafusion::logical_expr::{Expr, Extension, LogicalPlan, ScalarUDF, lit};
-use datafusion_proto::logical_plan::{LogicalExtensionCodec, from_proto, to_proto};
-use datafusion_proto::protobuf::LogicalExprNode;
+use datafusion::logical_expr::{Expr, lit};
 use functions::collation_classes::class_of;
 use functions::context::SessionSettings;
 use functions::resolve::registry;
-use prost::Message;
 
+pub use self::code::ROW;
 use crate::errors::report;
 use crate::row_expression::RowExpression;
-
-/// The qualifier of the row's columns.
-pub const ROW: &str = "t";
 
 /// An expression over a stored row as bytes; of one with user-defined functions, the columns alone
 /// ([`RowComputation::calls_routines`]).
@@ -61,73 +52,21 @@ pub fn encode(expr: &Expr) -> Result<Bytes, Report> {
     if let Some(name) = unknown {
         return Err(Report::unsupported(format!("an index that computes {name}")));
     }
-    let stored = functions::with_native_operators(expr.clone()).map_err(|e| report(&e))?;
-    let node = to_proto::serialize_expr(&stored, &ExpressionCodec)
-        .map_err(|e| Report::unsupported(format!("an index on {expr}: {e}")))?;
-    Ok(node.encode_to_vec().into())
+    code::encode(expr).map_err(|e| Report::unsupported(format!("an index on {expr}: {e}")))
 }
 
 /// Reads what [`encode`] wrote.
 pub fn decode(code: &[u8]) -> Result<Expr, Report> {
-    let malformed = |e: &dyn fmt::Display| {
-        Report::internal(format!("an index's expression cannot be read: {e}"))
+    let expr = match code {
+        [RowComputation::CODE_MARK, steps @ ..] => code::decode(steps),
+        old => format_1::decode(old),
     };
-    let node = LogicalExprNode::decode(code).map_err(|e| malformed(&e))?;
-    let stored = from_proto::parse_expr(&node, &TaskContext::default(), &ExpressionCodec)
-        .map_err(|e| malformed(&e))?;
-    functions::with_own_operators(stored).map_err(|e| malformed(&e))
+    expr.map_err(|e| Report::internal(format!("an index's expression cannot be read: {e}")))
 }
 
 /// The positions in the stored row that an expression reads.
 pub fn positions(expr: &Expr) -> BTreeSet<usize> {
     expr.column_refs().into_iter().filter_map(|column| column.name.parse().ok()).collect()
-}
-
-/// Functions by their names; there is nothing else that is ours in an expression.
-#[derive(Debug)]
-struct ExpressionCodec;
-
-impl LogicalExtensionCodec for ExpressionCodec {
-    fn try_decode(
-        &self,
-        _: &[u8],
-        _: &[LogicalPlan],
-        _: &TaskContext,
-    ) -> DataFusionResult<Extension> {
-        Err(not_an_expression())
-    }
-
-    fn try_encode(&self, _: &Extension, _: &mut Vec<u8>) -> DataFusionResult<()> {
-        Err(not_an_expression())
-    }
-
-    fn try_decode_table_provider(
-        &self,
-        _: &[u8],
-        _: &TableReference,
-        _: SchemaRef,
-        _: &TaskContext,
-    ) -> DataFusionResult<Arc<dyn TableProvider>> {
-        Err(not_an_expression())
-    }
-
-    fn try_encode_table_provider(
-        &self,
-        _: &TableReference,
-        _: Arc<dyn TableProvider>,
-        _: &mut Vec<u8>,
-    ) -> DataFusionResult<()> {
-        Err(not_an_expression())
-    }
-
-    fn try_decode_udf(&self, name: &str, _: &[u8]) -> DataFusionResult<Arc<ScalarUDF>> {
-        registry::scalar_udf(name)
-            .ok_or_else(|| DataFusionError::Internal(format!("unknown function {name}")))
-    }
-}
-
-fn not_an_expression() -> DataFusionError {
-    DataFusionError::NotImplemented("a plan in the place of an expression".to_owned())
 }
 
 /// Where an indexed value comes from.

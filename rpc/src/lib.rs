@@ -46,6 +46,6 @@ pub mod worker_api;
 
 /// The version of the messages. Nodes report it to the catalog, and use what a version has added
 /// once all speak it.
-pub const PROTOCOL: u32 = 15;
+pub const PROTOCOL: u32 = 16;
 /// The largest message, in bytes; a larger answer or request is an error.
 pub const MESSAGE_MAX: usize = 256 << 20;

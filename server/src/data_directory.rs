@@ -19,7 +19,7 @@ use crate::error::ServerError;
 /// The file's name.
 const MARK: &str = "PARTITA";
 /// The format of the directory as a whole; its parts have their own.
-const FORMAT: u32 = 13;
+const FORMAT: u32 = 14;
 /// The line that follows the first complete start.
 const COMPLETE: &str = "complete";
 /// Only the owner gets in: the directory holds all rows and the roles' password hashes.

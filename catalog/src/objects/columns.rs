@@ -2,6 +2,7 @@
 
 use common::collations::Collation;
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use serde::{Deserialize, Serialize};
@@ -15,8 +16,7 @@ pub struct Column {
     pub name: String,
     pub ty: SqlType,
     pub not_null: bool,
-    /// SQL text of the default.
-    pub default: Option<String>,
+    pub default: Option<Stored>,
     /// What the column reads as in rows that were stored before it was added.
     pub missing: Datum,
     pub dropped: bool,

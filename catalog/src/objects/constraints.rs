@@ -1,5 +1,6 @@
 //! Table constraints: CHECK, PRIMARY KEY, UNIQUE and FOREIGN KEY.
 
+use common::definitions::Stored;
 use common::ids::Oid;
 use serde::{Deserialize, Serialize};
 
@@ -10,8 +11,7 @@ use crate::objects::Inheritance;
 pub struct Check {
     pub oid: Oid,
     pub name: String,
-    /// SQL text of the condition.
-    pub expression: String,
+    pub expression: Stored,
     /// Rows that were there before it may violate it.
     #[serde(default)]
     pub not_valid: bool,

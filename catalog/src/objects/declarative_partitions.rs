@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 
 use common::collations::Collation;
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::types::SqlType;
 use partition::error::KeyError;
 use partition::hash::hash_of;
@@ -71,9 +72,9 @@ pub struct PartitionKey {
 /// A column or an expression of a partition key.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyPart<'a> {
-    /// The column's name, or the expression's text.
+    /// The column's name; empty for an expression.
     pub name: &'a str,
-    pub is_expression: bool,
+    pub expression: Option<&'a Stored>,
     pub ty: SqlType,
     pub collation: Option<Collation>,
 }
@@ -85,13 +86,13 @@ impl PartitionKey {
         let part = |attnum: &i16| match table.column(*attnum) {
             Some(column) => Some(KeyPart {
                 name: &column.name,
-                is_expression: false,
+                expression: None,
                 ty: column.ty,
                 collation: column.collation,
             }),
             None => expressions.next().map(|e| KeyPart {
-                name: &e.text,
-                is_expression: true,
+                name: "",
+                expression: Some(&e.definition),
                 ty: e.ty,
                 collation: None,
             }),

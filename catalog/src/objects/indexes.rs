@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use common::collations::{COLLATOR_VERSION, Collation};
+use common::definitions::Stored;
 use common::ids::{Oid, RelationId};
 use common::types::SqlType;
 use partition::key::KeySchema;
@@ -35,15 +36,25 @@ pub enum IndexScope {
 pub struct RowComputation {
     /// Of an expression: what PostgreSQL calls the index's column.
     pub name: String,
-    /// SQL text.
-    pub text: String,
+    #[serde(rename = "text")]
+    pub definition: Stored,
     pub ty: SqlType,
-    /// The same over the stored row, bound: see `query::stored_expression`.
+    /// The same over the stored row, compiled: see `query::stored_expression`.
     pub code: Bytes,
     /// It calls user-defined functions, which only a coordinator can run. `code` then only names
     /// the columns that it reads.
     #[serde(default)]
     pub calls_routines: bool,
+}
+
+impl RowComputation {
+    /// The first byte of `code` from format 14 on. No protobuf message begins with it.
+    pub const CODE_MARK: u8 = 0;
+
+    /// Whether its code is the protobuf of earlier formats.
+    pub fn has_old_code(&self) -> bool {
+        self.code.first() != Some(&Self::CODE_MARK)
+    }
 }
 
 /// One indexed column, or expression.
@@ -205,12 +216,13 @@ impl Index {
     pub fn definition(&self, table: &super::Table) -> impl PartialEq + use<> {
         let name = |attnum: &i16| table.column(*attnum).map(|column| column.name.clone());
         let column = |column: &IndexColumn| {
-            let expression = column.expression.as_ref().map(|expression| expression.text.clone());
+            let expression =
+                column.expression.as_ref().map(|expression| expression.definition.clone());
             (name(&column.attnum), expression, column.descending, column.nulls_first)
         };
         let columns: Vec<_> = self.columns.iter().map(column).collect();
         let include: Vec<_> = self.include.iter().map(name).collect();
-        let predicate = self.predicate.as_ref().map(|predicate| predicate.text.clone());
+        let predicate = self.predicate.as_ref().map(|predicate| predicate.definition.clone());
         (columns, include, predicate, self.unique, self.method.clone())
     }
 
@@ -237,5 +249,10 @@ impl Index {
     /// What it computes of rows, its condition included.
     pub fn computations(&self) -> impl Iterator<Item = &RowComputation> {
         self.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&self.predicate)
+    }
+
+    /// The same, to be changed.
+    pub fn computations_mut(&mut self) -> impl Iterator<Item = &mut RowComputation> {
+        self.columns.iter_mut().flat_map(|column| &mut column.expression).chain(&mut self.predicate)
     }
 }

@@ -1,5 +1,6 @@
 //! User-defined functions and procedures.
 
+use common::definitions::Stored;
 use common::ids::Oid;
 use common::type_aliases::REFCURSOR;
 use common::types::SqlType;
@@ -71,8 +72,7 @@ pub struct RoutineArgument {
     pub name: Option<String>,
     pub mode: ArgumentMode,
     pub ty: RoutineType,
-    /// SQL text.
-    pub default: Option<String>,
+    pub default: Option<Stored>,
     /// The domain whose conditions its values fulfil.
     #[serde(default)]
     pub domain: Option<Oid>,

@@ -1,6 +1,7 @@
 //! How PostgreSQL would store a table. This has no effect, and is kept so that the catalog and
 //! dumps show what the table was given.
 
+use common::definitions::Stored;
 use common::ids::Oid;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +16,9 @@ pub struct StorageHints {
     /// changes meanwhile.
     #[serde(default)]
     pub detachments: u32,
+    /// What the parameter `expire_at` means. Formats 10 to 13 have only its text.
+    #[serde(default)]
+    pub expiry: Option<Stored>,
 }
 
 /// REPLICA IDENTITY.

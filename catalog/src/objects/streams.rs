@@ -1,5 +1,6 @@
 //! Publications and replication slots: who wants which changes, and how far they have read.
 
+use common::definitions::Stored;
 use common::ids::{CatalogVersion, Oid, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -37,8 +38,8 @@ pub struct Published {
     pub publication: Oid,
     /// By attnum; `None` for all.
     pub columns: Option<Vec<i16>>,
-    /// SQL text of the row filter.
-    pub filter: Option<String>,
+    /// The row filter.
+    pub filter: Option<Stored>,
 }
 
 /// A point between two commits.

@@ -1,6 +1,7 @@
 //! Tables.
 
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::ids::{Oid, RelationId};
 use common::types::SqlType;
 use serde::{Deserialize, Serialize};
@@ -157,6 +158,11 @@ impl Table {
     /// SQL text of the time after which a row is deleted.
     pub fn expiry(&self) -> Option<&str> {
         self.options.iter().find(|(name, _)| name == EXPIRE_AT).map(|(_, text)| text.as_str())
+    }
+
+    /// The same as a definition.
+    pub fn expiry_definition(&self) -> Option<Stored> {
+        self.hints.expiry.clone().or_else(|| Some(Stored::Text(self.expiry()?.to_owned())))
     }
 
     /// Whether it is a materialized view that follows the changes of its tables.

@@ -2,6 +2,7 @@
 
 pub mod event_triggers;
 
+use common::definitions::Stored;
 use common::ids::Oid;
 use serde::{Deserialize, Serialize};
 
@@ -26,8 +27,8 @@ pub struct Trigger {
     pub events: TriggerEvents,
     /// UPDATE OF: only statements that assign one of these columns; empty: all.
     pub columns: Vec<i16>,
-    /// WHEN, as SQL text over `old` and `new`.
-    pub condition: Option<String>,
+    /// WHEN, over `old` and `new`.
+    pub condition: Option<Stored>,
     pub function: Oid,
     /// TG_ARGV.
     pub arguments: Vec<String>,

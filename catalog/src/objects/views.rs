@@ -2,6 +2,7 @@
 
 pub mod rules;
 
+use common::definitions::Stored;
 use common::ids::Oid;
 use common::types::SqlType;
 use serde::{Deserialize, Serialize};
@@ -23,8 +24,8 @@ pub struct ViewUse {
 /// What a view shows.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ViewQuery {
-    /// SQL text in which each relation is named by [`Oid::reference`].
-    pub text: String,
+    #[serde(rename = "text")]
+    pub definition: Stored,
     pub uses: Vec<ViewUse>,
 }
 
@@ -45,15 +46,15 @@ pub struct View {
     pub updatable: Vec<bool>,
     #[serde(default)]
     pub triggers: Vec<Trigger>,
-    /// SQL texts of what ALTER VIEW gives its columns for new rows; shorter than the columns where
+    /// What ALTER VIEW gives its columns for new rows; shorter than the columns where
     /// there is none.
     #[serde(default)]
-    pub defaults: Vec<Option<String>>,
+    pub defaults: Vec<Option<Stored>>,
 }
 
 impl View {
     /// The default of a column, by its position.
-    pub fn default_of(&self, at: usize) -> Option<&String> {
+    pub fn default_of(&self, at: usize) -> Option<&Stored> {
         self.defaults.get(at).and_then(Option::as_ref)
     }
 }

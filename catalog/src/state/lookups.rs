@@ -4,18 +4,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::objects::event_triggers::EventTrigger;
-use crate::objects::rules::Rule;
-use crate::objects::subscriptions::{PROGRESS, Subscription};
 use common::collations::CollationDefinition;
 use common::ids::{GroupId, Oid};
 use common::user_types::UserType;
 use common::user_types::extensions::InstalledExtension;
 use common::user_types::text_search::SearchObject;
 
+use crate::objects::event_triggers::EventTrigger;
 use crate::objects::operators::Operator;
 use crate::objects::policies::Policy;
 use crate::objects::routines::Routine;
+use crate::objects::rules::Rule;
+use crate::objects::subscriptions::{PROGRESS, Subscription};
 use crate::objects::{Comment, Index, Sequence, Table, View};
 use crate::state::CatalogState;
 use crate::state::terms::Term;
@@ -119,8 +119,8 @@ impl CatalogState {
     }
 
     /// The tables in whose definition, or in one of whose indexes, the oid of a user-defined object
-    /// occurs: as a field, in SQL text, or in the definition of a column's type. These are the
-    /// candidates for depending on the object, or for having it as a constraint or trigger.
+    /// occurs: as a field, in a stored definition, or in the definition of a column's type. These
+    /// are the candidates for depending on the object, or for having it as a constraint or trigger.
     pub fn tables_mentioning(&self, object: Oid) -> impl Iterator<Item = &Arc<Table>> {
         let (contents, term) = (self.contents(), Term::mentions(object));
         let oids: BTreeSet<Oid> = contents

@@ -122,7 +122,7 @@ impl Term {
         Self::new(Kind::Reads, relation.0.into())
     }
 
-    /// This user-defined object's oid occurs anywhere in its definition, SQL texts and the
+    /// This user-defined object's oid occurs anywhere in its definition, stored trees and the
     /// definitions of its columns' types included.
     pub(crate) fn mentions(object: Oid) -> Self {
         Self::new(Kind::Mentions, object.0.into())

@@ -1,11 +1,13 @@
-//! Expressions and queries in the form that the catalog stores.
+//! Expressions and queries in the form that the catalog stores: typed trees.
 //!
-//! Stored text names objects by oid ([`binder::pinning`]), so that its meaning survives renames and
-//! does not depend on the reader's settings. `stored_expression` has the operations on such text;
-//! `defaults`, `index_expression` and `stored_query` check and store each kind.
+//! `stored_expression` has what all expressions share. `defaults`, `index_expression` and
+//! `stored_query` check and store each kind, and `retyping` follows ALTER COLUMN TYPE. `conversion`
+//! makes trees of the texts of earlier formats.
 
 pub(crate) mod built_in;
+pub(crate) mod conversion;
 pub(crate) mod defaults;
 pub(crate) mod index_expression;
+pub(crate) mod retyping;
 pub(crate) mod stored_expression;
 pub(crate) mod stored_query;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use binder::dependencies::changed_columns;
+use catalog::format_14::Defined;
 use catalog::objects::ViewUse;
 use catalog::objects::rules::{Rule, RuleAction, RuleEvent};
 use catalog::objects::triggers::TriggerFiring;
@@ -10,22 +12,23 @@ use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use compiler::rules::RuleDefinition;
+use compiler::rules::checked_action;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use schema::rules::{change_of, uses_of};
+use schema::rules::change_of;
 use syntax::ast::{Body, Expr, Ident, Kind, Output, Query, Select, TargetColumn, visit};
 use syntax::statement::Statement;
 use syntax::statement::rule::{self, CreateRule, RuleChange, RuleStatement};
 use syntax::table::action::TriggerState;
-use types::text::quoting::quote_ident;
+use tree::stored::encode_query;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::propose_now;
 use crate::change::table_locks::locked;
 use crate::comment;
 use crate::dependency::relation_dependents::rules_using;
-use crate::expression::stored_query::{used, with_references};
+use crate::expression::stored_expression::with_oids;
+use crate::expression::stored_query::{add_uses, used};
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::describe_rule;
 use crate::trigger::firing_of;
@@ -90,13 +93,15 @@ pub(crate) async fn switch(
     propose_now(session, &[Change::PutRule(Box::new(rule))]).await
 }
 
-/// 0A000 for a new name of a column that the text of a rule has.
+/// 0A000 for a new name of a column that a rule uses which is still a text.
 pub(crate) fn refuse_rename(
     context: &DdlContext,
     relation: Oid,
     attnum: i16,
 ) -> Result<(), Report> {
-    let Some(rule) = rules_using(&context.state, relation, Some(attnum)).pop() else {
+    let Some(rule) =
+        rules_using(&context.state, relation, Some(attnum)).into_iter().find(|it| it.has_text())
+    else {
         return Ok(());
     };
     Err(Report::unsupported("renaming a column that a rule uses")
@@ -135,16 +140,20 @@ fn define(
     };
     let (context, view) = (DdlContext::of(session), session.view());
     let mut uses = vec![used(&context.state, relation, context.settings.version)];
-    let (mut has_star, mut returning) = (false, 0);
+    let mut returning = 0;
     let mut stored = |query: Query| {
         let mut query = explicit(&context, query, &uses[0]);
-        has_star |= visit::any(&query, Expr::is_star);
+
         refuse_absent_row(&query, event)?;
         returning += usize::from(query.returning_mut().is_some_and(|list| !list.is_empty()));
-        let query = with_references(&context, &query, &mut uses)?;
-        let definition =
-            RuleDefinition { relation, change: change_of(event), uses: uses_of(&uses) };
-        definition.pinned(&query, view.as_ref(), &context.settings)
+        let tree = checked_action(
+            with_oids(&query, &context)?,
+            (relation, change_of(event)),
+            view.as_ref(),
+            &context.settings,
+        )?;
+        add_uses(&mut uses, &tree, changed_columns(&tree, relation), &context);
+        encode_query(tree)
     };
     let condition = create
         .condition
@@ -163,7 +172,7 @@ fn define(
     let actions = create.actions.iter().map(action).collect::<Result<_, _>>()?;
     check_returning(create, returning)?;
     let firing = Some(TriggerFiring::Origin);
-    let mut rule = Rule {
+    Ok(Rule {
         oid,
         name: name.to_owned(),
         relation,
@@ -171,18 +180,9 @@ fn define(
         is_instead: create.is_instead,
         condition,
         actions,
-        uses: Vec::new(),
+        uses,
         firing,
-    };
-    for used in &mut uses {
-        let needed = used
-            .columns
-            .iter()
-            .filter(|(_, name)| has_star || rule.texts().any(|text| has_name(text, name)));
-        used.needed = needed.map(|(attnum, _)| *attnum).collect();
-    }
-    rule.uses = uses;
-    Ok(rule)
+    })
 }
 
 /// An INSERT has no old row, and a DELETE no new one.
@@ -212,14 +212,7 @@ fn check_returning(create: &CreateRule, lists: usize) -> Result<(), Report> {
     Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }
 
-/// Whether a text has a name as one of its words.
-fn has_name(text: &str, name: &str) -> bool {
-    let quoted = quote_ident(name);
-    let mut words = text.split(|c: char| !(c.is_alphanumeric() || c == '_' || c == '$'));
-    if quoted == name { words.any(|word| word == name) } else { text.contains(&quoted) }
-}
-
-/// An action that keeps its meaning when columns are added: `old.*` and `new.*` are written out,
+/// An action in which each DEFAULT has its column: `old.*` and `new.*` are written out,
 /// and an INSERT names its columns.
 fn explicit(context: &DdlContext, mut query: Query, own: &ViewUse) -> Query {
     let expanded = |value: Expr| match &value.kind {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use binder::expr::type_name::sql_type;
 use catalog::objects::{Sequence, SequenceOwner, SequencePosition, SequenceRestart, Table};
 use catalog::state::changes::Change;
+use common::datum::Datum;
+use common::definitions::Stored;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -311,9 +313,11 @@ fn check_position(s: &Sequence, last: i64) -> Result<(), Report> {
     check_bounds("RESTART", last, s)
 }
 
-/// The expression that asks a sequence: by its oid, so that it may be renamed.
-pub(crate) fn next_value(sequence: Oid) -> String {
-    format!("nextval('{sequence}'::regclass)")
+/// The default that takes its values from a sequence.
+pub(crate) fn next_value(sequence: Oid) -> Result<Stored, Report> {
+    let argument = tree::Expr::constant(Datum::Oid(sequence.0), Scalar::Regclass);
+    let call = tree::Call::new(tree::Function::BuiltIn("nextval".to_owned()), vec![argument]);
+    tree::stored::encode(call.returning(Scalar::Int8), &[])
 }
 
 /// A sequence that a column brings with it.
@@ -384,11 +388,7 @@ pub(crate) fn drop_sequence(
         let mut altered = Table::clone(table);
         let mut names = false;
         for column in &mut altered.columns {
-            if column
-                .default
-                .as_deref()
-                .is_some_and(|d| d.contains(&format!("'{}'::regclass", sequence.oid)))
-            {
+            if column.default.as_ref().is_some_and(|it| it.classes().contains(&sequence.oid)) {
                 dependents.push(format!(
                     "default value for column {} of table {}",
                     column.name, table.name

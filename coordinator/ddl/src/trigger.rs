@@ -3,20 +3,21 @@
 
 use std::collections::BTreeSet;
 
-use binder::pinning::pinned_text;
+use binder::Binder;
 use catalog::objects::routines::RoutineType;
 use catalog::objects::triggers::{
     ConstraintTiming, SEARCH_TRIGGERS, Trigger, TriggerEvents, TriggerFiring,
 };
 use catalog::objects::{Table, View};
 use catalog::state::changes::Change;
-use common::error::{Report, SqlError};
+use common::definitions::Stored;
+use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use functions::context::SessionSettings;
+use functions::context::ParameterTypes;
 use syntax::ast::{Expr, Kind, ObjectName, visit};
 use syntax::statement::routine::{RoutineName, RoutineWord};
 use syntax::statement::trigger::{CreateTrigger, TriggerEvent, TriggerStatement, TriggerTiming};
@@ -64,7 +65,7 @@ pub(crate) async fn execute(
             .visible_columns()
             .map(|column| (column.name.clone(), column.attnum, column.ty))
             .collect();
-        let owner = Owner { name: table.name.clone(), columns, is_view: false };
+        let owner = Owner { oid: table.oid, name: table.name.clone(), columns, is_view: false };
         if !change(session, &context, &owner, &mut triggers, statement).await? {
             return done();
         }
@@ -189,7 +190,7 @@ async fn of_view(
             .zip(1..)
             .map(|((name, ty), attnum)| (name.clone(), attnum, *ty))
             .collect();
-        let owner = Owner { name: view.name.clone(), columns, is_view: true };
+        let owner = Owner { oid: view.oid, name: view.name.clone(), columns, is_view: true };
         if !change(session, &context, &owner, &mut triggers, statement).await? {
             return Ok(());
         }
@@ -203,32 +204,26 @@ async fn of_view(
 
 /// What triggers belong to.
 struct Owner {
+    oid: Oid,
     name: String,
     columns: Vec<(String, i16, SqlType)>,
     is_view: bool,
 }
 
 impl Owner {
-    /// The condition of a trigger as the catalog keeps it.
+    /// A condition as the catalog keeps it.
     fn stored_condition(
         &self,
         condition: &Expr,
-        settings: &SessionSettings,
-    ) -> Result<String, Report> {
+        session: &SessionState,
+        context: &DdlContext,
+    ) -> Result<Stored, Report> {
         let columns: Vec<_> =
             self.columns.iter().map(|(name, _, ty)| (name.clone(), *ty, None)).collect();
-        if let Err(error) = compiler::bind_trigger_condition(condition, &columns, settings)
-            .map_err(|error| error.report())
-            && error.sqlstate == SqlState::UNDEFINED_COLUMN
-        {
-            return Err(error);
-        }
-        pinned_text(
-            condition,
-            &compiler::trigger_rows(&columns),
-            common::types::Scalar::Bool.into(),
-            settings,
-        )
+        let (catalog, parameters) = (session.view(), ParameterTypes::default());
+        let binder =
+            Binder::new(catalog.as_ref(), &context.settings, &parameters).in_trigger(self.oid);
+        binder.to_store(condition, &compiler::trigger_rows(&columns), Some(Scalar::Bool.into()))
     }
 }
 
@@ -349,7 +344,7 @@ async fn add(
         condition: create
             .condition
             .as_ref()
-            .map(|tree| owner.stored_condition(tree, &context.settings))
+            .map(|tree| owner.stored_condition(tree, session, context))
             .transpose()?,
         function,
         arguments: create.arguments.clone(),

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use catalog::objects::{IndexColumn, Table};
+use catalog::objects::{Index, IndexColumn, Table};
+use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
-use schema::names::index_expression_text;
+use schema::sync_index::index_expression_text;
 use syntax::ast::{Expr, ObjectName, Query, Select, Source};
 use syntax::clause::object_kind::ObjectKind;
-use syntax::parse::{ParsedStatement, parse_expression};
+use syntax::parse::ParsedStatement;
 use syntax::statement::Statement;
 use syntax::statement::object::{DropObjects, ObjectType};
 use types::format_settings::FormatSettings;
@@ -76,14 +77,25 @@ pub fn literal(value: &Datum, ty: SqlType) -> Expr {
     Expr::string(types::value::text_output::to_text(value, ty, &FormatSettings::default()))
 }
 
-/// A column of an index: how errors show it, and its value.
-pub(crate) fn index_part(table: &Table, column: &IndexColumn) -> Result<(String, Expr), Report> {
-    if let Some(expression) = &column.expression {
-        return Ok((index_expression_text(&expression.text), parse_expression(&expression.text)?));
-    }
-    let gone = || Report::internal("a column of an index has gone");
-    let name = &table.column(column.attnum).ok_or_else(gone)?.name;
-    Ok((name.clone(), Expr::column([name])))
+/// The value of a column of an index.
+pub(crate) fn index_value(table: &Table, column: &IndexColumn) -> Expr {
+    column.expression.as_ref().map_or_else(
+        || Expr::column([column_name(table, column)]),
+        |it| Expr::stored(&it.definition),
+    )
+}
+
+/// The columns of an index as errors show them.
+pub(crate) fn index_names(state: &CatalogState, table: &Table, index: &Index) -> Vec<String> {
+    let name = |column: &IndexColumn| match &column.expression {
+        Some(it) => index_expression_text(state, table, &it.definition),
+        None => column_name(table, column).to_owned(),
+    };
+    index.columns.iter().map(name).collect()
+}
+
+fn column_name<'t>(table: &'t Table, column: &IndexColumn) -> &'t str {
+    table.column(column.attnum).map_or("", |it| &it.name)
 }
 
 /// Runs a statement of any kind, and drops its result.

@@ -1,17 +1,17 @@
 //! Indexes and constraints as the SQL text that makes them: what `pg_get_indexdef` and
 //! `pg_get_constraintdef` answer.
 
-use binder::pinning::readable;
-use binder::{Binder, row_item};
+use std::sync::Arc;
+
+use binder::row_item;
 use catalog::objects::triggers::Trigger;
 use catalog::objects::{
     ForeignKey, Index, IndexColumn, ReferentialAction, Table, UniqueConstraint,
 };
 use catalog::state::CatalogState;
-use common::ids::{Oid, REFERENCE};
+use common::definitions::Stored;
+use common::ids::Oid;
 use common::types::{Scalar, SqlType};
-use common::user_types::UserTypeKind;
-use functions::context::ParameterTypes;
 use printer::{DOMAIN, Definition, Printer};
 use schema::built_in::objects::{ListedIndex, schema_name};
 use schema::built_in::operator_classes;
@@ -76,7 +76,7 @@ pub(super) fn index(
     if let Some(predicate) = index.index.and_then(|index| index.predicate.as_ref()) {
         text.push_str(&format!(
             " WHERE {}",
-            of_table(system, index.table, &predicate.text, None, pretty).text
+            of_table(system, index.table, &predicate.definition, None, pretty).text
         ));
     }
     text
@@ -113,6 +113,17 @@ impl<'a> TriggerOwner<'a> {
             triggers: &view.triggers,
         });
         tables.chain(views)
+    }
+
+    /// WHEN.
+    pub(super) fn condition(
+        &self,
+        system: &SystemContext,
+        trigger: &Trigger,
+        pretty: bool,
+    ) -> Option<String> {
+        let rows: Rows<'_> = &[("old", &self.columns), ("new", &self.columns)];
+        Some(expression(system, rows, trigger.condition.as_ref()?, None, pretty).text)
     }
 
     fn names(&self, attnums: &[i16]) -> String {
@@ -174,10 +185,10 @@ pub(super) fn trigger(
     let referencing =
         if transition.is_empty() { transition } else { format!(" REFERENCING{transition}") };
     let level = if trigger.is_row { "ROW" } else { "STATEMENT" };
-    let rows: Rows<'_> = &[("old", &owner.columns), ("new", &owner.columns)];
-    let shown =
-        |text: &String| format!(" WHEN ({})", expression(system, rows, text, None, pretty).text);
-    let when = trigger.condition.as_ref().map(shown).unwrap_or_default();
+    let when = owner
+        .condition(system, trigger, pretty)
+        .map(|it| format!(" WHEN ({it})"))
+        .unwrap_or_default();
     let (trigger_name, events, call) =
         (quote_ident(&trigger.name), events.join(" OR "), trigger_call(system, trigger));
     format!(
@@ -202,72 +213,32 @@ pub(super) fn trigger_call(system: &SystemContext, trigger: &Trigger) -> String 
 pub(super) fn expression(
     system: &SystemContext,
     rows: Rows<'_>,
-    stored: &str,
+    stored: &Stored,
     ty: Option<SqlType>,
     pretty: bool,
 ) -> Definition {
-    let (catalog, reader, parameters) =
-        (system.schema_view(), system.settings.for_definition(), ParameterTypes::default());
+    Printer::new(system.schema_view(), &system.settings, pretty).stored(stored, &items(rows), ty)
+}
+
+fn items(rows: Rows<'_>) -> Vec<Arc<tree::Item>> {
     let rows = rows.iter().zip([ItemId::OLD, ItemId::NEW]);
-    let rows: Vec<_> =
-        rows.map(|((name, columns), id)| row_item(id, name, columns.to_vec()).into()).collect();
-    let parsed = syntax::parse::parse_expression(stored).ok();
-    match parsed
-        .and_then(|it| Binder::new(catalog, &reader, &parameters).standalone(&it, &rows, ty).ok())
-    {
-        Some(tree) => Printer::new(catalog, &system.settings, pretty).standalone(&tree, &rows),
-        None => Definition { text: with_names(system, stored), is_name_or_call: false },
-    }
+    rows.map(|((name, columns), id)| row_item(id, name, columns.to_vec()).into()).collect()
 }
 
-/// The text with names in place of the references by oid that are left in it.
-pub(super) fn with_names(system: &SystemContext, text: &str) -> String {
-    let mut parts = text.split(REFERENCE);
-    let mut out = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let (number, rest) = part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
-        let named = number.parse().ok().map(Oid).and_then(|oid| match rest.as_bytes() {
-            [b'\'', ..] => Some((
-                format!("'{}'", label_name(&system.catalog, oid)?.replace('\'', "''")),
-                &rest[1..],
-            )),
-            // Functions, operators and types have a name after the reference; `readable` knows
-            // them.
-            [b'"', b'.', ..] => None,
-            [b'"', ..] => Some((system.relation_name(oid)?, &rest[1..])),
-            _ => None,
-        });
-        // Releases up to format 11 have stored ONLY as a schema.
-        match named
-            .or_else(|| Some(("ONLY ".to_owned(), part.strip_prefix("only")?.strip_prefix("\".")?)))
-        {
-            Some((name, rest)) => {
-                // The opening quote.
-                out.pop();
-                out.push_str(&name);
-                out.push_str(rest);
-            }
-            None => out.push_str(&format!("{REFERENCE}{part}")),
-        }
-    }
-    readable(&out, &system.settings)
-}
-
-fn label_name(catalog: &CatalogState, label: Oid) -> Option<&str> {
-    let enums = catalog.all_user_types().filter_map(|ty| {
-        if let UserTypeKind::Enum(of) = ty.kind { Some(of.definition()) } else { None }
-    });
-    enums
-        .flat_map(|of| &of.labels)
-        .find(|found| found.oid == label)
-        .map(|found| found.name.as_str())
+/// An expression of a table in a column of type `pg_node_tree`: SQL that `pg_get_expr` reads the
+/// same under any settings.
+pub(super) fn node_tree(system: &SystemContext, table: &Table, stored: &Stored) -> String {
+    let reader = system.settings.for_definition();
+    Printer::new(system.schema_view(), &reader, false)
+        .stored(stored, &items(&[("", &columns(table))]), None)
+        .text
 }
 
 /// The same over the columns of a table.
 pub(super) fn of_table(
     system: &SystemContext,
     table: &Table,
-    stored: &str,
+    stored: &Stored,
     ty: Option<SqlType>,
     pretty: bool,
 ) -> Definition {
@@ -279,8 +250,8 @@ fn columns(table: &Table) -> Vec<(String, SqlType)> {
 }
 
 /// An indexed expression: in parentheses, unless it is a column or a call.
-fn computed(system: &SystemContext, table: &Table, text: &str, pretty: bool) -> String {
-    let shown = of_table(system, table, text, None, pretty);
+fn computed(system: &SystemContext, table: &Table, stored: &Stored, pretty: bool) -> String {
+    let shown = of_table(system, table, stored, None, pretty);
     if shown.is_name_or_call { shown.text } else { format!("({})", shown.text) }
 }
 
@@ -294,7 +265,7 @@ pub(super) fn index_column(
 ) -> Option<String> {
     let at = usize::try_from(number).ok()?.checked_sub(1)?;
     if let Some(expression) = index.columns.get(at).and_then(|column| column.expression.as_ref()) {
-        return Some(computed(system, index.table, &expression.text, pretty));
+        return Some(computed(system, index.table, &expression.definition, pretty));
     }
     let attnum = index.attnums().nth(at)?;
     index.table.column(attnum).map(|c| quote_ident(&c.name))
@@ -334,35 +305,30 @@ pub(super) fn exclusion(
     if let Some(predicate) = &index.predicate {
         text.push_str(&format!(
             " WHERE ({})",
-            of_table(system, table, &predicate.text, None, pretty).text
+            of_table(system, table, &predicate.definition, None, pretty).text
         ));
     }
     text
 }
 
-/// `CHECK ((…))`; with one pair of parentheses in pretty form.
-fn check(system: &SystemContext, rows: Rows<'_>, condition: &str, pretty: bool) -> String {
-    format!("CHECK ({})", expression(system, rows, condition, None, pretty).text)
-}
-
-/// That of a domain.
-pub(super) fn domain_check(
+/// A condition of a domain.
+pub(super) fn domain_condition(
     system: &SystemContext,
     ty: SqlType,
-    condition: &str,
+    condition: &Stored,
     pretty: bool,
 ) -> String {
-    check(system, &[(DOMAIN, &[(VALUE.to_owned(), ty)])], condition, pretty)
+    expression(system, &[(DOMAIN, &[(VALUE.to_owned(), ty)])], condition, None, pretty).text
 }
 
-/// That of a table.
+/// `CHECK ((…))`; with one pair of parentheses in pretty form.
 pub(super) fn table_check(
     system: &SystemContext,
     table: &Table,
-    condition: &str,
+    condition: &Stored,
     pretty: bool,
 ) -> String {
-    check(system, &[("", &columns(table))], condition, pretty)
+    format!("CHECK ({})", of_table(system, table, condition, None, pretty).text)
 }
 
 /// `RANGE (a, b)`
@@ -370,11 +336,8 @@ pub(super) fn partition_key(system: &SystemContext, table: &Table) -> Option<Str
     let key = table.partition_key.as_ref()?;
     let parts = key.parts(table).into_iter();
     let parts = parts.map(|part| {
-        if part.is_expression {
-            computed(system, table, part.name, false)
-        } else {
-            quote_ident(part.name)
-        }
+        part.expression
+            .map_or_else(|| quote_ident(part.name), |it| computed(system, table, it, false))
     });
     Some(format!("{} ({})", key.strategy.keyword(), parts.collect::<Vec<_>>().join(", ")))
 }
@@ -444,7 +407,7 @@ fn column(
     pretty: bool,
 ) -> String {
     let mut text = match &column.expression {
-        Some(expression) => computed(system, table, &expression.text, pretty),
+        Some(expression) => computed(system, table, &expression.definition, pretty),
         None => table.column(column.attnum).map(|c| quote_ident(&c.name)).unwrap_or_default(),
     };
     let own = table.column(column.attnum).and_then(|c| c.collation);

@@ -41,7 +41,7 @@ impl SystemCatalog for PgCatalog {
             kind: RelationKind::SystemView,
             columns: columns.collect(),
             unique_keys: Vec::new(),
-            checks: Vec::new(),
+
             view: None,
             tree: None,
             is_declaratively_partitioned: false,
@@ -71,7 +71,7 @@ impl SystemCatalog for PgCatalog {
                 column("is_called", Scalar::Bool, 3),
             ],
             unique_keys: Vec::new(),
-            checks: Vec::new(),
+
             view: None,
             tree: None,
             is_declaratively_partitioned: false,

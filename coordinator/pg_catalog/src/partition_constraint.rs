@@ -6,19 +6,21 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use binder::pinning::type_name;
+use binder::expr::type_name;
 use catalog::objects::Table;
-use catalog::objects::declarative_partitions::KeyPart;
-use catalog::objects::declarative_partitions::{PartitionBound, PartitionStrategy, RangeEnd};
+use catalog::objects::declarative_partitions::{
+    KeyPart, PartitionBound, PartitionStrategy, RangeEnd,
+};
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::types::Scalar;
-use schema::partition_routing::{key_parts, part_sql};
+use schema::partition_routing::key_parts;
 use syntax::ast::Expr;
 use types::format_settings::FormatSettings;
-use types::text::quoting::quote_literal;
+use types::text::quoting::{quote_ident, quote_literal};
 
 use crate::context::SystemContext;
-use crate::definition_text::of_table;
+use crate::definition_text::{node_tree, of_table};
 
 /// The constraint; `None` for a table that is no partition, or takes any row.
 pub(super) fn definition(system: &SystemContext, table: &Arc<Table>) -> Option<String> {
@@ -29,7 +31,12 @@ pub(super) fn definition(system: &SystemContext, table: &Arc<Table>) -> Option<S
         else {
             break;
         };
-        levels.push(Level { bound, others: Vec::new(), whole: Arc::clone(&whole) });
+        let name = |part: KeyPart<'_>| {
+            part.expression
+                .map_or_else(|| quote_ident(part.name), |it| node_tree(system, &whole, it))
+        };
+        let names = key_parts(&whole).into_iter().map(name).collect();
+        levels.push(Level { bound, names, others: Vec::new(), whole: Arc::clone(&whole) });
         partition = whole;
     }
     let mut conditions = Vec::new();
@@ -47,8 +54,8 @@ pub(super) fn definition(system: &SystemContext, table: &Arc<Table>) -> Option<S
         conditions.extend(
             level
                 .conditions()
-                .iter()
-                .map(|text| of_table(system, &level.whole, text, None, false).text),
+                .into_iter()
+                .map(|text| of_table(system, &level.whole, &Stored::Text(text), None, false).text),
         );
     }
     match conditions.len() {
@@ -73,6 +80,8 @@ fn compare(a: &PartitionBound, b: &PartitionBound) -> Ordering {
 /// A partition in its table.
 struct Level {
     whole: Arc<Table>,
+    /// The parts of its key as SQL.
+    names: Vec<String>,
     bound: PartitionBound,
     /// Beside DEFAULT: the others, in order.
     others: Vec<PartitionBound>,
@@ -81,15 +90,19 @@ struct Level {
 impl Level {
     fn columns(&self) -> Vec<KeyPart<'_>> {
         key_parts(&self.whole)
+            .into_iter()
+            .zip(&self.names)
+            .map(|(part, name)| KeyPart { name, ..part })
+            .collect()
     }
 
     fn hash(&self) -> Option<String> {
         let PartitionBound::Hash { modulus, remainder } = self.bound else { return None };
-        let names: Vec<String> = self.columns().iter().map(|column| part_sql(column)).collect();
+
         Some(format!(
             "satisfies_hash_partition('{}'::oid, {modulus}, {remainder}, {})",
             self.whole.oid,
-            names.join(", ")
+            self.names.join(", ")
         ))
     }
 
@@ -146,7 +159,7 @@ fn all(parts: Vec<String>) -> String {
 }
 
 fn whole_keys<'a>(columns: &'a [KeyPart<'a>]) -> impl Iterator<Item = String> + 'a {
-    columns.iter().map(|column| format!("{} IS NOT NULL", part_sql(column)))
+    columns.iter().map(|column| format!("{} IS NOT NULL", column.name))
 }
 
 /// A value with its type, unless it shows that by itself.
@@ -160,13 +173,13 @@ fn literal(value: &Datum, column: &KeyPart<'_>) -> String {
             text
         }
         Datum::Bool(value) => value.to_string(),
-        _ => type_name(column.ty)
+        _ => type_name::name_of(column.ty)
             .map_or_else(|_| quote_literal(&text), |ty| Expr::string(&text).cast(ty).to_string()),
     }
 }
 
 fn listed(column: &KeyPart<'_>, values: Vec<Datum>) -> Vec<String> {
-    let name = part_sql(column);
+    let name = column.name;
     let (nulls, values): (Vec<Datum>, Vec<Datum>) = values.into_iter().partition(Datum::is_null);
     let values: Vec<String> = values.iter().map(|value| literal(value, column)).collect();
     let is_one = match values.as_slice() {
@@ -191,7 +204,7 @@ fn within(columns: &[KeyPart<'_>], from: &[RangeEnd], to: &[RangeEnd]) -> Vec<St
     let is = |position: usize, operator: &str, end: &RangeEnd| match end {
         RangeEnd::Value(value) => Some(format!(
             "{} {operator} {}",
-            part_sql(&columns[position]),
+            columns[position].name,
             literal(value, &columns[position])
         )),
         RangeEnd::Min | RangeEnd::Max => None,

@@ -14,6 +14,7 @@ use catalog::objects::{
 use catalog::state::changes::Change;
 use catalog::state::{CatalogState, PUBLIC_SCHEMA};
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::ids::{GroupId, Oid, PartitionId, RelationId, ShardId, Timestamp, WorkerId};
 use common::types::{Scalar, SqlType};
 use functions::context::{CatalogLookup, SessionSettings};
@@ -40,7 +41,7 @@ fn column(attnum: i16, name: &str, ty: SqlType) -> Column {
         name: name.into(),
         ty,
         not_null: attnum == 1,
-        default: (attnum == 2).then(|| "'x'".into()),
+        default: (attnum == 2).then(|| Stored::Text("'x'".into())),
         missing: Datum::Null,
         dropped: attnum == 3,
         hidden: false,
@@ -98,7 +99,7 @@ fn table() -> Table {
             not_enforced: false,
             oid: CHECK,
             name: "positive".into(),
-            expression: "n > 0".into(),
+            expression: Stored::Text("n > 0".into()),
             not_valid: false,
             no_inherit: false,
             inheritance: Inheritance::default(),

@@ -5,7 +5,6 @@ use printer::Printer;
 use schema::schema_view;
 
 use crate::context::SystemContext;
-use crate::definition_text::with_names;
 
 /// ` SELECT t.a,\n    t.b\n   FROM t;`
 pub(super) fn definition(
@@ -14,25 +13,28 @@ pub(super) fn definition(
     columns: &[String],
     pretty: bool,
 ) -> String {
+    let printer = Printer::new(system.schema_view(), &system.settings, pretty);
     match bound(system, query) {
-        Some(tree) => {
-            Printer::new(system.schema_view(), &system.settings, pretty).view(&tree, columns)
-        }
-        None => format!(" {};", with_names(system, &query.text)),
+        Some(tree) => printer.view(&tree, columns),
+        None => format!(" {};", printer.unbound(&query.definition)),
     }
 }
 
 /// The condition of a policy.
 pub(super) fn policy(system: &SystemContext, query: &ViewQuery) -> String {
     let printer = Printer::new(system.schema_view(), &system.settings, false);
-    bound(system, query).and_then(|tree| printer.policy(&tree)).unwrap_or_else(|| {
-        with_names(system, query.text.split_once("WHERE ").map_or("", |(_, condition)| condition))
-    })
+    let condition = match bound(system, query) {
+        Some(tree) => printer.policy(&tree),
+        None => printer.unbound(&query.definition).split_once("WHERE ").map(|it| it.1.to_owned()),
+    };
+    condition.unwrap_or_default()
 }
 
-/// `None` for a query that no longer binds, which is shown as it was written.
+/// `None` for a text that no longer binds, which is shown as it was written.
 fn bound(system: &SystemContext, query: &ViewQuery) -> Option<tree::Query> {
-    binder::bind_view(&schema_view::query_info(query), system.schema_view(), &system.settings).ok()
+    binder::bind_view(&schema_view::query_info(query), system.schema_view(), &system.settings)
+        .ok()
+        .map(|it| it.tree)
 }
 
 /// That of a view.

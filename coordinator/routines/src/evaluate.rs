@@ -12,8 +12,9 @@ use executor::prepared::Prepared;
 use executor::result::{RowReader, RowsTag, StatementResult};
 use executor::routine_calls::expression::only_row;
 use plpgsql::tree::{Fragment, Part, Query, Target};
+use syntax::ast;
 use syntax::ast::Kind;
-use syntax::parse::{ParsedStatement, parse_query, parse_statements};
+use syntax::parse::{ParsedStatement, parse_statements};
 use syntax::statement::Statement;
 use syntax::statement::routine::RoutineStatement;
 use syntax::statement::transaction::TransactionStatement;
@@ -44,11 +45,10 @@ impl Interpreter<'_> {
 
     /// Binds a text that sees the names of a fragment.
     pub(super) fn bind(&self, text: &str, fragment: &Fragment) -> Result<Bound, Report> {
-        let parsed = if self.instance.is_generated {
-            parse_query(text).map(|query| vec![ParsedStatement::built(query)])
-        } else {
-            parse_statements(text)
-        }?;
+        let parsed = match &self.instance.condition {
+            Some(it) => vec![ParsedStatement::built(ast::Select::of([ast::Expr::stored(it)]))],
+            None => parse_statements(text)?,
+        };
         let [statement] = parsed.as_slice() else {
             return Err(Report::new(
                 SqlState::SYNTAX_ERROR,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use common::collations::Collation;
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::type_aliases::REFCURSOR;
@@ -61,8 +62,8 @@ pub(crate) struct Instance {
     pub(super) declared: Vec<Declared>,
     /// Of each variable, where it is not the database's.
     pub(super) collations: Vec<Option<Collation>>,
-    /// Its text is a stored definition, which may name objects by oid, and not a client's.
-    pub(super) is_generated: bool,
+    /// A trigger's condition, which its only expression stands for.
+    pub(super) condition: Option<Stored>,
     bound: Mutex<Vec<Option<Arc<Bound>>>>,
 }
 
@@ -106,7 +107,7 @@ impl Instance {
             .map(|variable| variable.collation.as_ref().map(named).transpose())
             .collect::<Result<_, _>>()?;
         Ok(Self {
-            is_generated: false,
+            condition: None,
             name,
             program,
             declared,

@@ -1,11 +1,12 @@
 //! Trigger functions. NEW, OLD and TG_… are variables in them, and the operation continues with the
 //! row that they return.
 
-use catalog::objects::triggers::SEARCH_TRIGGERS;
 use std::sync::Arc;
 
+use catalog::objects::triggers::SEARCH_TRIGGERS;
 use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::error::{Report, SqlError};
 use common::ids::CatalogVersion;
 use common::sqlstate::SqlState;
@@ -17,12 +18,11 @@ use futures::future::BoxFuture;
 use plpgsql::{Returns, Signature};
 
 use crate::call::on_stack;
-use crate::evaluate;
 use crate::instance::Instance;
 use crate::interpreter::Interpreter;
 use crate::programs::Programs;
-use crate::search_trigger;
 use crate::slots::{Shape, Slot};
+use crate::{evaluate, search_trigger};
 
 /// The variables, in the order of [`slots`].
 const VARIABLES: [&str; 12] = [
@@ -196,7 +196,7 @@ fn ready(
     }
     let row = row_type(session, firing.relation)?;
     let shapes: Vec<Shape> = slots(firing, row, session)?.iter().map(Slot::shape).collect();
-    let instance = |name: &str, body: &str, is_generated: bool| {
+    let instance = |name: &str, body: &str, condition: Option<&Stored>| {
         let signature = Signature {
             name,
             arguments: &[],
@@ -210,16 +210,16 @@ fn ready(
             plpgsql::parse(body, &signature)?,
             &shapes,
         )?;
-        instance.is_generated = is_generated;
+        instance.condition = condition.cloned();
         Ok::<_, Report>(Arc::new(instance))
     };
     let condition = firing.trigger.condition.as_ref();
     let ready = Arc::new(ReadyTrigger {
         version,
         row,
-        function: routine.map(|routine| instance(name, &routine.body, false)).transpose()?,
+        function: routine.map(|routine| instance(name, &routine.body, None)).transpose()?,
         condition: condition
-            .map(|text| instance(name, &format!("BEGIN RETURN ({text}); END"), true))
+            .map(|it| instance(name, "BEGIN RETURN (condition); END", Some(it)))
             .transpose()?,
     });
     programs.keep_trigger(firing.trigger.oid, &ready);

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use binder::definitions::columns_of;
 use bytes::Bytes;
 use catalog::objects::storage_hints::ReplicaIdentity;
 use catalog::objects::streams::Actions;
@@ -14,8 +15,7 @@ use common::error::{Report, SqlError};
 use common::ids::{GroupId, Oid, RelationId};
 use common::row::encode_row;
 use common::sqlstate::SqlState;
-use common::types::{Scalar, SqlType};
-use functions::context::SessionSettings;
+use common::types::SqlType;
 
 use crate::notes::{Note, NotedColumn, NotedPublication, NotedRelation, NotedTable, Truncation};
 use crate::write_set::WriteSet;
@@ -37,11 +37,7 @@ pub struct Captured {
 
 impl Captured {
     /// `None` for a table that nobody wants.
-    pub(crate) fn of(
-        state: &CatalogState,
-        table: &Arc<Table>,
-        settings: &SessionSettings,
-    ) -> Option<Self> {
+    pub(crate) fn of(state: &CatalogState, table: &Arc<Table>) -> Option<Self> {
         let capture = state.capture_of(table);
         if !capture.is_captured && capture.publications.is_empty() {
             return None;
@@ -58,8 +54,8 @@ impl Captured {
             types: noted.relation.types(),
             kept: columns.iter().map(|column| column.is_key || capture.has_views).collect(),
             keeps_old: capture.has_views || table.hints.replica_identity == ReplicaIdentity::Full,
-            refused_update: refusal(&noted, settings, "update", |actions| actions.update),
-            refused_delete: refusal(&noted, settings, "delete from", |actions| actions.delete),
+            refused_update: refusal(&noted, "update", |actions| actions.update),
+            refused_delete: refusal(&noted, "delete from", |actions| actions.delete),
         })
     }
 
@@ -170,25 +166,7 @@ fn noted(state: &CatalogState, table: &Arc<Table>, membership: &Membership) -> N
     }
 }
 
-/// The positions of the columns that a row filter reads.
-pub fn filtered_columns(
-    filter: &str,
-    columns: &[NotedColumn],
-    settings: &SessionSettings,
-) -> Vec<usize> {
-    let named: Vec<_> = columns.iter().map(|it| (it.name.clone(), it.ty, None)).collect();
-    let bound =
-        compiler::bind_stored(filter, &named, Scalar::Bool.into(), &settings.for_definition());
-    let read = bound.iter().flat_map(|bound| bound.expr.column_refs());
-    read.filter_map(|column| column.name.parse().ok()).collect()
-}
-
-fn refusal(
-    table: &NotedTable,
-    settings: &SessionSettings,
-    verb: &str,
-    publishes: fn(Actions) -> bool,
-) -> Option<Report> {
+fn refusal(table: &NotedTable, verb: &str, publishes: fn(Actions) -> bool) -> Option<Report> {
     let NotedRelation { name, columns, identity, .. } = &table.relation;
     let mut publications = table.publications.iter().filter(|it| publishes(it.actions)).peekable();
     publications.peek()?;
@@ -197,8 +175,8 @@ fn refusal(
         Some(Report::new(SqlState::INVALID_COLUMN_REFERENCE, message).with_detail(detail))
     };
     for publication in publications {
-        let read = publication.filter.iter().flat_map(|it| filtered_columns(it, columns, settings));
-        if read.filter_map(|at| columns.get(at)).any(|column| !column.is_key) {
+        let mut read = publication.filter.iter().flat_map(columns_of);
+        if read.any(|name| columns.iter().any(|column| column.name == name && !column.is_key)) {
             return refused(
                 "Column used in the publication WHERE expression is not part of the replica \
                  identity.",

@@ -11,7 +11,7 @@ use common::types::{Scalar, SqlType};
 use query::stored_expression::IndexedValues;
 use types::format_settings::FormatSettings;
 
-use crate::names;
+use crate::sync_index;
 use crate::target_table::TargetTable;
 use crate::write_set::{Refusal, RefusalKind};
 
@@ -51,7 +51,7 @@ impl TargetTable {
             SqlState::UNIQUE_VIOLATION,
             format!("duplicate key value violates unique constraint \"{name}\""),
         );
-        let report = match self.refused_key(refusal, &columns, index.as_deref(), format) {
+        let report = match self.refused_key(state, refusal, &columns, index.as_deref(), format) {
             Some(key) => report.with_violation(Violation::Duplicate { key, is_new: true }),
             None => report,
         };
@@ -62,6 +62,7 @@ impl TargetTable {
     /// row in a local index, or of the table's key.
     fn refused_key(
         &self,
+        state: &CatalogState,
         refusal: &Refusal,
         columns: &[i16],
         index: Option<&Index>,
@@ -70,9 +71,10 @@ impl TargetTable {
         let of_table =
             |attnum: i16| self.table.column(attnum).map(|column| (column.name.clone(), column.ty));
         let of_index = |column: &IndexColumn| match &column.expression {
-            Some(expression) => {
-                Some((names::index_expression_text(&expression.text), expression.ty))
-            }
+            Some(expression) => Some((
+                sync_index::index_expression_text(state, &self.table, &expression.definition),
+                expression.ty,
+            )),
             None => of_table(column.attnum),
         };
         let (shown, values): (Option<Vec<(String, SqlType)>>, _) = match (index, &refusal.row) {

@@ -1,11 +1,10 @@
-//! Names of objects as SQL text (quoting and splitting), and two adjustments of SQL text
-//! and positions for error messages.
+//! Names of objects as SQL text (quoting and splitting), and the positions of errors in routines.
 
 use catalog::state::CatalogState;
 use common::collations::Collation;
 use common::error::Report;
 use common::sqlstate::SqlState;
-use syntax::ast::{Kind, ObjectName, Special};
+use syntax::ast::ObjectName;
 use types::text::quoting::quote_ident;
 
 /// The schema, if given, and the name. A leading database name is dropped.
@@ -58,19 +57,6 @@ pub fn split(text: &str) -> Result<Vec<String>, Report> {
             return Ok(parts);
         }
         rest = rest.strip_prefix('.').ok_or_else(invalid)?.trim_start();
-    }
-}
-
-/// An expression of an index as errors show it: in parentheses, unless it is a column or a call.
-pub fn index_expression_text(text: &str) -> String {
-    let mut parts = syntax::references::split_at_references(text).into_iter();
-    let start = parts.next().unwrap_or_default();
-    let plain: String = std::iter::once(start)
-        .chain(parts.map(|part| part.split_once("\".").map_or(part, |(_, name)| name)))
-        .collect();
-    match syntax::parse::parse_expression(text).map(|tree| tree.kind) {
-        Ok(Kind::Column(_) | Kind::Call(_) | Kind::Special(Special::Extract, _)) => plain,
-        _ => format!("({plain})"),
     }
 }
 

@@ -3,6 +3,7 @@
 //! A column stores a flag, and a name only if one was given. One that is NOT VALID is a CHECK
 //! constraint until it is validated, so no plan relies on it.
 
+use binder::definitions::columns_of;
 use catalog::objects::{Check, Column, Table};
 use catalog::state::CatalogState;
 use common::ids::Oid;
@@ -81,7 +82,7 @@ pub fn unvalidated<'a>(table: &'a Table, column: &Column) -> Option<&'a Check> {
     table
         .checks
         .iter()
-        .find(|check| check.is_not_null && check.expression == condition(&column.name).to_string())
+        .find(|check| check.is_not_null && columns_of(&check.expression) == [&*column.name])
 }
 
 /// The column of a constraint that is NOT VALID.

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, BufMut, Bytes};
 use catalog::objects::streams::Actions;
+use common::definitions::Stored;
 use common::error::Report;
 use common::ids::{GroupId, Oid, RelationId};
 use common::types::SqlType;
@@ -70,7 +71,7 @@ pub struct NotedPublication {
     /// The ancestor that the changes are sent as, with its number of levels above the table.
     pub root: Option<(u8, NotedRelation)>,
     pub columns: Option<Vec<String>>,
-    pub filter: Option<String>,
+    pub filter: Option<Stored>,
 }
 
 /// What a note says. A writer has slices, and a reader has [`Bytes`].

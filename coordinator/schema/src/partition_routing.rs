@@ -1,8 +1,6 @@
 //! Declarative partitions: which one a row goes to, whether it belongs where it is, and their
 //! bounds as SQL text.
 
-use query::row_expression::RowExpression;
-use query::stored_expression::{compiled, decode, positions};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -16,12 +14,18 @@ use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use query::row_expression::RowExpression;
+use query::stored_expression::{compiled, decode, positions};
 use types::format_settings::FormatSettings;
-use types::text::quoting::{quote_ident, quote_literal};
+use types::text::quoting::quote_literal;
+
+use crate::sync_index::index_expression_text;
 
 /// A partitioned table, as whoever writes to it sees it.
 pub struct PartitionRouter {
     key: KeyOfRows,
+    /// The parts of the key as errors show them.
+    names: Vec<String>,
     partitions: Vec<(PartitionBound, Share)>,
 }
 
@@ -62,11 +66,6 @@ pub fn read_columns(key: &PartitionKey) -> Vec<i16> {
 /// The parts of a table's partition key.
 pub fn key_parts(table: &Table) -> Vec<KeyPart<'_>> {
     table.partition_key.as_ref().map(|key| key.parts(table)).unwrap_or_default()
-}
-
-/// A part of a key as SQL.
-pub fn part_sql(part: &KeyPart<'_>) -> String {
-    if part.is_expression { format!("({})", part.name) } else { quote_ident(part.name) }
 }
 
 impl KeyOfRows {
@@ -123,7 +122,15 @@ impl PartitionRouter {
             };
             Some((child.partition_bound.clone()?, share))
         });
-        Some(Self { key, partitions: partitions.collect() })
+        let name = |part: KeyPart<'_>| {
+            part.expression
+                .map_or_else(|| part.name.to_owned(), |it| index_expression_text(state, table, it))
+        };
+        Some(Self {
+            key,
+            names: key_parts(table).into_iter().map(name).collect(),
+            partitions: partitions.collect(),
+        })
     }
 
     /// The table that a row goes to.
@@ -179,14 +186,7 @@ impl PartitionRouter {
     fn no_partition(&self, key: &RowKey, format: &FormatSettings) -> Report {
         let table = &self.key.table;
         let columns = key_parts(table);
-        let name = |part: &KeyPart<'_>| {
-            if part.is_expression {
-                crate::names::index_expression_text(part.name)
-            } else {
-                part.name.to_owned()
-            }
-        };
-        let names: Vec<String> = columns.iter().map(name).collect();
+
         let text = |(value, column): (&Datum, &KeyPart<'_>)| match value {
             Datum::Null => "null".to_owned(),
             value => types::value::text_output::to_text(value, column.ty, format),
@@ -198,7 +198,7 @@ impl PartitionRouter {
         )
         .with_detail(format!(
             "Partition key of the failing row contains ({}) = ({}).",
-            names.join(", "),
+            self.names.join(", "),
             values.join(", ")
         ));
         report.table = Some(table.name.clone());

@@ -39,7 +39,7 @@ pub(crate) fn active(
         change_of(rule.event) == change && rule.firing.is_some_and(|it| it.applies(is_replica))
     };
     let action = |action: &rules::RuleAction| match action.clone() {
-        rules::RuleAction::Statement(text) => RuleAction::Statement(text),
+        rules::RuleAction::Statement(it) => RuleAction::Statement(it),
         rules::RuleAction::Notify { channel, payload } => RuleAction::Notify { channel, payload },
     };
     let info = |rule: &Arc<Rule>| RuleInfo {

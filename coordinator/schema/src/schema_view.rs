@@ -12,6 +12,7 @@ use catalog::dependencies::Dependencies;
 use catalog::objects::roles::BOOTSTRAP;
 use catalog::objects::{Enforcement, Generated, Sequence, Table, View, ViewQuery};
 use catalog::state::CatalogState;
+use common::definitions::Stored;
 use common::error::Report;
 use common::ids::{FIRST_USER_OID, IdMap, Oid};
 use common::user_types::{Lookup, LookupLog};
@@ -224,7 +225,7 @@ impl SchemaView {
     }
 
     /// The default that a domain, or the nearest that it is made over, gives.
-    fn domain_default(&self, domain: Oid) -> Option<String> {
+    fn domain_default(&self, domain: Oid) -> Option<Stored> {
         let types = self.state.user_types();
         types.domain_chain(domain).into_iter().find_map(|ty| ty.domain()?.default.clone())
     }
@@ -265,9 +266,9 @@ impl SchemaView {
                 expressions: i
                     .columns
                     .iter()
-                    .filter_map(|c| Some(c.expression.as_ref()?.text.clone()))
+                    .filter_map(|c| Some(c.expression.as_ref()?.definition.clone()))
                     .collect(),
-                predicate: i.predicate.as_ref().map(|predicate| predicate.text.clone()),
+                predicate: i.predicate.as_ref().map(|predicate| predicate.definition.clone()),
             });
         constraints.chain(unique_indexes).collect()
     }
@@ -308,12 +309,7 @@ impl SchemaView {
             },
             columns: columns.collect(),
             unique_keys: self.unique_keys(table),
-            checks: table
-                .checks
-                .iter()
-                .filter(|c| !c.not_enforced)
-                .map(|c| (c.name.clone(), c.expression.clone()))
-                .collect(),
+
             view: table.materialized.as_ref().map(|materialized| {
                 Arc::new(ViewInfo {
                     is_populated: materialized.is_populated,
@@ -363,7 +359,7 @@ pub fn has_option(view: &View, option: &str) -> bool {
 
 /// A query that the catalog keeps, as a view's.
 pub fn query_info(query: &ViewQuery) -> ViewInfo {
-    ViewInfo::new(query.text.clone(), rules::uses_of(&query.uses))
+    ViewInfo::new(query.definition.clone(), rules::uses_of(&query.uses))
 }
 
 /// What SQL sees of a view.
@@ -391,7 +387,7 @@ pub fn view_info(view: &View, schema: &str) -> RelationInfo {
         kind: RelationKind::View,
         columns,
         unique_keys: Vec::new(),
-        checks: Vec::new(),
+
         view: Some(Arc::new(ViewInfo {
             check_option: check_option(view),
             instead: instead_of(view),

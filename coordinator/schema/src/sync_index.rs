@@ -1,23 +1,27 @@
 //! The entries of synchronous global indexes, which a coordinator writes together with their rows.
 
-use functions::context::SessionSettings;
-use functions::typed_expr::TypedExpr;
-use query::row_expression::RowExpression;
 use std::sync::Arc;
 
+use binder::schema::NoCatalog;
 use bytes::Bytes;
 use catalog::objects::{
     Column, Index, IndexScope, Maintenance, PartitionMap, RowComputation, Table,
 };
 use catalog::state::CatalogState;
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::error::{Report, SqlError};
 use common::row::{self, Field, RowReader};
 use common::types::{Scalar, SqlType};
+use functions::context::SessionSettings;
+use functions::typed_expr::TypedExpr;
 use partition::bounds::Bounds;
+use printer::Printer;
+use query::row_expression::RowExpression;
 use query::stored_expression::IndexedValues;
 use rpc::worker_api::Precondition;
 
+use crate::routine_signatures;
 use crate::target_table::position;
 use crate::write_set::Destination;
 
@@ -179,7 +183,7 @@ pub fn bind_computation(
     settings: &SessionSettings,
 ) -> Result<TypedExpr, Report> {
     let (columns, reader) = (stored_columns(&table.columns), settings.for_definition());
-    compiler::bind_stored(&computation.text, &columns, computation.ty, &reader)
+    compiler::bind_stored(&computation.definition, &columns, computation.ty, &reader)
         .map_err(|e| e.report())
 }
 
@@ -192,4 +196,27 @@ pub fn table_key(value: &[u8]) -> Result<Bytes, Report> {
         Some(Field::Bytea(key)) => Ok(Bytes::copy_from_slice(key)),
         _ => Err(Report::internal("an index entry has no table key")),
     }
+}
+
+/// An expression of an index as errors show it: in parentheses, unless it is a column or a call.
+pub fn index_expression_text(state: &CatalogState, table: &Table, stored: &Stored) -> String {
+    let mut settings = SessionSettings {
+        types: Arc::clone(state.user_types()),
+        search_path: ["public".to_owned()].into(),
+        ..SessionSettings::default()
+    };
+    if stored
+        .named()
+        .into_iter()
+        .any(|oid| state.routine(oid).is_some() || state.operator(oid).is_some())
+    {
+        settings.routines = Arc::new(routine_signatures::all(state));
+    }
+    let columns: Vec<_> = table.visible_columns().map(Column::named).collect();
+    let shown = Printer::new(&NoCatalog, &settings, true).stored(
+        stored,
+        &compiler::one_row_of(&columns),
+        None,
+    );
+    if shown.is_name_or_call { shown.text } else { format!("({})", shown.text) }
 }

@@ -15,6 +15,7 @@ use catalog::objects::triggers::Trigger;
 use catalog::objects::{Enforcement, Generated, Index, IndexScope, PartitionMap, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::error::{Report, ShownValue, SqlError, Violation};
 use common::ids::{CatalogVersion, Oid};
 use common::row;
@@ -139,8 +140,9 @@ impl TargetTable {
         let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
         let reader = LazyCell::new(|| settings.for_definition());
         let mut calls_routines = false;
-        let mut compile = |text: &str, ty: SqlType| {
-            let bound = compiler::bind_stored(text, &names, ty, &reader).map_err(|e| e.report())?;
+        let mut compile = |stored: &Stored, ty: SqlType| {
+            let bound =
+                compiler::bind_stored(stored, &names, ty, &reader).map_err(|e| e.report())?;
             calls_routines |= has_call(&bound.expr);
             RowExpression::compile(&bound.expr, &[("t", &types)], &[], ty, settings)
                 .map(|compiled| (compiled, bound.expr))
@@ -160,8 +162,8 @@ impl TargetTable {
             .enumerate()
             .filter(|(_, c)| c.generated == Some(Generated::Stored))
         {
-            let text = column.default.as_deref().unwrap_or("NULL");
-            generated.push((at, compile(text, column.ty)?.0));
+            let Some(stored) = &column.default else { continue };
+            generated.push((at, compile(stored, column.ty)?.0));
         }
         let key_constraint =
             table.uniques.iter().find(|u| u.enforced_by == Enforcement::TableKey).map(|u| u.oid);
@@ -188,7 +190,7 @@ impl TargetTable {
             generated,
             sync_indexes: SyncIndex::all_of(state, table, settings)?,
             mirror: Mirror::of(state, table, settings)?,
-            captured: Captured::of(state, table, settings),
+            captured: Captured::of(state, table),
             checked: checked_positions(state, table),
             row_id: table.columns.iter().position(|c| c.hidden && !c.dropped),
             key_constraint,

@@ -3,6 +3,8 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use common::composites::RowType;
+use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::tasks::interrupt;
 use common::types::SqlType;
@@ -10,6 +12,7 @@ use functions::context::{ExprContext, ParameterTypes, SessionSettings};
 use functions::routines::Routine;
 use syntax::ast;
 use syntax::variables::Names;
+use tree::stored::Decoded;
 use tree::{Column, Expr, Item, ItemId, Node, Query};
 
 use crate::error::{BindError, Result};
@@ -36,6 +39,8 @@ pub struct Binder<'a> {
     pub(crate) arguments: Option<(&'a Routine, &'a [SqlType])>,
     /// If the text is part of a rule: its relation, and the change that it is for.
     pub(crate) rule: Option<(Arc<RelationInfo>, AccessKind)>,
+    /// If it is the condition of a trigger: the type of its rows.
+    row_type: Option<RowType>,
     next_item: Cell<ItemId>,
     pub(crate) copies_left: Cell<usize>,
 }
@@ -56,6 +61,7 @@ impl<'a> Binder<'a> {
             uses: None,
             arguments: None,
             rule: None,
+            row_type: None,
             next_item: Cell::new(ItemId::FIRST),
             copies_left: Cell::new(COPIES_MAX),
         }
@@ -67,10 +73,19 @@ impl<'a> Binder<'a> {
         Self { names, is_own, ..self }
     }
 
-    /// For the query of a view, a policy or a rule. It sees no variables.
+    /// For the stored text of a view, a policy or a rule. It sees no variables.
     #[must_use]
     pub fn in_definition(self, uses: &'a [ViewUse]) -> Self {
         Self { is_own: true, uses: Some(uses), ..self }
+    }
+
+    /// For the condition of a relation's trigger.
+    #[must_use]
+    pub fn in_trigger(self, relation: Oid) -> Self {
+        Self {
+            row_type: self.settings.types.of_relation(relation).and_then(|it| it.rows()),
+            ..self
+        }
     }
 
     /// For the body of a function that is inlined.
@@ -84,9 +99,11 @@ impl<'a> Binder<'a> {
         self.query_at(query, &Environment::root(&Scope::default()), Place::Statement)
     }
 
-    /// Binds the stored query of a view or a policy.
-    pub fn view(self, view: &'a ViewInfo) -> Result<Query> {
-        self.in_definition(&view.uses).statement(&syntax::parse::parse_query(&view.query)?)
+    /// The stored query of a view or a policy.
+    pub fn view(self, view: &'a ViewInfo) -> Result<Decoded<Query>> {
+        self.stored_query(&view.query, |binder, text| {
+            binder.in_definition(&view.uses).statement(&syntax::parse::parse_query(text)?)
+        })
     }
 
     /// Binds an expression that stands in no statement, over these rows. If it has no type of its
@@ -98,7 +115,9 @@ impl<'a> Binder<'a> {
         wanted: Option<SqlType>,
     ) -> Result<Expr> {
         let mut scope = Scope::default();
-        rows.iter().try_for_each(|row| scope.append(Entry::new(Arc::clone(row)).into()))?;
+        rows.iter().try_for_each(|row| {
+            scope.append(Entry { row_type: self.row_type, ..Entry::new(Arc::clone(row)) }.into())
+        })?;
         let mut value = self.expression(expr, &Environment::root(&scope))?;
         if let Some(ty) = wanted {
             self.decide(&mut value, ty.without_alias())
@@ -154,11 +173,11 @@ pub fn row_item<Name: Into<String>>(
     Item { id, name: name.to_owned(), columns: columns.collect(), aliases: None }
 }
 
-/// Binds the stored query of a view or a policy by itself.
+/// The stored query of a view or a policy by itself.
 pub fn bind_view(
     view: &ViewInfo,
     catalog: &dyn CatalogView,
     settings: &SessionSettings,
-) -> Result<Query> {
+) -> Result<Decoded<Query>> {
     Binder::new(catalog, &settings.for_definition(), &ParameterTypes::default()).view(view)
 }

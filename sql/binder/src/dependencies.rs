@@ -1,10 +1,12 @@
-//! The columns that the query of a view or a policy depends on.
+//! The relations and columns that the query of a view, a policy or a rule depends on.
 
 use std::collections::{BTreeSet, HashMap};
 
 use common::ids::Oid;
 use functions::context::SessionSettings;
-use tree::{Column, ColumnRef, ItemId, Kind, Node, Query, Source, SourceKind};
+use tree::{
+    Assignment, Body, Column, ColumnRef, ItemId, Kind, Node, Query, RelationRef, Source, SourceKind,
+};
 
 /// The columns that a query cannot do without, as relation and attnum. As in PostgreSQL, a whole
 /// row depends on none of its columns until a field is selected from it.
@@ -60,4 +62,45 @@ pub fn columns_used(query: &Query, settings: &SessionSettings) -> BTreeSet<(Oid,
         }
     };
     named.into_iter().filter_map(of_relation).collect()
+}
+
+/// The relations that a statement reads or writes, once for each mention.
+pub fn relations_used(query: &Query) -> impl Iterator<Item = RelationRef> {
+    Node::Query(query).walk(|_| true).filter_map(|node| match node {
+        Node::Query(it) => it.target().map(|target| target.relation),
+        Node::Source(Source { kind: SourceKind::Relation(relation, _), .. }) => Some(*relation),
+        _ => None,
+    })
+}
+
+/// The further columns of an action of a rule: those of its target, and of the rule's `relation`.
+pub fn changed_columns(action: &Query, relation: Oid) -> BTreeSet<(Oid, i16)> {
+    let (mut rows, mut used) =
+        (HashMap::from([(ItemId::OLD, relation), (ItemId::NEW, relation)]), BTreeSet::new());
+    for query in Node::Query(action).queries() {
+        let Some((target, list)) = query.target().zip(query.returning()) else { continue };
+        let (inserted, conflict, updated): (&[_], _, &[_]) = match &query.body {
+            Body::Insert(it) => (&it.columns, it.on_conflict.as_ref(), &[]),
+            Body::Update(it) => (&[], None, &it.assignments),
+            _ => (&[], None, &[]),
+        };
+        let assigned =
+            conflict.map_or(updated, |it| &it.assignments).iter().flat_map(|it| match it {
+                Assignment::Column(column, _) => std::slice::from_ref(column),
+                Assignment::Row(columns, _) => columns,
+            });
+        used.extend(assigned.chain(inserted).map(|column| (target.relation.oid, column.attnum)));
+        let items = list
+            .versions
+            .iter()
+            .flatten()
+            .chain([&target.item])
+            .chain(conflict.map(|it| &it.excluded));
+        rows.extend(items.map(|item| (item.id, target.relation.oid)));
+    }
+    used.extend(Node::Query(action).expressions().filter_map(|value| match value.kind {
+        Kind::Column(it) => Some((*rows.get(&it.item)?, it.number)),
+        _ => None,
+    }));
+    used
 }

@@ -69,6 +69,7 @@ impl Binder<'_> {
             Written::Column(name) => self.column(&name.0, env),
             Written::Star(name) => self.starred_row(name, env),
             Written::Indirection(root, steps) => self.access(root, steps, env),
+            Written::Stored(stored) => self.stored_expression(stored, env),
             Written::Default => Err(BindError::syntax("DEFAULT is not allowed in this context")),
             Written::CurrentOf(cursor) => Ok(Expr::boolean(Kind::CurrentOf(cursor.name.clone()))),
             Written::SessionValue(name, digits) => self.session_value(name, *digits),

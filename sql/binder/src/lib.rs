@@ -10,26 +10,18 @@
 //! | [`expr`], `query`, `dml` | expressions; queries; INSERT, UPDATE, DELETE and MERGE |
 //! | `relations`, [`incremental`] | names of relations, also those that only the server writes |
 //! | [`rules`] | the actions of rules |
-//! | [`pinning`], [`dependencies`] | the text that is stored for a definition, and what that uses |
+//! | [`definitions`], [`dependencies`] | stored definitions, and the columns that they use |
 //!
 //! Expressions and queries are mutually recursive. Each module adds methods to `Binder`, and the
 //! recursion goes through those, not through imports.
-//!
-//! # Stored definitions
-//!
-//! Views, defaults and conditions are stored as the text that the user wrote, except for what could
-//! mean something else to another session or at a later time: functions, operators, types and
-//! relations are named by oid, and constants are written in the default formats ([`pinning`]). Such
-//! a text is bound with `SessionSettings::for_definition`, so `search_path` and `TimeZone` have no
-//! effect on it.
 
 mod context;
+pub mod definitions;
 pub mod dependencies;
 mod dml;
 pub mod error;
 pub mod expr;
 pub mod incremental;
-pub mod pinning;
 mod positions;
 mod query;
 mod relations;

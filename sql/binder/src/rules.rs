@@ -4,11 +4,12 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use common::error::Report;
+use common::definitions::Stored;
 use common::ids::Oid;
 use syntax::ast::visit::changing::{Node as _, Visitor, walk_query, walk_source};
 use syntax::ast::{self, Alias, Ident, ObjectName};
 use syntax::parse::parse_query;
+use tree::stored::Decoded;
 use tree::{ItemId, Query};
 
 use crate::context::Binder;
@@ -30,7 +31,21 @@ pub fn rows_of(change: AccessKind) -> &'static [(ItemId, &'static str)] {
     }
 }
 
-impl Binder<'_> {
+impl<'a> Binder<'a> {
+    /// A stored action or condition of a rule for a change of a relation.
+    pub fn stored_action(
+        self,
+        (stored, uses): (&Stored, &'a [ViewUse]),
+        relation: &Arc<RelationInfo>,
+        change: AccessKind,
+    ) -> Result<Decoded<Query>> {
+        self.stored_query(stored, |binder, text| {
+            let mut action = parse_query(text)?;
+            let _ = action.accept(&mut OldNames { uses, view: binder.catalog });
+            binder.in_definition(uses).rule_action(action, relation, change)
+        })
+    }
+
     /// Binds an action of a rule for a change of a relation. A condition is `SELECT WHERE …`.
     pub fn rule_action(
         mut self,
@@ -53,17 +68,7 @@ impl Binder<'_> {
     }
 }
 
-/// The tree of a rule's text. A relation that was renamed has its old name as an alias.
-pub fn tree_of(
-    text: &str,
-    uses: &[ViewUse],
-    view: &dyn CatalogView,
-) -> std::result::Result<ast::Query, Report> {
-    let mut query = parse_query(text)?;
-    let _ = query.accept(&mut OldNames { uses, view });
-    Ok(query)
-}
-
+/// Gives each relation of a text that was renamed its old name as an alias.
 struct OldNames<'a> {
     uses: &'a [ViewUse],
     view: &'a dyn CatalogView,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use common::collations::Collation;
+use common::definitions::Stored;
 use common::error::Report;
 use common::ids::{Oid, REFERENCE};
 use common::sqlstate::SqlState;
@@ -55,11 +56,11 @@ pub struct ColumnInfo {
     pub ty: SqlType,
     pub not_null: bool,
     pub attnum: i16,
-    /// SQL text of the default; for an identity column, of what asks its sequence.
-    pub default: Option<String>,
+    /// The default; for an identity column, what asks its sequence.
+    pub default: Option<Stored>,
     pub generated: Option<Generated>,
-    /// SQL text of what a stored column is computed by.
-    pub generation: Option<String>,
+    /// What a stored column is computed by.
+    pub generation: Option<Stored>,
     /// The collation, if it is another than the database's.
     pub collation: Option<Collation>,
 }
@@ -99,8 +100,7 @@ pub struct ViewUse {
 /// What a view shows.
 #[derive(Clone, Debug)]
 pub struct ViewInfo {
-    /// SQL text; a relation in it is named by its oid ([`Oid::reference`]).
-    pub query: String,
+    pub query: Stored,
     pub uses: Vec<ViewUse>,
     pub check_option: Option<CheckOption>,
     /// The changes that triggers carry out in its place.
@@ -115,7 +115,7 @@ pub struct ViewInfo {
 
 impl ViewInfo {
     /// One without options.
-    pub fn new(query: String, uses: Vec<ViewUse>) -> Self {
+    pub fn new(query: Stored, uses: Vec<ViewUse>) -> Self {
         Self {
             query,
             uses,
@@ -159,10 +159,10 @@ pub struct UniqueKey {
     pub is_primary: bool,
     /// 0 for an expression.
     pub attnums: Vec<i16>,
-    /// SQL texts of the expressions, in order.
-    pub expressions: Vec<String>,
-    /// SQL text of the condition on the rows for which it holds.
-    pub predicate: Option<String>,
+    /// The expressions, in order.
+    pub expressions: Vec<Stored>,
+    /// The condition on the rows for which it holds.
+    pub predicate: Option<Stored>,
 }
 
 /// A relation in the FROM clause or the target of a change.
@@ -175,8 +175,7 @@ pub struct RelationInfo {
     /// The visible columns, in order.
     pub columns: Vec<ColumnInfo>,
     pub unique_keys: Vec<UniqueKey>,
-    /// (name, SQL text) of the CHECK constraints.
-    pub checks: Vec<(String, String)>,
+
     /// Of a view, materialized or not.
     pub view: Option<Arc<ViewInfo>>,
     /// The provider of its rows and of those of the tables that inherit from it, which its name
@@ -234,8 +233,8 @@ pub struct RowPolicy {
 #[derive(Clone, Debug)]
 pub struct RuleInfo {
     pub is_instead: bool,
-    /// SQL text of `SELECT WHERE condition`.
-    pub condition: Option<String>,
+    /// `SELECT WHERE condition`.
+    pub condition: Option<Stored>,
     pub actions: Vec<RuleAction>,
     pub uses: Vec<ViewUse>,
 }
@@ -243,12 +242,8 @@ pub struct RuleInfo {
 /// What a rule does.
 #[derive(Clone, Debug)]
 pub enum RuleAction {
-    /// SQL text, as that of a view.
-    Statement(String),
-    Notify {
-        channel: String,
-        payload: String,
-    },
+    Statement(Stored),
+    Notify { channel: String, payload: String },
 }
 
 /// A catalog at one version.

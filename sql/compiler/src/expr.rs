@@ -91,7 +91,7 @@ impl Compiler<'_> {
             Kind::Output(_) | Kind::Default => {
                 Err(Report::internal("a node outside of its clause").into())
             }
-            Kind::Field(row, at) => rows::field(&self.expression(row, env)?, *at),
+            Kind::Field(row, at) => rows::field_of(&self.expression(row, env)?, row.ty, *at),
             Kind::Subscripts(value, subscripts) => {
                 self.subscripted(self.expression(value, env)?, self.subscripts(subscripts, env)?)
             }

@@ -6,7 +6,8 @@
 
 use std::sync::Arc;
 
-use binder::schema::{CatalogView, ColumnInfo, RelationInfo, RuleAction, RuleInfo, ViewUse};
+use binder::schema::{CatalogView, ColumnInfo, RelationInfo, RuleAction, RuleInfo};
+use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -33,40 +34,23 @@ use crate::error::{CompileError, Result};
 const DEPTH_MAX: usize = 16;
 const ACTIONS_MAX: usize = 10_000;
 
-/// A rule that is being created.
-pub struct RuleDefinition {
-    pub relation: Oid,
-    pub change: AccessKind,
-    pub uses: Vec<ViewUse>,
-}
-
-impl RuleDefinition {
-    /// Checks an action, whose relations are named by oid, and gives the text to store.
-    pub fn pinned(
-        &self,
-        action: &ast::Query,
-        view: &dyn CatalogView,
-        settings: &SessionSettings,
-    ) -> Result<String, Report> {
-        let parameters = ParameterTypes::default();
-        let compiler = Compiler { is_own: true, ..Compiler::new(view, settings, &parameters, 0) };
-        let info = compiler.relation_of(self.relation)?;
-        let types: Vec<SqlType> = info.columns.iter().map(|column| column.ty).collect();
-        let rows =
-            changed_rows(&info, self.change, compiler.given_rows("changed", &types.repeat(2))?, 0);
-        let bound =
-            compiler.in_rule((&info, self.change), &self.uses, &rows, action.clone(), |it| {
-                compiler.query_statement(it)
-            })?;
-        bound.returning().map_or(Ok(()), |list| check_returning(list, &info))?;
-        binder::pinning::pinned_query(
-            action,
-            &self.uses,
-            Some((&info, self.change)),
-            view,
-            settings,
-        )
-    }
+/// Binds and checks an action of a new rule for a change of a relation.
+pub fn checked_action(
+    action: ast::Query,
+    (relation, change): (Oid, AccessKind),
+    view: &dyn CatalogView,
+    settings: &SessionSettings,
+) -> Result<Query, Report> {
+    let parameters = ParameterTypes::default();
+    let compiler = Compiler { is_own: true, ..Compiler::new(view, settings, &parameters, 0) };
+    let info = compiler.relation_of(relation)?;
+    let types: Vec<SqlType> = info.columns.iter().map(|column| column.ty).collect();
+    let rows = changed_rows(&info, change, compiler.given_rows("changed", &types.repeat(2))?, 0);
+    let action = compiler.binder().rule_action(action, &info, change)?;
+    let bound =
+        compiler.in_rule((relation, change), &rows, || compiler.query_statement(&action))?;
+    bound.returning().map_or(Ok(()), |list| check_returning(list, &info))?;
+    Ok(action)
 }
 
 /// A change that is compiled, and the rules for it.
@@ -150,16 +134,19 @@ impl Compiler<'_> {
         let Rewriting { info, change, rows, bound } = all;
         let mut rows = rows.clone();
         let mut condition = None;
-        if let Some(text) = &rule.condition {
-            let query = binder::rules::tree_of(text, &rule.uses, self.view)?;
-            let compile = |query: &Query| {
+        let load = |stored: &Stored| -> Result<Query> {
+            Ok(self
+                .in_definition(|| self.binder().stored_action((stored, &rule.uses), info, *change))?
+                .intact()?)
+        };
+        if let Some(stored) = &rule.condition {
+            let query = load(stored)?;
+            let compile = || {
                 let tree = query.as_select().and_then(|select| select.filter.as_ref());
                 let env = Environment::new(&rows.scope, None, None, "WHERE");
                 tree.map(|tree| self.condition(tree, &env, "WHERE")).transpose()
             };
-            condition = self.in_definition(|| {
-                self.in_rule((info, *change), &rule.uses, &rows, query, compile)
-            })?;
+            condition = self.in_rule((info.oid, *change), &rows, compile)?;
         }
         if let Some(condition) = &condition {
             rows.plan = filter(rows.plan, condition.clone())?;
@@ -167,9 +154,7 @@ impl Compiler<'_> {
         for action in &rule.actions {
             self.count_action()?;
             let mut query = match action.clone() {
-                RuleAction::Statement(text) => {
-                    binder::rules::tree_of(&text, &rule.uses, self.view)?
-                }
+                RuleAction::Statement(stored) => load(&stored)?,
                 RuleAction::Notify { channel, payload } => {
                     bound.steps.push(BoundStatement::Utility(Arc::new(Statement::Notify {
                         channel,
@@ -178,15 +163,11 @@ impl Compiler<'_> {
                     continue;
                 }
             };
-            if let Some(list) =
-                query.returning_mut().filter(|_| returning.is_none() || bound.returned.is_some())
-            {
-                *list = ast::Returning::default();
+            if returning.is_none() || bound.returned.is_some() {
+                query.clear_returning();
             }
-            let compile = |action: &Query| self.query_statement(action);
-            let mut step = self.in_definition(|| {
-                self.in_rule((info, *change), &rule.uses, &rows, query, compile)
-            })?;
+            let compile = || self.query_statement(&query);
+            let mut step = self.in_rule((info.oid, *change), &rows, compile)?;
             if let Some(wanted) = returning.filter(|_| step.returning().is_some()) {
                 self.return_through(&mut step, wanted, info)?;
                 bound.returned = Some(bound.steps.len());
@@ -210,19 +191,16 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Binds and compiles a part of a rule, with the privileges of the relation's owner.
+    /// Compiles a part of a rule, with the privileges of the relation's owner.
     fn in_rule<T>(
         &self,
-        (info, change): (&Arc<RelationInfo>, AccessKind),
-        uses: &[ViewUse],
+        (relation, change): (Oid, AccessKind),
         rows: &Source,
-        part: ast::Query,
-        compile: impl FnOnce(&Query) -> Result<T>,
+        compile: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
-        let query = self.binder().in_definition(uses).rule_action(part, info, change)?;
-        self.rules.borrow_mut().push((info.oid, change, rows.clone()));
-        self.owners.borrow_mut().push(info.oid);
-        let done = compile(&query);
+        self.rules.borrow_mut().push((relation, change, rows.clone()));
+        self.owners.borrow_mut().push(relation);
+        let done = self.in_definition(compile);
         self.owners.borrow_mut().pop();
         self.rules.borrow_mut().pop();
         done

@@ -36,7 +36,7 @@ impl Compiler<'_> {
             ));
         }
         self.owners.borrow_mut().push(info.oid);
-        let done = self.in_definition(|| compile(&self.binder().view(view)?));
+        let done = self.in_definition(|| compile(&self.binder().view(view)?.intact()?));
         self.owners.borrow_mut().pop();
         done
     }
@@ -82,8 +82,8 @@ fn columns_of(
     settings: &SessionSettings,
 ) -> Result<Vec<Output>> {
     let (reader, parameters) = (settings.for_definition(), ParameterTypes::default());
-    let compiler = Compiler::new(catalog, &reader, &parameters, view.query.len());
-    Ok(compiler.query(&compiler.binder().view(view)?, None, None)?.columns)
+    let compiler = Compiler::new(catalog, &reader, &parameters, view.query.size());
+    Ok(compiler.query(&compiler.binder().view(view)?.intact()?, None, None)?.columns)
 }
 
 /// For each column of a view, the relation and column that it shows unchanged, if any.
@@ -103,7 +103,9 @@ pub fn needs_primary_key(
     catalog: &dyn CatalogView,
     settings: &SessionSettings,
 ) -> bool {
-    view.query.contains("GROUP BY")
+    let has_groups = |query: &Query| query.as_select().is_some_and(|it| !it.group_by.is_empty());
+    binder::bind_view(view, catalog, settings)
+        .is_ok_and(|it| tree::Node::Query(&it.tree).queries().any(has_groups))
         && columns_of(view, &WithoutKey { catalog, table }, settings)
             .is_err_and(|error| Report::from(error).sqlstate == SqlState::GROUPING_ERROR)
 }

@@ -12,6 +12,7 @@
 //! | `terms`, `operators` | columns, casts, CASE and subqueries; operators and conditions |
 //! | `calls`, `special_calls`, `json` | functions, aggregates and windows; calls with a syntax of their own |
 //! | `queries`, `from_items` | queries and their clauses; FROM |
+//! | `rules`, `stored` | the actions of rules; stored expressions |
 
 mod calls;
 mod from_items;
@@ -19,7 +20,9 @@ mod json;
 mod names;
 mod operators;
 mod queries;
+mod rules;
 mod special_calls;
+mod stored;
 mod terms;
 mod writer;
 

@@ -7,8 +7,8 @@ use common::types::Scalar;
 use common::version::PostgresVersion;
 use tree::keywords::LockPolicy;
 use tree::{
-    Body, Cte, Cycle, Expr, FromItem, GroupItem, Item, Kind, Query, Search, Select, SetOperation,
-    Source, SourceKind, Window, With,
+    Body, Cte, Cycle, Expr, FromItem, GroupItem, Item, Kind, Output, Query, Search, Select,
+    SetOperation, Source, SourceKind, Window, With,
 };
 use types::text::quoting::quote_ident;
 
@@ -40,8 +40,9 @@ impl Printer<'_> {
             Body::SetOperations { first, others, .. } => {
                 self.set_operations(first, others, naming, level)
             }
-            // No definition that is written from its tree changes rows.
-            Body::Insert(_) | Body::Update(_) | Body::Delete(_) | Body::Merge(_) => String::new(),
+            Body::Insert(_) | Body::Update(_) | Body::Delete(_) | Body::Merge(_) => {
+                self.change(query, level).unwrap_or_default()
+            }
         };
         let order = query
             .order_by
@@ -52,7 +53,7 @@ impl Printer<'_> {
     }
 
     /// A [`clause`] on a line of its own.
-    fn own_line(
+    pub(crate) fn own_line(
         &self,
         words: &str,
         parts: impl IntoIterator<Item = String>,
@@ -181,8 +182,32 @@ impl Printer<'_> {
             let keys = clause(" ON (", on.iter().map(|key| self.query_key(key, naming, level)));
             text.extend([" DISTINCT", &keys, only_if(!on.is_empty(), ")")]);
         }
+        text += &self.outputs(&select.outputs, naming, level);
+        let group_by =
+            if select.has_distinct_groups { "  GROUP BY DISTINCT " } else { "  GROUP BY " };
+        let window = |(name, it): &(String, Window)| {
+            format!("{} AS {}", quote_ident(name), self.window(it, level))
+        };
+        text.extend([
+            self.own_line("   FROM ", [self.sources(&select.from, level)], level),
+            self.own_line("  WHERE ", select.filter.iter().map(|it| self.text(it, level)), level),
+            self.own_line(group_by, select.group_by.iter().map(|it| self.group(it, level)), level),
+            self.own_line(" HAVING ", select.having.iter().map(|it| self.text(it, level)), level),
+            self.own_line("  WINDOW ", select.windows.iter().map(window), level),
+        ]);
+        text
+    }
+
+    /// A select list, after a space.
+    pub(crate) fn outputs(
+        &self,
+        outputs: &[Output],
+        naming: Naming<'_>,
+        level: Level<'_>,
+    ) -> String {
+        let mut text = String::new();
         let next = format!(",{}", self.line(level.indent + 4));
-        for (at, output) in select.outputs.iter().enumerate() {
+        for (at, output) in outputs.iter().enumerate() {
             let column = self.output(
                 &output.value,
                 naming.names.get(at).unwrap_or(&output.name),
@@ -200,24 +225,15 @@ impl Printer<'_> {
                 &column,
             ]);
         }
-        let from: Vec<_> = select
-            .from
-            .iter()
-            .map(|item| self.joins(item, Level { bare: None, ..level }))
-            .collect();
-        let group_by =
-            if select.has_distinct_groups { "  GROUP BY DISTINCT " } else { "  GROUP BY " };
-        let window = |(name, it): &(String, Window)| {
-            format!("{} AS {}", quote_ident(name), self.window(it, level))
-        };
-        text.extend([
-            self.own_line("   FROM ", [from.join(&next)], level),
-            self.own_line("  WHERE ", select.filter.iter().map(|it| self.text(it, level)), level),
-            self.own_line(group_by, select.group_by.iter().map(|it| self.group(it, level)), level),
-            self.own_line(" HAVING ", select.having.iter().map(|it| self.text(it, level)), level),
-            self.own_line("  WINDOW ", select.windows.iter().map(window), level),
-        ]);
         text
+    }
+
+    /// A FROM list. The rows of a rule are not written.
+    pub(crate) fn sources(&self, from: &[FromItem], level: Level<'_>) -> String {
+        let written = from.iter().filter(|item| item.first.kind != SourceKind::ChangedRows);
+        let items: Vec<_> =
+            written.map(|item| self.joins(item, Level { bare: None, ..level })).collect();
+        items.join(&format!(",{}", self.line(level.indent + 4)))
     }
 
     /// A column, with its name unless it has that by itself.

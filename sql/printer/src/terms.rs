@@ -130,13 +130,17 @@ impl Printer<'_> {
 
     fn subscripts(&self, container: &Expr, subscripts: &[Subscript], level: Level<'_>) -> Written {
         let is_named = matches!(container.kind, Kind::Column(_) | Kind::Field(..));
+        Form::Plain.of(parenthesized(!is_named, self.text(container, level))
+            + &self.brackets(subscripts, level))
+    }
+
+    pub(crate) fn brackets(&self, subscripts: &[Subscript], level: Level<'_>) -> String {
         let bound = |value: &Option<Expr>| self.list(value.as_slice(), level);
         let each = subscripts.iter().map(|subscript| match subscript {
             Subscript::Index(index) => format!("[{}]", self.text(index, level)),
             Subscript::Slice(low, high) => format!("[{}:{}]", bound(low), bound(high)),
         });
-        Form::Plain
-            .of(parenthesized(!is_named, self.text(container, level)) + &each.collect::<String>())
+        each.collect()
     }
 
     fn cast(&self, value: &Expr, to: SqlType, level: Level<'_>) -> Written {

@@ -133,7 +133,7 @@ impl<'a> Printer<'a> {
     }
 
     /// An expression that stands in no statement, over these rows.
-    pub fn standalone(self, value: &Expr, rows: &[Arc<Item>]) -> Definition {
+    pub(crate) fn standalone(self, value: &Expr, rows: &[Arc<Item>]) -> Definition {
         for row in rows {
             let mut shown = Shown::of(row, row.name.clone(), row.columns.iter().map(|it| &it.name));
             // A domain's value is no column, and is written as the keyword that it is.
@@ -234,7 +234,7 @@ pub(crate) fn clause(words: &str, parts: impl IntoIterator<Item = String>) -> St
 }
 
 /// The text without the marks before its lines.
-fn finished(text: &str) -> String {
+pub(crate) fn finished(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for part in text.split_inclusive(LINE) {
         match part.strip_suffix(LINE) {

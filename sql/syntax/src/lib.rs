@@ -17,7 +17,6 @@
 //! | [`literals`] | replaces literals by parameters, for the statement cache |
 //! | [`constants`] | the text of a statement without its constants, for statistics and logs |
 //! | [`variables`] | the variables of the routine that a statement is part of |
-//! | [`references`] | the oids in the text of a stored definition |
 //! | [`position`] | positions in the text |
 
 pub mod ast;
@@ -33,7 +32,6 @@ pub mod parse;
 mod parser;
 pub mod position;
 mod print;
-pub mod references;
 pub mod statement;
 pub mod table;
 pub mod variables;

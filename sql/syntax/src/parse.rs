@@ -1,8 +1,8 @@
 //! The entry points: text to syntax trees, with PostgreSQL's syntax errors.
 //!
 //! [`parse_statements`], [`parse_type`] and [`parse_client_expression`] are for a client's text.
-//! [`parse_expression`] and [`parse_query`] are for stored definitions, which may name objects by
-//! their oids and have no positions.
+//! [`parse_expression`] and [`parse_query`] are for definitions that are stored as text, which may
+//! name objects by their oids and have no positions.
 
 use std::sync::Arc;
 

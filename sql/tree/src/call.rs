@@ -2,12 +2,15 @@
 
 use common::ids::Oid;
 use common::types::SqlType;
+use serde::{Deserialize, Serialize};
 
-use crate::keywords::{FrameExclusion, FrameUnits, JsonFunction, JsonWrapper, Special};
+use crate::keywords::{
+    FrameExclusion, FrameUnits, JsonFunction, JsonWrapper, Special, Words, known_words,
+};
 use crate::{Expr, Query, Span};
 
 /// A function with its arguments, in the order in which they are written.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Call {
     pub function: Function,
     pub arguments: Vec<Expr>,
@@ -18,19 +21,19 @@ pub struct Call {
 }
 
 /// What is called.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Function {
     /// Also COALESCE, NULLIF, GREATEST and LEAST.
     BuiltIn(String),
     /// `CURRENT_DATE` and its like, in lower case.
-    Keyword(&'static str),
+    Keyword(#[serde(deserialize_with = "known_words")] Words),
     Special(Special),
     Json(JsonFunction, Box<JsonClauses>),
     User(UserFunction),
 }
 
 /// A user-defined function, aggregate or procedure, and how a call passes arguments to it.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct UserFunction {
     pub oid: Oid,
     /// The parameter of each argument. The other parameters take their defaults.
@@ -40,7 +43,7 @@ pub struct UserFunction {
 }
 
 /// A call of an aggregate or a window function.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Aggregate {
     pub call: Call,
     pub is_star: bool,
@@ -53,7 +56,7 @@ pub struct Aggregate {
 }
 
 /// An item of ORDER BY.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct SortItem {
     pub value: Expr,
     pub descending: bool,
@@ -63,7 +66,7 @@ pub struct SortItem {
 }
 
 /// OVER.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Over {
     /// By its position in [`crate::Select::windows`].
     Named(usize),
@@ -71,7 +74,7 @@ pub enum Over {
 }
 
 /// A window.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Window {
     /// The window that it extends, by its position in [`crate::Select::windows`].
     pub base: Option<usize>,
@@ -79,11 +82,12 @@ pub struct Window {
     pub partition_by: Vec<Expr>,
     pub order_by: Vec<SortItem>,
     pub frame: Option<Frame>,
+    #[serde(skip)]
     pub span: Span,
 }
 
 /// The frame of a window.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Frame {
     pub units: FrameUnits,
     pub start: FrameBound,
@@ -93,7 +97,7 @@ pub struct Frame {
 }
 
 /// One end of a frame. Without an offset it is unbounded.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum FrameBound {
     CurrentRow,
     Preceding(Option<Expr>),
@@ -101,7 +105,7 @@ pub enum FrameBound {
 }
 
 /// What a function of SQL/JSON has beyond its arguments.
-#[derive(Clone, PartialEq, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct JsonClauses {
     /// `JSON_ARRAY(query)`.
     pub query: Option<Box<Query>>,
@@ -116,7 +120,7 @@ pub struct JsonClauses {
 }
 
 /// What becomes of the result of such a function, or of a column of JSON_TABLE.
-#[derive(Clone, PartialEq, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct JsonResult {
     pub ty: Option<SqlType>,
     /// FORMAT JSON.
@@ -129,15 +133,15 @@ pub struct JsonResult {
 }
 
 /// What stands before ON EMPTY or ON ERROR.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum JsonBehavior {
     /// Keywords, in lower case.
-    Fixed(&'static str),
+    Fixed(#[serde(deserialize_with = "known_words")] Words),
     Default(Expr),
 }
 
 /// An item of COLUMNS.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum JsonColumn {
     Ordinality(String),
     Value { name: String, function: JsonFunction, path: Option<String>, result: Box<JsonResult> },

@@ -2,26 +2,29 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::keywords::{MergeMatch, Overriding};
 use crate::{Expr, FromItem, Item, Output, Query, RelationRef, Span, Subscript};
 
 /// The relation that a statement changes.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Target {
     pub relation: RelationRef,
     pub item: Arc<Item>,
 }
 
 /// A column that is assigned, or a part of it.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct TargetColumn {
     pub attnum: i16,
     pub steps: Vec<Step>,
+    #[serde(skip)]
     pub span: Span,
 }
 
 /// One step into an assigned column.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Step {
     /// As [`crate::Kind::Field`].
     Field(usize),
@@ -29,7 +32,7 @@ pub enum Step {
 }
 
 /// An item of SET.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Assignment {
     Column(TargetColumn, Expr),
     /// `(a, b) = (SELECT …)`.
@@ -37,7 +40,7 @@ pub enum Assignment {
 }
 
 /// INSERT.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Insert {
     pub target: Target,
     /// One for each column of the rows.
@@ -49,14 +52,14 @@ pub struct Insert {
 }
 
 /// What an INSERT inserts. DEFAULT VALUES is one row without columns.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum InsertedRows {
     Values(Vec<Vec<Expr>>),
     Query(Box<Query>),
 }
 
 /// RETURNING. Without the clause there are no outputs.
-#[derive(Clone, PartialEq, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Returning {
     pub outputs: Vec<Output>,
     /// The row before and after the change, if the list names it.
@@ -64,7 +67,7 @@ pub struct Returning {
 }
 
 /// ON CONFLICT.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct OnConflict {
     pub arbiter: Option<Arbiter>,
     pub excluded: Arc<Item>,
@@ -74,14 +77,14 @@ pub struct OnConflict {
 }
 
 /// The unique key that ON CONFLICT is about.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Arbiter {
     Constraint(String),
     Inferred { elements: Vec<Expr>, predicate: Option<Box<Expr>> },
 }
 
 /// UPDATE.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Update {
     pub target: Target,
     pub assignments: Vec<Assignment>,
@@ -91,7 +94,7 @@ pub struct Update {
 }
 
 /// DELETE.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Delete {
     pub target: Target,
     pub using: Vec<FromItem>,
@@ -100,7 +103,7 @@ pub struct Delete {
 }
 
 /// MERGE.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Merge {
     pub target: Target,
     pub source: Vec<FromItem>,
@@ -110,7 +113,7 @@ pub struct Merge {
 }
 
 /// A WHEN clause of MERGE.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct MergeClause {
     pub when: MergeMatch,
     pub condition: Option<Expr>,
@@ -118,7 +121,7 @@ pub struct MergeClause {
 }
 
 /// What follows THEN.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum MergeAction {
     Nothing,
     Update(Vec<Assignment>),

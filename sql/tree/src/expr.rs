@@ -4,23 +4,26 @@ use common::collations::Collation;
 use common::datum::Datum;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
+use serde::{Deserialize, Serialize};
 
 use crate::keywords::Test;
 use crate::{Aggregate, Call, ItemId, Query, Span};
 
 /// An expression with its type.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Expr {
     pub kind: Kind,
     pub ty: SqlType,
     /// Where it begins.
+    #[serde(skip)]
     pub span: Span,
     /// Its operator, or else its first token.
+    #[serde(skip)]
     pub focus: Span,
 }
 
 /// The kinds of expression.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Kind {
     Constant(Datum),
     /// `$1`. Only a routine's variable has a collation.
@@ -84,7 +87,7 @@ pub enum Kind {
 }
 
 /// A column of this query, or of one around it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ColumnRef {
     pub item: ItemId,
     /// See [`crate::Column::number`]. Those of system columns are negative.
@@ -92,7 +95,7 @@ pub struct ColumnRef {
 }
 
 /// Why a value is cast.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum CastKind {
     Implicit,
     Assignment,
@@ -100,14 +103,14 @@ pub enum CastKind {
 }
 
 /// What stands in one pair of brackets.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Subscript {
     Index(Expr),
     Slice(Option<Expr>, Option<Expr>),
 }
 
 /// An operator.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Operator {
     pub symbol: String,
     /// That of a user-defined one.
@@ -115,7 +118,7 @@ pub struct Operator {
 }
 
 /// Compares a row with other rows, column by column.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Comparison {
     pub left: Vec<Expr>,
     pub operator: RowOperator,
@@ -123,7 +126,7 @@ pub struct Comparison {
 }
 
 /// The operator between two rows.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RowOperator {
     pub symbol: String,
     /// The user-defined operators that it consists of, each with the position of its column.
@@ -131,7 +134,7 @@ pub struct RowOperator {
 }
 
 /// The right side of a [`Comparison`].
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Compared {
     Row(Vec<Expr>),
     /// The only row of a query.
@@ -141,7 +144,7 @@ pub enum Compared {
 }
 
 /// CASE.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Case {
     /// With the `=` of each branch.
     pub operand: Option<(Expr, Vec<Operator>)>,

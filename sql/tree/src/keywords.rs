@@ -2,8 +2,10 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use serde::{Deserialize, Deserializer, Serialize, de};
+
 /// What IS tests for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Test {
     Null,
     True,
@@ -29,7 +31,7 @@ impl Test {
 }
 
 /// The built-in functions that SQL has a syntax for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Special {
     /// The field as a string, and the value.
     Extract,
@@ -82,7 +84,7 @@ impl Special {
 }
 
 /// The functions of SQL/XML. Names and keywords are among their arguments, as strings.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum XmlFunction {
     Concat,
     /// The name, the number of attributes, each one's name and value, and the content.
@@ -120,7 +122,7 @@ impl XmlFunction {
 }
 
 /// What a frame's offsets count.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum FrameUnits {
     Rows,
     Range,
@@ -128,7 +130,7 @@ pub enum FrameUnits {
 }
 
 /// EXCLUDE.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum FrameExclusion {
     CurrentRow,
     Group,
@@ -136,7 +138,7 @@ pub enum FrameExclusion {
 }
 
 /// UNION, INTERSECT or EXCEPT.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum SetOperator {
     Union,
     Intersect,
@@ -155,7 +157,7 @@ impl SetOperator {
 }
 
 /// Which rows without a match a join keeps.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum JoinKind {
     Inner,
     Left,
@@ -186,7 +188,7 @@ impl JoinKind {
 }
 
 /// How strongly rows are locked.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum RowLockStrength {
     KeyShare,
     Share,
@@ -211,7 +213,7 @@ impl RowLockStrength {
 
 /// What happens to a row that another transaction has locked. Where a table has several clauses,
 /// the last of these counts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum LockPolicy {
     Wait,
     SkipLocked,
@@ -219,14 +221,14 @@ pub enum LockPolicy {
 }
 
 /// `OVERRIDING … VALUE`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Overriding {
     System,
     User,
 }
 
 /// The rows that a WHEN clause is for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MergeMatch {
     Matched,
     /// A row of the source without one of the target.
@@ -236,7 +238,7 @@ pub enum MergeMatch {
 }
 
 /// A function of SQL/JSON.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum JsonFunction {
     Object,
     Array,
@@ -289,7 +291,7 @@ impl JsonFunction {
 }
 
 /// When the items of a path are put into an array.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum JsonWrapper {
     Never,
     Conditional,
@@ -331,4 +333,33 @@ impl JsonWrapper {
             Self::Always => " WITH UNCONDITIONAL WRAPPER",
         }
     }
+}
+
+/// The functions that SQL writes without parentheses, and whether each takes a precision.
+pub const SESSION_VALUES: [(&str, bool); 11] = [
+    ("current_date", false),
+    ("current_time", true),
+    ("current_timestamp", true),
+    ("localtime", true),
+    ("localtimestamp", true),
+    ("current_user", false),
+    ("session_user", false),
+    ("current_role", false),
+    ("current_catalog", false),
+    ("current_schema", false),
+    ("user", false),
+];
+
+/// What may stand before ON EMPTY and ON ERROR, beside a default.
+pub const JSON_BEHAVIORS: [&str; 7] =
+    ["error", "null", "true", "false", "unknown", "empty array", "empty object"];
+
+/// One of those, or `system_user`.
+pub type Words = &'static str;
+
+pub(crate) fn known_words<'de, D: Deserializer<'de>>(reader: D) -> Result<Words, D::Error> {
+    let read = String::deserialize(reader)?;
+    let mut known =
+        SESSION_VALUES.iter().map(|it| it.0).chain(JSON_BEHAVIORS).chain(["system_user"]);
+    known.find(|words| *words == read).ok_or_else(|| de::Error::unknown_variant(&read, &[]))
 }

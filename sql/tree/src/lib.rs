@@ -3,6 +3,8 @@
 //! `binder` makes it from a syntax tree, `compiler` makes plans of it, and `printer` writes it as
 //! SQL.
 //!
+//! The catalog keeps definitions in this form, so it is a storage format: see [`stored`].
+//!
 //! # Invariants
 //!
 //! - Relations, and user-defined functions and operators, are oids. A built-in function or operator
@@ -15,14 +17,17 @@
 
 mod build;
 mod call;
+mod change;
 mod dml;
 mod expr;
 pub mod keywords;
 mod query;
 mod span;
+pub mod stored;
 mod walk;
 
 pub use self::call::*;
+pub use self::change::Changer;
 pub use self::dml::*;
 pub use self::expr::*;
 pub use self::query::*;

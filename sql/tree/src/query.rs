@@ -5,14 +5,18 @@ use std::sync::Arc;
 use common::ids::Oid;
 use common::types::SqlType;
 use common::version::PostgresVersion;
+use serde::{Deserialize, Serialize};
 
+use crate::dml::Target;
 use crate::keywords::{JoinKind, LockPolicy, RowLockStrength, SetOperator};
 use crate::{
     ColumnRef, Delete, Expr, Insert, JsonClauses, Merge, Returning, SortItem, Span, Update, Window,
 };
 
 /// Identifies an [`Item`] within one tree.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
 pub struct ItemId(pub u32);
 
 impl ItemId {
@@ -28,7 +32,7 @@ impl ItemId {
 }
 
 /// Rows whose columns expressions can name: an item of FROM, a target, a WITH query.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Item {
     pub id: ItemId,
     /// Empty if it has none.
@@ -39,7 +43,7 @@ pub struct Item {
 }
 
 /// A column of an [`Item`].
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Column {
     pub name: String,
     pub ty: SqlType,
@@ -48,7 +52,7 @@ pub struct Column {
 }
 
 /// A query or a DML statement, with the clauses around it.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Query {
     pub with: Option<With>,
     pub body: Body,
@@ -57,11 +61,12 @@ pub struct Query {
     pub with_ties: bool,
     pub offset: Option<Box<Expr>>,
     pub locks: Vec<LockClause>,
+    #[serde(skip)]
     pub span: Span,
 }
 
 /// What gives or changes the rows.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Body {
     Select(Box<Select>),
     Values(Arc<Item>, Vec<Vec<Expr>>),
@@ -78,7 +83,7 @@ pub enum Body {
 }
 
 /// A set operation with its right operand.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct SetOperation {
     pub operator: SetOperator,
     pub all: bool,
@@ -86,14 +91,14 @@ pub struct SetOperation {
 }
 
 /// A WITH clause. A query reads only itself and those with lower ids.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct With {
     pub is_recursive: bool,
     pub queries: Vec<Cte>,
 }
 
 /// A WITH query.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Cte {
     /// The columns of SEARCH and then those of CYCLE are its last.
     pub item: Arc<Item>,
@@ -107,14 +112,14 @@ pub struct Cte {
 }
 
 /// SEARCH, with the positions of its columns.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Search {
     pub is_depth_first: bool,
     pub columns: Vec<usize>,
 }
 
 /// CYCLE, with the positions of its columns and the two values of its mark.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Cycle {
     pub columns: Vec<usize>,
     pub found: Expr,
@@ -122,7 +127,7 @@ pub struct Cycle {
 }
 
 /// One SELECT.
-#[derive(Clone, PartialEq, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Select {
     /// With the expressions of DISTINCT ON, if any.
     pub distinct: Option<Vec<Expr>>,
@@ -137,14 +142,14 @@ pub struct Select {
 }
 
 /// A column of a select list or of RETURNING.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Output {
     pub name: String,
     pub value: Expr,
 }
 
 /// An item of GROUP BY.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum GroupItem {
     Keys(Vec<Expr>),
     Rollup(Vec<Vec<Expr>>),
@@ -153,14 +158,14 @@ pub enum GroupItem {
 }
 
 /// An item of FROM: a source, and those that are joined to it, from left to right.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct FromItem {
     pub first: Source,
     pub joins: Vec<Join>,
 }
 
 /// One source of rows.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Source {
     pub kind: SourceKind,
     pub item: Arc<Item>,
@@ -169,7 +174,7 @@ pub struct Source {
 }
 
 /// The kinds of source.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum SourceKind {
     Relation(RelationRef, Option<Box<Sample>>),
     Cte(ItemId),
@@ -192,7 +197,7 @@ pub enum SourceKind {
 }
 
 /// A table, a view, a sequence or a system relation.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RelationRef {
     pub oid: Oid,
     pub rows: Rows,
@@ -201,7 +206,7 @@ pub struct RelationRef {
 }
 
 /// Which rows of a relation are meant.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Rows {
     All,
     /// Without those of the tables that inherit from it.
@@ -213,14 +218,32 @@ pub enum Rows {
 }
 
 /// A function in FROM. With a column definition list, its type is a row of those columns.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct FromCall {
     pub call: Expr,
     pub definitions: Vec<(String, SqlType)>,
+    pub rows: Vec<ExpandedRow>,
+}
+
+/// A composite value whose fields are columns of an item. Its type may be altered later.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ExpandedRow {
+    pub ty: SqlType,
+    /// The position of its first column in the item.
+    pub first: usize,
+    /// The position of each column in the type's definition.
+    pub fields: Vec<usize>,
+}
+
+impl ExpandedRow {
+    /// The positions of its columns in the item.
+    pub fn columns(&self) -> std::ops::Range<usize> {
+        self.first..self.first + self.fields.len()
+    }
 }
 
 /// TABLESAMPLE.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Sample {
     /// SYSTEM, or else BERNOULLI.
     pub is_by_blocks: bool,
@@ -229,7 +252,7 @@ pub struct Sample {
 }
 
 /// A join with its right side.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Join {
     pub kind: JoinKind,
     pub right: Source,
@@ -237,7 +260,7 @@ pub struct Join {
 }
 
 /// Which rows a join matches.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum JoinCondition {
     Cross,
     On(Expr),
@@ -246,7 +269,7 @@ pub enum JoinCondition {
 }
 
 /// A column of USING.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Merged {
     pub sides: [ColumnRef; 2],
     pub condition: Expr,
@@ -254,7 +277,7 @@ pub struct Merged {
 }
 
 /// FOR UPDATE and its like.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LockClause {
     pub strength: RowLockStrength,
     /// Those that OF names; none: all.
@@ -282,6 +305,29 @@ impl Query {
             Body::Update(update) => Some(&update.returning),
             Body::Delete(delete) => Some(&delete.returning),
             Body::Merge(merge) => Some(&merge.returning),
+            Body::Select(_) | Body::Values(..) | Body::SetOperations { .. } => None,
+        }
+    }
+
+    /// Removes that clause.
+    pub fn clear_returning(&mut self) {
+        let list = match &mut self.body {
+            Body::Insert(insert) => &mut insert.returning,
+            Body::Update(update) => &mut update.returning,
+            Body::Delete(delete) => &mut delete.returning,
+            Body::Merge(merge) => &mut merge.returning,
+            Body::Select(_) | Body::Values(..) | Body::SetOperations { .. } => return,
+        };
+        *list = Returning::default();
+    }
+
+    /// What it changes.
+    pub fn target(&self) -> Option<&Target> {
+        match &self.body {
+            Body::Insert(insert) => Some(&insert.target),
+            Body::Update(update) => Some(&update.target),
+            Body::Delete(delete) => Some(&delete.target),
+            Body::Merge(merge) => Some(&merge.target),
             Body::Select(_) | Body::Values(..) | Body::SetOperations { .. } => None,
         }
     }

@@ -44,6 +44,12 @@ impl<'t> Node<'t> {
             .filter_map(|node| if let Self::Source(it) = node { Some(it) } else { None })
     }
 
+    /// All queries.
+    pub fn queries(self) -> impl Iterator<Item = &'t Query> {
+        self.walk(|_| true)
+            .filter_map(|node| if let Self::Query(it) = node { Some(it) } else { None })
+    }
+
     fn as_expr(self) -> Option<&'t Expr> {
         if let Self::Expr(expr) = self { Some(expr) } else { None }
     }

@@ -7,6 +7,7 @@ use bytes::{BufMut, Bytes};
 use catalog::objects::streams::Actions;
 use catalog::state::CatalogState;
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::error::{Report, SqlError};
 use common::ids::{FIRST_USER_OID, Oid};
 use common::sqlstate::SqlState;
@@ -275,10 +276,7 @@ impl Sent {
         let position = |name: &String| leaf.columns.iter().position(|column| column.name == *name);
         let positions = relation.columns.iter().filter_map(|column| position(&column.name));
         let filter = |it: &&NotedPublication| {
-            Ok((
-                it.actions,
-                it.filter.as_ref().map(|text| compile(text, leaf, settings)).transpose()?,
-            ))
+            Ok((it.actions, it.filter.as_ref().map(|it| compile(it, leaf, settings)).transpose()?))
         };
         Ok(Self {
             oid: shown.oid,
@@ -309,7 +307,7 @@ impl Sent {
 }
 
 fn compile(
-    filter: &str,
+    filter: &Stored,
     relation: &NotedRelation,
     settings: &SessionSettings,
 ) -> Result<RowExpression, Report> {

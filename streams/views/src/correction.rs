@@ -19,7 +19,7 @@ use txn::snapshots::Snapshot;
 
 use crate::definition::Shape;
 use crate::groups::Groups;
-use crate::plan::{Plan, SUMMARIES, Term, changes_name, is_stray, with_weight};
+use crate::plan::{Plan, SUMMARIES, Term, changes_name, with_weight};
 use crate::rows::Correction;
 use crate::sources::Sources;
 use crate::store::Access;
@@ -88,7 +88,6 @@ impl Drop for Scoped<'_> {
 /// The rows of a statement, each with its weight.
 pub(crate) struct Results {
     rows: RowReader,
-    is_kept: Vec<bool>,
 }
 
 impl Results {
@@ -97,15 +96,14 @@ impl Results {
         else {
             return Err(Report::internal("a query has no rows"));
         };
-        let is_kept = columns[1..].iter().map(|column| !is_stray(column)).collect();
-        Ok(Self { rows: RowReader::new(rows, &columns)?, is_kept })
+
+        Ok(Self { rows: RowReader::new(rows, &columns)? })
     }
 
     async fn next(&mut self) -> Result<Option<(i64, Vec<Datum>)>, Report> {
         let mut values = self.rows.next().await?.into_iter().flatten();
         let Some(Datum::Int8(weight)) = values.next() else { return Ok(None) };
-        let kept = values.zip(&self.is_kept).filter(|(_, is_kept)| **is_kept);
-        Ok(Some((weight, kept.map(|(value, _)| value).collect())))
+        Ok(Some((weight, values.collect())))
     }
 }
 
@@ -155,7 +153,7 @@ impl<'a> Sum<'a> {
         }
         let inputs = self.plan.definition.inputs.iter().enumerate();
         let changed: Term =
-            inputs.map(|(at, it)| Term::from(!changes[it.used].rows.is_empty()) << at).sum();
+            inputs.map(|(at, it)| Term::from(!changes[*it].rows.is_empty()) << at).sum();
         for term in (1..=changed).filter(|term| term & changed == *term) {
             let prepared = self.plan.term(&mut session, self.sources, term)?;
             if !self.add(&mut Results::of(&mut session, &prepared).await?, bytes_max).await? {

@@ -1,32 +1,35 @@
 //! Separates what a grouped query computes of each row from what it computes of each group.
 
-use std::ops::ControlFlow;
+use std::sync::Arc;
 
+use binder::row_item;
 use common::error::Report;
-use functions::resolve::is_aggregate;
-use syntax::ast::visit::changing::{Visitor, walk_expr};
-use syntax::ast::{self, Call, Expr, GroupItem, Ident, JsonFunction, Select, visit};
+use syntax::ast;
+use tree::{Changer, ColumnRef, Expr, Function, GroupItem, Item, ItemId, Select};
 
-use crate::definition::{refuse, refused};
+use crate::definition::refused;
+
+/// The items that a group's keys and aggregates are the columns of.
+const KEYS: ItemId = ItemId(u32::MAX);
+const AGGREGATES: ItemId = ItemId(u32::MAX - 1);
 
 /// The parts of such a query.
 #[derive(Default)]
 pub(crate) struct Grouping {
     /// Those of GROUP BY, and expressions that these determine.
-    pub(crate) keys: Vec<Expr>,
+    pub(crate) keys: Vec<ast::Expr>,
     pub(crate) aggregates: Vec<Aggregate>,
     /// Over the keys, `k0`…, and the aggregates, `a0`….
-    pub(crate) outputs: Vec<Expr>,
-    pub(crate) having: Option<Expr>,
+    pub(crate) outputs: Vec<ast::Expr>,
+    pub(crate) having: Option<ast::Expr>,
     /// Without GROUP BY there is one group, also of no rows.
     pub(crate) is_total: bool,
 }
 
-#[derive(PartialEq)]
 pub(crate) struct Aggregate {
     pub(crate) kind: Kind,
     /// It is NULL for a row that does not count.
-    pub(crate) argument: Expr,
+    pub(crate) argument: ast::Expr,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,69 +42,6 @@ pub(crate) enum Kind {
     Greatest,
 }
 
-/// Replaces the largest parts of an expression that are aggregates or have none.
-struct Splitter<'a, F> {
-    grouping: &'a mut Grouping,
-    is_column: &'a F,
-    /// Whether a part that is no key may become one.
-    adds_keys: bool,
-}
-
-impl Grouping {
-    /// `None` for a query without groups.
-    pub(crate) fn of(
-        select: &Select,
-        is_column: impl Fn(&Ident) -> bool,
-    ) -> Result<Option<Self>, Report> {
-        let items = &select.outputs;
-        if select.group_by.is_empty()
-            && select.having.is_none()
-            && !items.iter().any(|it| has_aggregate(&it.value))
-        {
-            return Ok(None);
-        }
-        refuse([
-            (items.iter().any(|it| it.value.is_star()), "* beside groups"),
-            (
-                select
-                    .group_by
-                    .iter()
-                    .any(|it| !matches!(it, GroupItem::Value(_) | GroupItem::Empty)),
-                "grouping sets",
-            ),
-        ])?;
-        let named = |key: &Expr| match (key.as_number(), key.as_name()) {
-            (Some(number), _) => items.get(number.parse::<usize>().ok()?.checked_sub(1)?),
-            (_, Some(name)) if !is_column(name) => {
-                items.iter().find(|it| it.alias.as_ref() == Some(name))
-            }
-            _ => None,
-        };
-        let keys =
-            select.group_by.iter().flat_map(GroupItem::values).flat_map(|key| match &key.kind {
-                ast::Kind::Row { entries, has_keyword: false } => entries.as_slice(),
-                _ => std::slice::from_ref(key),
-            });
-        let keys: Vec<_> =
-            keys.map(|key| named(key).map_or(key, |item| &item.value).clone()).collect();
-        let mut grouping = Self { is_total: keys.is_empty(), keys, ..Self::default() };
-        let mut split = |expr: &Expr| {
-            let mut expr = expr.clone();
-            let mut splitter =
-                Splitter { grouping: &mut grouping, is_column: &is_column, adds_keys: true };
-            splitter.expr(&mut expr).break_value().map_or(Ok(expr), Err)
-        };
-        let outputs = items.iter().map(|item| split(&item.value)).collect::<Result<_, _>>()?;
-        let having = select.having.as_ref().map(split).transpose()?;
-        Ok(Some(Self { outputs, having, ..grouping }))
-    }
-}
-
-/// The name of a key or an aggregate. No column has it.
-pub(crate) fn part(letter: char, number: usize) -> String {
-    format!("\u{1}{letter}{number}")
-}
-
 fn position_in<T: PartialEq>(all: &mut Vec<T>, one: T) -> usize {
     all.iter().position(|known| *known == one).unwrap_or_else(|| {
         all.push(one);
@@ -109,25 +49,79 @@ fn position_in<T: PartialEq>(all: &mut Vec<T>, one: T) -> usize {
     })
 }
 
-fn aggregate_call(expr: &Expr) -> Option<&Call> {
-    expr.as_call().filter(|call| {
-        let of_json = matches!(
-            call.json_function(),
-            Some(JsonFunction::ObjectAggregate | JsonFunction::ArrayAggregate)
+/// A part of a view's query over some rows, as a part of a built-in statement.
+pub(crate) fn embedded(value: Expr, rows: &[Arc<Item>]) -> Result<ast::Expr, Report> {
+    Ok(ast::Expr::stored(&tree::stored::encode(value, rows)?))
+}
+
+impl Grouping {
+    /// `None` for a query without groups. `over_rows` makes its expressions read only `rows`.
+    pub(crate) fn of(
+        select: &Select,
+        rows: &[Arc<Item>],
+        over_rows: impl Fn(&Expr) -> Expr,
+    ) -> Result<Option<Self>, Report> {
+        let values = select.outputs.iter().map(|it| &it.value).chain(&select.having);
+        let mut values: Vec<Expr> = values.map(&over_rows).collect();
+        if select.group_by.is_empty()
+            && select.having.is_none()
+            && !values.iter().any(has_aggregate)
+        {
+            return Ok(None);
+        }
+        let mut parts = Splitter { keys: Vec::new(), aggregates: Vec::new(), adds_keys: true };
+        for item in &select.group_by {
+            let GroupItem::Keys(keys) = item else { return Err(refused("grouping sets")) };
+            parts.keys.extend(keys.iter().map(|key| match key.kind {
+                tree::Kind::Output(at) => values[at].clone(),
+                _ => over_rows(key),
+            }));
+        }
+        let is_total = parts.keys.is_empty();
+        values.iter_mut().for_each(|value| parts.expr(value));
+        let group = [(KEYS, 'k', &parts.keys), (AGGREGATES, 'a', &parts.aggregates)].map(
+            |(id, letter, all)| {
+                row_item(id, "", all.iter().enumerate().map(|(at, it)| (part(letter, at), it.ty)))
+                    .into()
+            },
         );
-        of_json || is_aggregate(call.name.last())
-    })
+        let mut outputs =
+            values.into_iter().map(|it| embedded(it, &group)).collect::<Result<Vec<_>, _>>()?;
+        Ok(Some(Self {
+            keys: parts.keys.into_iter().map(|it| embedded(it, rows)).collect::<Result<_, _>>()?,
+            aggregates: parts
+                .aggregates
+                .into_iter()
+                .map(|it| aggregate_of(it, rows))
+                .collect::<Result<_, _>>()?,
+            having: outputs.pop_if(|_| select.having.is_some()),
+            outputs,
+            is_total,
+        }))
+    }
 }
 
-fn has_aggregate(expr: &Expr) -> bool {
-    visit::any(expr, |part| aggregate_call(part).is_some())
+/// The name of a key, an aggregate or a weight.
+pub(crate) fn part(letter: char, number: usize) -> String {
+    format!("{letter}{number}")
 }
 
-fn aggregate_of(call: &Call) -> Result<Aggregate, Report> {
-    let name = call.name.last();
-    let unknown = || refused(&format!("the aggregate {name}"));
+fn has_aggregate(value: &Expr) -> bool {
+    value.parts().any(|part| matches!(part.kind, tree::Kind::Aggregate(_)))
+}
 
-    let kind = match (name, call.is_distinct) {
+fn reads_rows(value: &Expr) -> bool {
+    value.parts().any(|part| matches!(part.kind, tree::Kind::Column(it) if it.item < AGGREGATES))
+}
+
+fn aggregate_of(value: Expr, rows: &[Arc<Item>]) -> Result<Aggregate, Report> {
+    let tree::Kind::Aggregate(mut it) = value.kind else { return Err(refused("this aggregate")) };
+    let name = match &it.call.function {
+        Function::BuiltIn(name) => name,
+        Function::Json(function, _) => function.name(),
+        _ => return Err(refused("a user-defined function")),
+    };
+    let kind = match (name, it.is_distinct) {
         ("count", false) => Kind::Count,
         ("count", true) => Kind::CountDistinct,
         ("sum", false) => Kind::Sum,
@@ -135,49 +129,44 @@ fn aggregate_of(call: &Call) -> Result<Aggregate, Report> {
         ("sum" | "avg", true) => return Err(refused(&format!("{name}(DISTINCT)"))),
         ("min" | "bool_and" | "every", _) => Kind::Least,
         ("max" | "bool_or", _) => Kind::Greatest,
-        _ => return Err(unknown()),
+        _ => return Err(refused(&format!("the aggregate {name}"))),
     };
-    let argument = match &call.arguments[..] {
-        [only] => only.value.clone(),
-        [] if call.is_star => true.into(),
-        _ => return Err(unknown()),
-    };
-    let filtered = call.filter.clone().map(|it| Expr::when(it, argument.clone(), None));
-    Ok(Aggregate { kind, argument: filtered.unwrap_or(argument) })
-}
-
-impl<F: Fn(&Ident) -> bool> Splitter<'_, F> {
-    fn reads_rows(&self, expr: &Expr) -> bool {
-        visit::any(expr, |part| match &part.kind {
-            ast::Kind::Column(name) => name.single().is_none_or(self.is_column),
-            _ => false,
-        })
+    let mut argument =
+        it.call.arguments.pop().map_or(Ok(true.into()), |only| embedded(only, rows))?;
+    if let Some(filter) = it.filter {
+        argument = ast::Expr::when(embedded(filter, rows)?, argument, None);
     }
+    Ok(Aggregate { kind, argument })
 }
 
-impl<F: Fn(&Ident) -> bool> Visitor for Splitter<'_, F> {
-    type Break = Report;
+/// Replaces the largest parts of an expression that are aggregates or have none.
+struct Splitter {
+    keys: Vec<Expr>,
+    aggregates: Vec<Expr>,
+    /// Whether a part that is no key may become one.
+    adds_keys: bool,
+}
 
-    fn expr(&mut self, expr: &mut Expr) -> ControlFlow<Report> {
-        if let Some(call) = aggregate_call(expr) {
-            let aggregate =
-                aggregate_of(call).map_or_else(ControlFlow::Break, ControlFlow::Continue)?;
-            *expr =
-                Expr::column([part('a', position_in(&mut self.grouping.aggregates, aggregate))]);
-        } else if has_aggregate(expr) || !self.reads_rows(expr) {
-        } else if let Some(at) = self.grouping.keys.iter().position(|key| key == expr) {
-            *expr = Expr::column([part('k', at)]);
-        } else if self.adds_keys {
+impl Changer for Splitter {
+    fn expr(&mut self, expr: &mut Expr) {
+        let column = |item, all: &mut Vec<Expr>, value: Expr| {
+            tree::Kind::Column(ColumnRef { item, number: 1 + position_in(all, value) as i16 })
+        };
+        if matches!(expr.kind, tree::Kind::Aggregate(_)) {
+            expr.kind = column(AGGREGATES, &mut self.aggregates, expr.clone());
+        } else if reads_rows(expr) && self.keys.contains(expr) {
+            expr.kind = column(KEYS, &mut self.keys, expr.clone());
+        } else if self.adds_keys && !has_aggregate(expr) {
             // What is left may spell a key differently. A part of that would split its groups.
-            let mut replaced = expr.clone();
-            Splitter { grouping: self.grouping, is_column: self.is_column, adds_keys: false }
-                .expr(&mut replaced)?;
-            if self.reads_rows(&replaced) {
-                replaced =
-                    Expr::column([part('k', position_in(&mut self.grouping.keys, expr.clone()))]);
+            let whole = expr.clone();
+            self.adds_keys = false;
+            expr.change_parts(self);
+            self.adds_keys = true;
+            if reads_rows(expr) {
+                expr.kind = column(KEYS, &mut self.keys, whole);
             }
-            *expr = replaced;
+        } else {
+            expr.change_parts(self);
         }
-        walk_expr(self, expr)
     }
 }

@@ -14,7 +14,6 @@ use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
-use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use compiler::bound::{BoundStatement, OutputColumn};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -27,11 +26,12 @@ use executor::session::definer::prepare_as_server;
 use functions::routines::{has_call, is_immutable};
 use parking_lot::Mutex;
 use partition::key::KeyColumn;
+use schema::schema_view::query_info;
 use syntax::ast::{Call, Expr, Literal, ObjectName, Select, Source, Test, TypeName};
 use syntax::parse::ParsedStatement;
 use syntax::variables::OfDefinition;
 
-use crate::definition::{Definition, Shape, refuse, refused};
+use crate::definition::{Definition, Shape, column_name, refuse, refused};
 use crate::grouping::{Grouping, Kind, part};
 use crate::groups::Layout;
 use crate::sources::Sources;
@@ -49,7 +49,7 @@ pub(crate) struct Plan {
     pub(crate) layout: Option<Layout>,
     /// From weighted summaries of groups to weighted rows; `None` if they are the same.
     pub(crate) outputs: Option<Arc<Prepared>>,
-    /// For the view's first columns: the source and its column that each shows as it is.
+    /// For the view's columns: the source and its column that each shows as it is.
     origins: Vec<Option<(usize, usize)>>,
     terms: Mutex<BTreeMap<Term, Arc<Prepared>>>,
 }
@@ -84,11 +84,6 @@ pub(crate) fn changes_name(source: usize) -> String {
     format!("\u{1}changes {source}")
 }
 
-/// Whether a result has a column only because `*` has met the weights of an input.
-pub(crate) fn is_stray(column: &OutputColumn) -> bool {
-    column.name.starts_with("\u{1}w")
-}
-
 /// The types of [`crate::weighted::Weighted::values`].
 pub(crate) fn with_weight(types: &[SqlType]) -> Vec<SqlType> {
     [&[Scalar::Int8.into()], types].concat()
@@ -119,10 +114,7 @@ fn bind(
 ) -> Result<Arc<Prepared>, Report> {
     let statement = ParsedStatement::built(query).with_names(Arc::new(given));
     let bound = prepare_as_server(session, &statement, Vec::new());
-    bound.map_err(|error| match error.sqlstate {
-        SqlState::UNDEFINED_COLUMN => refused("a whole row or a system column as a value"),
-        _ => refused("this query").with_detail(error.message.clone()),
-    })
+    bound.map_err(|error| refused("this query").with_detail(error.message.clone()))
 }
 
 /// Refuses a statement whose rows depend on more than the rows that it reads, one by one.
@@ -159,21 +151,29 @@ fn require_linear(session: &SessionState, prepared: &Prepared) -> Result<(), Rep
 impl Plan {
     pub(crate) fn new(session: &mut SessionState, sources: &Sources) -> Result<Self, Report> {
         let (state, query) = (session.state(), sources.query()?);
-        let definition = Definition::of(query)?;
+        let tree = binder::bind_view(
+            &query_info(query),
+            session.view().as_ref(),
+            &session.expression_settings(),
+        )?;
+        let definition = Definition::of(&tree.intact()?, &query.uses)?;
         sources.check(&state)?;
         // The statements below are bound with all privileges, and this one with the owner's.
         let own = Select::default().reading(source(defining_query(sources.view.oid)));
         bind(session, own, OfDefinition::default())?.denied.clone().map_or(Ok(()), Err)?;
         // A function may be replaced, and then the stored rows would be those of the old one.
         let is_code = |oid| state.routine(oid).is_some() || state.operator(oid).is_some();
-        refuse([(binder::pinning::used(&query.text).any(is_code), "a user-defined function")])?;
-        let origin = |(source, name): (usize, String)| {
-            Some((source, sources.tables[source].columns.iter().position(|it| it.1 == name)?))
+        refuse([(query.definition.named().into_iter().any(is_code), "a user-defined function")])?;
+        let origin = |(source, attnum): (usize, i16)| {
+            Some((
+                source,
+                sources.tables[source].columns.iter().position(|it| it.attnum == attnum)?,
+            ))
         };
-        let origins = definition.shown_columns().into_iter().map(|it| origin(it?)).collect();
+        let origins = definition.shown.iter().copied().map(|it| origin(it?)).collect();
         let mut plan =
             Self { definition, layout: None, outputs: None, origins, terms: Mutex::default() };
-        let rows = bind(session, plan.rows_query(sources, 0)?, OfDefinition(Vec::new()))?;
+        let rows = bind(session, plan.rows_query(sources, 0), OfDefinition(Vec::new()))?;
         require_linear(session, &rows)?;
         let columns = &rows.columns()[1..];
         match &plan.definition.shape {
@@ -216,7 +216,7 @@ impl Plan {
         if let Some(known) = self.terms.lock().get(&term) {
             return Ok(Arc::clone(known));
         }
-        let rows = self.rows_query(sources, term)?;
+        let rows = self.rows_query(sources, term);
         let query = match (&self.definition.shape, &self.layout) {
             (Shape::Groups(_), Some(layout)) => partial_query(rows, layout, term),
             _ => rows,
@@ -229,24 +229,26 @@ impl Plan {
     }
 
     /// For each joined row: its weight, and its outputs or its keys and arguments.
-    fn rows_query(&self, sources: &Sources, term: Term) -> Result<Select, Report> {
-        let Definition { select, inputs, shape } = &self.definition;
+    fn rows_query(&self, sources: &Sources, term: Term) -> Select {
+        let Definition { inputs, conditions, shape, .. } = &self.definition;
         let is_changed = |input: usize| term & (1 << input) != 0;
-        let joined = self.definition.joined(|input| {
-            let (used, is_changed) = (inputs[input].used, is_changed(input));
-            let table = &sources.tables[used];
-            let columns = table.columns.iter().zip(1..).map(|((own, name), at)| {
-                if is_changed { column('c', at) } else { Expr::column([&own.name]) }.named(name)
+        let from = inputs.iter().enumerate().map(|(input, used)| {
+            let (table, is_changed) = (&sources.tables[*used], is_changed(input));
+            let columns = table.columns.iter().zip(1..).map(|(own, at)| {
+                if is_changed { column('c', at) } else { Expr::column([&own.name]) }
+                    .named(column_name(input, own.attnum))
             });
             let weight = is_changed.then(|| column('c', 0).named(part('w', input)));
-            let name = if is_changed { changes_name(used) } else { table.oid.reference() };
-            Select::of(columns.chain(weight)).reading(source(name))
-        })?;
+            let name = if is_changed { changes_name(*used) } else { table.oid.reference() };
+            Source::query(Select::of(columns.chain(weight)).reading(source(name)))
+                .named(&part('i', input))
+                .into()
+        });
         let sign = if term != 0 && term.count_ones().is_multiple_of(2) { -1 } else { 1 };
         let weight = (0..inputs.len())
             .filter(|input| is_changed(*input))
             .fold(cast(Expr::number(sign), "int8"), |weight, input| {
-                weight.binary("*", Expr::column([part('w', input)]))
+                weight.binary("*", column('w', input))
             });
         let mut outputs = vec![weight.named("weight")];
         match shape {
@@ -257,9 +259,10 @@ impl Plan {
                 outputs
                     .extend(arguments.map(|(at, it)| it.argument.clone().named(format!("a{at}"))));
             }
-            _ => outputs.extend(select.outputs.iter().cloned()),
+            _ => outputs.extend(self.definition.outputs.iter().cloned().map(Into::into)),
         }
-        Ok(Select { outputs, ..joined })
+        let filter = (!conditions.is_empty()).then(|| Expr::all(conditions.clone()));
+        Select { outputs, from: from.collect(), filter, ..Select::default() }
     }
 }
 

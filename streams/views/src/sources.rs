@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use catalog::objects::streams::Position;
-use catalog::objects::{Column, Table};
-use catalog::objects::{ViewQuery, ViewUse};
+use catalog::objects::{Column, Table, ViewQuery, ViewUse};
 use catalog::state::CatalogState;
 use changes::round::{Event, Round, members};
 use changes::tables::{Tables, row_of};
@@ -19,6 +18,9 @@ use txn::coordinator::Coordinator;
 use crate::definition::{refuse, refused};
 use crate::store::{Digest, digest};
 use crate::weighted::Weighted;
+
+/// Of the way in which a query's keys and aggregates are numbered. A state of another is rebuilt.
+const STATE_VERSION: u8 = 2;
 
 /// Those of one view, in one state of the catalog.
 pub(crate) struct Sources {
@@ -36,8 +38,8 @@ pub(crate) struct Sources {
 /// A relation that the view names.
 pub(crate) struct Source {
     pub(crate) oid: Oid,
-    /// The columns that it needs, each with its name in the query.
-    pub(crate) columns: Vec<(Column, String)>,
+    /// The columns that it needs.
+    pub(crate) columns: Vec<Column>,
 }
 
 /// A table's part in a [`Source`].
@@ -82,14 +84,14 @@ impl Sources {
     pub(crate) fn of(state: &CatalogState, view: Arc<Table>) -> Self {
         let (mut tables, mut members) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         let (mut storages, mut described) = (Vec::new(), view.storage.0.to_be_bytes().to_vec());
+        described.push(STATE_VERSION);
         for (source, used) in view.materialized.iter().flat_map(|it| &it.query.uses).enumerate() {
             let table = state.table(used.relation);
             let columns = table.iter().flat_map(|table| needed(table, used)).collect::<Vec<_>>();
             described.push(has_row_security(state, used.relation).into());
             for table in table.into_iter().chain(state.descendants(used.relation)) {
                 let named = |name| table.visible_columns().find(|own| own.name == name);
-                let attnums =
-                    columns.iter().filter_map(|(it, _)| Some(named(it.name.as_str())?.attnum));
+                let attnums = columns.iter().filter_map(|it| Some(named(it.name.as_str())?.attnum));
                 members
                     .entry(table.oid)
                     .or_default()
@@ -129,7 +131,7 @@ impl Sources {
                 ),
                 (has_row_security(state, *oid), "row-level security"),
                 (
-                    columns.iter().any(|(it, _)| it.collation.is_some()),
+                    columns.iter().any(|it| it.collation.is_some()),
                     "a column with its own collation",
                 ),
             ])?;
@@ -150,11 +152,8 @@ impl Sources {
     }
 }
 
-fn needed(table: &Table, used: &ViewUse) -> Vec<(Column, String)> {
-    let needed = used.columns.iter().filter(|(attnum, _)| used.needed.contains(attnum));
-    needed
-        .filter_map(|(attnum, name)| Some((table.column(*attnum)?.clone(), name.clone())))
-        .collect()
+fn needed(table: &Table, used: &ViewUse) -> Vec<Column> {
+    used.needed.iter().filter_map(|attnum| table.column(*attnum).cloned()).collect()
 }
 
 fn has_row_security(state: &CatalogState, table: Oid) -> bool {
@@ -163,7 +162,7 @@ fn has_row_security(state: &CatalogState, table: Oid) -> bool {
 
 impl Source {
     pub(crate) fn types(&self) -> Vec<SqlType> {
-        self.columns.iter().map(|(column, _)| column.ty).collect()
+        self.columns.iter().map(|column| column.ty).collect()
     }
 }
 

@@ -1,6 +1,8 @@
 //! Directories that earlier releases wrote (`tests/fixtures`) open whole.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod definitions;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -11,7 +13,7 @@ use tests::process::{Process, Signal};
 
 use crate::replication::{await_rows, run};
 
-pub(crate) const FORMATS: [&str; 13] = [
+pub(crate) const FORMATS: [&str; 14] = [
     "format-1",
     "format-2",
     "format-3",
@@ -25,6 +27,7 @@ pub(crate) const FORMATS: [&str; 13] = [
     "format-11",
     "format-12",
     "format-13",
+    "format-14",
 ];
 
 fn fixtures() -> PathBuf {
@@ -59,13 +62,17 @@ pub(crate) fn assert_checks(data: &Path) {
 
 /// The server answers as the release did that wrote the directory.
 pub(crate) fn assert_answers(format: &str, address: &Address, log: impl Fn() -> String) {
+    assert_output(("questions.sql", &format!("{format}/answers.txt")), address, log);
+}
+
+fn assert_output((questions, answers): (&str, &str), address: &Address, log: impl Fn() -> String) {
     let script = r#"psql -X -At -d "$0" -f - < "$1" 2>&1"#;
     let output = Command::new("sh")
         .args(["-c", script, &address.dsn()])
-        .arg(fixtures().join("questions.sql"))
+        .arg(fixtures().join(questions))
         .output()
         .unwrap();
-    let expected = std::fs::read_to_string(fixtures().join(format).join("answers.txt")).unwrap();
+    let expected = std::fs::read_to_string(fixtures().join(answers)).unwrap();
     assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{}", log());
 }
 

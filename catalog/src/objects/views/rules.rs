@@ -1,5 +1,6 @@
 //! Rules: statements that run with, or in place of, the changes of a table or a view.
 
+use common::definitions::Stored;
 use common::ids::Oid;
 use serde::{Deserialize, Serialize};
 
@@ -15,11 +16,11 @@ pub struct Rule {
     pub event: RuleEvent,
     /// DO INSTEAD; otherwise DO ALSO.
     pub is_instead: bool,
-    /// SQL text of `SELECT WHERE condition`, over `old` and `new`.
-    pub condition: Option<String>,
+    /// `SELECT WHERE condition`, over `old` and `new`.
+    pub condition: Option<Stored>,
     /// None for DO NOTHING.
     pub actions: Vec<RuleAction>,
-    /// The relations that its texts name by [`Oid::reference`], and its own.
+    /// The relations that it reads or writes, and its own.
     pub uses: Vec<ViewUse>,
     /// `None` while it is disabled.
     pub firing: Option<TriggerFiring>,
@@ -36,8 +37,8 @@ pub enum RuleEvent {
 /// What a rule does.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum RuleAction {
-    /// SQL text of a query, an INSERT, an UPDATE or a DELETE.
-    Statement(String),
+    /// A query, an INSERT, an UPDATE or a DELETE.
+    Statement(Stored),
     Notify {
         channel: String,
         payload: String,
@@ -56,15 +57,6 @@ impl RuleEvent {
 }
 
 impl Rule {
-    /// The SQL texts of its condition and its actions.
-    pub fn texts(&self) -> impl Iterator<Item = &String> {
-        let actions = self.actions.iter().filter_map(|action| match action {
-            RuleAction::Statement(text) => Some(text),
-            RuleAction::Notify { .. } => None,
-        });
-        self.condition.iter().chain(actions)
-    }
-
     /// Whether it uses a relation, or one column of it.
     pub fn needs(&self, relation: Oid, column: Option<i16>) -> bool {
         let mut uses = self.uses.iter().filter(|used| used.relation == relation);

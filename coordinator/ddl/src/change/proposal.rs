@@ -3,10 +3,10 @@
 //! A proposal names the catalog version that it was computed from. If that is no longer the newest,
 //! the statement computes its changes again, at most [`ATTEMPTS_MAX`] times.
 
-use catalog::format_12;
 use catalog::objects::{PartitionMap, Table};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
+use catalog::{format_12, format_14};
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
@@ -27,6 +27,7 @@ pub(crate) async fn propose(
     changes: &[Change],
 ) -> Result<Option<CatalogVersion>, Report> {
     format_12::require_support(&session.state(), changes)?;
+    format_14::require_support(&session.state(), changes)?;
     type_usage::check(session, &session.state(), changes)?;
     let changes = with_owners(session, &session.state(), changes);
     if let Some(own) = &session.schema_changes {

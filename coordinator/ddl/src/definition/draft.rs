@@ -14,7 +14,6 @@ use common::version::PostgresVersion;
 use schema::storage_parameters::Parameter;
 use syntax::ast::{Expr, Ident, IndexElement, OperatorName, TypeName};
 use syntax::clause::sequence::SequenceOptions;
-use syntax::parse::parse_expression;
 use syntax::position::Span;
 use syntax::table::constraint;
 use syntax::table::constraint::{Attributes, Constraint, ConstraintKind, Key, Timing};
@@ -98,10 +97,10 @@ impl CheckDraft {
     }
 
     /// A valid constraint like one that another table has.
-    pub(crate) fn like(check: &Check, inheritance: Inheritance) -> Result<Self, Report> {
-        let (name, expression) = (Some(check.name.clone()), parse_expression(&check.expression)?);
+    pub(crate) fn like(check: &Check, inheritance: Inheritance) -> Self {
+        let (name, expression) = (Some(check.name.clone()), Expr::stored(&check.expression));
         let Check { no_inherit, not_enforced, is_not_null, .. } = *check;
-        Ok(Self {
+        Self {
             name,
             expression,
             no_inherit,
@@ -109,7 +108,7 @@ impl CheckDraft {
             inheritance,
             not_enforced,
             is_not_null,
-        })
+        }
     }
 }
 
@@ -238,9 +237,7 @@ impl TableDraft {
                 refuse_second(column, ValueSource::Generated, table).map_err(here)?;
                 (column.generated, column.is_virtual) = (Some(Generated::Stored), *is_virtual);
                 // Bound when all columns are known.
-                let expr = unqualified(expr, table);
-                column.default = Some(expr.to_string());
-                self.generated.push((name, expr));
+                self.generated.push((name, unqualified(expr, table)));
             }
             ConstraintKind::Identity { is_always, options } => {
                 refuse_second(column, ValueSource::Identity, table).map_err(here)?;

@@ -1,7 +1,6 @@
 //! The storage parameter `expire_at`.
 
-use catalog::objects::EXPIRE_AT;
-use catalog::objects::Table;
+use catalog::objects::{EXPIRE_AT, Table};
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
@@ -9,10 +8,12 @@ use rpc::stream_api::FIRST_PROTOCOL;
 use schema::storage_parameters::shown::is_temporary;
 
 use crate::expression::built_in::over_row;
+use crate::expression::stored_expression::as_sql;
 use crate::lookup::context::DdlContext;
 
 /// Checks a table's parameter, if it has one, and gives it the form that the catalog keeps.
 pub(crate) fn settle(context: &DdlContext, table: &mut Table) -> Result<(), Report> {
+    table.hints.expiry = None;
     let Some(given) = table.expiry() else { return Ok(()) };
     context.state.require_protocol(FIRST_PROTOCOL, "row expiry")?;
     if table.materialized.is_some() || is_temporary(&context.state, table) {
@@ -33,6 +34,7 @@ pub(crate) fn settle(context: &DdlContext, table: &mut Table) -> Result<(), Repo
         return Err(invalid("The expression must read a column of the row."));
     }
     table.options.retain(|(name, _)| name != EXPIRE_AT);
-    table.options.push((EXPIRE_AT.to_owned(), bound.text));
+    table.options.push((EXPIRE_AT.to_owned(), as_sql(&bound.stored, &context.settings, true)));
+    table.hints.expiry = Some(bound.stored);
     Ok(())
 }

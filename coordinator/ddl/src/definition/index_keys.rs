@@ -46,7 +46,9 @@ pub(crate) fn assign_classes(
             continue;
         }
         let own = match (column.collation_in(table), &column.expression) {
-            (None, Some(expression)) => collation_of(&expression.text, &table.columns, settings)?,
+            (None, Some(expression)) => {
+                collation_of(&expression.definition, &table.columns, settings)?
+            }
             (named, _) => named,
         };
         let collation = in_effect(own, ty, settings.types.default_collation);

@@ -88,7 +88,7 @@ pub(crate) fn expand(
     }
     if included.constraints {
         for check in &other.checks {
-            draft.checks.push(CheckDraft::like(check, Inheritance::default())?);
+            draft.checks.push(CheckDraft::like(check, Inheritance::default()));
         }
     }
     if included.indexes {

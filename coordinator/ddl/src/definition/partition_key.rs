@@ -85,11 +85,9 @@ pub(crate) fn locale_orders(
 ) -> Result<Vec<LocaleOrder>, Report> {
     let mut orders = Vec::new();
     for (position, part) in key.parts(table).into_iter().enumerate() {
-        let own = if part.is_expression {
-            collation_of(part.name, &table.columns, settings)?
-        } else {
-            part.collation
-        };
+        let own = part
+            .expression
+            .map_or(Ok(part.collation), |it| collation_of(it, &table.columns, settings))?;
         if let Some(collation) = in_effect(own, part.ty, settings.types.default_collation)
             && collation.definition().locale.is_some()
             && key.strategy == PartitionStrategy::Range

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use binder::pinning::pinned_text;
+use binder::definitions::{columns_of, to_store};
 use bytes::Bytes;
 use catalog::objects::triggers::Trigger;
 use catalog::objects::{
@@ -103,7 +103,7 @@ impl<'a> TableBuilder<'a> {
         for (column, name) in std::mem::take(&mut draft.not_nulls) {
             name_not_null(&mut table, &column, name)?;
         }
-        check_generated(&mut table.columns, |_| true, &draft.generated, self.settings)?;
+        check_generated(&mut table.columns, &draft.generated, self.settings)?;
         let sequences = draft
             .sequences
             .iter()
@@ -339,7 +339,7 @@ impl<'a> TableBuilder<'a> {
         let oid = self.ids.oid()?;
         let column = table.columns.iter_mut().find(|c| c.name == owned.column && !c.dropped);
         let column = column.ok_or_else(|| Report::internal("the column of a sequence has gone"))?;
-        column.default = Some(sequence::next_value(oid));
+        column.default = Some(sequence::next_value(oid)?);
         let attnum = column.attnum;
         owned.make(oid, name, table, attnum)
     }
@@ -353,15 +353,10 @@ impl<'a> TableBuilder<'a> {
         let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
         let tree = stored_expression::unqualified(&expression, &table.name);
         let ty = compiler::bind_check(&tree, &columns, self.settings)?.ty;
-        let expression = pinned_text(&tree, &compiler::one_row_of(&columns), ty, self.settings)?;
+        let expression = to_store(&tree, &compiler::one_row_of(&columns), Some(ty), self.settings)?;
         // A check of one column has the column in its name.
-        let named = stored_expression::column_names(&tree);
-        let used: Vec<&str> = columns
-            .iter()
-            .map(|(name, ..)| name.as_str())
-            .filter(|name| named.iter().any(|named| named == name))
-            .collect();
-        let only = if used.len() == 1 { used } else { Vec::new() };
+        let used = columns_of(&expression);
+        let only = if let [only] = &*used { vec![only.as_str()] } else { Vec::new() };
         let is_taken = |name: &String| {
             self.taken.contains(name) || table.constraint_names().any(|taken| taken == name)
         };

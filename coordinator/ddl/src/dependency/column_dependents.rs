@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
+use binder::definitions::columns_of;
 use catalog::objects::streams::Published;
 use catalog::objects::triggers::Trigger;
 use catalog::objects::{Column, EXPIRE_AT, Enforcement, Index, Table, View};
 use catalog::state::changes::Change;
+use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
-use common::types::{Scalar, SqlType};
-use syntax::ast::{Expr, Kind, visit};
 
 use crate::expression::index_expression;
 use crate::lookup::context::DdlContext;
@@ -41,21 +41,21 @@ pub(super) fn drop_plain_column(
 
 /// Takes a column out of a table with its checks, unique constraints, indexes and sequence.
 pub(crate) fn without_column(table: &mut Table, number: i16, context: &DdlContext) -> Vec<Change> {
-    let bool = Scalar::Bool.into();
     if let Some(column) = table.column(number) {
         let triggers: Vec<Oid> =
             triggers_on_column(table, column).map(|trigger| trigger.oid).collect();
         table.triggers.retain(|trigger| !triggers.contains(&trigger.oid));
     }
-    let kept = table.published.iter().filter(|entry| !publishes(context, table, entry, number));
+    let kept = table.published.iter().filter(|entry| !publishes(table, entry, number));
     table.published = kept.cloned().collect();
-    if expires_by(context, table, number) {
+    if expires_by(table, number) {
         table.options.retain(|(name, _)| name != EXPIRE_AT);
+        table.hints.expiry = None;
     }
     let checks: Vec<Oid> = table
         .checks
         .iter()
-        .filter(|c| names_of(&c.expression, table, bool, context).contains(&number))
+        .filter(|c| reads(&c.expression, table, number))
         .map(|c| c.oid)
         .collect();
     table.checks.retain(|c| !checks.contains(&c.oid));
@@ -66,9 +66,8 @@ pub(crate) fn without_column(table: &mut Table, number: i16, context: &DdlContex
     });
     let indexes = context.state.indexes_of(table);
     let is_of = |i: &Index| {
-        let computes = table
-            .column(number)
-            .is_some_and(|column| index_expression::reads(i, column).unwrap_or(true));
+        let computes =
+            table.column(number).is_some_and(|column| index_expression::reads(i, column));
         computes || i.columns.iter().any(|c| c.attnum == number) || i.include.contains(&number)
     };
     let gone: Vec<Oid> = indexes.filter(|i| is_of(i)).map(|i| i.oid).collect();
@@ -95,37 +94,27 @@ pub(crate) fn without_column(table: &mut Table, number: i16, context: &DdlContex
 /// The publications whose column lists or row filters name a column, and the table's expiry if it
 /// does.
 pub(crate) fn server_uses(context: &DdlContext, table: &Table, attnum: i16) -> Vec<String> {
-    let entries = table.published.iter().filter(|entry| publishes(context, table, entry, attnum));
+    let entries = table.published.iter().filter(|entry| publishes(table, entry, attnum));
     let publications = entries.filter_map(|entry| context.state.publication(entry.publication));
     let name = &table.name;
-    let expiry = expires_by(context, table, attnum).then(|| format!("row expiry of table {name}"));
+    let expiry = expires_by(table, attnum).then(|| format!("row expiry of table {name}"));
     let described =
         publications.map(|it| format!("publication of table {name} in publication {}", it.name));
     described.chain(expiry).collect()
 }
 
-fn publishes(context: &DdlContext, table: &Table, entry: &Published, attnum: i16) -> bool {
-    let filtered =
-        entry.filter.iter().flat_map(|it| names_of(it, table, Scalar::Bool.into(), context));
-    entry.columns.iter().flatten().copied().chain(filtered).any(|used| used == attnum)
+fn publishes(table: &Table, entry: &Published, attnum: i16) -> bool {
+    entry.columns.iter().any(|all| all.contains(&attnum))
+        || entry.filter.iter().any(|it| reads(it, table, attnum))
 }
 
-fn expires_by(context: &DdlContext, table: &Table, attnum: i16) -> bool {
-    let read = |text| names_of(text, table, Scalar::Timestamptz.into(), context);
-    table.expiry().is_some_and(|text| read(text).contains(&attnum))
+fn expires_by(table: &Table, attnum: i16) -> bool {
+    table.expiry_definition().is_some_and(|it| reads(&it, table, attnum))
 }
 
-/// The positions, among the visible columns, of those that an expression names.
-pub(crate) fn names_of(text: &str, table: &Table, ty: SqlType, context: &DdlContext) -> Vec<i16> {
-    let visible: Vec<&Column> = table.visible_columns().collect();
-    let columns: Vec<_> = visible.iter().map(|c| c.named()).collect();
-    let Ok(bound) = compiler::bind_stored(text, &columns, ty, &context.settings.for_definition())
-    else {
-        return Vec::new();
-    };
-    let position =
-        |name: &str| name.parse().ok().and_then(|at: usize| visible.get(at).map(|c| c.attnum));
-    bound.expr.column_refs().into_iter().filter_map(|c| position(&c.name)).collect()
+/// Whether an expression of a table reads a column.
+pub(crate) fn reads(stored: &Stored, table: &Table, attnum: i16) -> bool {
+    table.column(attnum).is_some_and(|column| columns_of(stored).contains(&column.name))
 }
 
 /// The triggers of a table that name a column, in WHEN or in UPDATE OF.
@@ -133,10 +122,7 @@ pub(crate) fn triggers_on_column<'a>(
     table: &'a Table,
     column: &'a Column,
 ) -> impl Iterator<Item = &'a Trigger> {
-    let is_it = |part: &Expr| matches!(&part.kind, Kind::Column(name) if name.0.len() > 1 && name.last() == column.name);
-    let names = move |text: &String| {
-        syntax::parse::parse_expression(text).is_ok_and(|it| visit::any(&it, is_it))
-    };
+    let names = move |stored: &Stored| columns_of(stored).contains(&column.name);
     table.triggers.iter().filter(move |trigger| {
         trigger.columns.contains(&column.attnum) || trigger.condition.as_ref().is_some_and(names)
     })

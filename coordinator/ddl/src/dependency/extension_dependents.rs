@@ -1,6 +1,6 @@
 //! What depends on an extension, or on a text search configuration or dictionary.
 //!
-//! Stored texts name an extension's functions and types by their plain names, so they are searched
+//! Definitions name an extension's functions and types by their plain names, so they are searched
 //! for these. An operator whose symbol is also built in, as `%` is, goes unnoticed: a view that
 //! uses one fails with 42883 once the extension has gone.
 
@@ -10,6 +10,7 @@ use binder::expr::call::extensions_needed;
 use catalog::objects::routines::RoutineType;
 use catalog::objects::{Index, IndexColumn, Table};
 use catalog::state::changes::Change;
+use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::{SCALARS, SqlType};
@@ -68,7 +69,7 @@ pub(crate) fn add(
     found.extend(domains.map(|ty| {
         (ty.oid, format!("type {}", ty.value_type().plain_name()), Caller::Type(Arc::clone(ty)))
     }));
-    found.extend(users(context, None, &|text| names(text, extension)));
+    found.extend(users(context, None, &|it| names(it, extension, context)));
     removals.add_found(context, found, &on, None)?;
     let names_type = |ty: &RoutineType| {
         let RoutineType::Value(ty) = ty else { return false };
@@ -109,7 +110,7 @@ pub(crate) fn add_of_search_object(
     context: &DdlContext,
     object: &SearchObject,
 ) -> Result<(), Report> {
-    let (on, literal) = (described(object), format!("'{}'", object.oid.reference()));
+    let on = described(object);
     for user in context
         .state
         .search_objects()
@@ -118,7 +119,12 @@ pub(crate) fn add_of_search_object(
         removals.add(user.oid, described(user), &on, vec![Change::DropSearchObject(user.oid)]);
         add_of_search_object(removals, context, user)?;
     }
-    removals.add_found(context, users(context, None, &|text| text.contains(&literal)), &on, None)
+    removals.add_found(
+        context,
+        users(context, Some(object.oid), &|it| it.named().contains(&object.oid)),
+        &on,
+        None,
+    )
 }
 
 pub(crate) fn described(object: &SearchObject) -> String {
@@ -147,10 +153,25 @@ fn class_extension(table: &Table, index: &Index, column: &IndexColumn) -> Option
 }
 
 /// Whether a stored expression or query has a name that only this extension gives a meaning.
-fn names(text: &str, extension: Extension) -> bool {
+fn names(stored: &Stored, extension: Extension, context: &DdlContext) -> bool {
     let is_only_its = |name: &str| {
         !resolve::operator_exists(name) && extensions_needed(name).any(|known| known == extension)
     };
+    let is_its = |part: &tree::Expr| match &part.kind {
+        tree::Kind::Operator(it, _) => it.oid.is_none() && is_only_its(&it.symbol),
+        tree::Kind::Cast(..) | tree::Kind::Constant(_) => {
+            Extension::of_type(part.ty.scalar) == Some(extension)
+        }
+        _ => part.as_call().and_then(tree::Call::built_in_name).is_some_and(is_only_its),
+    };
+    match stored {
+        Stored::Text(text) => names_in_text(text, extension, is_only_its),
+        Stored::Tree(tree) => tree::stored::decode(tree, &context.settings.types)
+            .is_ok_and(|it| tree::Node::Expr(&it.tree).expressions().any(is_its)),
+    }
+}
+
+fn names_in_text(text: &str, extension: Extension, is_only_its: impl Fn(&str) -> bool) -> bool {
     let is_its_type = |name: &str| {
         SCALARS.iter().any(|row| Extension::of_type(row.0) == Some(extension) && name == row.3)
     };

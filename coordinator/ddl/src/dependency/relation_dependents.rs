@@ -231,7 +231,6 @@ pub(crate) fn defaults_using(
     sequence: Oid,
     gone: &[Oid],
 ) -> Vec<(Table, Vec<String>)> {
-    let asks = format!("'{sequence}'::regclass");
     let mut found = Vec::new();
     for table in
         context.state.tables_mentioning(sequence).filter(|table| !gone.contains(&table.oid))
@@ -239,7 +238,7 @@ pub(crate) fn defaults_using(
         let mut altered = Table::clone(table);
         let mut names = Vec::new();
         for column in altered.columns.iter_mut().filter(|column| {
-            column.default.as_deref().is_some_and(|default| default.contains(&asks))
+            column.default.as_ref().is_some_and(|it| it.classes().contains(&sequence))
         }) {
             names.push(format!(
                 "default value for column {} of {}",

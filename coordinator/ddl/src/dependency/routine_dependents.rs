@@ -1,18 +1,18 @@
 //! What depends on a user-defined function or operator.
 //!
-//! Views, defaults, checks, indexes, domains and trigger conditions call it in stored text, which
-//! names it by oid ([`binder::pinning`]). Operators, casts, aggregates and triggers refer to the
-//! function that implements them.
+//! Views, defaults, checks, indexes, domains and trigger conditions call it in their stored trees.
+//! Operators, casts, aggregates and triggers refer to the function that implements them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use binder::pinning::uses;
+use catalog::format_14::Defined;
 use catalog::objects::operators::{CastMethod, Operator};
 use catalog::objects::routines::Routine;
 use catalog::objects::{Generated, Table};
 use catalog::state::CatalogState;
 use catalog::state::changes::{Change, RoleChange};
+use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -95,7 +95,7 @@ impl Removals {
     ) -> Result<(), Report> {
         self.add_found(
             context,
-            users(context, Some(called.oid), &|text| uses(text, called.oid)),
+            users(context, Some(called.oid), &|it| it.named().contains(&called.oid)),
             &called.described,
             made,
         )
@@ -235,12 +235,12 @@ impl Removals {
 
 pub(crate) type Found = Vec<(Oid, String, Caller)>;
 
-/// The definitions with a text that `uses` something: among those that mention an object, or among
-/// all.
+/// The objects with a definition that `uses` something: among those that mention an object, or
+/// among all.
 pub(crate) fn users(
     context: &DdlContext,
     mentioned: Option<Oid>,
-    uses: &dyn Fn(&str) -> bool,
+    uses: &dyn Fn(&Stored) -> bool,
 ) -> Found {
     let state = &context.state;
     macro_rules! among {
@@ -256,7 +256,7 @@ pub(crate) fn users(
     let mut found = Vec::new();
     for table in among!(tables_mentioning, tables) {
         match &table.materialized {
-            Some(view) if uses(&view.query.text) => {
+            Some(view) if uses(&view.query.definition) => {
                 found.push((
                     table.oid,
                     describe_relation(context, table.oid),
@@ -267,20 +267,20 @@ pub(crate) fn users(
             None => of_table(context, table, uses, &mut found),
         }
     }
-    for view in among!(views_mentioning, views).filter(|view| uses(&view.query.text)) {
+    for view in among!(views_mentioning, views).filter(|view| uses(&view.query.definition)) {
         found.push((view.oid, describe_relation(context, view.oid), Caller::View(view.oid)));
     }
-    for policy in among!(policies_mentioning, policies)
-        .filter(|policy| policy.using.iter().chain(&policy.check).any(|query| uses(&query.text)))
+    for policy in
+        among!(policies_mentioning, policies).filter(|policy| policy.definitions().any(uses))
     {
         found.push((policy.oid, describe_policy(context, policy), Caller::Policy(policy.oid)));
     }
-    for rule in among!(rules_mentioning, rules).filter(|it| it.texts().any(|text| uses(text))) {
+    for rule in among!(rules_mentioning, rules).filter(|it| it.definitions().any(uses)) {
         found.push((rule.oid, describe_rule(context, rule), Caller::Rule(rule.oid)));
     }
     for ty in among!(types_mentioning, all_user_types) {
         let Some(domain) = ty.domain() else { continue };
-        if domain.default.as_ref().is_some_and(|text| uses(text)) {
+        if domain.default.as_ref().is_some_and(uses) {
             found.push((
                 ty.oid,
                 format!("type {}", ty.value_type().plain_name()),
@@ -303,13 +303,11 @@ pub(crate) fn users(
 fn of_table(
     context: &DdlContext,
     table: &Arc<Table>,
-    uses: &dyn Fn(&str) -> bool,
+    uses: &dyn Fn(&Stored) -> bool,
     found: &mut Found,
 ) {
     let name = describe_relation(context, table.oid);
-    for column in table
-        .visible_columns()
-        .filter(|column| column.default.as_ref().is_some_and(|text| uses(text)))
+    for column in table.visible_columns().filter(|column| column.default.as_ref().is_some_and(uses))
     {
         if column.generated == Some(Generated::Stored) {
             found.push((
@@ -330,19 +328,12 @@ fn of_table(
         ));
     }
     for index in context.state.indexes_of(table) {
-        let mut parts = index
-            .columns
-            .iter()
-            .filter_map(|column| column.expression.as_ref())
-            .chain(&index.predicate);
-        if parts.any(|part| uses(&part.text)) {
+        if index.definitions().any(uses) {
             found.push((index.oid, format!("index {}", index.name), Caller::Index(index.oid)));
         }
     }
-    for trigger in table
-        .triggers
-        .iter()
-        .filter(|trigger| trigger.condition.as_ref().is_some_and(|text| uses(text)))
+    for trigger in
+        table.triggers.iter().filter(|trigger| trigger.condition.as_ref().is_some_and(uses))
     {
         found.push((
             trigger.oid,

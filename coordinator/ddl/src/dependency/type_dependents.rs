@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use binder::pinning::uses;
 use catalog::objects::operators::{Cast, CastMethod};
 use catalog::objects::routines::{Routine, RoutineKind, RoutineType};
 use catalog::objects::{Table, View};
@@ -275,10 +274,9 @@ impl DdlContext {
             let columns = table.visible_columns().filter(|column| is_it(column.ty));
             out.extend(columns.map(|column| Object::Column(Arc::clone(table), column.attnum)));
         }
-        let views = self
-            .state
-            .views_mentioning(named)
-            .filter(|view| !gone.contains(&view.oid) && uses(&view.query.text, named));
+        let views = self.state.views_mentioning(named).filter(|view| {
+            !gone.contains(&view.oid) && view.query.definition.named().contains(&named)
+        });
         out.extend(
             views.map(|view| Object::View(Arc::clone(view), describe_relation(self, view.oid))),
         );

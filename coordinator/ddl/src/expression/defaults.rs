@@ -1,7 +1,8 @@
 //! Checks of column defaults and generation expressions.
 
-use binder::pinning::pinned_text;
+use binder::definitions::to_store;
 use catalog::objects::{Column, Generated};
+use common::definitions::Stored;
 use common::error::{ErrorKind, Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -15,13 +16,13 @@ use crate::lookup::context::DdlContext;
 /// What errors call a default.
 const DEFAULT_CLAUSE: &str = "DEFAULT expressions";
 
-/// The text of a default of a column or a domain, once it is known to fit its type.
-pub(crate) fn default_text(
+/// A default of a column or a domain, once it is known to fit its type.
+pub(crate) fn stored_default(
     expr: &Expr,
     name: &str,
     ty: SqlType,
     context: &DdlContext,
-) -> Result<String, Report> {
+) -> Result<Stored, Report> {
     let tree = match ty == Scalar::Regclass.into() && matches!(expr.kind, Kind::Literal(_)) {
         true => with_oids(&expr.clone().cast(stored_expression::regclass()), context)?,
         false => with_oids(expr, context)?,
@@ -42,7 +43,7 @@ pub(crate) fn default_text(
     visit::find(&tree, misplaced).map_or(Ok(()), Err)?;
     compiler::bind_expression_in(DEFAULT_CLAUSE, &tree, &[], ty, &context.settings)
         .map_err(|e| naming_column(e.report(), "default", name, ty))?;
-    pinned_text(&tree, &[], ty, &context.settings)
+    to_store(&tree, &[], Some(ty), &context.settings)
 }
 
 /// The default of a column; `None` for NULL, which is the same as none unless a domain or a cast to
@@ -51,18 +52,18 @@ pub(crate) fn column_default(
     expr: &Expr,
     column: &Column,
     context: &DdlContext,
-) -> Result<Option<String>, Report> {
-    let text = default_text(expr, &column.name, column.ty, context)?;
+) -> Result<Option<Stored>, Report> {
+    let stored = stored_default(expr, &column.name, column.ty, context)?;
 
     Ok((!expr.is_null() || column.domain.is_some() || column.ty != column.ty.without_typmod())
-        .then_some(text))
+        .then_some(stored))
 }
 
 /// Checks the generation expressions of a table's new columns, and brings them into the form that
 /// the catalog keeps.
 pub(crate) fn check_generated(
     columns: &mut [Column],
-    is_new: impl Fn(&Column) -> bool,
+
     written: &[(String, Expr)],
     settings: &SessionSettings,
 ) -> Result<(), Report> {
@@ -71,11 +72,11 @@ pub(crate) fn check_generated(
     let names: Vec<_> = visible.iter().map(|c| c.named()).collect();
     for column in columns
         .iter_mut()
-        .filter(|c| !c.dropped && !c.hidden && c.generated == Some(Generated::Stored) && is_new(c))
+        .filter(|c| !c.dropped && !c.hidden && c.generated == Some(Generated::Stored))
     {
-        let tree = &match written.iter().find(|(name, _)| *name == column.name) {
-            Some((_, tree)) => tree.clone(),
-            None => syntax::parse::parse_expression(column.default.as_deref().unwrap_or("NULL"))?,
+        // One that is not written is a copy, which has been checked.
+        let Some((_, tree)) = written.iter().find(|(name, _)| *name == column.name) else {
+            continue;
         };
         let bound = compiler::bind_expression(tree, &names, column.ty, settings)
             .map_err(|e| naming_column(e.report(), "generation", &column.name, column.ty))?;
@@ -110,7 +111,7 @@ pub(crate) fn check_generated(
             ));
         }
         column.default =
-            Some(pinned_text(tree, &compiler::one_row_of(&names), column.ty, settings)?);
+            Some(to_store(tree, &compiler::one_row_of(&names), Some(column.ty), settings)?);
     }
     Ok(())
 }

@@ -1,9 +1,11 @@
-//! Index expressions and predicates: their conversion from SQL text to the form in the catalog.
+//! Index expressions and predicates: their conversion to the form in the catalog.
 
+use binder::definitions::{columns_of, rename_column, to_store};
 use binder::expr::collation::named_collation;
-use binder::pinning::pinned_text;
+use catalog::format_14::Defined;
 use catalog::objects::{Column, Index, IndexColumn, RowComputation, Table};
 use common::collations::Collation;
+use common::definitions::Stored;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use compiler::IndexPart;
@@ -12,9 +14,9 @@ use functions::routines::{has_call, is_immutable};
 use query::stored_expression;
 use schema::built_in::operator_classes;
 use syntax::ast::{Expr, IndexElement, Kind, ObjectName};
-use syntax::parse::parse_expression;
 
-use crate::expression::stored_expression::{renamed_in, unqualified};
+use crate::expression::retyping::over_rows;
+use crate::expression::stored_expression::unqualified;
 use crate::lookup::context::DdlContext;
 
 /// The elements of an index of an access method, with their names.
@@ -188,10 +190,10 @@ pub(crate) fn computation(
         let message = format!("functions in {} must be marked IMMUTABLE", part.singular());
         return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
-    let text = pinned_text(tree, &compiler::one_row_of(&stored), bound.ty, settings)?;
+    let definition = to_store(tree, &compiler::one_row_of(&stored), Some(bound.ty), settings)?;
     Ok(RowComputation {
         name: String::new(),
-        text,
+        definition,
         ty: bound.ty,
         code: stored_expression::encode(&bound.expr)?,
         calls_routines: has_call(&bound.expr),
@@ -200,13 +202,13 @@ pub(crate) fn computation(
 
 /// The collation of a stored expression, if it is another than the database's.
 pub(crate) fn collation_of(
-    text: &str,
+    definition: &Stored,
     columns: &[Column],
     settings: &SessionSettings,
 ) -> Result<Option<Collation>, Report> {
     let (stored, reader) = (schema::sync_index::stored_columns(columns), settings.for_definition());
     let bound = compiler::bind_index_part(
-        &parse_expression(text)?,
+        &Expr::stored(definition),
         &stored,
         IndexPart::Expression,
         &reader,
@@ -214,65 +216,52 @@ pub(crate) fn collation_of(
     Ok(bound.map_err(|e| e.report())?.collation.collation())
 }
 
-/// The index over other columns at the same positions: of other types, or with other names in the
-/// texts.
+/// The index compiled again, over columns that may have other types and positions.
 pub(crate) fn bound_again(
     index: &Index,
     columns: &[Column],
     settings: &SessionSettings,
 ) -> Result<Index, Report> {
     let (mut new, reader) = (index.clone(), settings.for_definition());
-    for expression in new.columns.iter_mut().filter_map(|column| column.expression.as_mut()) {
-        let fresh = computation(
-            &parse_expression(&expression.text)?,
-            columns,
-            IndexPart::Expression,
-            &reader,
-        )?;
-        (expression.ty, expression.code) = (fresh.ty, fresh.code);
-        keep_kind(expression, fresh.calls_routines)?;
-    }
-    if let Some(predicate) = &mut new.predicate {
-        let fresh = computation(
-            &parse_expression(&predicate.text)?,
-            columns,
-            IndexPart::Predicate,
-            &reader,
-        )?;
-        predicate.code = fresh.code;
-        keep_kind(predicate, fresh.calls_routines)?;
+    let row = compiler::one_row_of(&schema::sync_index::stored_columns(columns));
+    let expressions = new
+        .columns
+        .iter_mut()
+        .flat_map(|it| &mut it.expression)
+        .map(|it| (it, IndexPart::Expression));
+    for (old, part) in
+        expressions.chain(new.predicate.iter_mut().map(|it| (it, IndexPart::Predicate)))
+    {
+        let fresh =
+            computation(&over_rows(&old.definition, &row, &reader)?, columns, part, &reader)?;
+        // Workers maintain an index whose functions were inlined, and cannot run any other.
+        if fresh.calls_routines && !old.calls_routines {
+            let report = Report::unsupported(format!(
+                "rebuilding index \"{}\" after its function has changed",
+                index.name
+            ));
+            return Err(report.with_hint("Drop the index and create it again."));
+        }
+        // Nodes of earlier formats go on reading what has not changed.
+        if !old.definition.is_text() || transcoded(old).as_ref() != Some(&fresh.code) {
+            old.code = fresh.code;
+        }
+        (old.definition, old.ty) = (fresh.definition, fresh.ty);
     }
     Ok(new)
 }
 
-/// Workers maintain an index whose functions were inlined, and could not go on with one that was
-/// replaced by another kind.
-fn keep_kind(old: &RowComputation, calls_routines: bool) -> Result<(), Report> {
-    if calls_routines && !old.calls_routines {
-        let report = Report::unsupported(format!(
-            "rebuilding an index on {} after its function has changed",
-            old.text
-        ));
-        return Err(report.with_hint("Drop the index and create it again."));
-    }
-    Ok(())
+/// The same code in today's format.
+pub(super) fn transcoded(old: &RowComputation) -> Option<bytes::Bytes> {
+    stored_expression::encode(&stored_expression::decode(&old.code).ok()?).ok()
 }
 
 /// Whether an index computes something of a column.
-pub(crate) fn reads(index: &Index, column: &Column) -> Result<bool, Report> {
-    let position = schema::target_table::position(column.attnum);
-    for computation in index.computations() {
-        if stored_expression::positions(&stored_expression::decode(&computation.code)?)
-            .contains(&position)
-        {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+pub(crate) fn reads(index: &Index, column: &Column) -> bool {
+    index.definitions().any(|it| columns_of(it).contains(&column.name))
 }
 
-/// The indexes of a table that compute something of a column, with the column's new name in their
-/// texts.
+/// The indexes of a table that compute something of a column, with the column's new name.
 pub(crate) fn with_new_name(
     context: &DdlContext,
     table: &Table,
@@ -281,13 +270,12 @@ pub(crate) fn with_new_name(
 ) -> Result<Vec<Index>, Report> {
     let mut changed = Vec::new();
     for index in context.state.indexes_of(table) {
-        if !reads(index, column)? {
+        if !reads(index, column) {
             continue;
         }
         let mut index = Index::clone(index);
-        let expressions = index.columns.iter_mut().filter_map(|c| c.expression.as_mut());
-        for computation in expressions.chain(index.predicate.as_mut()) {
-            computation.text = renamed_in(&computation.text, &column.name, new)?;
+        for it in index.computations_mut() {
+            rename_column(&mut it.definition, &column.name, new)?;
         }
         changed.push(index);
     }

@@ -1,12 +1,17 @@
-//! Stored expressions: SQL text that refers to sequences by oid, so that they
-//! may be renamed.
+//! What is done to an expression before it is stored, and how stored ones are compared.
 
+use binder::Binder;
+use binder::schema::NoCatalog;
+use catalog::objects::Column;
+use common::definitions::Stored;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use functions::context::{ParameterTypes, SessionSettings};
+use printer::Printer;
 use schema::built_in::lookup;
+use schema::sync_index::stored_columns;
 use syntax::ast::visit::{self, changing::Node};
-use syntax::ast::{Argument, Expr, Ident, Kind, Literal, ObjectName, TypeName};
-use syntax::parse::parse_expression;
+use syntax::ast::{Argument, Expr, Kind, Literal, ObjectName, TypeName};
 
 use crate::lookup::context::DdlContext;
 
@@ -31,25 +36,21 @@ pub(crate) fn unqualified(expr: &Expr, table: &str) -> Expr {
     expr
 }
 
-/// The columns that an expression names.
-pub(crate) fn column_names(expr: &Expr) -> Vec<String> {
-    let mut names = Vec::new();
-    visit::any(expr, |part| {
-        if let Kind::Column(name) = &part.kind {
-            names.push(name.last().to_owned());
-        }
-        false
-    });
-    names
+/// Whether two expressions over some columns mean the same.
+pub(crate) fn is_same(
+    one: &Expr,
+    other: &Expr,
+    columns: &[Column],
+    settings: &SessionSettings,
+) -> bool {
+    let (row, parameters) =
+        (compiler::one_row_of(&stored_columns(columns)), ParameterTypes::default());
+    let bound =
+        |expr| Binder::new(&NoCatalog, settings, &parameters).standalone(expr, &row, None).ok();
+    one == other || bound(one).is_some_and(|one| Some(one) == bound(other))
 }
 
-/// Whether two stored texts are the same expression. Releases differ in how they print one.
-pub(crate) fn is_same(one: &str, other: &str) -> bool {
-    one == other
-        || matches!((parse_expression(one), parse_expression(other)), (Ok(one), Ok(other)) if one == other)
-}
-
-/// The type `regclass` as it is stored. What depends on a sequence is found by this spelling.
+/// The type `regclass`.
 pub(super) fn regclass() -> TypeName {
     ObjectName::new(["regclass"]).into()
 }
@@ -108,15 +109,7 @@ fn relation_name(text: &str) -> Result<ObjectName, Report> {
     schema::names::split(text).map(ObjectName::new)
 }
 
-/// A stored expression with another name for a column.
-pub(crate) fn renamed_in(text: &str, old: &str, new: &str) -> Result<String, Report> {
-    let mut expr = parse_expression(text)?;
-    visit::change(&mut expr, |part| {
-        if let Kind::Column(ObjectName(parts)) = &mut part.kind
-            && let Some(last) = parts.last_mut().filter(|last| last.name == old)
-        {
-            *last = Ident::new(new);
-        }
-    });
-    Ok(expr.to_string())
+/// A stored expression as SQL that means the same under the settings for definitions.
+pub(crate) fn as_sql(stored: &Stored, settings: &SessionSettings, pretty: bool) -> String {
+    Printer::new(&NoCatalog, &settings.for_definition(), pretty).stored(stored, &[], None).text
 }

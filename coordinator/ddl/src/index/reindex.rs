@@ -35,6 +35,8 @@ use crate::definition::index_keys::{FUNCTIONS_PROTOCOL, with_current_keys};
 use crate::definition::inverted::with_tokens;
 use crate::definition::storage_parameters::index_partitions_max;
 use crate::definition::table_builder::TableBuilder;
+use crate::expression::conversion::has_outdated_code;
+use crate::expression::index_expression::bound_again;
 use crate::index::build::build_copy;
 use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
@@ -77,7 +79,7 @@ pub(crate) async fn execute(
     rebuild_all(session, work, concurrently).await
 }
 
-/// The indexes that lack entries which this release would give them.
+/// The indexes that lack the entries which this release would give them.
 pub fn unfilled_indexes(state: &CatalogState) -> Vec<Arc<Index>> {
     let is_shared = |table: &&Arc<Table>| {
         !table.is_declaratively_partitioned()
@@ -88,6 +90,7 @@ pub fn unfilled_indexes(state: &CatalogState) -> Vec<Arc<Index>> {
         let is_unfilled = |index: &&Arc<Index>| {
             index.state == IndexState::Ready
                 && (can_become_global(state, index)
+                    || has_outdated_code(index)
                     || with_tokens(state, table, index).is_some_and(|new| {
                         index.is_ordered || new.key.columns.len() > index.key.columns.len()
                     }))
@@ -296,7 +299,13 @@ pub(super) async fn rebuild(
     command: &str,
 ) -> Result<(), Report> {
     let state = session.state();
-    let old = with_current_keys(&state, &session.expression_settings(), table, old.clone())?;
+    let settings = session.expression_settings();
+    let old = if has_outdated_code(old) {
+        bound_again(old, &table.columns, &settings)?
+    } else {
+        old.clone()
+    };
+    let old = with_current_keys(&state, &settings, table, old)?;
     let mut ids = Ids::take(session, 2 + map.map_or(0, |map| map.partitions.len())).await?;
     let (oid, storage) = (ids.oid()?, ids.relation()?);
     let mut name = generated_name(&old.name, "", "ccnew");
@@ -352,10 +361,18 @@ pub(super) async fn rebuild(
             state: IndexState::Ready,
             ..Index::clone(&now)
         };
-        for (column, copy) in built.columns.iter_mut().zip(&old.columns) {
-            (column.classes, column.collator_version) = (copy.classes, copy.collator_version);
-        }
+        take_encoding(&mut built, &old);
         changes.splice(0..0, [exchange, Change::AlterIndex(built)]);
     }
     propose_now(session, &changes).await
+}
+
+/// Makes an index compute its keys as the copy did whose entries it has taken.
+fn take_encoding(built: &mut Index, model: &Index) {
+    for (column, copy) in built.columns.iter_mut().zip(&model.columns) {
+        (column.classes, column.collator_version) = (copy.classes, copy.collator_version);
+    }
+    for (own, copy) in built.computations_mut().zip(model.computations()) {
+        own.code.clone_from(&copy.code);
+    }
 }

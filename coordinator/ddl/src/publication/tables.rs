@@ -6,6 +6,7 @@ use catalog::objects::streams::{Publication, Published};
 use catalog::objects::{Generated, Table};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
+use common::definitions::Stored;
 use common::error::Report;
 use common::ids::{FIRST_USER_OID, Oid};
 use common::sqlstate::SqlState;
@@ -117,7 +118,7 @@ pub(super) async fn add(
                 }
                 let columns = columns.as_ref().map(|names| attnums(table, names)).transpose()?;
                 let filter =
-                    filter.as_ref().map(|it| filter_text(context, table, it)).transpose()?;
+                    filter.as_ref().map(|it| row_filter(context, table, it)).transpose()?;
                 table.published.push(Published {
                     oid,
                     publication: publication.oid,
@@ -155,12 +156,12 @@ fn attnums(table: &Table, names: &[String]) -> Result<Vec<i16>, Report> {
     Ok(found)
 }
 
-fn filter_text(context: &DdlContext, table: &Table, filter: &Expr) -> Result<String, Report> {
+fn row_filter(context: &DdlContext, table: &Table, filter: &Expr) -> Result<Stored, Report> {
     let clause = "publication WHERE expressions";
     let bound = over_row(context, table, (filter, Scalar::Bool.into()), clause)?;
     let has_own_type = bound.columns.iter().any(|column| column.ty.oid() >= FIRST_USER_OID);
     if bound.is_immutable && !bound.calls_routines && !has_own_type {
-        return Ok(bound.text);
+        return Ok(bound.stored);
     }
     let detail = match has_own_type {
         true => "User-defined types are not allowed.",

@@ -1,5 +1,6 @@
 //! CREATE AGGREGATE.
 
+use binder::expr::type_name;
 use catalog::objects::routines::{
     Aggregate, AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType,
     Step, Volatility,
@@ -129,11 +130,8 @@ fn of_server(
         name if name.starts_with("any") => RoutineType::Pseudo(name.to_owned()),
         name => {
             let tree = syntax::parse::parse_type(name)?;
-            let ty = binder::expr::type_name::sql_type(
-                &tree,
-                &functions::context::SessionSettings::default(),
-            )
-            .map_err(|error| error.report())?;
+            let ty = type_name::sql_type(&tree, &functions::context::SessionSettings::default())
+                .map_err(|error| error.report())?;
             RoutineType::Value(ty)
         }
     };
@@ -180,7 +178,7 @@ fn check_transition(
 }
 
 fn check_initial(context: &DdlContext, initial: &str, ty: SqlType) -> Result<(), Report> {
-    let tree = Expr::string(initial).cast(binder::pinning::type_name(ty)?);
+    let tree = Expr::string(initial).cast(type_name::name_of(ty)?);
     compiler::bind_index_part(&tree, &[], IndexPart::Expression, &context.settings)?;
     Ok(())
 }
@@ -239,7 +237,7 @@ fn called(
         Some(values) => {
             let nulls = values
                 .iter()
-                .map(|ty| Ok(Expr::from(Literal::Null).cast(binder::pinning::type_name(*ty)?)));
+                .map(|ty| Ok(Expr::from(Literal::Null).cast(type_name::name_of(*ty)?)));
             let call = Call::new(function.clone(), nulls.collect::<Result<Vec<_>, Report>>()?);
             let bound =
                 compiler::bind_index_part(&call.into(), &[], IndexPart::Expression, settings)

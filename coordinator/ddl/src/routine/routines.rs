@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use binder::definitions::to_store;
 use binder::expr::type_name::named_type;
 use catalog::objects::Comment;
 use catalog::objects::routines::{
     ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility,
 };
 use catalog::state::changes::Change;
+use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -30,6 +32,7 @@ use crate::change::transaction::end_alone;
 use crate::dependency::routine_dependents::{
     CalledObject, Removals, objects_built_on, triggers_calling,
 };
+use crate::expression::stored_expression::with_oids;
 use crate::lookup::built_in_objects;
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{qualified_name, routine_signature};
@@ -463,7 +466,7 @@ pub(super) fn argument(
         default: argument
             .default
             .as_ref()
-            .map(|default| default_text(default, &ty, context))
+            .map(|default| stored_default(default, &ty, context))
             .transpose()?,
         ty,
         domain: domain_of(context, &argument.ty),
@@ -471,16 +474,19 @@ pub(super) fn argument(
 }
 
 /// The text of an argument's default.
-fn default_text(default: &Expr, ty: &RoutineType, context: &DdlContext) -> Result<String, Report> {
+fn stored_default(
+    default: &Expr,
+    ty: &RoutineType,
+    context: &DdlContext,
+) -> Result<Stored, Report> {
     if visit::has_query(default) {
         return Err(Report::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "cannot use subquery in DEFAULT expression",
         ));
     }
-    // Whatever a polymorphic one is, it can be written.
-    let ty = if let RoutineType::Value(ty) = ty { *ty } else { Scalar::Text.into() };
-    binder::pinning::pinned_text(default, &[], ty, &context.settings)
+    let ty = if let RoutineType::Value(ty) = ty { Some(*ty) } else { None };
+    to_store(&with_oids(default, context)?, &[], ty, &context.settings)
 }
 
 fn domain_of(context: &DdlContext, ty: &TypeName) -> Option<Oid> {

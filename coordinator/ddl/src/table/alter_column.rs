@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use binder::definitions::{rename_column, rename_in_text, to_store};
+use binder::expr::type_name;
 use binder::expr::type_name::named_type;
-use binder::pinning::type_name;
 use catalog::objects::{Column, EXPIRE_AT, ForeignKey, Generated, Table, View};
 use catalog::state::CatalogState;
 use catalog::state::changes::{Change, RoleChange};
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -25,7 +27,7 @@ use crate::change::proposal::{propose, redefine, too_many_attempts};
 use crate::definition::foreign_key;
 use crate::definition::table_builder::key_schema;
 use crate::dependency::column_dependents::{
-    names_of, server_uses, triggers_on_column, without_column,
+    reads, server_uses, triggers_on_column, without_column,
 };
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
 use crate::dependency::relation_dependents::{
@@ -33,8 +35,8 @@ use crate::dependency::relation_dependents::{
 };
 use crate::event_trigger;
 use crate::expression::defaults::column_default;
-use crate::expression::stored_expression::{self, renamed_in};
 use crate::expression::stored_query::needs_column;
+use crate::expression::{retyping, stored_expression};
 use crate::lookup::collation_names::column_collation;
 use crate::lookup::columns::column_index;
 use crate::lookup::context::DdlContext;
@@ -166,7 +168,7 @@ pub(super) async fn set_type(
     let default = column.default.clone().filter(|_| column.generated.is_none());
     if let Some(default) = &default {
         // Casts to the new type as an assignment does.
-        let typed = parse_expression(default)?.cast(type_name(column.ty)?);
+        let typed = Expr::stored(default).cast(type_name::name_of(column.ty)?);
         compiler::bind_expression(&typed, &[], ty, &context.settings.for_definition()).map_err(
             |_| {
                 Report::new(
@@ -193,6 +195,7 @@ pub(super) async fn set_type(
         }) {
             column.default = Some(converted_default(&context, default, from, ty)?);
         }
+        retyping::follow_types(&mut table, &context.settings)?;
         let KeySchema { hash_columns, hash_buckets, .. } = table.partitioning.key;
         table.partitioning.key = key_schema(
             &table.columns,
@@ -216,14 +219,18 @@ pub(super) async fn set_type(
 /// The default of a column whose type changes. It keeps its value: it is cast from the old type.
 fn converted_default(
     context: &DdlContext,
-    default: String,
+    default: Stored,
     from: SqlType,
     ty: SqlType,
-) -> Result<String, Report> {
-    let tree = parse_expression(&default)?;
-    let is_plain = tree.as_string().is_none()
-        && compiler::bind_expression(&tree, &[], ty, &context.settings.for_definition()).is_ok();
-    Ok(if is_plain { default } else { tree.cast(type_name(from)?).to_string() })
+) -> Result<Stored, Report> {
+    let (tree, reader) = (Expr::stored(&default), context.settings.for_definition());
+    // A string in a text has no type of its own.
+    let is_string =
+        matches!(&default, Stored::Text(text) if parse_expression(text)?.as_string().is_some());
+    if !is_string && compiler::bind_expression(&tree, &[], ty, &reader).is_ok() {
+        return Ok(default);
+    }
+    to_store(&tree.cast(type_name::name_of(from)?), &[], None, &reader)
 }
 
 /// The foreign keys of a column and to it, when it has another type: 42804 when they cannot be, and
@@ -251,7 +258,7 @@ async fn check_foreign_keys(
         let (Some(child), Some(parent)) = (child, parent) else { continue };
         foreign_key::refuse_types(&child, &parent, &key)?;
         let Some(value) = value.filter(|_| key.is_validated) else { continue };
-        let value = value.clone().cast(type_name(ty)?);
+        let value = value.clone().cast(type_name::name_of(ty)?);
         let new = Some((name.as_str(), &value));
         let child_source =
             alter_foreign_key::source_of(&child, new.filter(|_| Arc::ptr_eq(&child, &changed)));
@@ -488,9 +495,7 @@ fn generated_dependents(
     let mut lines = Vec::new();
     let generated = |c: &&Column| c.generated == Some(Generated::Stored);
     for other in table.visible_columns().filter(generated).filter(|c| c.attnum != column.attnum) {
-        if names_of(other.default.as_deref().unwrap_or("NULL"), table, other.ty, context)
-            .contains(&column.attnum)
-        {
+        if other.default.iter().any(|it| reads(it, table, column.attnum)) {
             if cascade {
                 return Err(Report::unsupported(
                     "dropping a column with the generated columns that are made of it",
@@ -515,24 +520,20 @@ pub(super) fn rename(table: &mut Table, old: &str, new: &str) -> Result<(), Repo
         let message = format!("column \"{new}\" of relation \"{}\" already exists", table.name);
         return Err(Report::new(SqlState::DUPLICATE_COLUMN, message));
     }
-    for check in &mut table.checks {
-        check.expression = renamed_in(&check.expression, old, new)?;
-    }
-    let filters = table.published.iter_mut().filter_map(|entry| entry.filter.as_mut());
-    let expiry = table.options.iter_mut().filter(|(name, _)| name == EXPIRE_AT);
-    for text in filters.chain(expiry.map(|(_, text)| text)) {
-        *text = renamed_in(text, old, new)?;
-    }
-    for expression in table.partition_key.iter_mut().flat_map(|key| &mut key.expressions) {
-        expression.text = renamed_in(&expression.text, old, new)?;
-    }
-    for condition in table.triggers.iter_mut().filter_map(|trigger| trigger.condition.as_mut()) {
-        *condition = renamed_in(condition, old, new)?;
-    }
-    for column in table.columns.iter_mut().filter(|c| c.generated == Some(Generated::Stored)) {
-        if let Some(text) = &column.default {
-            column.default = Some(renamed_in(text, old, new)?);
-        }
+    let keys = table.partition_key.iter_mut().flat_map(|key| &mut key.expressions);
+    (table
+        .columns
+        .iter_mut()
+        .filter(|it| it.generated == Some(Generated::Stored))
+        .flat_map(|it| &mut it.default))
+    .chain(table.checks.iter_mut().map(|it| &mut it.expression))
+    .chain(table.published.iter_mut().flat_map(|it| &mut it.filter))
+    .chain(table.triggers.iter_mut().flat_map(|it| &mut it.condition))
+    .chain(&mut table.hints.expiry)
+    .chain(keys.map(|it| &mut it.definition))
+    .try_for_each(|it| rename_column(it, old, new))?;
+    for (_, text) in table.options.iter_mut().filter(|(name, _)| name == EXPIRE_AT) {
+        rename_in_text(text, old, new)?;
     }
     new.clone_into(&mut table.columns[at].name);
     Ok(())

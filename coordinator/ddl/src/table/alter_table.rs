@@ -3,6 +3,7 @@
 use catalog::objects::{Check, Column, Enforcement, Generated, Index, Table};
 use catalog::state::changes::Change;
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::error::{ErrorKind, Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -31,7 +32,6 @@ use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::describe_relation;
 use crate::lookup::new_names::refuse_taken_name;
 use crate::role::{owners, policies, roles};
-use crate::sequence::OwnedSequence;
 use crate::table::add_key::add_unique;
 use crate::table::drop_key::drop_key;
 use crate::table::{
@@ -358,7 +358,7 @@ pub(super) async fn add_column(
             || is_volatile(&column, &context)?;
         if is_computed {
             context.refuse_used_rows(&table)?;
-            add_computed(session, &table, column, &draft.sequences, &context).await?;
+            add_computed(session, &table, column, &draft, &context).await?;
             *out = draft;
             return Ok(());
         }
@@ -387,8 +387,8 @@ pub(super) async fn add_column(
 }
 
 fn is_volatile(column: &Column, context: &DdlContext) -> Result<bool, Report> {
-    let Some(text) = &column.default else { return Ok(false) };
-    let bound = compiler::bind_stored(text, &[], column.ty, &context.settings.for_definition())
+    let Some(stored) = &column.default else { return Ok(false) };
+    let bound = compiler::bind_stored(stored, &[], column.ty, &context.settings.for_definition())
         .map_err(|e| e.report())?;
     Ok(bound.expr.is_volatile())
 }
@@ -398,7 +398,7 @@ async fn add_computed(
     session: &mut SessionState,
     table: &Table,
     column: Column,
-    sequences: &[OwnedSequence],
+    TableDraft { sequences, generated, .. }: &TableDraft,
     context: &DdlContext,
 ) -> Result<(), Report> {
     let mut ids = Ids::take(session, sequences.len().max(1)).await?;
@@ -410,7 +410,7 @@ async fn add_computed(
         .iter()
         .map(|owned| builder.owned_sequence(&mut new, owned))
         .collect::<Result<Vec<_>, _>>()?;
-    check_generated(&mut new.columns, |column| column.attnum == attnum, &[], &context.settings)?;
+    check_generated(&mut new.columns, generated, &context.settings)?;
     event_trigger::before_rewrite(session, table.oid, Rewritten::Default).await?;
     // The sequence is there before the rows ask it.
     if !made.is_empty() {
@@ -444,14 +444,14 @@ async fn add_computed(
 /// What rows that are there already read in a new column.
 fn default_now(
     session: &SessionState,
-    default: &Option<String>,
+    default: &Option<Stored>,
     ty: SqlType,
     context: &DdlContext,
 ) -> Result<Datum, Report> {
     match default {
         None => Ok(Datum::Null),
-        Some(text) => {
-            let bound = compiler::bind_stored(text, &[], ty, &context.settings.for_definition())
+        Some(stored) => {
+            let bound = compiler::bind_stored(stored, &[], ty, &context.settings.for_definition())
                 .map_err(|e| e.report())?;
             if bound.expr.is_volatile() {
                 return Err(Report::unsupported("ADD COLUMN with a volatile default"));
@@ -534,7 +534,7 @@ pub(super) async fn validate_check(
 ) -> Result<(), Report> {
     let (rows, violates) = (
         Source::only(ObjectName::of_oid(table.oid)),
-        !syntax::parse::parse_expression(&check.expression)?,
+        !syntax::ast::Expr::stored(&check.expression),
     );
     if has_row(&mut *AsOwner::of(session, table.oid)?, rows, violates).await? {
         let message = format!(

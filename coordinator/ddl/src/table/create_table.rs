@@ -241,7 +241,7 @@ impl Ancestry {
             return Ok((draft, Self { parents, bound: None, notices: Vec::new() }));
         }
         let mut notices = Vec::new();
-        let merged = inherits::merge(draft, name, &parents, &mut notices);
+        let merged = inherits::merge(draft, name, &parents, &mut notices, &context.settings);
         if merged.is_err() {
             session.notices.append(&mut notices);
         }

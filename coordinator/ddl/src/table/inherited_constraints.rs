@@ -39,14 +39,19 @@ pub(super) async fn add_check(
     while let Some(oid) = waiting.pop() {
         let child = locked(session, oid).await?;
         if let Some(check) = child.checks.iter().find(|check| check.name == added.name) {
-            refuse_different_check(&child.name, check, &added.expression)?;
+            refuse_different_check(
+                &child,
+                check,
+                &added.expression,
+                &session.expression_settings(),
+            )?;
             let message =
                 format!("merging constraint \"{}\" with inherited definition", added.name);
             session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
             change_check(session, oid, &added.name, |inheritance| inheritance.parents += 1).await?;
             continue;
         }
-        let like = CheckDraft::like(&added, Inheritance::FROM_PARENT)?;
+        let like = CheckDraft::like(&added, Inheritance::FROM_PARENT);
         let draft = CheckDraft { not_valid: added.not_valid, ..like };
         alter_table::add_check(session, oid, draft).await?;
         waiting.extend(children(session, oid));

@@ -8,13 +8,14 @@
 use std::sync::Arc;
 
 use catalog::objects::{Check, Column, Generated, Inheritance, Table};
+use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
+use functions::context::SessionSettings;
 use schema::names::split_name;
-use syntax::ast::ObjectName;
-use syntax::parse::parse_expression;
+use syntax::ast::{Expr, ObjectName};
 
 use crate::change::proposal::redefine;
 use crate::change::table_locks::locked;
@@ -94,6 +95,7 @@ pub(super) fn merge(
     name: &str,
     parents: &[Arc<Table>],
     notices: &mut Vec<Report>,
+    settings: &SessionSettings,
 ) -> Result<TableDraft, Report> {
     let mut columns: Vec<Column> = Vec::new();
     let mut conflicting: Vec<String> = Vec::new();
@@ -111,7 +113,7 @@ pub(super) fn merge(
                     column.default.clone_from(&inherited.default);
                 } else if let Some((own, other)) =
                     column.default.as_ref().zip(inherited.default.as_ref())
-                    && !is_same(own, other)
+                    && !is_same(&Expr::stored(own), &Expr::stored(other), &[], settings)
                 {
                     conflicting.push(column.name.clone());
                 }
@@ -150,7 +152,9 @@ pub(super) fn merge(
         return Err(Report::new(SqlState::INVALID_COLUMN_DEFINITION, message)
             .with_hint("To resolve the conflict, specify a default explicitly."));
     }
-    let checks = merged_checks(own.checks, name, parents, notices)?;
+    let checks = merged_checks(own.checks, name, parents, notices, |one, other| {
+        is_same(one, other, &columns, settings)
+    })?;
     Ok(TableDraft { columns, checks, ..own })
 }
 
@@ -209,13 +213,14 @@ fn merged_checks(
     table: &str,
     parents: &[Arc<Table>],
     notices: &mut Vec<Report>,
+    is_same: impl Fn(&Expr, &Expr) -> bool,
 ) -> Result<Vec<CheckDraft>, Report> {
     let mut checks: Vec<CheckDraft> = Vec::new();
     for inherited in
         parents.iter().flat_map(|parent| &parent.checks).filter(|check| !check.no_inherit)
     {
         match checks.iter_mut().find(|check| check.name.as_ref() == Some(&inherited.name)) {
-            Some(check) if check.expression == parse_expression(&inherited.expression)? => {
+            Some(check) if is_same(&check.expression, &Expr::stored(&inherited.expression)) => {
                 check.inheritance.parents += 1
             }
             Some(_) => {
@@ -226,7 +231,7 @@ fn merged_checks(
                 );
                 return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
             }
-            None => checks.push(CheckDraft::like(inherited, Inheritance::FROM_PARENT)?),
+            None => checks.push(CheckDraft::like(inherited, Inheritance::FROM_PARENT)),
         }
     }
     for check in own {
@@ -244,7 +249,7 @@ fn merged_checks(
             );
             return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         }
-        if inherited.expression != check.expression {
+        if !is_same(&inherited.expression, &check.expression) {
             let message = format!("constraint \"{name}\" for relation \"{table}\" already exists");
             return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
         }
@@ -286,7 +291,7 @@ pub(super) async fn alter(
     redefine(session, table.oid, |table, context| {
         if inherits {
             refuse_circle(context, table, &parent)?;
-            inherit(table, &parent)?;
+            inherit(table, &parent, &context.settings)?;
         } else {
             leave(table, &parent)?;
         }
@@ -312,7 +317,11 @@ fn refuse_circle(context: &DdlContext, table: &Table, parent: &Table) -> Result<
 }
 
 /// Makes a table that has all that the parent has its child.
-pub(super) fn inherit(table: &mut Table, parent: &Table) -> Result<(), Report> {
+pub(super) fn inherit(
+    table: &mut Table,
+    parent: &Table,
+    settings: &SessionSettings,
+) -> Result<(), Report> {
     let mismatch = |message: String| Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
     for inherited in parent.visible_columns() {
         let name = &inherited.name;
@@ -337,11 +346,11 @@ pub(super) fn inherit(table: &mut Table, parent: &Table) -> Result<(), Report> {
         column.inheritance.parents += 1;
     }
     for inherited in parent.checks.iter().filter(|check| !check.no_inherit) {
-        let Some(check) = table.checks.iter_mut().find(|check| check.name == inherited.name) else {
+        let Some(at) = table.checks.iter().position(|check| check.name == inherited.name) else {
             return mismatch(format!("child table is missing constraint \"{}\"", inherited.name));
         };
-        refuse_different_check(&table.name, check, &inherited.expression)?;
-        check.inheritance.parents += 1;
+        refuse_different_check(table, &table.checks[at], &inherited.expression, settings)?;
+        table.checks[at].inheritance.parents += 1;
     }
     table.parents.push(parent.oid);
     Ok(())
@@ -370,12 +379,13 @@ pub(super) fn refuse_different(
 
 /// As [`refuse_different`], for a constraint.
 pub(super) fn refuse_different_check(
-    child: &str,
+    Table { name: child, columns, .. }: &Table,
     check: &Check,
-    expression: &str,
+    expression: &Stored,
+    settings: &SessionSettings,
 ) -> Result<(), Report> {
     let name = &check.name;
-    if !is_same(&check.expression, expression) {
+    if !is_same(&Expr::stored(&check.expression), &Expr::stored(expression), columns, settings) {
         let message = format!(
             "child table \"{child}\" has different definition for check constraint \"{name}\""
         );

@@ -18,7 +18,6 @@ use executor::session::definer::AsOwner;
 use query::row_expression::RowExpression;
 use schema::partition_routing::ends;
 use syntax::ast::{Expr, ObjectName, Source, Test};
-use syntax::parse::parse_expression;
 use syntax::table::partition_clause::{BoundValues, PartitionBound as WrittenBound};
 
 use crate::change::table_locks::locked;
@@ -80,7 +79,7 @@ pub(super) async fn bound(
         {
             locked(session, member).await?;
         }
-        if let Some(wanted) = condition(parent, &bound)?
+        if let Some(wanted) = condition(parent, &bound)
             && has_row_now(session, &default, wanted).await?
         {
             let message = format!(
@@ -204,18 +203,13 @@ fn read(
 }
 
 /// A condition that holds for the rows within a bound and for no others, if there is one.
-pub(super) fn condition(parent: &Table, bound: &PartitionBound) -> Result<Option<Expr>, Report> {
+pub(super) fn condition(parent: &Table, bound: &PartitionBound) -> Option<Expr> {
     let parts = parent.partition_key.as_ref().map(|key| key.parts(parent)).unwrap_or_default();
     let column = |part: &KeyPart<'_>| {
-        let value = if part.is_expression {
-            parse_expression(part.name)?
-        } else {
-            Expr::column([part.name])
-        };
-        Ok((value, part.ty))
+        (part.expression.map_or_else(|| Expr::column([part.name]), Expr::stored), part.ty)
     };
-    let columns = parts.iter().map(column).collect::<Result<Vec<_>, Report>>()?;
-    Ok(match (bound, columns.first()) {
+    let columns: Vec<_> = parts.iter().map(column).collect();
+    match (bound, columns.first()) {
         (PartitionBound::List(values), Some((column, ty))) => {
             Some(Expr::any(values.iter().map(|value| match value {
                 Datum::Null => column.clone().is(Test::Null),
@@ -229,7 +223,7 @@ pub(super) fn condition(parent: &Table, bound: &PartitionBound) -> Result<Option
             Some(Expr::all(whole.chain(sides)))
         }
         _ => None,
-    })
+    }
 }
 
 /// The condition for one end of a range. An end counts up to its first MINVALUE or MAXVALUE, which

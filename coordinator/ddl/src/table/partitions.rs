@@ -135,7 +135,13 @@ pub(super) fn complete(
     parent: &Arc<Table>,
     context: &DdlContext,
 ) -> Result<TableDraft, Report> {
-    let mut draft = inherits::merge(own, name, std::slice::from_ref(parent), &mut Vec::new())?;
+    let mut draft = inherits::merge(
+        own,
+        name,
+        std::slice::from_ref(parent),
+        &mut Vec::new(),
+        &context.settings,
+    )?;
     like::take_indexes(&mut draft, parent, context);
     Ok(draft)
 }
@@ -186,7 +192,7 @@ pub(super) async fn attach(
         add_missing(session, &parent, &member).await?;
     }
     redefine(session, table.oid, |table, context| {
-        inherits::inherit(table, &parent)?;
+        inherits::inherit(table, &parent, &context.settings)?;
         // A partition has nothing of its own.
         let columns = table.columns.iter_mut().map(|column| &mut column.inheritance);
         let inherited = columns
@@ -248,13 +254,13 @@ async fn has_row_outside(
     let mut has_hash = false;
     let (mut whole, mut of_part) = (Arc::clone(parent), Some(bound.clone()));
     while let Some(bound) = of_part {
-        match (&bound, condition(&whole, &bound)?) {
+        match (&bound, condition(&whole, &bound)) {
             (_, Some(condition)) => outside.push(!condition),
             (PartitionBound::Default, None) => {
                 for other in
                     context.state.children(whole.oid).filter_map(|it| it.partition_bound.as_ref())
                 {
-                    outside.extend(condition(&whole, other)?);
+                    outside.extend(condition(&whole, other));
                 }
             }
             (_, None) => has_hash = true,

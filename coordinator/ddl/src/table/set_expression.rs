@@ -34,12 +34,7 @@ pub(crate) async fn set(
             return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         let written = [(name.to_owned(), unqualified(value, &old.name))];
-        check_generated(
-            &mut table.columns,
-            |column| column.name == name,
-            &written,
-            &context.settings,
-        )?;
+        check_generated(&mut table.columns, &written, &context.settings)?;
         keys = keys_of_column(state, old, old.columns[at].attnum);
         Ok(Rewrite {
             table,

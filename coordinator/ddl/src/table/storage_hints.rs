@@ -2,7 +2,7 @@
 //! have no effect, and are recorded for the catalog and for dumps.
 
 use catalog::objects::storage_hints::{ColumnHints, ReplicaIdentity};
-use catalog::objects::{Index, Table};
+use catalog::objects::{EXPIRE_AT, Index, Table};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
@@ -11,16 +11,14 @@ use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use rpc::stream_api::FIRST_PROTOCOL;
 use schema::built_in::objects::indexes_of;
-use schema::storage_parameters::Parameter;
-use schema::storage_parameters::{MAINTENANCE, OF_JOBS};
+use schema::storage_parameters::{MAINTENANCE, OF_JOBS, Parameter};
 use syntax::ast::{Ident, ObjectName};
 use syntax::table::action::{StorageHint, TableAction};
 
 use crate::change::proposal::{propose_now, redefine};
 use crate::change::table_locks::locked;
-use crate::definition::expiry;
 use crate::definition::ignored_options::{check_table, is_of_indexes, is_of_tables};
-use crate::definition::vector_index;
+use crate::definition::{expiry, vector_index};
 use crate::lookup::context::DdlContext;
 use crate::table::repartition::Options;
 
@@ -83,7 +81,9 @@ fn record(context: &DdlContext, table: &mut Table, action: &TableAction) -> Resu
     record_hints(&context.state, table, action);
     if let TableAction::Options(options) = action {
         set(&mut table.options, options, |name| OF_JOBS.contains(&name));
-        expiry::settle(context, table)?;
+        if options.iter().any(|(name, _)| name == EXPIRE_AT) {
+            expiry::settle(context, table)?;
+        }
         check_maintenance(&context.state, table)?;
     }
     if table.hints.is_unlogged && !table.published.is_empty() {

@@ -1,10 +1,9 @@
-//! CREATE DOMAIN and ALTER DOMAIN, which come as a column definition and as ALTER TABLE
-//! ([`syntax::rewrite::domain`]).
+//! CREATE DOMAIN and ALTER DOMAIN.
 
 use std::sync::Arc;
 
+use binder::definitions::to_store;
 use binder::expr::type_name::{NamedType, named_type};
-use binder::pinning::pinned_text;
 use catalog::state::changes::Change;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
@@ -16,14 +15,13 @@ use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use functions::context::SessionSettings;
 use syntax::ast::{Expr, ObjectName, Select, Source, Test, TypeName};
-use syntax::parse::parse_expression;
 use syntax::statement::user_type::{DomainChange, VALUE};
 use syntax::table::constraint::{Constraint, ConstraintKind, Key};
 use syntax::table::create::ColumnDefinition;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
-use crate::expression::defaults::default_text;
+use crate::expression::defaults::stored_default;
 use crate::lookup::collation_names::column_collation;
 use crate::lookup::context::DdlContext;
 use crate::lookup::signatures::PSEUDO_TYPES;
@@ -103,7 +101,7 @@ fn apply_constraints(
                 return Err(Report::new(SqlState::SYNTAX_ERROR, "multiple default expressions"));
             }
             ConstraintKind::Default(default) => {
-                domain.default = Some(default_text(default, name, domain.base, context)?)
+                domain.default = Some(stored_default(default, name, domain.base, context)?)
             }
             ConstraintKind::Check(check) => {
                 add_check(domain, name, called, check, ids.oid()?, &context.settings)?;
@@ -156,7 +154,7 @@ fn add_check(
 ) -> Result<(), Report> {
     let value = [(VALUE.to_owned(), domain.base, None)];
     let ty = compiler::bind_check(condition, &value, settings)?.ty;
-    let expression = pinned_text(condition, &compiler::one_row_of(&value), ty, settings)?;
+    let expression = to_store(condition, &compiler::one_row_of(&value), Some(ty), settings)?;
     let is_taken = |name: &str| domain.checks.iter().any(|check| check.name == name);
     let name = match called {
         Some(name) if is_taken(&name) => {
@@ -230,8 +228,10 @@ async fn change(
             domain.not_null = *is_not_null;
         }
         DomainChange::SetDefault(value) => {
-            domain.default =
-                value.as_ref().map(|it| default_text(it, name, domain.base, context)).transpose()?
+            domain.default = value
+                .as_ref()
+                .map(|it| stored_default(it, name, domain.base, context))
+                .transpose()?
         }
         DomainChange::AddConstraint(Constraint {
             name: called,
@@ -243,7 +243,7 @@ async fn change(
                 (called.as_ref().map(|it| it.name.clone()), Ids::take(session, 1).await?.oid()?);
             add_check(domain, name, called, check, oid, &context.settings)?;
             if let (Some(added), false) = (domain.checks.last(), attributes.is_not_valid) {
-                let condition = parse_expression(&added.expression)?;
+                let condition = Expr::stored(&added.expression);
                 check_rows(session, context, ty, condition, Some(&added.name)).await?;
             }
         }
@@ -264,7 +264,7 @@ async fn change(
         }
         DomainChange::ValidateConstraint(constraint) => {
             let check = &domain.checks[position(domain, &constraint.name)?];
-            let condition = parse_expression(&check.expression)?;
+            let condition = Expr::stored(&check.expression);
             check_rows(session, context, ty, condition, Some(&check.name)).await?;
         }
     }

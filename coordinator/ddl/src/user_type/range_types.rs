@@ -1,6 +1,7 @@
 //! CREATE TYPE … AS RANGE: the types of ranges and multiranges over a type, and the functions that
 //! make their values.
 
+use binder::expr::type_name;
 use binder::expr::type_name::sql_type;
 use catalog::objects::Schema;
 use catalog::objects::routines::{
@@ -178,8 +179,7 @@ fn subtype(
     let subtype = if subtype.alias.is_some() { subtype } else { subtype.without_typmod() };
     // It would serve GiST indexes: it is looked for, and not kept.
     if let Some(name) = difference {
-        let null =
-            Expr::from(Literal::Null).cast(binder::pinning::type_name(subtype.without_typmod())?);
+        let null = Expr::from(Literal::Null).cast(type_name::name_of(subtype.without_typmod())?);
         let call = Call::new(name, [null.clone(), null]).into();
         compiler::bind_expression(&call, &[], Scalar::Float8.into(), &context.settings)
             .map_err(|error| error.report().with(|fields| fields.hint = None))?;

@@ -23,7 +23,7 @@ use crate::definition::draft::refuse_pseudo_type;
 use crate::definition::ignored_options;
 use crate::definition::storage_parameters::table_parameters;
 use crate::dependency::relation_dependents::views_reading;
-use crate::expression::defaults::default_text;
+use crate::expression::defaults::stored_default;
 use crate::expression::stored_query::stored_query;
 use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
@@ -112,7 +112,7 @@ pub(crate) async fn alter(
             view.defaults.resize(view.columns.len(), None);
             let (name, ty) = &view.columns[at];
             view.defaults[at] =
-                default.map(|default| default_text(default, name, *ty, &context)).transpose()?;
+                default.map(|default| stored_default(default, name, *ty, &context)).transpose()?;
             Ok::<_, Report>(())
         };
         match action {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::{Enforcement, Index, Table, UniqueConstraint};
+use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
@@ -28,12 +29,11 @@ use syntax::ast::{
     Alias, Call, Cte, Expr, FromItem, Ident, Join, JoinCondition, JoinKind, ObjectName, Output,
     Over, Query, Select, SortItem, Source, Test, TypeName, Window, With,
 };
-use syntax::parse::parse_expression;
 use syntax::position::Span;
 use types::format_settings::FormatSettings;
 use types::value::text_output::to_text;
 
-use crate::inner_queries::{index_part, rows_with};
+use crate::inner_queries::{index_names, index_value, rows_with};
 use crate::locks::lock_rows::lock_keys;
 use crate::session::SessionState;
 
@@ -49,6 +49,7 @@ struct Constraint<'a> {
     target: &'a TargetTable,
     definition: &'a UniqueConstraint,
     index: Arc<Index>,
+    state: Arc<CatalogState>,
     indexed: IndexedValues,
     elements: Vec<Element<'a>>,
     /// The rows that it is about, without outputs.
@@ -56,7 +57,6 @@ struct Constraint<'a> {
 }
 
 struct Element<'a> {
-    name: String,
     value: Expr,
     ty: SqlType,
     operator: &'a str,
@@ -223,13 +223,13 @@ impl<'a> Constraint<'a> {
                 .ok_or_else(|| Report::internal("the index of an exclusion constraint has gone"))?,
             &target.table,
         );
-        let element = |(column, operator): (_, &'a String)| {
-            let (name, value) = index_part(table, column)?;
-            Ok(Element { name, value, ty: column.ty(table), operator })
+        let element = |(column, operator): (_, &'a String)| Element {
+            value: index_value(table, column),
+            ty: column.ty(table),
+            operator,
         };
-        let elements = index.columns.iter().zip(&definition.operators).map(element);
-        let elements = elements.collect::<Result<_, Report>>()?;
-        let filter = index.predicate.as_ref().map(|it| parse_expression(&it.text)).transpose()?;
+        let elements = index.columns.iter().zip(&definition.operators).map(element).collect();
+        let filter = index.predicate.as_ref().map(|it| Expr::stored(&it.definition));
         let source = Source::only(ObjectName::new([&target.schema_name, &table.name]));
         let rows = Select { filter, ..Select::default() }.reading(source);
         Ok(Self {
@@ -239,6 +239,7 @@ impl<'a> Constraint<'a> {
             elements,
             rows,
             index,
+            state: session.state(),
         })
     }
 
@@ -328,7 +329,8 @@ impl<'a> Constraint<'a> {
         }
         let message = format!(
             "empty WITHOUT OVERLAPS value found in column \"{}\" in relation \"{}\"",
-            range.name, self.target.table.name
+            index_names(&self.state, &self.target.table, &self.index).pop().unwrap_or_default(),
+            self.target.table.name
         );
         Err(Report::new(SqlState::CHECK_VIOLATION, message))
     }
@@ -500,7 +502,7 @@ impl<'a> Constraint<'a> {
     }
 
     fn violation(&self, message: String, (values, other): Conflict, is_existing: bool) -> Report {
-        let columns = self.elements.iter().map(|element| element.name.clone()).collect();
+        let columns = index_names(&self.state, &self.target.table, &self.index);
         let violation =
             Violation::Exclusion { key: ShownKey { columns, values }, other, is_existing };
         self.target.named(

@@ -18,11 +18,10 @@ use schema::sync_index::{SyncIndex, table_key};
 use schema::target_table::{TargetTable, position};
 use schema::write_set::RowEvent;
 use syntax::ast::{Call, Expr, ObjectName, Query, Select, Source, Test, TypeName};
-use syntax::parse::parse_expression;
 use txn::transaction::Transaction;
 
 use crate::constraints::exclusion;
-use crate::inner_queries::{first_text, index_part, literal};
+use crate::inner_queries::{first_text, index_names, index_value, literal};
 use crate::locks::lock_rows::{lock_at, lock_keys, lock_rows};
 use crate::session::SessionState;
 
@@ -256,15 +255,14 @@ pub async fn duplicated(
     index: &Index,
     among: Expr,
 ) -> Result<Option<ShownKey>, Report> {
-    let (mut names, mut keys) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
     for column in &index.columns {
-        let (name, value) = index_part(table, column)?;
-        names.push(name);
+        let value = index_value(table, column);
         keys.push(value.collated(column.collation.map(|it| names::collation_name(state, it))));
     }
     let not_null =
         keys.iter().filter(|_| !index.nulls_not_distinct).map(|key| key.clone().is_not(Test::Null));
-    let predicate = index.predicate.as_ref().map(|it| parse_expression(&it.text)).transpose()?;
+    let predicate = index.predicate.as_ref().map(|it| Expr::stored(&it.definition));
     let condition = Expr::all([among].into_iter().chain(not_null).chain(predicate));
     let shown = keys.iter().map(|key| {
         let text = key.clone().cast(TypeName::built_in("text"));
@@ -279,7 +277,7 @@ pub async fn duplicated(
     let query = Query { order_by, ..Select { having, ..rows.grouped(keys) }.into() };
     Ok(first_text(session, query.limited(1))
         .await?
-        .map(|values| ShownKey { columns: names, values }))
+        .map(|values| ShownKey { columns: index_names(state, table, index), values }))
 }
 
 /// ON CONFLICT cannot go by keys that may be there twice for a while: 55000.

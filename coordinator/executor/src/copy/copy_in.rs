@@ -220,9 +220,9 @@ fn sources(
         sources.push(match (table.columns.iter().position(|at| *at == visible), &column.default) {
             (Some(field), _) => Source::Field(field),
             (None, None) => Source::Default(None),
-            (None, Some(text)) => {
-                let bound =
-                    compiler::bind_stored(text, &[], column.ty, &reader).map_err(|e| e.report())?;
+            (None, Some(stored)) => {
+                let bound = compiler::bind_stored(stored, &[], column.ty, &reader)
+                    .map_err(|e| e.report())?;
                 if has_call(&bound.expr)
                     && let Some(called) = Expression::new(&bound.expr, column.ty, &[], settings)?
                 {

@@ -2,6 +2,7 @@
 
 use catalog::objects::{Check, Enforcement, ForeignKey, Table, UniqueConstraint};
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::SqlType;
@@ -23,9 +24,16 @@ pub(super) fn stored_expression(
     let Datum::Text(stored) = args.value(0) else { return Ok(args.value(0).clone()) };
     Ok(Datum::Text(match system.catalog.table(Oid(args.oid(1)?)) {
         Some(table) => {
-            definition_text::of_table(system, &table, stored, None, args.is_true(2)).text
+            definition_text::of_table(
+                system,
+                &table,
+                &Stored::Text(stored.clone()),
+                None,
+                args.is_true(2),
+            )
+            .text
         }
-        None => definition_text::with_names(system, stored),
+        None => stored.clone(),
     }))
 }
 
@@ -166,9 +174,10 @@ pub(super) fn constraint_definition(
         }
         None => {
             let found = domain_check(system, Oid(args.oid(0)?));
-            text(found.map(|(ty, check)| {
-                definition_text::domain_check(system, ty, &check.expression, args.is_true(1))
-            }))
+            let shown = found.map(|(ty, it)| {
+                definition_text::domain_condition(system, ty, &it.expression, args.is_true(1))
+            });
+            text(shown.map(|condition| format!("CHECK ({condition})")))
         }
     })
 }

@@ -10,6 +10,7 @@ use catalog::objects::{
 use catalog::state::CatalogState;
 use common::collations::Collation;
 use common::composites::{relation_of_row_type, row_type_oids};
+use common::definitions::Stored;
 use common::ids::{Oid, RelationId};
 use common::types::{Scalar, SqlType};
 use common::user_types::UserType;
@@ -180,7 +181,7 @@ pub fn whole_of(state: &CatalogState, index: &ListedIndex<'_>) -> Option<Oid> {
         let predicate = index
             .index
             .and_then(|index| index.predicate.as_ref())
-            .map(|predicate| predicate.text.clone());
+            .map(|predicate| predicate.definition.clone());
         (
             names,
             predicate,
@@ -297,7 +298,7 @@ pub struct ListedColumn<'a> {
     pub name: &'a str,
     pub ty: SqlType,
     pub not_null: bool,
-    pub default: Option<&'a str>,
+    pub default: Option<&'a Stored>,
     pub generated: Option<Generated>,
     pub collation: Option<Collation>,
 }
@@ -318,7 +319,7 @@ pub fn columns<'a>(listed: &'a Listed<'_>) -> Vec<ListedColumn<'a>> {
                 // An identity column has no default to PostgreSQL.
                 default: c
                     .default
-                    .as_deref()
+                    .as_ref()
                     .filter(|_| !c.generated.is_some_and(Generated::is_identity)),
                 generated: c.generated,
                 collation: c.collation,
@@ -347,9 +348,7 @@ pub fn columns<'a>(listed: &'a Listed<'_>) -> Vec<ListedColumn<'a>> {
                     name,
                     ty: *ty,
                     not_null: false,
-                    default: view
-                        .default_of(usize::from(attnum.unsigned_abs()) - 1)
-                        .map(String::as_str),
+                    default: view.default_of(usize::from(attnum.unsigned_abs()) - 1),
                     generated: None,
                     collation: None,
                 })

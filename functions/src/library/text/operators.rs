@@ -1,8 +1,5 @@
 //! `||` and LIKE as calls of our own functions, which can be interrupted ([`crate::large_values`]).
 //! DataFusion's operators of the same meaning cannot.
-//!
-//! Stored expressions have DataFusion's operators: [`with_native_operators`] and
-//! [`with_own_operators`] convert between the two forms.
 
 use std::sync::Arc;
 
@@ -14,7 +11,7 @@ use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{BinaryExpr, Like};
-use datafusion::logical_expr::{ColumnarValue, Expr, Operator, ScalarFunctionArgs, binary_expr};
+use datafusion::logical_expr::{ColumnarValue, Expr, Operator, ScalarFunctionArgs};
 
 use super::kernels::texts;
 use crate::definition::{Definition, columns};
@@ -31,24 +28,7 @@ const ARROW_UNDERSCORES_MAX: usize = 8;
 
 static FAMILY: Family = Family::new(definitions);
 
-/// The expression with DataFusion's operators.
-pub fn with_native_operators(expr: Expr) -> Result<Expr> {
-    let native = expr.transform_up(|part| {
-        let Expr::ScalarFunction(call) = &part else { return Ok(Transformed::no(part)) };
-        Ok(match (call.func.name().split('#').next(), call.args.as_slice()) {
-            (Some(CONCAT), [left, right]) => {
-                Transformed::yes(binary_expr(left.clone(), Operator::StringConcat, right.clone()))
-            }
-            (Some(key @ (LIKE | NOT_LIKE)), [text, pattern]) => {
-                Transformed::yes(native_like(text.clone(), pattern.clone(), key == NOT_LIKE))
-            }
-            _ => Transformed::no(part),
-        })
-    });
-    Ok(native?.data)
-}
-
-/// Undoes [`with_native_operators`].
+/// Replaces the operators of DataFusion that formats 1 to 13 have stored.
 pub fn with_own_operators(expr: Expr) -> Result<Expr> {
     let own = expr.transform_up(|part| {
         Ok(match part {

@@ -14,7 +14,7 @@ use crate::typing::{of_type, record_of, stand_in};
 
 impl Binder<'_> {
     /// What a name means in an expression.
-    pub(super) fn column(&self, parts: &[Ident], env: &Environment<'_>) -> Result<Expr> {
+    pub(crate) fn column(&self, parts: &[Ident], env: &Environment<'_>) -> Result<Expr> {
         let dotted = || ObjectName(parts.to_vec()).dotted();
         let (schema, table, column) = match parts {
             [only] => return self.bare_name(only, env),

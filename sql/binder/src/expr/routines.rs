@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use common::definitions::Stored;
 use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use functions::error::FunctionError;
 use functions::resolve;
 use functions::resolve::routines::{Chosen, by_parameter, choose};
@@ -129,9 +130,7 @@ impl Binder<'_> {
             match (&parameter.ty, &parameter.default) {
                 _ if function.positions.contains(&at) => {}
                 (RoutineType::Value(ty), _) => defaults.push(of_type(*ty)),
-                (_, text) => {
-                    defaults.push(of_type(self.default_type(text.as_deref().unwrap_or("NULL"))?))
-                }
+                (_, default) => defaults.push(of_type(self.default_type(default.as_ref())?)),
             }
         }
         let call = self.probe(arguments, |cx, given| {
@@ -143,10 +142,13 @@ impl Binder<'_> {
         Ok(call?.ty)
     }
 
-    fn default_type(&self, text: &str) -> Result<SqlType> {
-        let (default, reader) =
-            (syntax::parse::parse_expression(text)?, self.settings.for_definition());
-        Ok(Binder::new(self.catalog, &reader, self.parameters).standalone(&default, &[], None)?.ty)
+    fn default_type(&self, default: Option<&Stored>) -> Result<SqlType> {
+        let (Some(default), reader) = (default, self.settings.for_definition()) else {
+            return Ok(Scalar::Unknown.into());
+        };
+        Ok(Binder::new(self.catalog, &reader, self.parameters)
+            .standalone(&ast::Expr::stored(default), &[], None)?
+            .ty)
     }
 
     /// The name of the built-in function that a call with these argument types may refer to.

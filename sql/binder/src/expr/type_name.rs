@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{FIRST_USER_OID, Oid};
 use common::sqlstate::SqlState;
 use common::types::{SCALARS, Scalar, SqlType};
 use common::user_types::UserType;
@@ -124,10 +124,12 @@ fn of_extension(name: &[String], settings: &SessionSettings) -> Option<SqlType> 
     is_there.then(|| SqlType { is_array: last.starts_with('_'), ..scalar.into() })
 }
 
-/// The oid of the type that a name means, if it is user-defined.
-pub(crate) fn made_type(name: &ObjectName, settings: &SessionSettings) -> Option<Oid> {
-    let (ty, is_array) = found(&name.parts(), settings)?;
-    Some(if is_array { ty.array_oid } else { ty.oid })
+/// A type as a built-in statement names it.
+pub fn name_of(ty: SqlType) -> Result<TypeName, Report> {
+    match ty.oid() {
+        made if made >= FIRST_USER_OID => Ok(ObjectName::new([&*made.reference(), "made"]).into()),
+        _ => syntax::parse::parse_type(&ty.to_string()),
+    }
 }
 
 /// The type of arrays of a type; arrays of arrays have the type of arrays.

@@ -5,7 +5,7 @@ use common::types::{Scalar, SqlType};
 use functions::resolve::{self, SetReturning};
 use syntax::ast;
 use tree::keywords::JsonFunction;
-use tree::{Call, CastKind, Expr, FromCall, Function, SourceKind};
+use tree::{Call, CastKind, ExpandedRow, Expr, FromCall, Function, SourceKind};
 
 use crate::context::Binder;
 use crate::error::{BindError, Result};
@@ -35,7 +35,7 @@ impl Binder<'_> {
             let (kind, item) = table.map_err(|error| error.at(only.call.span))?;
             return Ok((kind, Entry::new(aliased(item, alias)?)));
         }
-        let (mut calls, mut values) = (Vec::new(), Vec::new());
+        let (mut calls, mut values, mut width) = (Vec::new(), Vec::new(), 0);
         for ast::FromCall { call: expr, columns } in written {
             let definition = |it: &ast::TypedColumn| {
                 Ok((it.name.name.clone(), sql_type(&it.ty, self.settings)?))
@@ -53,10 +53,12 @@ impl Binder<'_> {
                 .and(call.as_call())
                 .and_then(Call::built_in_name)
                 .unwrap_or(syntax::output_name::of(expr));
+            let rows = expanded_rows(&given, &mut width);
             values.extend(given.into_iter().map(|value| (name.to_owned(), value)));
             calls.push(FromCall {
                 call: Expr { span: expr.span, focus: expr.focus, ..call },
                 definitions,
+                rows,
             });
         }
         let name = values.first().map_or("", |(function, _)| function);
@@ -159,6 +161,20 @@ impl Binder<'_> {
         let given = sets.into_iter().map(given).collect::<Result<Vec<_>>>()?;
         Ok((call.returning(given[0].1), given))
     }
+}
+
+/// The values of named composite types. `width` counts the item's columns so far.
+fn expanded_rows(given: &[Given], width: &mut usize) -> Vec<ExpandedRow> {
+    let mut rows = Vec::new();
+    for (_, ty) in given {
+        let (row, first) = (ty.row_definition(), *width);
+        *width += row.map_or(1, |row| row.visible().count());
+        let fields = row
+            .filter(|row| !row.is_anonymous())
+            .map(|row| row.visible().map(|(at, _)| at).collect());
+        rows.extend(fields.map(|fields| ExpandedRow { ty: *ty, first, fields }));
+    }
+    rows
 }
 
 /// A user-defined function that declares its columns takes only their names from a list.

@@ -2,8 +2,8 @@
 
 use binder::schema::{ROW_KEY, ROW_VERSION, RelationInfo, RelationKind, SYSTEM_COLUMNS, TABLE_OID};
 use common::datum::Datum;
-use common::error::Report;
 use common::ids::Oid;
+use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Column, TableReference};
@@ -57,6 +57,12 @@ impl ScopeTable {
     pub(crate) fn called(mut self, item: &Item) -> Self {
         self.id = item.id;
         self.name.clone_from(&item.name);
+        // An item of a stored query may have lost or gained columns.
+        if self.attnums.is_empty()
+            && item.columns.iter().zip(1..=i16::MAX).any(|(it, usual)| it.number != usual)
+        {
+            self.attnums = item.columns.iter().map(|it| it.number).collect();
+        }
         for named in &item.columns {
             if let Some(column) =
                 self.position(named.number).and_then(|at| self.columns.get_mut(at))
@@ -81,10 +87,9 @@ impl ScopeTable {
             Some((name, ..)) => self.system_column(name).ok_or_else(|| {
                 CompileError::unsupported(format!("the system column {name} in this place"))
             }),
-            None => self
-                .position(number)
-                .and_then(|at| self.columns.get(at))
-                .ok_or_else(|| Report::internal("a column is not in its item").into()),
+            None => {
+                self.position(number).and_then(|at| self.columns.get(at)).ok_or_else(dropped_column)
+            }
         }
     }
 
@@ -225,4 +230,12 @@ impl From<ScopeTable> for Scope {
     fn from(table: ScopeTable) -> Self {
         Self { tables: vec![table] }
     }
+}
+
+/// Nothing keeps a field of a composite type from being dropped while a view uses it.
+pub(crate) fn dropped_column() -> CompileError {
+    CompileError::new(
+        SqlState::UNDEFINED_COLUMN,
+        "a column that a stored definition uses has been dropped",
+    )
 }

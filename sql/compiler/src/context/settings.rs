@@ -34,7 +34,7 @@ impl Deref for ActiveSettings<'_> {
 }
 
 impl Compiler<'_> {
-    /// Compiles the text of a stored definition.
+    /// Compiles a stored definition.
     pub(crate) fn in_definition<T>(&self, bind: impl FnOnce() -> T) -> T {
         self.settings.depth.set(self.settings.depth.get() + 1);
         let bound = bind();

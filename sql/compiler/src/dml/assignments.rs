@@ -123,9 +123,9 @@ impl Compiler<'_> {
         let column = &info.columns[at];
         match &column.default {
             None => Ok(resolve::literal(&Datum::Null, column.ty).expr),
-            Some(text) => {
+            Some(default) => {
                 let value = self.stored(
-                    text,
+                    default,
                     ScopeTable::default(),
                     Some(column.ty),
                     "DEFAULT expressions",

@@ -1,6 +1,7 @@
 //! Resolves the target of ON CONFLICT to a unique key.
 
 use binder::schema::{RelationInfo, UniqueKey};
+use common::definitions::Stored;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use datafusion::logical_expr::{Expr, lit};
@@ -54,7 +55,7 @@ impl Compiler<'_> {
                 continue;
             }
             let Some(predicate) = &key.predicate else { return Ok(key.oid) };
-            let predicate = self.of_text(predicate, table)?;
+            let predicate = self.of_stored(predicate, table)?;
             if implies(&wanted.condition, &predicate)
                 && widest.as_ref().is_none_or(|(_, other)| implies(other, &predicate))
             {
@@ -101,8 +102,8 @@ impl Compiler<'_> {
             .expr)
     }
 
-    fn of_text(&self, text: &str, table: &Scope) -> Result<Expr> {
-        Ok(self.stored(text, table.tables[0].clone(), None, "ON CONFLICT expressions")?.expr)
+    fn of_stored(&self, stored: &Stored, table: &Scope) -> Result<Expr> {
+        Ok(self.stored(stored, table.tables[0].clone(), None, "ON CONFLICT expressions")?.expr)
     }
 
     /// Whether a key has just these columns and expressions.
@@ -118,7 +119,7 @@ impl Compiler<'_> {
         let expressions = key
             .expressions
             .iter()
-            .map(|text| self.of_text(text, table))
+            .map(|it| self.of_stored(it, table))
             .collect::<Result<Vec<Expr>>>()?;
         Ok(expressions.iter().all(|e| wanted.expressions.contains(e))
             && wanted.expressions.iter().all(|e| expressions.contains(e)))

@@ -85,11 +85,11 @@ fn of_domain(ty: &UserType, settings: &SessionSettings) -> Result<Option<Conditi
         sorted.sort_by(|a, b| a.name.cmp(&b.name));
         for check in sorted {
             let condition = super::standalone::bind_check(
-                &syntax::parse::parse_expression(&check.expression)?,
+                &syntax::ast::Expr::stored(&check.expression),
                 &[(VALUE.to_owned(), base, domain.base.domain_collation())],
                 &reader,
             )?;
-            checks.push(Check::new(&check.name, &check.expression, condition.expr));
+            checks.push(Check::new(&check.name, check.expression.clone(), condition.expr));
         }
     }
     let within = domain_conditions(base, innermost.over, settings)?;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use common::error::Report;
 use common::ids::Oid;
+use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::{Case, Expr};
 use functions::context::CastContext;
@@ -20,7 +20,7 @@ use crate::context::Compiler;
 use crate::context::environment::Environment;
 use crate::context::placeholders::{SET, placeholder};
 use crate::context::scope::{Scope, ScopeTable};
-use crate::error::Result;
+use crate::error::{CompileError, Result};
 
 /// A call of a user's function.
 pub(crate) struct BoundRoutine {
@@ -44,10 +44,12 @@ impl BoundRoutine {
 impl Compiler<'_> {
     /// The routine of an oid.
     pub(crate) fn routine(&self, oid: Oid) -> Result<&Arc<Routine>> {
-        self.settings
-            .routines
-            .by_oid(oid)
-            .ok_or_else(|| Report::internal(format!("function {oid} has gone")).into())
+        self.settings.routines.by_oid(oid).ok_or_else(|| {
+            CompileError::new(
+                SqlState::UNDEFINED_FUNCTION,
+                format!("function with OID {oid} does not exist"),
+            )
+        })
     }
 
     /// A call with its arguments as they are written. `record` is the type that a column definition
@@ -70,8 +72,13 @@ impl Compiler<'_> {
 
     fn default_argument(&self, parameter: &routines::Parameter) -> Result<TypedExpr> {
         let ty = if let RoutineType::Value(ty) = parameter.ty { Some(ty) } else { None };
-        let text = parameter.default.as_deref().unwrap_or("NULL");
-        let value = self.stored(text, ScopeTable::default(), ty, "DEFAULT expressions")?;
+        let default = parameter.default.as_ref().ok_or_else(|| {
+            CompileError::new(
+                SqlState::UNDEFINED_FUNCTION,
+                "a parameter has lost the default that a stored definition uses",
+            )
+        })?;
+        let value = self.stored(default, ScopeTable::default(), ty, "DEFAULT expressions")?;
         Ok(ty.into_iter().try_fold(value, |value, ty| {
             resolve::cast(&self.cx(), value, ty, CastContext::Assignment)
         })?)

@@ -14,7 +14,7 @@ use crate::context::Compiler;
 use crate::context::environment::Environment;
 use crate::context::outer_references::as_subquery;
 use crate::context::relation::{Output, with_column};
-use crate::context::scope::{MissingRows, ScopeColumn, Source};
+use crate::context::scope::{MissingRows, ScopeColumn, Source, dropped_column};
 use crate::error::{CompileError, Result};
 
 /// The system column of a FROM item that is NULL where an outer join has no row of it.
@@ -133,6 +133,21 @@ pub(crate) fn field(row: &TypedExpr, at: usize) -> Result<TypedExpr> {
     let field =
         row.ty.row_definition().and_then(|row| row.attributes.get(at)).ok_or_else(no_row)?;
     Ok(resolve::field_at(row, at, field.ty))
+}
+
+/// The same by its position in the type that the tree has `declared`. In a stored query, the row of
+/// a join or a function may have lost or gained fields since.
+pub(crate) fn field_of(row: &TypedExpr, declared: SqlType, at: usize) -> Result<TypedExpr> {
+    let Some((old, new)) = declared.row_definition().zip(row.ty.row_definition()) else {
+        return Err(no_row());
+    };
+    let name = &old.attributes.get(at).ok_or_else(no_row)?.name;
+    match new.named(name) {
+        _ if new.attributes.get(at).is_some_and(|it| it.name == *name) => field(row, at),
+        Some((moved, _)) => field(row, moved),
+        None if old.attributes.len() == new.attributes.len() => field(row, at),
+        None => Err(dropped_column()),
+    }
 }
 
 /// The fields of a row, with their names.

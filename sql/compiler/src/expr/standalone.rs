@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use binder::row_item;
+use common::definitions::Stored;
 use common::error::SqlError;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
@@ -13,7 +14,6 @@ use functions::error::FunctionError;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use syntax::ast;
-use syntax::parse::parse_expression;
 use tree::{Item, ItemId};
 
 use crate::context::Compiler;
@@ -33,14 +33,14 @@ pub fn bind_expression(
     bind_expression_in("this expression", tree, columns, ty, settings)
 }
 
-/// The same for the text of a stored expression.
+/// The same for a stored expression.
 pub fn bind_stored(
-    text: &str,
+    stored: &Stored,
     columns: &[NamedColumn],
     ty: SqlType,
     settings: &SessionSettings,
 ) -> Result<TypedExpr> {
-    bind_expression(&parse_expression(text)?, columns, ty, settings)
+    bind_expression(&ast::Expr::stored(stored), columns, ty, settings)
 }
 
 /// The same, with the name that errors give the `clause`.
@@ -178,24 +178,6 @@ pub fn bind_index_part(
     })
 }
 
-/// Binds the condition of a trigger, over the old and the new row.
-pub fn bind_trigger_condition(
-    tree: &ast::Expr,
-    columns: &[NamedColumn],
-    settings: &SessionSettings,
-) -> Result<TypedExpr> {
-    let parameters = ParameterTypes::default();
-    let compiler = Compiler::new(&binder::schema::NoCatalog, settings, &parameters, 0);
-    let rows = trigger_rows(columns);
-    let tables =
-        rows.iter().map(|row| Scope::of_row(&row.name, columns).tables.remove(0).called(row));
-    let (scope, tree) =
-        (Scope { tables: tables.collect() }, compiler.binder().standalone(tree, &rows, None)?);
-    let bound = compiler
-        .expression(&tree, &Environment::new(&scope, None, None, "trigger WHEN conditions"))?;
-    Ok(resolve::to_boolean(&compiler.cx(), bound, "WHEN")?)
-}
-
 fn bind_alone(
     tree: &ast::Expr,
     columns: &[NamedColumn],
@@ -231,7 +213,7 @@ impl Compiler<'_> {
     /// A stored expression over a row. It is of type `ty` if it has none of its own.
     pub(crate) fn stored(
         &self,
-        text: &str,
+        stored: &Stored,
         row: ScopeTable,
         ty: Option<SqlType>,
         clause: &'static str,
@@ -241,7 +223,7 @@ impl Compiler<'_> {
         let scope = ScopeTable { id: item.id, attnums: Vec::new(), ..row }.into();
         self.in_definition(|| {
             let tree = self.binder().in_definition(&[]).standalone(
-                &parse_expression(text)?,
+                &ast::Expr::stored(stored),
                 &[item.into()],
                 ty,
             )?;

@@ -12,6 +12,7 @@ use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
 use functions::collation::Derivation;
 use functions::typed_expr::TypedExpr;
+use tree::stored::encode_query;
 use tree::{ColumnRef, FromItem, Item, ItemId, RelationRef, SourceKind};
 
 use crate::accesses::AccessKind;
@@ -182,16 +183,17 @@ impl Compiler<'_> {
     }
 
     /// The query that an incremental view is read by, unless its stored rows will do.
-    fn computed_view(&self, info: &RelationInfo) -> Option<Arc<ViewInfo>> {
-        let view = info.view.as_ref().filter(|view| view.is_incremental)?;
+    fn computed_view(&self, info: &RelationInfo) -> Result<Option<Arc<ViewInfo>>> {
+        let Some(view) = info.view.as_ref().filter(|view| view.is_incremental) else {
+            return Ok(None);
+        };
         let has = |name: &str| self.names.is_some_and(|names| names.rows(name).is_some());
         if has(&incremental::corrections(info.oid)[0]) {
-            return Some(Arc::new(ViewInfo {
-                query: incremental::corrected(info).to_string(),
-                ..ViewInfo::clone(view)
-            }));
+            let bind = || self.binder().in_definition(&[]).statement(&incremental::corrected(info));
+            let query = encode_query(self.in_definition(bind)?)?;
+            return Ok(Some(Arc::new(ViewInfo { query, ..ViewInfo::clone(view) })));
         }
-        (!has(&incremental::stored(info.oid))).then(|| Arc::clone(view))
+        Ok((!has(&incremental::stored(info.oid))).then(|| Arc::clone(view)))
     }
 
     /// A scan of a relation, under a new name in the plan.
@@ -207,7 +209,7 @@ impl Compiler<'_> {
         }
         if info.kind == RelationKind::MaterializedView {
             self.check_materialized(info)?;
-            if let Some(view) = self.computed_view(info) {
+            if let Some(view) = self.computed_view(info)? {
                 return self.view(info, &view);
             }
         }

@@ -65,7 +65,7 @@ impl Compiler<'_> {
         if !self.inlines_sets || !has_room || item.with_ordinality {
             return None;
         }
-        let [FromCall { call: tree, definitions }] = item.calls else { return None };
+        let [FromCall { call: tree, definitions, .. }] = item.calls else { return None };
         let Call { function: Function::User(function), arguments, .. } = tree.as_call()? else {
             return None;
         };

@@ -280,9 +280,9 @@ impl Compiler<'_> {
     fn generate(&self, info: &RelationInfo, table: &mut ScopeTable) -> Result<()> {
         let given = table.clone();
         for (column, of) in table.columns.iter_mut().zip(&info.columns) {
-            let Some(text) = &of.generation else { continue };
+            let Some(stored) = &of.generation else { continue };
             let value =
-                self.stored(text, given.clone(), Some(of.ty), "column generation expressions")?;
+                self.stored(stored, given.clone(), Some(of.ty), "column generation expressions")?;
             column.value = resolve::assignment_cast(&self.cx(), value, of.ty, &of.name)?;
         }
         Ok(())
@@ -329,8 +329,8 @@ impl Compiler<'_> {
             .filter(|policy| policy.command == command || policy.command == '*');
         let (mut any, mut all) = (None::<Expr>, Vec::new());
         for policy in of_command {
-            let Some(text) = said(policy) else { continue };
-            let condition = self.policy_condition(&text, table, info, purpose)?;
+            let Some(stored) = said(policy) else { continue };
+            let condition = self.policy_condition(&stored, table, info, purpose)?;
             if policy.is_permissive {
                 any = Some(match any {
                     Some(before) => before.or(condition),
@@ -347,13 +347,13 @@ impl Compiler<'_> {
 
     fn policy_condition(
         &self,
-        text: &Arc<ViewInfo>,
+        stored: &Arc<ViewInfo>,
         table: &ScopeTable,
         info: &RelationInfo,
         purpose: Purpose,
     ) -> Result<Expr> {
         let wrong = || CompileError::unsupported("a policy of this form");
-        let query = self.in_definition(|| self.binder().view(text))?;
+        let query = self.in_definition(|| self.binder().view(stored))?.intact()?;
         let select = query.as_select().ok_or_else(wrong)?;
         let condition = select.filter.as_ref().ok_or_else(wrong)?;
         let item = &select.from.first().ok_or_else(wrong)?.first.item;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use common::columns::cell;
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::error::{Report, SqlError};
 use common::types::Scalar;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
@@ -37,7 +38,12 @@ fn evaluate(text: &str) -> String {
         ..SessionSettings::default()
     };
     settings.format.transaction_micros = NOW;
-    let bound = match compiler::bind_stored(text, &[], Scalar::Text.into(), &settings) {
+    let bound = match compiler::bind_stored(
+        &Stored::Text(text.to_owned()),
+        &[],
+        Scalar::Text.into(),
+        &settings,
+    ) {
         Ok(bound) => bound,
         Err(error) => return format!("ERROR {} {error}", error.sqlstate()),
     };

@@ -1,6 +1,8 @@
 //! Constructors for the statements that the server runs for itself. Names and values go into the
 //! tree as they are, so nothing needs quoting. The nodes have no positions.
 
+use common::definitions::Stored;
+
 use super::dml::Returning;
 use crate::ast::{
     Alias, Argument, Assignment, Body, Call, Case, Delete, Direction, Expr, FromItem, GroupItem,
@@ -44,6 +46,11 @@ impl std::ops::Not for Expr {
 }
 
 impl Expr {
+    /// A stored expression.
+    pub fn stored(definition: &Stored) -> Self {
+        Kind::Stored(definition.clone()).into()
+    }
+
     /// A number.
     pub fn number(value: impl ToString) -> Self {
         Literal::Number(value.to_string()).into()

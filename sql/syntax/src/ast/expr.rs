@@ -2,6 +2,8 @@
 
 pub use tree::keywords::{FrameExclusion, FrameUnits, Special, Test, XmlFunction};
 
+use common::definitions::Stored;
+
 use crate::ast::{Ident, JsonClauses, JsonFunction, ObjectName, OperatorName, Query, TypeName};
 use crate::position::Span;
 
@@ -42,6 +44,8 @@ pub enum Kind {
     Default,
     /// `CURRENT OF cursor`.
     CurrentOf(Ident),
+    /// A definition over the columns that are in scope. Only built-in statements have one.
+    Stored(Stored),
     /// `CURRENT_DATE` and its like, in lower case, with the precision.
     SessionValue(&'static str, Option<u32>),
     Prefix(OperatorName, Box<Expr>),

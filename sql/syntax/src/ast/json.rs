@@ -50,9 +50,3 @@ pub enum JsonColumn {
     Value { name: Ident, is_exists: bool, path: Option<String>, result: Box<JsonResult> },
     Nested { path: String, name: Option<Ident>, columns: Vec<JsonColumn> },
 }
-
-impl JsonBehavior {
-    /// The behaviours that are keywords.
-    pub const WORDS: [&str; 7] =
-        ["error", "null", "true", "false", "unknown", "empty array", "empty object"];
-}

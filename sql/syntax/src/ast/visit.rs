@@ -78,7 +78,7 @@ macro_rules! walks {
                 | Kind::Column(_)
                 | Kind::Star(_)
                 | Kind::Default
-                | Kind::CurrentOf(_)
+                | Kind::CurrentOf(_) | Kind::Stored(_)
                 | Kind::SessionValue(..) => Continue(()),
                 Kind::Indirection(value, steps) => {
                     v.expr(value)?;

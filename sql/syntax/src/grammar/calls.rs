@@ -1,26 +1,12 @@
 //! Calls of functions, and those that have a syntax of their own.
 
 use sqlparser::tokenizer::Token;
+use tree::keywords::SESSION_VALUES;
 
 use crate::ast::{Argument, Call, Expr, Ident, Kind, Literal, ObjectName, Special, TypeName};
 use crate::grammar::operators::Context;
 use crate::parser::{Parsed, Parser, invalid};
 use crate::position::Span;
-
-/// The functions that SQL writes without parentheses, and whether each takes a precision.
-const SESSION_VALUES: [(&str, bool); 11] = [
-    ("current_date", false),
-    ("current_time", true),
-    ("current_timestamp", true),
-    ("localtime", true),
-    ("localtimestamp", true),
-    ("current_user", false),
-    ("session_user", false),
-    ("current_role", false),
-    ("current_catalog", false),
-    ("current_schema", false),
-    ("user", false),
-];
 
 impl Parser<'_> {
     /// The arguments in parentheses after the name of a function.

@@ -1,5 +1,7 @@
 //! The arguments and clauses of the SQL/JSON functions, and IS JSON.
 
+use tree::keywords::JSON_BEHAVIORS;
+
 use crate::ast::{
     Argument, Call, Expr, JsonBehavior, JsonClauses, JsonColumn, JsonFunction, JsonResult,
     JsonWrapper, Kind, Special,
@@ -118,7 +120,7 @@ impl Parser<'_> {
     /// ON EMPTY and ON ERROR, in this order.
     fn behaviors(&mut self, result: &mut JsonResult) -> Parsed<()> {
         while result.on_error.is_none() {
-            let behavior = match self.choice(&JsonBehavior::WORDS.map(|words| (words, words))) {
+            let behavior = match self.choice(&JSON_BEHAVIORS.map(|words| (words, words))) {
                 Some(words) => JsonBehavior::Fixed(words),
                 None if self.take("empty") => JsonBehavior::Fixed("empty array"),
                 None if self.take("default") => JsonBehavior::Default(self.expression()?),

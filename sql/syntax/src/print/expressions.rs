@@ -96,6 +96,7 @@ impl Display for Expr {
                 steps.iter().try_for_each(|step| step.fmt(f))
             }
             Kind::Default => f.write_str("DEFAULT"),
+            Kind::Stored(definition) => definition.fmt(f),
             Kind::CurrentOf(cursor) => write!(f, "CURRENT OF {cursor}"),
             Kind::SessionValue(name, precision) => {
                 f.write_str(&name.to_ascii_uppercase())?;

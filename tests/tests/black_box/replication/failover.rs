@@ -286,7 +286,9 @@ fn a_rolling_upgrade_loses_nothing() {
     nodes.use_program(program.into());
     let mut nodes = nodes.grown_to(3);
     let index = "CREATE INDEX lagging ON items (id, v) WITH (scope = global, maintenance = async)";
-    define(&nodes, &format!("{ITEMS}; {index}"));
+    let texts = "ALTER TABLE items ADD CHECK (id > -9); CREATE INDEX doubled ON items ((2 * id)); \
+                 CREATE VIEW first AS SELECT id FROM items WHERE 2 * id = 2";
+    define(&nodes, &format!("{ITEMS}; {index}; {texts}"));
     nodes.use_program(tests::partita::binary().into());
     restart_under_transfers(&mut nodes);
     let mut client = nodes.client(0);
@@ -295,6 +297,8 @@ fn a_rolling_upgrade_loses_nothing() {
     // Refused until all nodes have reported the new protocol.
     await_rows(&mut client, "ALTER SYSTEM SET partita.timestamps = local", "");
     extend_items(&mut client, 102);
+    await_rows(&mut client, "CREATE VIEW second AS TABLE first; TABLE second", "1");
+    await_rows(&mut client, "SELECT count(*) FROM partita.verify_index('doubled')", "0");
 }
 
 /// Restarts each of three nodes, while the clients of the others transfer.

@@ -255,9 +255,9 @@ fn default_of(
     position: usize,
 ) -> Result<Option<RowExpression>, Report> {
     let column = &target.table.columns[position];
-    let Some(text) = &column.default else { return Ok(None) };
+    let Some(stored) = &column.default else { return Ok(None) };
     let settings = session.expression_settings();
-    let bound = compiler::bind_stored(text, &[], column.ty, &settings.for_definition())
+    let bound = compiler::bind_stored(stored, &[], column.ty, &settings.for_definition())
         .map_err(|e| e.report())?;
     let lookup = session.catalog_lookup(&session.view());
     RowExpression::compile_here(&bound.expr, &[], &[], column.ty, &settings, lookup).map(Some)

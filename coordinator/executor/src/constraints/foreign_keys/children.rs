@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt64Type;
+use binder::expr::type_name;
 use bytes::Bytes;
 use catalog::objects::ReferentialAction;
 use catalog::state::CatalogState;
@@ -234,7 +235,7 @@ fn search(
         let last = values[values.len() - 1].clone();
         values.resize(values.len().next_power_of_two(), last);
         let (column, ty) = match key.conversions[at] {
-            Conversion::Cast(_) => (name.cast(binder::pinning::type_name(parent)?), parent),
+            Conversion::Cast(_) => (name.cast(type_name::name_of(parent)?), parent),
             Conversion::Same | Conversion::Integers(_) => (name, child),
         };
         let column = column.collated(key.collations[at].map(|it| collation_name(state, it)));

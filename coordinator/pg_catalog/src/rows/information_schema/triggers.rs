@@ -32,7 +32,7 @@ pub(crate) fn triggers(reading: &Reading<'_>) -> Vec<Row> {
                 schema(),
                 text(table.name),
                 Datum::Int4(i32::try_from(order).unwrap_or(i32::MAX)),
-                trigger.condition.as_ref().map_or(NULL, |condition| text(format!("({condition})"))),
+                table.condition(reading.system, trigger, false).map_or(NULL, text),
                 text(format!(
                     "EXECUTE FUNCTION {}",
                     definition_text::trigger_call(reading.system, trigger)

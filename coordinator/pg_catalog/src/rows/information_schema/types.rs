@@ -5,6 +5,7 @@ use std::sync::Arc;
 use catalog::objects::privileges::{ObjectClass, Privileges};
 use catalog::objects::routines::{ArgumentMode, Routine, RoutineKind, RoutineType, Volatility};
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::ids::Oid;
 use common::types::SqlType;
 use common::user_types::{Domain, UserType};
@@ -50,10 +51,10 @@ pub(crate) fn domains(reading: &Reading<'_>) -> Vec<Row> {
         row.extend([NULL, NULL, NULL]);
         row.extend(collation(reading, base, None));
         row.extend(numbers(base));
-        let shown = |stored: &str| {
+        let shown = |stored: &Stored| {
             text(definition_text::expression(reading.system, &[], stored, Some(base), false).text)
         };
-        row.push(domain.default.as_deref().map_or(NULL, shown));
+        row.push(domain.default.as_ref().map_or(NULL, shown));
         row.extend(type_names(reading, base.without_alias()));
         row.extend([NULL, NULL, NULL, NULL, text("1")]);
         row
@@ -219,10 +220,10 @@ pub(crate) fn parameters(reading: &Reading<'_>) -> Vec<Row> {
             row.extend(names);
             row.extend([NULL, NULL, NULL, NULL, text(number.to_string())]);
             let ty = if let RoutineType::Value(ty) = &argument.ty { Some(*ty) } else { None };
-            let shown = |stored: &str| {
+            let shown = |stored: &Stored| {
                 text(definition_text::expression(reading.system, &[], stored, ty, false).text)
             };
-            row.push(argument.default.as_deref().map_or(NULL, shown));
+            row.push(argument.default.as_ref().map_or(NULL, shown));
             rows.push(row);
         }
     }

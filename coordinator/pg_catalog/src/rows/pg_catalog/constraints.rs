@@ -9,13 +9,13 @@ use catalog::objects::{
 };
 use catalog::state::CatalogState;
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::ids::Oid;
 use common::user_types::{DomainCheck, UserType};
 use schema::built_in::objects::ListedIndex;
 use schema::built_in::{functions, pg_type};
 use schema::foreign_keys::same_key;
 use schema::not_null;
-use syntax::ast::{Kind, visit};
 
 use super::{relations, types};
 use crate::context::SystemContext;
@@ -30,9 +30,13 @@ fn index_row(system: &SystemContext, index: &ListedIndex<'_>) -> Row {
     let (keys, bits) = relations::index_keys(index);
     let column_types: Vec<_> =
         index.named_columns().take(index.columns.len()).map(|(_, ty)| ty).collect();
-    let shown = |text: &str| definition_text::of_table(system, index.table, text, None, false).text;
-    let expressions: Vec<String> =
-        index.columns.iter().filter_map(|c| Some(shown(&c.expression.as_ref()?.text))).collect();
+    let shown =
+        |stored: &Stored| definition_text::of_table(system, index.table, stored, None, false).text;
+    let expressions: Vec<String> = index
+        .columns
+        .iter()
+        .filter_map(|c| Some(shown(&c.expression.as_ref()?.definition)))
+        .collect();
     let predicate = index.index.and_then(|index| index.predicate.as_ref());
     let collations = column_types.iter().zip(&index.columns).map(|(ty, column)| {
         match column.collation_in(index.table) {
@@ -66,7 +70,7 @@ fn index_row(system: &SystemContext, index: &ListedIndex<'_>) -> Row {
         Datum::Array(classes.collect()),
         bits,
         if expressions.is_empty() { NULL } else { text(expressions.join(", ")) },
-        predicate.map_or(NULL, |predicate| text(shown(&predicate.text))),
+        predicate.map_or(NULL, |predicate| text(shown(&predicate.definition))),
     ]
 }
 
@@ -103,7 +107,7 @@ pub(crate) fn pg_constraint(reading: &Reading<'_>) -> Vec<Row> {
             ty.domain()
                 .into_iter()
                 .flat_map(|domain| &domain.checks)
-                .map(|check| domain_row(ty, check)),
+                .map(|check| domain_row(reading.system, ty, check)),
         );
     }
     rows
@@ -127,14 +131,14 @@ pub(crate) fn all(state: &CatalogState) -> HashSet<Oid> {
     state.tables().flat_map(of_table).chain(domains).collect()
 }
 
-fn domain_row(ty: &UserType, check: &DomainCheck) -> Row {
+fn domain_row(system: &SystemContext, ty: &UserType, check: &DomainCheck) -> Row {
     let mut row = constraint_row(
         (ty.schema, Oid(0)),
         (check.oid, &check.name, "c"),
         Oid(0),
         FALSE,
         NULL,
-        text(&check.expression),
+        text(definition_text::domain_condition(system, ty.value_type(), &check.expression, false)),
     );
     row[8] = oid(ty.oid);
     row
@@ -173,7 +177,7 @@ fn check_row(reading: &Reading<'_>, table: &Table, check: &Check) -> Row {
         Oid(0),
         FALSE,
         keys,
-        text(&check.expression),
+        text(definition_text::node_tree(reading.system, table, &check.expression)),
     );
     row[6] = Datum::Bool(!check.not_valid);
     row[15] = Datum::Bool(!check.inheritance.is_inherited_only);
@@ -311,16 +315,6 @@ fn constraint_row(
 
 /// The columns that a check names, found by its words: the text is the only form that is kept.
 pub(crate) fn columns_of(table: &Table, check: &Check) -> Vec<i16> {
-    let mut columns = Vec::new();
-    let Ok(tree) = syntax::parse::parse_expression(&check.expression) else { return columns };
-    visit::any(&tree, |part| {
-        if let Kind::Column(name) = &part.kind
-            && let Some(column) = table.column_named(name.last())
-            && !columns.contains(&column.attnum)
-        {
-            columns.push(column.attnum);
-        }
-        false
-    });
-    columns
+    let names = binder::definitions::columns_of(&check.expression);
+    names.iter().filter_map(|name| Some(table.column_named(name)?.attnum)).collect()
 }

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use binder::pinning::used;
 use catalog::objects::operators::CastMethod;
 use catalog::objects::{Generated, IndexScope, Table, ViewQuery};
 use common::composites::row_type_oids;
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::ids::{FIRST_USER_OID, Oid};
 use schema::built_in::pg_type::type_oid;
 use schema::built_in::{definitions, objects};
@@ -323,26 +323,34 @@ fn of_definitions(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row
     let (routines, types) = (&reading.system.settings.routines, &reading.system.settings.types);
     let (function, operator, ty) = (class("pg_proc"), class("pg_operator"), class("pg_type"));
     let target = |object: Oid| match types.by_either_oid(object) {
-        Some((found, _)) => (ty, found.oid, 0),
-        None if routines.operator(object).is_some() => (operator, object, 0),
-        None => (function, object, 0),
+        Some((found, _)) => Some((ty, found.oid, 0)),
+        None if routines.operator(object).is_some() => Some((operator, object, 0)),
+        None => routines.by_oid(object).map(|_| (function, object, 0)),
     };
     let mut rows = Vec::new();
-    let mut add = |of: &str, object: Oid, text: &str| {
-        rows.extend(used(text).map(|named| dependency((class(of), object), target(named), "n")));
+    let mut add = |of: &str, object: Oid, stored: &Stored| {
         rows.extend(
-            relation_constants(text)
+            stored
+                .named()
+                .into_iter()
+                .filter_map(target)
+                .map(|on| dependency((class(of), object), on, "n")),
+        );
+        rows.extend(
+            stored
+                .classes()
+                .into_iter()
                 .map(|named| dependency((class(of), object), (class("pg_class"), named, 0), "n")),
         );
     };
 
     reading.catalog.tables().for_each(|table| visit_definitions(reading, table, &mut add));
     for view in reading.catalog.views() {
-        add("pg_rewrite", objects::rule_oid(view.oid), &view.query.text);
+        add("pg_rewrite", objects::rule_oid(view.oid), &view.query.definition);
         for (default, attnum) in view.defaults.iter().zip(1..) {
             default
                 .iter()
-                .for_each(|text| add("pg_attrdef", objects::default_oid(view.oid, attnum), text));
+                .for_each(|it| add("pg_attrdef", objects::default_oid(view.oid, attnum), it));
         }
     }
     for routine in reading.catalog.routines() {
@@ -350,12 +358,12 @@ fn of_definitions(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row
             .arguments
             .iter()
             .filter_map(|argument| argument.default.as_ref())
-            .for_each(|text| add("pg_proc", routine.oid, text));
+            .for_each(|it| add("pg_proc", routine.oid, it));
     }
     for domain in
         reading.catalog.all_user_types().filter_map(|ty| ty.domain().map(|domain| (ty.oid, domain)))
     {
-        domain.1.default.iter().for_each(|text| add("pg_type", domain.0, text));
+        domain.1.default.iter().for_each(|it| add("pg_type", domain.0, it));
         domain.1.checks.iter().for_each(|check| add("pg_constraint", check.oid, &check.expression));
     }
     for policy in reading.catalog.policies() {
@@ -363,7 +371,7 @@ fn of_definitions(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row
             .using
             .iter()
             .chain(&policy.check)
-            .for_each(|condition| add("pg_policy", policy.oid, &condition.text));
+            .for_each(|condition| add("pg_policy", policy.oid, &condition.definition));
     }
     rows
 }
@@ -372,19 +380,20 @@ fn of_definitions(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row
 fn visit_definitions(
     reading: &Reading<'_>,
     table: &Arc<Table>,
-    add: &mut dyn FnMut(&str, Oid, &str),
+    add: &mut dyn FnMut(&str, Oid, &Stored),
 ) {
     for column in table
         .visible_columns()
         .filter(|column| !column.generated.is_some_and(Generated::is_identity))
     {
-        column.default.iter().for_each(|text| {
-            add("pg_attrdef", objects::default_oid(table.oid, column.attnum), text)
-        });
+        column
+            .default
+            .iter()
+            .for_each(|it| add("pg_attrdef", objects::default_oid(table.oid, column.attnum), it));
     }
     table.checks.iter().for_each(|check| add("pg_constraint", check.oid, &check.expression));
     for trigger in &table.triggers {
-        trigger.condition.iter().for_each(|text| add("pg_trigger", trigger.oid, text));
+        trigger.condition.iter().for_each(|it| add("pg_trigger", trigger.oid, it));
     }
     for index in reading.catalog.indexes_of(table) {
         let parts = index
@@ -392,21 +401,12 @@ fn visit_definitions(
             .iter()
             .filter_map(|column| column.expression.as_ref())
             .chain(&index.predicate);
-        parts.for_each(|part| add("pg_class", index.oid, &part.text));
+        parts.for_each(|part| add("pg_class", index.oid, &part.definition));
     }
     table
         .materialized
         .iter()
-        .for_each(|view| add("pg_rewrite", objects::rule_oid(table.oid), &view.query.text));
-}
-
-/// The relations that a definition names as `'16390'::regclass`.
-fn relation_constants(text: &str) -> impl Iterator<Item = Oid> {
-    let is_cast =
-        |after: &str| after.get(..10).is_some_and(|cast| cast.eq_ignore_ascii_case("::regclass"));
-    let ends =
-        text.match_indices('\'').map(|(at, _)| at).filter(move |at| is_cast(&text[at + 1..]));
-    ends.filter_map(|end| text[..end].rsplit_once('\'')?.1.parse().ok().map(Oid))
+        .for_each(|view| add("pg_rewrite", objects::rule_oid(table.oid), &view.query.definition));
 }
 
 /// Rules depend on the relations that they use, and event triggers on their functions.

@@ -36,8 +36,10 @@ pub(crate) fn pg_publication_namespace(reading: &Reading<'_>) -> Vec<Row> {
     there.map(|(whole, (schema, own))| vec![oid(*own), oid(whole), oid(*schema)]).collect()
 }
 
-fn filter_of(entry: Option<&Published>) -> Datum {
-    entry.and_then(|entry| entry.filter.as_ref()).map_or(NULL, text)
+fn filter_of(system: &SystemContext, table: &Table, entry: Option<&Published>) -> Datum {
+    entry
+        .and_then(|entry| entry.filter.as_ref())
+        .map_or(NULL, |it| text(definition_text::node_tree(system, table, it)))
 }
 
 fn attnums_of(entry: Option<&Published>) -> Datum {
@@ -57,7 +59,7 @@ pub(crate) fn pg_publication_rel(reading: &Reading<'_>) -> Vec<Row> {
                     oid(it.oid),
                     oid(it.publication),
                     oid(table.oid),
-                    filter_of(Some(it)),
+                    filter_of(reading.system, table, Some(it)),
                     attnums_of(Some(it)),
                 ]
             }));
@@ -92,7 +94,7 @@ pub(crate) fn pg_publication_tables(reading: &Reading<'_>) -> Vec<Row> {
             reading.schema(table.schema),
             text(&table.name),
             Datum::Array(columns.map(|column| text(&column.name)).collect()),
-            entry.as_ref().and_then(|entry| entry.filter.as_deref()).map_or(NULL, shown),
+            entry.as_ref().and_then(|entry| entry.filter.as_ref()).map_or(NULL, shown),
         ]
     };
     sent(reading.catalog).into_iter().map(row).collect()
@@ -131,7 +133,7 @@ fn published(system: &SystemContext, name: &str) -> Result<Vec<[Datum; 4]>, Repo
             }
             listed => listed,
         };
-        [oid(publication.oid), oid(table.oid), columns, filter_of(it.as_ref())]
+        [oid(publication.oid), oid(table.oid), columns, filter_of(system, table, it.as_ref())]
     });
     Ok(row.collect())
 }

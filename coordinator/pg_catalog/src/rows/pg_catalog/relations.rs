@@ -1,9 +1,9 @@
 //! Schemas and relations.
 
-use catalog::objects::Table;
 use catalog::objects::declarative_partitions::{PartitionBound, PartitionStrategy};
 use catalog::objects::privileges::ObjectClass;
 use catalog::objects::storage_hints::ReplicaIdentity;
+use catalog::objects::{EXPIRE_AT, Table};
 use common::composites::row_type_oids;
 use common::datum::Datum;
 use common::ids::Oid;
@@ -100,6 +100,14 @@ fn table_class(reading: &Reading<'_>, groups: &ColocationGroups, table: &Table) 
     let mut parameters =
         visible_parameters(state, role, table, shown::of_table(state, groups, table));
     parameters.retain(|(name, _)| !is_partitioned || name != PARTITION_BY);
+    if let Some(((_, shown), stored)) =
+        parameters.iter_mut().find(|it| it.0 == EXPIRE_AT).zip(table.hints.expiry.as_ref())
+    {
+        definition_text::of_table(reading.system, table, stored, None, true)
+            .text
+            .trim_start()
+            .clone_into(shown);
+    }
     Class {
         access_method: if is_partitioned { NONE } else { oid(HEAP) },
         filenode: Datum::Oid(table.storage.0),

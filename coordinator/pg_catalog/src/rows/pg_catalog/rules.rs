@@ -2,20 +2,22 @@
 
 use std::sync::Arc;
 
-use binder::rules::tree_of;
+use binder::Binder;
+use binder::schema::CatalogView;
 use catalog::objects::event_triggers::EventTrigger;
 use catalog::objects::rules::{Rule, RuleAction, RuleEvent};
 use catalog::objects::triggers::TriggerFiring;
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::ids::Oid;
+use functions::context::ParameterTypes;
+use printer::Printer;
 use schema::built_in::objects;
 use schema::names::qualified;
-use schema::rules::uses_of;
-use syntax::ast::Query;
+use schema::rules::{change_of, uses_of};
 use types::text::quoting::{quote_ident, quote_literal};
 
 use crate::context::SystemContext;
-use crate::definition_text::with_names;
 use crate::rows::{NULL, Reading, Row, oid, text};
 
 pub(super) fn has_rules(reading: &Reading<'_>, relation: Oid) -> bool {
@@ -64,24 +66,40 @@ pub(crate) fn definition(system: &SystemContext, rule: &Rule, pretty: bool) -> O
         true => system.relation_name(rule.relation)?,
         false => qualified(objects::schema_name(&system.catalog, schema)?, &name),
     };
-    let tree = |text: &str| tree_of(text, &uses_of(&rule.uses), system.schema_view()).ok();
-    let condition =
-        |query: Query| Some(format!("\n   WHERE {}", query.as_select()?.filter.as_ref()?));
-    let condition =
-        rule.condition.as_ref().map_or(Some(String::new()), |text| condition(tree(text)?))?;
+    let (catalog, reader, uses) =
+        (system.schema_view(), system.settings.for_definition(), uses_of(&rule.uses));
+    let (info, printer) =
+        (catalog.relation_of(rule.relation)?, || Printer::new(catalog, &system.settings, pretty));
+    let tree = |stored: &Stored| {
+        let parameters = ParameterTypes::default();
+        Binder::new(catalog, &reader, &parameters)
+            .stored_action((stored, &uses), &info, change_of(rule.event))
+            .ok()
+            .map(|it| it.tree)
+    };
+    let condition = rule.condition.as_ref().and_then(|stored| match tree(stored) {
+        Some(query) => printer().rule_condition(&query, &info),
+        None => Some(printer().unbound(stored).split_once("WHERE ")?.1.to_owned()),
+    });
     let action = |action: &RuleAction| match action {
-        RuleAction::Statement(text) => Some(with_names(system, &tree(text)?.to_string())),
+        RuleAction::Statement(stored) => tree(stored).map_or_else(
+            || format!(" {}", printer().unbound(stored)),
+            |it| printer().rule_action(&it, &info),
+        ),
         RuleAction::Notify { channel, payload } => {
-            Some(format!("NOTIFY {}, {}", quote_ident(channel), quote_literal(payload)))
+            format!(" NOTIFY {}, {}", quote_ident(channel), quote_literal(payload))
         }
     };
-    let actions = match rule.actions.iter().map(action).collect::<Option<Vec<_>>>()?.as_slice() {
+    let actions = match rule.actions.iter().map(action).collect::<Vec<_>>().as_slice() {
         [] => "NOTHING".to_owned(),
-        [only] => format!(" {only}"),
-        all => format!("( {};\n)", all.join(";\n ")),
+        [only] => only.clone(),
+        all => format!("({};\n)", all.join(";\n")),
     };
-    let (name, event, condition) =
-        (quote_ident(&rule.name), rule.event.keyword(), with_names(system, &condition));
+    let (name, event, condition) = (
+        quote_ident(&rule.name),
+        rule.event.keyword(),
+        condition.map(|it| format!("\n   WHERE {it}")).unwrap_or_default(),
+    );
     let instead = if rule.is_instead { "INSTEAD " } else { "" };
     Some(format!(
         "CREATE RULE {name} AS\n    ON {event} TO {relation}{condition} DO {instead}{actions};"

@@ -54,7 +54,7 @@ pub(crate) fn pg_trigger(reading: &Reading<'_>) -> Vec<Row> {
             count(trigger.arguments.len()),
             int2s(trigger.columns.iter().copied()),
             Datum::Bytea(arguments.into()),
-            trigger.condition.as_deref().map_or(NULL, text),
+            table.condition(reading.system, trigger, false).map_or(NULL, text),
             trigger.old_table.as_deref().map_or(NULL, text),
             trigger.new_table.as_deref().map_or(NULL, text),
         ]

@@ -1,19 +1,20 @@
 //! Types, collations, operator classes, languages.
 
-use binder::expr::type_name::STANDARD_DOMAINS;
-use common::collations::{C_UTF8, CollationDefinition, built_in};
-use common::version::PostgresVersion;
-use schema::built_in::definitions::{self, INFORMATION_SCHEMA, SystemRelation};
 use std::sync::Arc;
 
+use binder::expr::type_name::STANDARD_DOMAINS;
 use catalog::objects::privileges::ObjectClass;
+use common::collations::{C_UTF8, CollationDefinition, built_in};
 use common::composites::{relation_of_row_type, row_type_oids};
 use common::datum::Datum;
+use common::definitions::Stored;
 use common::enums::{EnumLabel, LABEL_DISTANCE};
 use common::ids::Oid;
 use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
 use common::user_types::{UserType, UserTypeKind};
+use common::version::PostgresVersion;
+use schema::built_in::definitions::{self, INFORMATION_SCHEMA, SystemRelation};
 use schema::built_in::lookup::{INTERNAL_LANGUAGE, LANGUAGES, PLPGSQL_LANGUAGE, SQL_LANGUAGE};
 use schema::built_in::operator_classes::{self, CLASSES, OperatorClass};
 use schema::built_in::{functions, pg_type as list};
@@ -211,7 +212,7 @@ fn domain_row(reading: &Reading<'_>, ty: &UserType, common: &list::PgType) -> Op
     own[26] = Datum::Int4(domain.base.declared_typmod());
     own[27] = Datum::Int4(i32::from(domain.base.is_array));
     own[24] = Datum::Bool(domain.not_null);
-    let shown = |stored: &str| {
+    let shown = |stored: &Stored| {
         text(
             definition_text::expression(
                 reading.system,
@@ -224,7 +225,7 @@ fn domain_row(reading: &Reading<'_>, ty: &UserType, common: &list::PgType) -> Op
         )
     };
     // typdefaultbin, typdefault
-    own.extend(std::iter::repeat_n(domain.default.as_deref().map_or(NULL, shown), 2));
+    own.extend(std::iter::repeat_n(domain.default.as_ref().map_or(NULL, shown), 2));
     Some(own)
 }
 

@@ -1,10 +1,12 @@
-//! Builds the index entries that an earlier release did not store, once every worker can maintain
-//! them.
+//! The part of an upgrade that waits for all nodes: it converts definitions to trees, and builds
+//! the index entries that an earlier release did not store.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use catalog::format_14;
 use catalog::objects::Index;
+use catalog::state::CatalogState;
 use common::error::Report;
 use tokio_util::sync::CancellationToken;
 
@@ -13,15 +15,15 @@ use crate::own_session::OwnSession;
 
 /// The first version whose nodes maintain the entries of all these indexes.
 const PROTOCOL: u32 = 7;
-/// Between two looks; it doubles after each round that has left an index.
+/// Between two looks; it doubles after each round that has left something.
 const PAUSE: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
-/// Between two looks when no index is left. The restore of an old backup can bring more.
+/// Between two looks when nothing is left. The restore of an old backup can bring more.
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
 
 /// Runs until it is stopped.
-pub(crate) async fn fill(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
+pub(crate) async fn run(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
     let (coordinator, mut pause) = (&dispatcher.coordinator, PAUSE);
     let rounds = async {
         loop {
@@ -30,9 +32,14 @@ pub(crate) async fn fill(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
             if !state.all_speak(PROTOCOL) || state.restore().is_some() {
                 continue;
             }
+            let is_upgraded = state.all_speak(format_14::FIRST_PROTOCOL);
+            if is_upgraded && coordinator.is_caretaker() && ddl::has_unconverted(&state) {
+                convert(&dispatcher, &state).await;
+            }
+            let state = coordinator.state();
             let indexes = ddl::unfilled_indexes(&state);
-            if indexes.is_empty() {
-                pause = IDLE_PAUSE;
+            if indexes.is_empty() && !(is_upgraded && ddl::has_unconverted(&state)) {
+                pause = if is_upgraded { IDLE_PAUSE } else { PAUSE };
                 continue;
             }
             for index in &indexes {
@@ -56,6 +63,22 @@ pub(crate) async fn fill(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
         }
     };
     stop.run_until_cancelled(rounds).await;
+}
+
+async fn convert(dispatcher: &Arc<Dispatcher>, state: &CatalogState) {
+    for database in state.databases().map(|database| &database.name) {
+        let work = async {
+            let (_own, session) = OwnSession::open(dispatcher, database, "partita upgrade").await?;
+            ddl::convert_definitions(&session).await
+        };
+        match work.await {
+            Ok((0, _)) => {}
+            Ok((converted, kept)) => {
+                tracing::info!(database, converted, kept, "definitions were converted to trees")
+            }
+            Err(error) => tracing::warn!(database, %error, "definitions are not converted yet"),
+        }
+    }
 }
 
 async fn fill_one(

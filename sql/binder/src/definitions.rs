@@ -1,0 +1,150 @@
+//! Stored definitions. A tree is decoded and linked to the columns that there are now. A text of
+//! an earlier format is parsed and bound, until it has been converted.
+
+mod items;
+
+use std::sync::Arc;
+
+use common::definitions::{Stored, StoredTree};
+use common::error::Report;
+use common::types::SqlType;
+use functions::context::{ParameterTypes, SessionSettings};
+use syntax::ast::{self, Ident, ObjectName, visit};
+use syntax::parse::parse_expression;
+use tree::stored::{Decoded, decode, encode};
+use tree::{Expr, Item, ItemId, Kind, Query};
+
+use crate::context::Binder;
+use crate::error::Result;
+use crate::schema::NoCatalog;
+use crate::scope::Environment;
+
+/// What the catalog keeps of an expression over some rows: see [`Binder::to_store`].
+pub fn to_store(
+    expr: &ast::Expr,
+    rows: &[Arc<Item>],
+    wanted: Option<SqlType>,
+    settings: &SessionSettings,
+) -> Result<Stored, Report> {
+    match &expr.kind {
+        ast::Kind::Stored(copied) => Ok(copied.clone()),
+        _ => Binder::new(&NoCatalog, settings, &ParameterTypes::default())
+            .to_store(expr, rows, wanted),
+    }
+}
+
+/// The columns that an expression reads, each once.
+pub fn columns_of(stored: &Stored) -> Vec<String> {
+    let text = match stored {
+        Stored::Tree(tree) => return tree.columns.clone(),
+        Stored::Text(text) => text,
+    };
+    let (Ok(expr), mut names) = (parse_expression(text), Vec::new()) else { return Vec::new() };
+    visit::any(&expr, |part| {
+        if let ast::Kind::Column(name) = &part.kind
+            && names.iter().all(|it| it != name.last())
+        {
+            names.push(name.last().to_owned());
+        }
+        false
+    });
+    names
+}
+
+/// Gives one of them another name.
+pub fn rename_column(stored: &mut Stored, old: &str, new: &str) -> Result<(), Report> {
+    match stored {
+        Stored::Text(text) => rename_in_text(text, old, new)?,
+        Stored::Tree(tree) => {
+            let columns = Arc::make_mut(tree).columns.iter_mut();
+            columns.filter(|name| *name == old).for_each(|name| new.clone_into(name));
+        }
+    }
+    Ok(())
+}
+
+/// The same in the text of an expression.
+pub fn rename_in_text(text: &mut String, old: &str, new: &str) -> Result<(), Report> {
+    let mut expr = parse_expression(text)?;
+    visit::change(&mut expr, |part| {
+        if let ast::Kind::Column(ObjectName(parts)) = &mut part.kind
+            && let Some(last) = parts.last_mut().filter(|last| last.name == old)
+        {
+            *last = Ident::new(new);
+        }
+    });
+    *text = expr.to_string();
+    Ok(())
+}
+
+/// What qualifies the columns of an expression's row.
+pub fn row_name(row: ItemId) -> Option<&'static str> {
+    match row {
+        ItemId::OLD => Some("old"),
+        ItemId::NEW => Some("new"),
+        _ => None,
+    }
+}
+
+impl Binder<'_> {
+    /// Binds an expression as [`Self::standalone`] does, and encodes it.
+    pub fn to_store(
+        &self,
+        expr: &ast::Expr,
+        rows: &[Arc<Item>],
+        wanted: Option<SqlType>,
+    ) -> Result<Stored, Report> {
+        encode(self.standalone(expr, rows, wanted)?, rows)
+    }
+
+    /// A stored expression over the columns or variables that are in scope.
+    pub(crate) fn stored_expression(&self, stored: &Stored, env: &Environment<'_>) -> Result<Expr> {
+        let tree = match stored {
+            Stored::Text(text) => return self.expression(&parse_expression(text)?, env),
+            Stored::Tree(tree) => tree,
+        };
+        let (mut value, mut outcome) = (self.decoded(tree)?.intact()?, Ok(()));
+        // The condition of a trigger may have a subquery.
+        let has_items = value.has_query();
+        value.change_each(|part| {
+            let (row, column) = match part.kind {
+                Kind::Column(it) => {
+                    (it.item, tree.columns.get(usize::from(it.number.unsigned_abs()) - 1))
+                }
+                Kind::WholeRow(row) => (row, None),
+                _ => return,
+            };
+            if row >= ItemId::FIRST && has_items {
+                return;
+            }
+            let name = row_name(row).map(Ident::new).into_iter().chain(column.map(Ident::new));
+            match self.column(&name.collect::<Vec<_>>(), env) {
+                Ok(linked) => *part = linked,
+                Err(error) => outcome = Err(error),
+            }
+        });
+        outcome.map(|()| value)
+    }
+
+    /// A stored query, or what `bind` makes of its text.
+    pub(crate) fn stored_query(
+        self,
+        stored: &Stored,
+        bind: impl FnOnce(Self, &str) -> Result<Query>,
+    ) -> Result<Decoded<Query>> {
+        let Decoded { tree, defect } = match stored {
+            Stored::Text(text) => return Ok(Decoded { tree: bind(self, text)?, defect: None }),
+            Stored::Tree(tree) => self.decoded(tree)?,
+        };
+        let Kind::Subquery(query) = tree.kind else {
+            return Err(Report::internal("a stored query is an expression").into());
+        };
+        Ok(Decoded { tree: *query, defect })
+    }
+
+    fn decoded(&self, stored: &StoredTree) -> Result<Decoded<Expr>> {
+        let Decoded { mut tree, defect } = decode(stored, &self.settings.types)?;
+        let missing = items::refresh(&mut tree, self.catalog).err();
+        Ok(Decoded { tree, defect: defect.or(missing) })
+    }
+}

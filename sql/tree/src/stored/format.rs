@@ -1,0 +1,34 @@
+//! What is serialised beside the tree.
+
+use common::ids::Oid;
+use common::types::{Scalar, SqlType};
+use serde::{Deserialize, Serialize};
+
+use crate::expr::Expr;
+
+/// `StoredTree::body`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Body {
+    pub(super) root: Expr,
+    /// Each refers only to those before it.
+    pub(super) types: Vec<StoredType>,
+    /// The oid that each collation has in the tree, and its object.
+    pub(super) collations: Vec<(u32, Oid)>,
+}
+
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(super) struct StoredType {
+    pub(super) base: Base,
+    pub(super) is_array: bool,
+    pub(super) typmod: i32,
+    pub(super) domain: Option<Oid>,
+}
+
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(super) enum Base {
+    BuiltIn(Scalar),
+    Object(Oid),
+    /// A domain over arrays, as the elements of an array.
+    Arrays(Oid),
+    Record(Vec<(String, SqlType)>),
+}
