@@ -93,7 +93,7 @@ pub(crate) async fn switch(
     propose_now(session, &[Change::PutRule(Box::new(rule))]).await
 }
 
-/// 0A000 for a new name of a column that a rule uses which is still a text.
+/// 0A000 for a new name of a column that an unconverted rule uses.
 pub(crate) fn refuse_rename(
     context: &DdlContext,
     relation: Oid,

@@ -57,7 +57,7 @@ pub(crate) struct Compiler<'a> {
     pub(crate) length: usize,
     /// Variables of the program around the statement.
     pub(crate) names: Option<&'a dyn Names>,
-    /// The text may name relations by their oids, as views' texts do.
+    /// The text may name relations by their oids, as built-in statements do.
     pub(crate) is_own: bool,
     /// The functions whose bodies are being compiled in place of their calls.
     pub(crate) inlining: Vec<common::ids::Oid>,

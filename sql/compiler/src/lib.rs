@@ -1,5 +1,5 @@
 //! Typed trees to logical plans, with PostgreSQL's semantics. The compiler resolves no name: it
-//! calls `binder` for each text, also for the views, policies, defaults and rules that it expands.
+//! calls `binder` for each text, and for the views, policies, defaults and rules that it expands.
 //!
 //! | module | subject |
 //! | --- | --- |

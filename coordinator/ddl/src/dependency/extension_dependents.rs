@@ -157,17 +157,22 @@ fn names(stored: &Stored, extension: Extension, context: &DdlContext) -> bool {
     let is_only_its = |name: &str| {
         !resolve::operator_exists(name) && extensions_needed(name).any(|known| known == extension)
     };
+    let has_its_type = |part: &tree::Expr| Extension::of_type(part.ty.scalar) == Some(extension);
     let is_its = |part: &tree::Expr| match &part.kind {
         tree::Kind::Operator(it, _) => it.oid.is_none() && is_only_its(&it.symbol),
-        tree::Kind::Cast(..) | tree::Kind::Constant(_) => {
-            Extension::of_type(part.ty.scalar) == Some(extension)
-        }
+        tree::Kind::Cast(_, tree::CastKind::Explicit) => has_its_type(part),
         _ => part.as_call().and_then(tree::Call::built_in_name).is_some_and(is_only_its),
     };
     match stored {
         Stored::Text(text) => names_in_text(text, extension, is_only_its),
-        Stored::Tree(tree) => tree::stored::decode(tree, &context.settings.types)
-            .is_ok_and(|it| tree::Node::Expr(&it.tree).expressions().any(is_its)),
+        Stored::Tree(tree) => tree::stored::decode(tree, &context.settings.types).is_ok_and(|it| {
+            let parts = || tree::Node::Expr(&it.tree).expressions();
+            let typed = || parts().skip(1).filter(|part| has_its_type(part));
+            // A constant beside a column of the type goes with that column, as its default does.
+            parts().any(is_its)
+                || typed().any(|part| part.as_constant().is_some())
+                    && !typed().any(|part| matches!(part.kind, tree::Kind::Column(_)))
+        }),
     }
 }
 

@@ -1,6 +1,7 @@
 //! DROP of relations, types, collations and schemas. CREATE SCHEMA is routed through here as well.
 
 use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
@@ -65,6 +66,9 @@ pub(super) async fn execute(
             ObjectType::Relation(ObjectKind::View) => Change::DropView(*oid),
             _ => Change::DropTable(*oid),
         }));
+        // A view may depend on several of the objects.
+        let mut dropped = HashSet::new();
+        changes.retain(|it| !matches!(it, Change::DropView(oid) | Change::DropTable(oid) if !dropped.insert(*oid)));
         changes.extend(partitioned_tables(&context.state, &gone)?);
         if changes.is_empty()
             || propose(session, context.state.version(), &changes).await?.is_some()
@@ -160,7 +164,11 @@ fn used_rows(
     for (relation, ty) in
         gone.iter().filter_map(|oid| Some((oid, context.state.user_types().of_relation(*oid)?)))
     {
-        let used = context.dependents(ty, gone);
+        let dropped = changes.iter().filter_map(|change| match change {
+            Change::DropView(oid) | Change::DropTable(oid) => Some(oid),
+            _ => None,
+        });
+        let used = context.dependents(ty, &dropped.chain(gone).copied().collect::<Vec<_>>());
         if used.is_empty() {
             continue;
         }

@@ -3,12 +3,14 @@
 
 use std::sync::Arc;
 
+use binder::Binder;
 use binder::definitions::to_store;
 use binder::expr::type_name;
+use binder::schema::NoCatalog;
 use catalog::objects::Table;
 use common::definitions::Stored;
 use common::error::Report;
-use functions::context::SessionSettings;
+use functions::context::{ParameterTypes, SessionSettings};
 use schema::sync_index::stored_columns;
 use syntax::ast::{Expr, Kind, TypeName, visit};
 use syntax::parse::parse_expression;
@@ -43,14 +45,20 @@ pub(crate) fn over_rows(
     let retyped = |part: &tree::Expr| {
         let tree::Kind::Column(it) = part.kind else { return None };
         let name = tree.columns.get(usize::try_from(it.number - 1).ok()?)?;
-        rows[0]
-            .columns
-            .iter()
-            .find(|it| it.name == *name && (it.ty, it.ty.alias) != (part.ty, part.ty.alias))
+        rows[0].columns.iter().find(|it| it.name == *name && it.ty.oid() != part.ty.oid())
     };
     // Only a trigger's condition has a subquery. The compiler adapts that.
-    let Some(column) = value.parts().find_map(retyped).filter(|_| !value.has_query()) else {
+    if value.has_query() {
         return Ok(Expr::stored(stored));
+    }
+    let Some(column) = value.parts().find_map(retyped) else {
+        // Another modifier changes no operator.
+        let linked = Binder::new(&NoCatalog, settings, &ParameterTypes::default()).to_store(
+            &Expr::stored(stored),
+            rows,
+            None,
+        );
+        return Ok(Expr::stored(&linked?));
     };
     let mut expr = parse_expression(&as_sql(stored, settings, false))?;
     if to_store(&expr, rows, None, settings).is_err() {

@@ -36,7 +36,7 @@ pub(crate) fn unqualified(expr: &Expr, table: &str) -> Expr {
     expr
 }
 
-/// Whether two expressions over some columns mean the same.
+/// Whether two expressions over some columns mean the same, whichever casts are written.
 pub(crate) fn is_same(
     one: &Expr,
     other: &Expr,
@@ -46,8 +46,11 @@ pub(crate) fn is_same(
     let (row, parameters) =
         (compiler::one_row_of(&stored_columns(columns)), ParameterTypes::default());
     let bound =
-        |expr| Binder::new(&NoCatalog, settings, &parameters).standalone(expr, &row, None).ok();
-    one == other || bound(one).is_some_and(|one| Some(one) == bound(other))
+        |expr| Binder::new(&NoCatalog, settings, &parameters).to_store(expr, &row, None).ok();
+    one == other
+        || bound(one).zip(bound(other)).is_some_and(|(one, other)| {
+            as_sql(&one, settings, false) == as_sql(&other, settings, false)
+        })
 }
 
 /// The type `regclass`.

@@ -473,7 +473,7 @@ pub(super) fn argument(
     })
 }
 
-/// The text of an argument's default.
+/// An argument's default as the catalog keeps it.
 fn stored_default(
     default: &Expr,
     ty: &RoutineType,
