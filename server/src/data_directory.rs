@@ -271,7 +271,7 @@ mod tests {
         drop(claimed);
         DataDirectory::claim(&path, Kind::Start).unwrap();
         let error = DataDirectory::claim(&path, Kind::Worker).unwrap_err().to_string();
-        assert!(error.ends_with("says \"partita start 13\", not \"partita worker 13\""), "{error}");
+        assert!(error.ends_with("says \"partita start 14\", not \"partita worker 14\""), "{error}");
     }
 
     #[test]
@@ -282,7 +282,7 @@ mod tests {
         let claimed = DataDirectory::claim(root.path(), Kind::Worker).unwrap();
         assert_eq!(
             std::fs::read_to_string(root.path().join(MARK)).unwrap(),
-            "partita worker 13\ncomplete\n"
+            "partita worker 14\ncomplete\n"
         );
         assert_eq!(root.path().metadata().unwrap().permissions().mode() & 0o777, 0o700);
         assert!(matches!(

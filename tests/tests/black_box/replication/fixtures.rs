@@ -53,7 +53,7 @@ fn a_node_takes_over_one_process_with_one_worker() {
     await_copies(&mut nodes.client(0), 3);
     nodes.kill(0);
     extend_items(&mut nodes.client(2), 101);
-    assert!(Partita::start(directory.path(), 1).unwrap_err().contains("partita node 13"));
+    assert!(Partita::start(directory.path(), 1).unwrap_err().contains("partita node 14"));
 }
 
 #[test]
