@@ -118,7 +118,7 @@ def postgresql(programs: Path) -> Iterator[Database]:
 
 
 @contextlib.contextmanager
-def partita(binary: Path) -> Iterator[Database]:
+def partita(binary: Path, postgres_version: int | None = None) -> Iterator[Database]:
     """The first node of a throwaway cluster in which every node has a copy of all data."""
     with temporary_folder() as folder, contextlib.ExitStack() as stack:
         addresses = [f"{LOOPBACK}:{free_port()}" for _ in range(NODES)]
@@ -147,6 +147,8 @@ def partita(binary: Path) -> Iterator[Database]:
                 "the cluster is not healthy:\n"
                 + "\n".join(server.sql("SELECT * FROM partita.health"))
             )
+        if postgres_version:
+            server.sql(f"ALTER SYSTEM SET partita.postgres_version = {postgres_version}")
         yield server
 
 
