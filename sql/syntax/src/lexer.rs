@@ -212,7 +212,7 @@ impl Lexer<'_> {
         match (token, rest) {
             (_, [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..]) => self.number(range.start)?,
             (_, [b'u' | b'U', b'&', b'\'' | b'"', ..]) => self.with_unicode_escapes(range.start)?,
-            (_, [first, ..]) if is_of_operator(*first) => self.operators(range.start)?,
+            (_, [first, ..]) if is_of_operator(*first) => self.operators(range)?,
             (Token::Word(Word { value, quote_style: Some(_), .. }), _) => {
                 self.name(value, true, range)?;
             }
@@ -332,14 +332,15 @@ impl Lexer<'_> {
     }
 
     /// Splits a run of operator characters: `a->-1` is `a -> -1`. A comment ends it.
-    fn operators(&mut self, mut start: usize) -> Result<(), Report> {
-        let bytes = self.source.as_bytes();
+    fn operators(&mut self, first: Range<usize>) -> Result<(), Report> {
+        let (bytes, mut start) = (self.source.as_bytes(), first.start);
         let is_comment = |at: usize| matches!(bytes[at..], [b'-', b'-', ..] | [b'/', b'*', ..]);
         let length = (start..bytes.len())
             .take_while(|at| is_of_operator(bytes[*at]) && !is_comment(*at))
             .count();
-        if length == 0 {
-            return Err(unterminated(self.source, start));
+        // Comments that end are masked, so one that the tokenizer has taken in has no end.
+        if start + length < first.end {
+            return Err(unterminated(self.source, start + length));
         }
         let (run, end) = (&self.source[start..start + length], start + length);
         // What follows the first operator is signs, each an operator by itself.
@@ -417,6 +418,26 @@ mod tests {
         assert_eq!(split("a->-1"), ["a", "->", "-", "1"]);
         assert_eq!(split("=+- !=- ==="), ["=", "+", "-", "!=-", "==="]);
         assert_eq!(split("1 |--2\n 3 <@/*é*/4"), ["1", "|", "3", "<@", "4"]);
+    }
+
+    #[test]
+    fn every_short_run_of_operator_characters_is_read() {
+        let symbols = || (0..=127).filter(|byte| is_of_operator(*byte)).map(char::from);
+        let mut runs = vec![String::new()];
+        for _ in 0..3 {
+            runs =
+                runs.iter().flat_map(|run| symbols().map(move |it| format!("{run}{it}"))).collect();
+            runs.retain(|run| !run.contains("--") && !run.contains("/*"));
+            for run in &runs {
+                for after in ["b", "1", " b", "'b'"] {
+                    assert_eq!(
+                        split(&format!("a{run}{after}")).concat(),
+                        format!("a{run}{}", after.trim())
+                    );
+                }
+                assert!(tokenize(&format!("a{run}/* b"), Origin::Client).is_err(), "{run}");
+            }
+        }
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //! words.
 //!
 //! The tokenizer knows fewer escapes and reports no errors in them. It also takes a comment after
-//! an operator for a part of that, and refuses an underscore after `).`. So it is given a text of
-//! the same length in which these are masked.
+//! an operator for a part of that, and refuses some operators, and an underscore after `).`. So it
+//! is given a text of the same length in which these are masked.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -43,7 +43,8 @@ struct Parts {
 
 /// The text for the tokenizer, and the values of the strings with escapes in it.
 pub(super) fn masked(text: &str) -> Result<(Cow<'_, str>, Vec<String>), Report> {
-    let is_mark = |pair: &[u8]| matches!(pair, b"e'" | b"E'" | b"--" | b"/*" | b"._");
+    let is_mark =
+        |pair: &[u8]| matches!(pair, b"e'" | b"E'" | b"--" | b"/*" | b"._") || is_misread(pair);
     if !text.as_bytes().windows(2).any(is_mark) {
         return Ok((Cow::Borrowed(text), Vec::new()));
     }
@@ -64,6 +65,12 @@ pub(super) fn masked(text: &str) -> Result<(Cow<'_, str>, Vec<String>), Report> 
     let masked =
         String::from_utf8(bytes).map_err(|_| Report::internal("a mask splits a character"));
     Ok((Cow::Owned(masked?), values))
+}
+
+/// Whether a text begins with an operator that the tokenizer refuses, or with `&>`, after which it
+/// drops a character.
+fn is_misread(text: &[u8]) -> bool {
+    matches!(text, [b'|', b'&' | b'>', ..] | [b'@', b'-', ..] | [b'&', b'>', ..])
 }
 
 /// A text that was written with `standard_conforming_strings` off, in the words of the standard:
@@ -123,6 +130,10 @@ fn parts(text: &str, escapes: bool) -> Parts {
             b'.' if rest.starts_with(b"._") => {
                 masks.push((at + 1..at + 2, b'x'));
                 Some(at + 2)
+            }
+            b'|' | b'@' | b'&' if is_misread(rest) => {
+                masks.push((at..at + 1, b'+'));
+                Some(at + 1)
             }
             b'$' if at == 0 || !is_word(bytes[at - 1]) => {
                 let tag = 1 + rest[1..].iter().take_while(|b| is_word(**b) && **b != b'$').count();
