@@ -21,6 +21,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 /// Between two looks when nothing is left. The restore of an old backup can bring more.
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
+/// The definitions of one database whose errors a round logs.
+const LOGGED_MAX: usize = 20;
 
 /// Runs until it is stopped.
 pub(crate) async fn run(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
@@ -67,18 +69,26 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
 
 async fn convert(dispatcher: &Arc<Dispatcher>, state: &CatalogState) {
     for database in state.databases().map(|database| &database.name) {
-        let work = async {
-            let (_own, session) = OwnSession::open(dispatcher, database, "partita upgrade").await?;
-            ddl::convert_definitions(&session).await
-        };
-        match work.await {
-            Ok((0, _)) => {}
-            Ok((converted, kept)) => {
-                tracing::info!(database, converted, kept, "definitions were converted to trees")
-            }
-            Err(error) => tracing::warn!(database, %error, "definitions are not converted yet"),
+        if let Err(error) = convert_one(dispatcher, database).await {
+            tracing::warn!(database, %error, "definitions are not converted yet");
         }
     }
+}
+
+async fn convert_one(dispatcher: &Arc<Dispatcher>, database: &str) -> Result<(), Report> {
+    let (own, session) = OwnSession::open(dispatcher, database, "partita upgrade").await?;
+    let work = async {
+        let (converted, kept) = ddl::convert_definitions(&session).await?;
+        for (object, error) in kept.iter().take(LOGGED_MAX) {
+            tracing::warn!(database, object, %error, "a definition does not bind");
+        }
+        if converted > 0 {
+            let kept = kept.len();
+            tracing::info!(database, converted, kept, "definitions were converted to trees");
+        }
+        Ok(())
+    };
+    own.run(Box::pin(work)).await
 }
 
 async fn fill_one(

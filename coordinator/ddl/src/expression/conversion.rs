@@ -3,7 +3,7 @@
 //! A text and its tree mean the same, so no lock is needed, the order does not matter, and the
 //! work can stop after any catalog change. A text that does not bind stays, with its error.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -48,14 +48,17 @@ pub fn has_unconverted(state: &CatalogState) -> bool {
         || state.rules().any(|it| it.has_text())
 }
 
-/// Converts those of the session's database. Returns how many it has converted, and how many stay.
-pub async fn convert_definitions(session: &SessionState) -> Result<(usize, usize), Report> {
+/// Converts those of the session's database. Returns how many it has converted, and for each one
+/// that stays, the name of its object and its error.
+pub async fn convert_definitions(
+    session: &SessionState,
+) -> Result<(usize, Vec<(String, Report)>), Report> {
     let mut total = 0;
     loop {
         let converter = Converter::new(session);
         let (changes, base) = (converter.batch(), converter.view.state().version());
         if changes.is_empty() {
-            return Ok((total, converter.kept.get()));
+            return Ok((total, converter.kept.take()));
         }
         total += converter.converted.get();
         session.coordinator.propose(base, &changes).await?;
@@ -71,13 +74,21 @@ struct Converter {
     view: Arc<SchemaView>,
     settings: SessionSettings,
     converted: Cell<usize>,
-    kept: Cell<usize>,
+    kept: RefCell<Vec<(String, Report)>>,
+    /// The name of the object that is being converted.
+    object: RefCell<String>,
 }
 
 impl Converter {
     fn new(session: &SessionState) -> Self {
         let (view, settings) = (session.view(), session.expression_settings().for_definition());
-        Self { view, settings, converted: Cell::new(0), kept: Cell::new(0) }
+        Self {
+            view,
+            settings,
+            converted: Cell::new(0),
+            kept: RefCell::default(),
+            object: RefCell::default(),
+        }
     }
 
     fn batch(&self) -> Vec<Change> {
@@ -134,7 +145,7 @@ impl Converter {
                 *stored = tree;
                 self.converted.update(|count| count + 1);
             }
-            Err(_) => self.kept.update(|count| count + 1),
+            Err(error) => self.kept.borrow_mut().push((self.object.borrow().clone(), error)),
         }
     }
 
@@ -176,6 +187,7 @@ impl Converter {
     }
 
     fn table(&self, table: &mut Table) {
+        self.object.replace(table.name.clone());
         let columns: Vec<_> = table.visible_columns().map(Column::named).collect();
         table.columns.iter_mut().for_each(|it| self.expressions(&mut it.default, &columns, it.ty));
         let filters = table.published.iter_mut().flat_map(|it| &mut it.filter);
@@ -195,6 +207,7 @@ impl Converter {
 
     /// An index whose code would be another one keeps the old, and is then rebuilt.
     fn index(&self, index: &mut Index, table: &Table) {
+        self.object.replace(index.name.clone());
         let columns: Vec<_> = table.visible_columns().map(Column::named).collect();
         index
             .computations_mut()
@@ -214,6 +227,7 @@ impl Converter {
     }
 
     fn view(&self, view: &mut View) {
+        self.object.replace(view.name.clone());
         let columns: Vec<_> =
             view.columns.iter().map(|(name, ty)| (name.clone(), *ty, None)).collect();
         self.query(&mut view.query);
@@ -225,6 +239,7 @@ impl Converter {
     }
 
     fn domain(&self, ty: &mut UserType) {
+        self.object.replace(ty.name.clone());
         let UserTypeKind::Domain(domain) = &mut ty.kind else { return };
         let checks = domain.checks.iter_mut().map(|it| &mut it.expression);
         self.expressions(
@@ -236,6 +251,7 @@ impl Converter {
     }
 
     fn routine(&self, routine: &mut Routine) {
+        self.object.replace(routine.name.clone());
         for argument in &mut routine.arguments {
             let ty = if let RoutineType::Value(ty) = argument.ty { Some(ty) } else { None };
             self.expressions(&mut argument.default, &[], ty);
@@ -243,10 +259,12 @@ impl Converter {
     }
 
     fn policy(&self, policy: &mut Policy) {
+        self.object.replace(policy.name.clone());
         policy.using.iter_mut().chain(&mut policy.check).for_each(|it| self.query(it));
     }
 
     fn rule(&self, rule: &mut Rule) {
+        self.object.replace(rule.name.clone());
         let Some(relation) = self.view.relation_of(rule.relation) else { return };
         let (uses, change) = (uses_of(&rule.uses), change_of(rule.event));
         let actions = rule.actions.iter_mut().filter_map(|action| match action {
