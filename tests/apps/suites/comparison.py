@@ -26,7 +26,12 @@ Start = Callable[[], Database]
 
 
 def compare(
-    suites: Sequence[Suite], postgresql: Start, partita: Start | None, only: str, seconds_max: float
+    suites: Sequence[Suite],
+    postgresql: Start,
+    partita: Start | None,
+    only: str,
+    seconds_max: float,
+    version: int,
 ) -> bool:
     """Returns whether each suite reached `PERCENT_MIN`."""
     rows, reports, is_ok = (
@@ -43,7 +48,7 @@ def compare(
             rows.append([library, "no tests", "-", "-"])
             continue
         expected = passed_on_postgresql(
-            Runner(suite, environment, source, only, seconds_max), postgresql
+            Runner(suite, environment, source, only, seconds_max), postgresql, version
         )
         total = sum(map(len, expected.values()))
         if partita is None or not total:
@@ -66,12 +71,12 @@ def compare(
     return is_ok
 
 
-def passed_on_postgresql(runner: Runner, postgresql: Start) -> dict[str, list[str]]:
+def passed_on_postgresql(runner: Runner, postgresql: Start, version: int) -> dict[str, list[str]]:
     """The tests of each batch. Only a whole batch is cached."""
     passed = {}
     for selector in runner.suite.selectors:
         key = hashlib.sha256(repr((runner.suite.pins, selector)).encode()).hexdigest()[:16]
-        cache = OUTCOMES / runner.suite.name / f"{key}.json"
+        cache = OUTCOMES / str(version) / runner.suite.name / f"{key}.json"
         if cache.exists():
             tests = json.loads(cache.read_text())
         else:
