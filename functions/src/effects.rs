@@ -6,7 +6,7 @@ use common::types::Scalar;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Expr, LogicalPlan, ScalarUDF, Subquery};
+use datafusion::logical_expr::{Expr, LogicalPlan, ScalarUDF};
 
 use crate::vectorised::VectorisedFunction;
 
@@ -101,25 +101,12 @@ pub fn waits(expr: &Expr) -> bool {
     )
 }
 
-/// The subquery that an expression is.
-pub fn subquery_of(expr: &Expr) -> Option<&Subquery> {
-    match expr {
-        Expr::ScalarSubquery(subquery) => Some(subquery),
-        Expr::Exists(exists) => Some(&exists.subquery),
-        Expr::InSubquery(within) => Some(&within.subquery),
-        Expr::SetComparison(comparison) => Some(&comparison.subquery),
-        _ => None,
-    }
-}
+/// The name of the function that holds a subquery until the statement is planned.
+pub const SUBQUERY: &str = "subquery";
 
 /// Whether an expression has a subquery somewhere.
 pub fn has_subquery(expr: &Expr) -> bool {
-    has_part(expr, |part| subquery_of(part).is_some())
-}
-
-/// Whether a plan answers something else each time.
-pub fn is_volatile_plan(plan: &LogicalPlan) -> bool {
-    plan_has_part(plan, |part| part.is_volatile_node() && !is_required_row(part))
+    has_part(expr, |part| matches!(part, Expr::ScalarFunction(call) if call.name() == SUBQUERY))
 }
 
 /// Whether an expression is of a kind, or one within it; its subqueries are not looked into.
@@ -132,9 +119,9 @@ pub fn has_part(expr: &Expr, mut is_it: impl FnMut(&Expr) -> bool) -> bool {
     expr.exists(test).unwrap_or(true)
 }
 
-/// The same of all expressions of a plan and of its subqueries.
+/// The same of all expressions of a plan of the batch executor.
 pub fn plan_has_part(plan: &LogicalPlan, mut is_it: impl FnMut(&Expr) -> bool) -> bool {
-    let walked = plan.apply_with_subqueries(|node| {
+    let walked = plan.apply(|node| {
         node.apply_expressions(|expr| {
             Ok(if has_part(expr, &mut is_it) {
                 TreeNodeRecursion::Stop

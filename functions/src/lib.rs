@@ -60,7 +60,7 @@ pub use library::system::catalog_information::{
 };
 pub use library::text::operators::with_own_operators;
 pub use operators::{collation_classes, tid};
-pub use vectorised::{DescribedCall, described_call, described_types};
+pub use vectorised::{DescribedCall, any_call, described_call, described_types};
 
 pub use library::system::statistics::{StatisticsColumn, statistics_columns};
 pub use library::system::transaction_ids::row_stamp;

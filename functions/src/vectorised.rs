@@ -58,7 +58,7 @@ pub(crate) struct VectorisedFunction {
     collation: Option<Collation>,
 }
 
-/// What a planner may know of a call of a built-in function or operator.
+/// What a planner may know of a call of a function or operator.
 #[derive(Clone, Copy, Debug)]
 pub struct DescribedCall<'a> {
     /// The name or symbol, without types.
@@ -70,8 +70,13 @@ pub struct DescribedCall<'a> {
     pub collation: Option<Collation>,
 }
 
-/// The call that an expression is.
+/// The call of a built-in function that an expression is. Its name and types say what it computes.
 pub fn described_call(expr: &Expr) -> Option<DescribedCall<'_>> {
+    any_call(expr).filter(|_| crate::routines::as_call(expr).is_none())
+}
+
+/// The same, or a call of a user-defined function, which may have any name.
+pub fn any_call(expr: &Expr) -> Option<DescribedCall<'_>> {
     let Expr::ScalarFunction(call) = expr else { return None };
     let VectorisedFunction { definition, arg_types, result, collation, .. } =
         call.func.inner().downcast_ref()?;
@@ -303,7 +308,7 @@ impl VectorisedFunction {
 
     /// Whether this is a definition of that name.
     pub(crate) fn is(&self, name: &str) -> bool {
-        self.definition.name == name
+        self.routine().is_none() && self.definition.name == name
     }
 
     /// Whether it may write or read the names of objects.
@@ -314,7 +319,10 @@ impl VectorisedFunction {
 
     /// Whether this makes keys for comparisons.
     pub(crate) fn is_key(&self) -> bool {
-        self.definition.hidden && self.definition.name.ends_with("_key") && !self.is("text_of_key")
+        self.definition.hidden
+            && self.routine().is_none()
+            && self.definition.name.ends_with("_key")
+            && !self.is("text_of_key")
     }
 
     fn vectorise(

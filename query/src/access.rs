@@ -9,6 +9,5 @@
 pub mod constraints;
 pub mod partition_pruning;
 pub mod paths;
-pub mod shape;
 pub mod table;
 pub mod table_tree;

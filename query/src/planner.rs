@@ -207,7 +207,7 @@ impl Planner {
 /// Whether a plan joins by keys.
 pub fn has_keyed_join(plan: &LogicalPlan) -> bool {
     let mut found = false;
-    let _never_fails = plan.apply_with_subqueries(|node| {
+    let _never_fails = plan.apply(|node| {
         found |= matches!(node, LogicalPlan::Join(join) if !join.on.is_empty());
         Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     });
@@ -217,7 +217,7 @@ pub fn has_keyed_join(plan: &LogicalPlan) -> bool {
 /// The tables without children that a plan scans.
 pub fn tables(plan: &LogicalPlan) -> BTreeSet<Oid> {
     let mut tables = BTreeSet::new();
-    let _never_fails = plan.apply_with_subqueries(|node| {
+    let _never_fails = plan.apply(|node| {
         if let LogicalPlan::TableScan(scan) = node
             && let Ok(provider) = source_as_provider(&scan.source)
         {
@@ -231,7 +231,7 @@ pub fn tables(plan: &LogicalPlan) -> BTreeSet<Oid> {
 /// The tables beneath a plan's security barriers, if it has any.
 fn hidden_tables(plan: &LogicalPlan) -> Option<BTreeSet<Oid>> {
     let mut hidden: Option<BTreeSet<Oid>> = None;
-    let _never_fails = plan.apply_with_subqueries(|node| {
+    let _never_fails = plan.apply(|node| {
         if let Some(beneath) = Barrier::beneath(node) {
             hidden.get_or_insert_default().extend(tables(beneath));
         }

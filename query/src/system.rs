@@ -6,12 +6,8 @@ use std::sync::{Arc, OnceLock};
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::{DataType, SchemaRef, UInt32Type};
-use async_trait::async_trait;
 use common::datum::Datum;
-use datafusion::catalog::{Session, TableProvider};
-use datafusion::error::{DataFusionError, Result};
-use datafusion::logical_expr::{Expr, TableType};
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::error::Result;
 use futures::future::BoxFuture;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -47,27 +43,6 @@ pub struct SystemTable {
     pub name: &'static str,
     pub schema: SchemaRef,
     pub source: Arc<dyn SystemSource>,
-}
-
-#[async_trait]
-impl TableProvider for SystemTable {
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
-    }
-
-    fn table_type(&self) -> TableType {
-        TableType::View
-    }
-
-    async fn scan(
-        &self,
-        _state: &dyn Session,
-        _projection: Option<&Vec<usize>>,
-        _filters: &[Expr],
-        _limit: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        Err(DataFusionError::Internal("only the row executor reads a system relation".into()))
-    }
 }
 
 /// Rows with all columns of their relation.

@@ -1,5 +1,8 @@
 //! EXPLAIN and EXPLAIN ANALYZE.
 
+pub(crate) mod formats;
+mod traffic;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,8 +10,8 @@ use common::datum::Datum;
 use common::error::Report;
 use compiler::accesses::Accesses;
 use compiler::bound::{BoundParts, BoundStatement, ExplainFormat, OutputColumn};
-use datafusion::logical_expr::LogicalPlan;
 use futures::TryStreamExt;
+use logical::LogicalQuery;
 use query::access::paths::{Route, RouteKind};
 use query::describe::route_text;
 use syntax::statement::Statement;
@@ -23,9 +26,6 @@ use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
 use crate::session::prepared_statements::prepared_with_values;
-
-pub(crate) mod formats;
-mod traffic;
 
 /// The column of the result.
 pub(crate) fn columns(format: ExplainFormat) -> Vec<OutputColumn> {
@@ -85,7 +85,7 @@ pub(crate) async fn execute(
         }
         (Some(point), _) if !analyze => point_lines(&point, statement),
         (_, Some(plan)) => {
-            let plan = with_transition_tables(session, plan)?;
+            let plan = with_transition_tables(session, plan);
             plan_lines(session, prepared, &plan, analyze, parameters, statement).await?
         }
         _ => vec!["Utility statement".to_owned()],
@@ -127,7 +127,7 @@ async fn parts_lines(
     {
         text.push(title);
         if let Some(plan) = source(statement) {
-            let plan = given.fill(plan)?;
+            let plan = plan.with_rows(&given.parts);
             let lines = plan_lines(session, prepared, &plan, false, parameters, statement).await?;
             text.extend(lines.into_iter().map(|line| format!("  {line}")));
         }
@@ -180,7 +180,7 @@ fn push_totals(text: &mut Vec<String>, rows: &str, took: Duration) {
 }
 
 /// The plan that finds a statement's rows.
-fn source(statement: &BoundStatement) -> Option<&LogicalPlan> {
+fn source(statement: &BoundStatement) -> Option<&LogicalQuery> {
     match statement {
         BoundStatement::Query { query, .. } => Some(&query.plan),
         BoundStatement::Insert(insert) => Some(&insert.source),
@@ -229,7 +229,7 @@ pub(crate) fn point_lines(point: &PointPlan, statement: &BoundStatement) -> Vec<
 async fn plan_lines(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
-    plan: &LogicalPlan,
+    plan: &LogicalQuery,
     analyze: bool,
     parameters: &[Datum],
     statement: &BoundStatement,

@@ -3,8 +3,8 @@
 use catalog::objects::routines::Volatility;
 use catalog::state::CatalogState;
 use compiler::bound::{Bound, BoundStatement};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::{Expr, LogicalPlan, TableType};
+use datafusion::logical_expr::{Expr, TableType};
+use logical::relation::{Item, Relation};
 
 /// The beginnings of the names of built-in functions that write, or that lock what a query then
 /// reads.
@@ -37,17 +37,9 @@ impl Footprint {
         {
             return Self::Other;
         }
-        let (mut reads, mut writes) = (bound.calls_routines, false);
-        let walked = query.plan.apply_with_subqueries(|node| {
-            reads |= matches!(node, LogicalPlan::TableScan(scan)
-                if scan.source.table_type() != TableType::View);
-            node.apply_expressions(|expr| {
-                writes |= expr.exists(|part| Ok(is_writing_call(part)))?;
-                Ok(TreeNodeRecursion::Continue)
-            })
-        });
-        match (reads, writes) {
-            _ if walked.is_err() => Self::Other,
+        let query = query.plan.query();
+        let reads = bound.calls_routines || query.relations().any(reads_rows);
+        match (reads, query.has_part(is_writing_call)) {
             (false, _) => Self::NoRows,
             (true, false) => Self::Reads,
             (true, true) => Self::Other,
@@ -58,4 +50,12 @@ impl Footprint {
 fn is_writing_call(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call)
         if WRITING_FUNCTIONS.iter().any(|name| call.name().starts_with(name)))
+}
+
+fn reads_rows(relation: &Relation) -> bool {
+    match relation {
+        Relation::Join(block) => block.items.iter().any(|item| matches!(item, Item::Table(_))),
+        Relation::Provided { provider, .. } => provider.table_type() != TableType::View,
+        other => matches!(other, Relation::Tree { .. } | Relation::Given { .. }),
+    }
 }

@@ -14,7 +14,7 @@ use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use common::user_types::LookupLog;
 use compiler::bound::{Bound, BoundRules, BoundStatement, OutputColumn};
-use datafusion::logical_expr::LogicalPlan;
+use logical::LogicalQuery;
 use parking_lot::Mutex;
 use schema::privileges;
 use schema::schema_view::{LoggedView, SchemaView};
@@ -70,7 +70,7 @@ pub struct Binding {
     pub bound: Bound,
     pub point: Option<PointPlan>,
     /// See [`locked_value`]; with the plan of the subquery.
-    pub(crate) around_locked_value: Option<(Arc<Self>, LogicalPlan)>,
+    pub(crate) around_locked_value: Option<(Arc<Self>, LogicalQuery)>,
     pub(crate) row_plans: Arc<RowPlanCache>,
     /// Whether it writes tables that have foreign keys or triggers, or are referenced.
     pub has_consequences: bool,

@@ -5,6 +5,7 @@ pub mod auto_explain;
 mod lookups;
 mod row_counts;
 pub mod sampling;
+mod shape;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -163,7 +164,7 @@ fn enter(session: &SessionState, prepared: &Prepared) -> Option<Calls> {
         BoundStatement::Delete(delete) => &delete.source,
         _ => return None,
     };
-    let shape = Some(query::access::shape::of(plan)).filter(|shape| *shape != Shape::default())?;
+    let shape = Some(shape::of(plan)).filter(|shape| *shape != Shape::default())?;
     Some(session.coordinator.frequent.enter(
         (session.connected.database_oid(), prepared.role),
         prepared.statement.source(),

@@ -6,10 +6,10 @@ use binder::schema::{ColumnInfo, RelationInfo, RelationKind};
 use catalog::objects::Sequence;
 use common::types::Scalar;
 use common::version::PostgresVersion;
-use datafusion::datasource::provider_as_source;
 use executor::hosts::CatalogFunctions;
 use executor::session::SessionState;
 use functions::context::CatalogLookup;
+use logical::RowSource;
 use query::context::StatementContext;
 use schema::built_in::definitions;
 use schema::schema_view::{SchemaView, SystemCatalog};
@@ -45,7 +45,7 @@ impl SystemCatalog for PgCatalog {
             view: None,
             tree: None,
             is_declaratively_partitioned: false,
-            source: compiler::provider(provider_as_source(Arc::new(provider::table(relation)))),
+            source: compiler::provider(RowSource::System(provider::table(relation))),
         })
     }
 
@@ -75,7 +75,7 @@ impl SystemCatalog for PgCatalog {
             view: None,
             tree: None,
             is_declaratively_partitioned: false,
-            source: compiler::provider(provider_as_source(Arc::new(
+            source: compiler::provider(RowSource::Provider(Arc::new(
                 sequence_row::SequenceRow::new(sequence.oid),
             ))),
         }

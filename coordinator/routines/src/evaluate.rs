@@ -10,7 +10,6 @@ use common::types::Scalar;
 use compiler::bound::{BoundCall, BoundStatement, OutputColumn};
 use executor::prepared::Prepared;
 use executor::result::{RowReader, RowsTag, StatementResult};
-use executor::routine_calls::expression::only_row;
 use plpgsql::tree::{Fragment, Part, Query, Target};
 use syntax::ast;
 use syntax::ast::Kind;
@@ -90,7 +89,7 @@ impl Interpreter<'_> {
         let prepared = &bound.prepared;
         let may_find_more = prepared.point.is_none()
             && matches!(&prepared.bound.statement, BoundStatement::Query { query, .. }
-                if only_row(&query.plan).is_none());
+                if query.plan.only_row().is_none());
         match rows.filter(|_| may_find_more).and_then(|rows| with_limit(&prepared.statement, rows))
         {
             Some(statement) => self.bind_statement(&statement, fragment),

@@ -13,7 +13,7 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use compiler::bound::BoundStatement;
 use datafusion::config::ConfigOptions;
-use executor::routine_calls::expression::{Expression, only_row, session_config};
+use executor::routine_calls::expression::{Expression, session_config};
 use functions::typed_expr::{DecimalForm, TypedExpr};
 use futures::future::BoxFuture;
 use plpgsql::tree::{Fragment, Target};
@@ -199,7 +199,8 @@ impl Interpreter<'_> {
         let BoundStatement::Query { query, .. } = &prepared.bound.statement else {
             return Ok(bound);
         };
-        let ([column], Some([expr])) = (query.columns.as_slice(), only_row(&query.plan)) else {
+        let row = query.plan.only_row();
+        let ([column], Some(&[expr])) = (query.columns.as_slice(), row.as_deref()) else {
             return Ok(bound);
         };
         let is_denied = prepared.denied.is_some() && self.session.calls.steps.is_empty();
@@ -214,7 +215,7 @@ impl Interpreter<'_> {
             }
             _ => None,
         };
-        let mut value = TypedExpr { decimal, ..TypedExpr::new(expr.clone().unalias(), column.ty) };
+        let mut value = TypedExpr { decimal, ..TypedExpr::new(expr.clone(), column.ty) };
         if let Some(to) = bound.to {
             value = converted(value, to, &settings)?;
         }

@@ -10,7 +10,6 @@ use common::error::{Report, SqlError};
 use common::types::Scalar;
 use datafusion::logical_expr::Expr;
 use functions::described_call;
-use functions::routines::as_call;
 use functions::sizes::{check_value, value_bytes};
 use functions::typed_expr::TypedExpr;
 use plpgsql::tree::{Target, VariableId};
@@ -95,7 +94,7 @@ impl Interpreter<'_> {
 
 /// `x` of `parameter || x`. Of texts also `x || y` of `parameter || x || y`.
 fn suffix_after(parameter: &str, value: &Expr) -> Option<(Appended, TypedExpr)> {
-    let call = described_call(value).filter(|_| as_call(value).is_none())?;
+    let call = described_call(value)?;
     let ([left, right], &[whole, part]) = (call.args, call.arg_types) else { return None };
     let kind = match (call.name, whole.is_array, part.is_array) {
         _ if whole.scalar != part.scalar || matches!(whole.scalar, Scalar::Array(_)) => {

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use common::ids::RelationId;
 use datafusion::common::ScalarValue;
+use logical::slots::{Slot, SlotName, column};
 use query::access::paths::{Route, RouteKind};
 use query::describe::{Operator, route_text, unknown_value};
 
 use self::expressions::Writer;
 use crate::expression::Expression;
 use crate::run::{Execution, StageTrace, Stop, bound_plan, known_partitions};
-use crate::slots::{Slot, SlotName, column};
 use crate::steps::{HashJoin, Limit, Path, Read, RowPlan, SortKey, Stage, Step, SystemRead};
 
 /// Whether it is a list that is too long to be shown, such as a column of a long VALUES list.

@@ -5,8 +5,7 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::Arc;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
@@ -22,13 +21,13 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physica
 use functions::domains::checks_by_routines;
 use functions::effects::has_part;
 use functions::routines::as_call;
+use logical::slots::{Slot, Slots, parameter_of, slot_of, slots_in};
 use query::direct::{Direct, Inputs, needs_session};
 use query::memory::batch_sizes::fixed_width;
 use query::optimizer::short_circuit;
 use query::optimizer::simplify::computed;
 
 use crate::scalar::ScalarForm;
-use crate::slots::{Slot, Slots, parameter_of, slot_of, slots_in};
 
 /// An expression over slots and parameters.
 #[derive(Debug)]
@@ -242,7 +241,7 @@ pub(crate) fn reads_session(expr: &Expr) -> bool {
 
 /// Whether an expression may compute values of any size.
 pub(crate) fn may_widen(expr: &Expr) -> bool {
-    has_part(expr, |part| match functions::described_call(part) {
+    has_part(expr, |part| match functions::any_call(part) {
         // A cast makes little more of a value than it was.
         Some(call)
             if matches!(call.name, "cast" | "assign" | "numeric_bytes")
@@ -260,7 +259,7 @@ pub(crate) fn may_widen(expr: &Expr) -> bool {
 /// The `x` of `WHEN hold(x) THEN held()`, by which COALESCE computes an operand only once.
 pub(crate) fn held_value(when: &Expr) -> Option<&Expr> {
     let call = functions::described_call(when).filter(|call| call.name == "hold")?;
-    call.args.first().filter(|_| as_call(when).is_none())
+    call.args.first()
 }
 
 /// Whether a part is an immutable operation on constants.

@@ -1,16 +1,16 @@
 //! The planner and the row executor: a statement costs what it touches.
 //!
-//! A plan is made of a statement's bound plan, by estimated cost, and kept for the executions that
-//! it suits. It is a tree of pipelines that run a frame of rows at a time, so a lookup is one call
-//! to each group however many rows ask. Values are Arrow columns, and expressions, aggregates and
-//! window functions are those of DataFusion's plans, so both executors compute the same.
+//! A plan is made of a query's [`logical`] form, by estimated cost, and kept for the executions
+//! that it suits. It is a tree of pipelines that run a frame of rows at a time, so a lookup is one
+//! call to each group however many rows ask. Values are Arrow columns, and expressions, aggregates
+//! and window functions are those of DataFusion's plans, so both executors compute the same.
 //!
 //! The batch executor gets the subtrees that it runs at a lower cost, up to all of the plan.
 //!
 //! | module | subject |
 //! | --- | --- |
-//! | `slots`, `relation` | the logical form: values have numbers, and joins are flat lists of items and conditions |
-//! | `lower` | from a bound plan to that form |
+//! | `normalize` | constant folding, predicate pushdown, semi joins, and slots for subqueries |
+//! | `symbols` | what relations need and make, and where conditions may move |
 //! | `access` | what conditions say of keys and indexes, and the ways to read a table |
 //! | `cost` | the cost model |
 //! | `planner` | the order of joins, the steps, and the subtrees for the batch executor |
@@ -25,15 +25,14 @@ mod cost;
 mod explain;
 mod expression;
 mod listed;
-mod lower;
+mod normalize;
 mod operand;
 mod planner;
-mod relation;
 mod run;
 mod scalar;
 mod single_table;
-mod slots;
 mod steps;
+mod symbols;
 mod variants;
 
 pub use operand::Arguments;

@@ -13,12 +13,12 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::Expr;
 use functions::large_values::into_datum;
 use functions::resolve::{constant, scalar_value};
+use logical::slots::parameter_of;
 use query::errors::raise;
 use types::format_settings::TimeZone;
 
 use crate::expression::{Expression, Kind};
 use crate::scalar::ScalarForm;
-use crate::slots::parameter_of;
 
 /// What expressions read in one execution, besides rows.
 #[derive(Clone)]

@@ -29,12 +29,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use arrow::datatypes::Schema;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use datafusion::error::Result;
-use datafusion::logical_expr::LogicalPlan;
+use logical::LogicalQuery;
+use logical::relation::{Query, Relation, with_stack};
+use logical::slots::{Slot, SlotSet, Slots, column, slot_of};
 use query::errors::raise;
 use schema::settings::planning::{Executor, VectorSearch};
 
@@ -43,10 +44,9 @@ use crate::access::paths::Requirements;
 use crate::cost::{self, Estimate};
 use crate::expression::{Expression, Kind};
 use crate::listed::ListedColumn;
-use crate::lower::lower;
-use crate::relation::{Query, Relation, Symbols, with_stack};
-use crate::slots::{Slot, SlotSet, Slots, column, slot_of};
+use crate::normalize::normalize;
 use crate::steps::{Apply, Branch, Limit, Pipeline, Read, RowPlan, Stage, Step, StoredColumns};
+use crate::symbols::Symbols;
 
 /// The rows of something of which nothing is known but that they are few.
 const FEW_ROWS: f64 = 10.0;
@@ -55,7 +55,7 @@ const UNKNOWN_SHARE: f64 = 0.5;
 /// Planning ends after so many stages, those of rejected alternatives included.
 const STAGES_MAX: usize = 1_000_000;
 
-/// How a statement is planned, besides its bound plan.
+/// How a statement is planned, besides its query.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The types of the result's columns, if it may be given as stored rows.
@@ -126,11 +126,11 @@ impl PipelineBuilder {
 
 /// The cheapest row plan of a statement.
 pub(crate) fn plan<'a>(
-    bound: &LogicalPlan,
+    bound: &LogicalQuery,
     estimator: &'a Estimator<'a>,
     options: &Options,
 ) -> Result<(RowPlan, Estimate)> {
-    let (query, symbols) = lower(bound, estimator)?;
+    let (query, symbols) = normalize(bound, estimator)?;
     let mut planner = Planner {
         estimator,
         symbols: &symbols,
@@ -143,13 +143,12 @@ pub(crate) fn plan<'a>(
     };
     let (mut root, estimate) = planner.root(query)?;
     liveness::prune_branch(&mut root, options);
-    let fields =
-        bound.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
+
     let Planner { slots, stages, .. } = planner;
     let plan = RowPlan {
         stored: stored_columns(&root, options),
         root,
-        schema: Arc::new(Schema::new(fields.collect::<Vec<_>>())),
+        schema: Arc::clone(bound.schema()),
         has_barriers: symbols.has_barriers,
         slots: if let Cow::Owned(slots) = slots { slots } else { symbols.slots },
         stages,

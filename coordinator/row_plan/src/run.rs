@@ -56,22 +56,24 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use functions::routines::Invocation;
 use futures::future::BoxFuture;
+use logical::LogicalQuery;
+use logical::slots::Slot;
 use query::context::{Reader, StatementContext};
 use query::memory::batch_bytes;
 use query::memory::batch_sizes::total_bytes;
 use query::planner::Planner;
 use rpc::worker_api::BatchStream;
 
-pub(crate) use self::batches::bound_plan;
 use self::cursor::Cursor;
-pub use self::few_rows::FewRows;
 use self::frame::{FRAME_ROWS, Frame, Rows};
-pub(crate) use self::read::OVERRUN_FACTOR;
 use crate::access::estimate::ReadId;
 use crate::operand::Arguments;
 use crate::planner::only_read;
-use crate::slots::Slot;
 use crate::steps::{RowPlan, Stage, Step, StoredColumns};
+
+pub(crate) use self::batches::bound_plan;
+pub use self::few_rows::FewRows;
+pub(crate) use self::read::OVERRUN_FACTOR;
 
 /// The operators of a subtree, and their rows.
 pub type Started = (Arc<dyn ExecutionPlan>, BatchStream);
@@ -100,8 +102,8 @@ pub trait Routines: Send + Sync {
 pub struct Execution<'a> {
     /// At [`ReadAt::Newest`](rpc::worker_api::ReadAt::Newest) a plan may make one call.
     pub reader: Reader<'a>,
-    /// The plan that the row plan was made of, with this execution's rows in its tables in memory.
-    pub bound: &'a LogicalPlan,
+    /// The query that the row plan was made of, with this execution's given rows.
+    pub bound: &'a LogicalQuery,
     pub arguments: Arguments<'a>,
     /// `None` for a statement that runs without a [`StatementContext`].
     pub batches: Option<&'a dyn BatchExecutor>,

@@ -10,10 +10,10 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::Expr;
 use functions::evaluation::scalar::ScalarExpression;
+use logical::slots::{Slot, parameter_of, slots_in};
 
 use crate::expression::Computed;
 use crate::operand::Arguments;
-use crate::slots::{Slot, parameter_of, slots_in};
 
 /// See the module.
 pub(crate) struct ScalarForm {

@@ -12,15 +12,15 @@ use catalog::objects::Table;
 use common::datum::Datum;
 use common::ids::Oid;
 use common::types::SqlType;
-use datafusion::common::TableReference;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::window::WindowExpr;
+use logical::relation::{SystemItem, TableItem};
+use logical::slots::{Slot, Slots};
 
 use crate::access::estimate::ReadId;
 use crate::access::nearest::NearestIndex;
-use crate::access::paths::Sorted;
-use crate::access::paths::{Bounds, Order};
+use crate::access::paths::{Bounds, Order, Sorted};
 use crate::access::probes::Equality;
 use crate::access::restriction::Restriction;
 use crate::access::structures::Structure;
@@ -28,8 +28,6 @@ use crate::access::terms::Test;
 use crate::expression::Expression;
 use crate::listed::ListedColumn;
 use crate::operand::Operand;
-use crate::relation::{SystemItem, TableItem};
-use crate::slots::{Slot, Slots};
 
 /// The columns of a stored row that a result shows.
 #[derive(Debug)]
@@ -144,7 +142,7 @@ pub(crate) enum Step {
         columns: Vec<ListedColumn>,
     },
     Given {
-        name: TableReference,
+        name: String,
         slots: Vec<Slot>,
     },
     Unnest {

@@ -18,10 +18,10 @@ use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::CatalogVersion;
 use datafusion::execution::context::ExecutionProps;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::Expr;
 use functions::context::SessionSettings;
-use functions::effects::plan_has_part;
 use futures::future::BoxFuture;
+use logical::LogicalQuery;
 use query::context::Reader;
 use query::direct::needs_session;
 use query::row_expression::execution_props;
@@ -114,7 +114,7 @@ pub struct Plan {
 }
 
 impl Plans {
-    pub fn new(bound: &LogicalPlan, settings: &SessionSettings, options: Options) -> Self {
+    pub fn new(bound: &LogicalQuery, settings: &SessionSettings, options: Options) -> Self {
         let reads = |part: &Expr| match part {
             Expr::ScalarFunction(call) => needs_session(&call.func) || is_awaited(part),
             _ => false,
@@ -122,7 +122,7 @@ impl Plans {
         Self {
             options,
             props: execution_props(settings, None),
-            reads_session: plan_has_part(bound, reads),
+            reads_session: bound.query().has_part(reads),
             variants: ArcSwap::default(),
         }
     }
@@ -135,7 +135,7 @@ impl Plans {
     /// Whether, with any parameters, it looks up rows of tables or catalogs, and scans no table.
     pub fn looks_rows_up(
         &self,
-        bound: &LogicalPlan,
+        bound: &LogicalQuery,
         catalog: &CatalogState,
         arguments: &Arguments<'_>,
     ) -> bool {
@@ -255,7 +255,7 @@ impl Plans {
 
 impl Plan {
     fn new(
-        bound: &LogicalPlan,
+        bound: &LogicalQuery,
         estimator: Estimator<'_>,
         options: &Options,
         view: u64,

@@ -20,8 +20,8 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use compiler::accesses::{Access, AccessKind, Accesses};
 use compiler::bound::Bound;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::Expr;
+use logical::LogicalQuery;
 
 use crate::built_in::{functions, lookup};
 use crate::schema_view::{has_option, query_info};
@@ -252,23 +252,24 @@ pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Optio
             .find(|(refused, taken)| *refused == name && (taken == types || rest.contains("any")));
         found = found.take().or_else(|| called.map(|(refused, _)| denied("function", refused)));
     };
-    let mut in_plan = |plan: &mut LogicalPlan| {
-        plan.apply_with_subqueries(|node| {
-            node.apply_expressions(|expr| {
-                expr.apply(|part| {
-                    match part {
-                        Expr::ScalarFunction(call) => look(call.func.name()),
-                        Expr::AggregateFunction(call) => look(call.func.name()),
-                        _ => {}
-                    }
-                    Ok(TreeNodeRecursion::Continue)
-                })
-            })
-        })
-        .map(|_| ())
+    let mut in_plan = |plan: &mut LogicalQuery| {
+        plan.query().has_part(|part| {
+            match part {
+                Expr::ScalarFunction(call) => look(call.func.name()),
+                Expr::AggregateFunction(call) => look(call.func.name()),
+                _ => {}
+            }
+            false
+        });
+        for relation in plan.query().relations() {
+            if let logical::relation::Relation::Aggregate { calls, .. } = relation {
+                calls.iter().for_each(|(_, call)| look(call.func.name()));
+            }
+        }
+        Ok::<_, std::convert::Infallible>(())
     };
-    let walked = bound.statement.clone().for_each_plan(&mut in_plan);
-    found.or_else(|| walked.err().map(|error| query::errors::report(&error)))
+    let Ok(()) = bound.statement.clone().for_each_plan(&mut in_plan);
+    found
 }
 
 /// 42501 for a routine that a role may not run.

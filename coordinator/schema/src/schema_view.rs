@@ -19,8 +19,10 @@ use common::user_types::{Lookup, LookupLog};
 use common::version::PostgresVersion;
 use compiler::accesses::AccessKind;
 use compiler::{provider, source_of};
+use datafusion::datasource::source_as_provider;
 use functions::context::SessionSettings;
 use functions::routines::Routines;
+use logical::RowSource;
 use parking_lot::Mutex;
 use query::access::table::PartitaTable;
 use query::access::table_tree::TableTree;
@@ -317,9 +319,13 @@ impl SchemaView {
                     ..query_info(&materialized.query)
                 })
             }),
-            tree: self.state.children(table.oid).next().map(|_| provider(TableTree::source(table))),
+            tree: self
+                .state
+                .children(table.oid)
+                .next()
+                .map(|_| provider(RowSource::Tree(Arc::clone(table)))),
             is_declaratively_partitioned: table.is_declaratively_partitioned(),
-            source: provider(PartitaTable::source(table)),
+            source: provider(RowSource::Table(Arc::clone(table))),
         });
         self.relations.lock().insert(table.oid, Arc::clone(&info));
         info
@@ -403,7 +409,13 @@ pub fn view_info(view: &View, schema: &str) -> RelationInfo {
 
 impl CatalogView for SchemaView {
     fn sampled(&self, table: &Provider) -> Option<Provider> {
-        SampledTable::source(&source_of(table)?, &self.state).map(provider)
+        let whole = match source_of(table)? {
+            RowSource::Table(table) => PartitaTable::source(&table),
+            RowSource::Tree(table) => TableTree::source(&table),
+            _ => return None,
+        };
+        let sample = source_as_provider(&SampledTable::source(&whole, &self.state)?).ok()?;
+        Some(provider(RowSource::Provider(sample)))
     }
 
     fn row_security(

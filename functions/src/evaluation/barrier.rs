@@ -94,7 +94,6 @@ fn is_leakproof_step(part: &Expr) -> bool {
     use Operator::{And, Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq, Or};
     match part {
         Expr::Column(_)
-        | Expr::OuterReferenceColumn(..)
         | Expr::Literal(..)
         | Expr::Placeholder(_)
         | Expr::Alias(_)
@@ -118,8 +117,7 @@ fn is_leakproof_step(part: &Expr) -> bool {
                 // Rows may have fields that cannot be compared.
                 let is_membership = function.is("any =")
                     && function.arg_types().iter().all(|ty| !ty.scalar.is_row());
-                function.routine().is_none()
-                    && (is_membership || LEAKPROOF.iter().any(|name| function.is(name)))
+                is_membership || LEAKPROOF.iter().any(|name| function.is(name))
             })
         }
         _ => false,

@@ -48,7 +48,7 @@ impl RowCalls {
     /// Adds a call of a volatile function, with its first argument if that is a constant.
     pub fn add(&mut self, function: &ScalarUDF, constant: Option<&ScalarValue>) {
         let built_in = function.inner().downcast_ref::<VectorisedFunction>();
-        let is = |name: &str| built_in.is_some_and(|f| f.routine().is_none() && f.is(name));
+        let is = |name: &str| built_in.is_some_and(|f| f.is(name));
         match constant {
             Some(sequence) if is("nextval") => self.0.push(State::Sequence(sequence.clone())),
             _ if is("random") => self.0.push(State::Random),

@@ -64,11 +64,6 @@ impl PartitaTable {
         self.oid
     }
 
-    /// The table and the attnum of a column of the schema.
-    pub(crate) fn column(&self, at: usize) -> Option<(Oid, i16)> {
-        Some((self.oid, i16::try_from(self.columns.get(at)?.0 + 1).ok()?))
-    }
-
     fn type_of(&self, name: &str) -> Option<SqlType> {
         let at = self.schema.index_of(name).ok()?;
         Some(self.columns.get(at)?.1)

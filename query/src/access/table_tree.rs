@@ -45,7 +45,6 @@ pub struct TableTree {
     schema: SchemaRef,
     /// Of the columns before the hidden ones.
     types: Vec<SqlType>,
-    attnums: Vec<i16>,
 }
 
 impl TableTree {
@@ -61,20 +60,10 @@ impl TableTree {
         let types = table.visible_columns().map(|column| column.ty).collect();
         provider_as_source(Arc::new(Self {
             oid: table.oid,
-            attnums: table.visible_columns().map(|column| column.attnum).collect(),
+
             schema: Arc::new(Schema::new(fields)),
             types,
         }))
-    }
-
-    /// The named table.
-    pub fn oid(&self) -> Oid {
-        self.oid
-    }
-
-    /// The named table, and the attnum that a column of the schema has in it.
-    pub(crate) fn column(&self, at: usize) -> Option<(Oid, i16)> {
-        Some((self.oid, *self.attnums.get(at)?))
     }
 
     fn type_of(&self, name: &str) -> Option<SqlType> {

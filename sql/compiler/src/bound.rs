@@ -5,7 +5,8 @@ use std::sync::LazyLock;
 use common::collations::Collation;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::Expr;
+use logical::LogicalQuery;
 use syntax::statement::Statement;
 use syntax::statement::cursor::Movement;
 use tree::Query;
@@ -39,7 +40,7 @@ pub struct OutputColumn {
 /// Parameters are placeholders `$n`.
 #[derive(Clone, Debug)]
 pub struct BoundQuery {
-    pub plan: LogicalPlan,
+    pub plan: LogicalQuery,
     pub columns: Vec<OutputColumn>,
 }
 
@@ -57,7 +58,7 @@ pub struct BoundReturning {
     pub has_versions: bool,
     /// With a subquery among the expressions: the list as a plan over the rows named
     /// [`WRITTEN_ROWS`], which are the columns `t.<i>`, `from.<i>` and those of the versions.
-    pub plan: Option<LogicalPlan>,
+    pub plan: Option<LogicalQuery>,
 }
 
 impl BoundReturning {
@@ -72,7 +73,7 @@ impl BoundReturning {
     }
 }
 
-/// The [`crate::given_rows::GivenRows`] that plans of RETURNING and ON CONFLICT read.
+/// The given rows that plans of RETURNING and ON CONFLICT read.
 pub const WRITTEN_ROWS: &str = "written";
 
 /// What ON CONFLICT does.
@@ -87,7 +88,7 @@ pub enum ConflictAction {
         /// With a subquery among them: a plan over the rows named [`WRITTEN_ROWS`], the columns
         /// `t.<i>` and then `excluded.<i>`. It gives the assigned values, and then whether the
         /// filter holds.
-        plan: Option<Box<LogicalPlan>>,
+        plan: Option<Box<LogicalQuery>>,
     },
 }
 
@@ -104,7 +105,7 @@ pub struct OnConflict {
 #[derive(Clone, Debug)]
 pub struct BoundInsert {
     pub target: Oid,
-    pub source: LogicalPlan,
+    pub source: LogicalQuery,
     /// Of a VALUES list or DEFAULT VALUES, if it can be computed without a plan.
     pub first_row: Option<FirstRow>,
     pub on_conflict: Option<OnConflict>,
@@ -127,7 +128,7 @@ pub struct RowCheck {
     /// Over the table's columns, `t.<i>`.
     pub condition: Expr,
     /// The same over one row named [`WRITTEN_ROWS`]: it gives TRUE if the condition holds.
-    pub plan: LogicalPlan,
+    pub plan: LogicalQuery,
     /// The indexes of the columns that it reads.
     pub columns: Vec<usize>,
 }
@@ -154,7 +155,7 @@ pub const ROW_IDENTITY: usize = 3;
 #[derive(Clone, Debug)]
 pub struct BoundUpdate {
     pub target: Oid,
-    pub source: LogicalPlan,
+    pub source: LogicalQuery,
     /// The indexes of the visible columns that are assigned.
     pub assigned: Vec<usize>,
     pub returning: Option<BoundReturning>,
@@ -167,7 +168,7 @@ pub struct BoundUpdate {
 #[derive(Clone, Debug)]
 pub struct BoundDelete {
     pub target: Oid,
-    pub source: LogicalPlan,
+    pub source: LogicalQuery,
     pub returning: Option<BoundReturning>,
 }
 
@@ -178,7 +179,7 @@ pub struct BoundDelete {
 #[derive(Clone, Debug)]
 pub struct BoundMerge {
     pub target: Oid,
-    pub source: LogicalPlan,
+    pub source: LogicalQuery,
     /// Of its WHEN clauses.
     pub actions: Vec<MergeAction>,
     /// The indexes of the visible columns that any of them assigns.
@@ -233,7 +234,7 @@ pub struct BoundRules {
 /// A WITH query that is carried out by itself, once.
 #[derive(Clone, Debug)]
 pub struct BoundPart {
-    /// The [`crate::given_rows::GivenRows`] that stand for what it returns, and their types.
+    /// The given rows that stand for what it returns, and their types.
     pub rows: String,
     pub types: Vec<SqlType>,
     pub statement: BoundStatement,
@@ -254,7 +255,7 @@ pub struct BoundRowLock {
 /// that cannot be locked, or no longer matches, does not count for the limit.
 #[derive(Clone, Debug)]
 pub struct BoundLocking {
-    pub plan: LogicalPlan,
+    pub plan: LogicalQuery,
     /// The types of the result's columns.
     pub types: Vec<SqlType>,
     pub locks: Vec<BoundRowLock>,
@@ -280,7 +281,7 @@ pub struct LockingOrigin {
 
 impl BoundLocking {
     /// Its plan, and those of its counts.
-    pub fn plans(&mut self) -> impl Iterator<Item = &mut LogicalPlan> {
+    pub fn plans(&mut self) -> impl Iterator<Item = &mut LogicalQuery> {
         let counts =
             self.limit.iter_mut().chain(&mut self.offset).filter_map(|count| match count {
                 RowCount::Value(_) => None,
@@ -296,7 +297,7 @@ pub enum RowCount {
     /// Of constants and parameters.
     Value(Expr),
     /// With subqueries or users' functions: a plan of one row and one column.
-    Query(LogicalPlan),
+    Query(LogicalQuery),
 }
 
 impl BoundStatement {
@@ -326,7 +327,7 @@ impl BoundStatement {
     /// Does something with each plan in it.
     pub fn for_each_plan<E>(
         &mut self,
-        act: &mut impl FnMut(&mut LogicalPlan) -> Result<(), E>,
+        act: &mut impl FnMut(&mut LogicalQuery) -> Result<(), E>,
     ) -> Result<(), E> {
         let checks: &mut [RowCheck] = match self {
             Self::Insert(insert) => &mut insert.checks,
@@ -466,8 +467,8 @@ pub struct BoundDeclare {
 pub struct Bound {
     pub statement: BoundStatement,
     /// Queries that lock rows, in the order in which they are carried out before the statement;
-    /// scans of [`crate::LockedRows`] stand for their rows, in the statement and in later ones of
-    /// them.
+    /// scans of [`crate::given_rows::locked_rows`] stand for their rows, in the statement and in
+    /// later ones of them.
     pub locking: Vec<BoundLocking>,
     pub parameters: Vec<SqlType>,
     /// What it reads and writes.

@@ -2,12 +2,12 @@
 //! parts share.
 //!
 //! A query becomes a [`relation::Relation`]: a plan and its output columns, each with an opaque
-//! unique name (`name␁q3_0`) and an SQL type. A [`scope`] maps the tree's items to such columns.
+//! unique name (`q3.name␁0`) and an SQL type. A [`scope`] maps the tree's items to such columns.
 //!
 //! | module | subject |
 //! | --- | --- |
 //! | `scope`, `ctes`, `environment` | the columns and WITH queries that are visible, and what the current clause allows |
-//! | `relation` | a compiled query, and helpers that build plans |
+//! | `plan`, `relation` | a query while it is built, and its columns in SQL |
 //! | `outer_references` | a subquery's references to enclosing queries |
 //! | `placeholders` | columns that stand for window functions and set-returning functions |
 //! | `providers`, `system_columns` | where a scan takes its rows from, and its system columns |
@@ -18,6 +18,7 @@ pub(crate) mod ctes;
 pub(crate) mod environment;
 pub(crate) mod outer_references;
 pub(crate) mod placeholders;
+pub(crate) mod plan;
 pub(crate) mod providers;
 pub(crate) mod relation;
 pub(crate) mod scope;
@@ -27,6 +28,7 @@ pub(crate) mod system_columns;
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::rc::Rc;
 
 use binder::Binder;
 use binder::schema::CatalogView;
@@ -40,6 +42,7 @@ use functions::effects::has_subquery;
 use functions::evaluation::live_settings::Readers;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
+use logical::slots::{SlotSet, Slots};
 use scope::MissingRows;
 use settings::ActiveSettings;
 use syntax::variables::Names;
@@ -73,6 +76,11 @@ pub(crate) struct Compiler<'a> {
     /// See [`crate::bound::Bound::stamps_rows`].
     pub(crate) stamps_rows: Cell<bool>,
     pub(crate) next_id: Cell<usize>,
+    pub(crate) slots: Rc<RefCell<Slots>>,
+    /// The slots of unions, full joins and locked rows that hold the `ctid` of rows.
+    pub(crate) ctids: Rc<RefCell<SlotSet>>,
+    /// The parts of expressions that were copied to where their columns are used.
+    pub(crate) copied: Rc<Cell<usize>>,
     pub(crate) locking: RefCell<Vec<BoundLocking>>,
     /// The locking query that is compiled next shows the keys of its rows after its columns.
     pub(crate) with_row_keys: Cell<bool>,
@@ -132,6 +140,9 @@ impl<'a> Compiler<'a> {
             live_readers: Cell::default(),
             stamps_rows: Cell::new(false),
             next_id: Cell::new(0),
+            slots: Rc::default(),
+            ctids: Rc::default(),
+            copied: Rc::default(),
             parts: RefCell::default(),
 
             column_locations: RefCell::default(),
@@ -173,8 +184,6 @@ impl<'a> Compiler<'a> {
 }
 
 /// The name of a column in a plan: its name in SQL, and what makes it the only one of the name.
-/// DataFusion gives columns of several relations one qualifier when it joins a subquery, so the
-/// qualifier alone does not do.
 pub(crate) fn plan_name(name: &str, unique: &str) -> String {
     format!("{name}{}{unique}", functions::typed_expr::PLAN_NAME_SEPARATOR)
 }

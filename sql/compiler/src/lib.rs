@@ -1,11 +1,13 @@
-//! Typed trees to logical plans, with PostgreSQL's semantics. The compiler resolves no name: it
-//! calls `binder` for each text, and for the views, policies, defaults and rules that it expands.
+//! Typed trees to the planner's [`logical`] form, with PostgreSQL's semantics. The compiler
+//! resolves no name: it calls `binder` for each text, and for the views, policies, defaults and
+//! rules that it expands.
 //!
 //! | module | subject |
 //! | --- | --- |
 //! | `statement` | the entry point, [`compile`] |
 //! | [`bound`], [`accesses`], [`given_rows`] | output: the statement's plans, what it reads and writes, and the rows that the executor supplies to its plans |
 //! | `context` | the `Compiler`, and the scopes and types that the modules below share |
+//! | `operators` | the steps from one plan to the next |
 //! | `expr` | expressions |
 //! | `query` | SELECT, set operations, WITH, cursors |
 //! | `view` | views in FROM, and as targets of DML |
@@ -33,6 +35,7 @@ pub mod error;
 mod expr;
 pub mod given_rows;
 
+mod operators;
 mod query;
 pub mod rules;
 
@@ -49,6 +52,5 @@ pub use expr::standalone::{
 };
 pub use view::{column_origins, needs_primary_key};
 
-pub use query::row_locks::LockedRows;
 pub use statement::compile;
 pub use view::updatable::updatable_columns;

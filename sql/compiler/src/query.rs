@@ -8,7 +8,7 @@
 //! | `values` | VALUES lists |
 //! | `distinct` | row equality for DISTINCT and set operations |
 //! | `recursion`, `search_cycle`, `materialized_ctes` | recursive WITH queries; their SEARCH and CYCLE clauses; WITH queries that run once |
-//! | `inherited_order`, `row_order` | pass the order of a FROM item on to the result, and to aggregates |
+//! | `inherited_order`, `keyed_rows`, `row_order` | pass the order of a FROM item on to the result, and to aggregates |
 //! | `tids` | which columns hold the `ctid` of rows |
 //! | `row_locks`, `locked_view_order`, `cursor` | FOR UPDATE; DECLARE CURSOR and WHERE CURRENT OF |
 
@@ -20,6 +20,7 @@ mod inherited_order;
 mod inlined_sets;
 pub(crate) mod joins;
 mod json_table;
+mod keyed_rows;
 pub(crate) mod limit;
 mod locked_view_order;
 pub(crate) mod materialized_ctes;
@@ -37,15 +38,12 @@ mod tids;
 mod values;
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
-use datafusion::datasource::cte_worktable::CteWorkTable;
-use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{Expr, LogicalPlan, Sort, SortExpr, TableScanBuilder, WindowFrame};
+use datafusion::logical_expr::{Expr, SortExpr, WindowFrame};
 use functions::context::CastContext;
 use functions::resolve::{self, AggregateCall, SortKey, WindowCall};
 use functions::typed_expr::TypedExpr;
@@ -54,6 +52,7 @@ use tree::{Body, Kind, Query, SortItem};
 use crate::context::Compiler;
 use crate::context::ctes::{Cte, CteBody, Ctes};
 use crate::context::environment::Environment;
+use crate::context::plan::Plan;
 use crate::context::relation::{Output, Relation, name_columns};
 use crate::context::scope::Scope;
 use crate::context::sort_keys::sorted_by;
@@ -171,25 +170,17 @@ impl Compiler<'_> {
 
     /// The relation with the window function's result as one more column.
     pub(crate) fn with_window(&self, relation: Relation, window: TypedExpr) -> Result<Relation> {
-        let column = crate::context::relation::result_column(&window.expr);
-        let ty = window.ty;
-        let plan = select::window_plan(relation.plan, vec![window.expr])?;
-        let mut outputs = relation.columns;
-        let expr = Expr::Column(column);
-        outputs.push(Output {
-            name: "row_number".into(),
-            value: TypedExpr::new(expr, ty),
-            origin: None,
-        });
-        self.project(plan, outputs)
+        let ((plan, value), mut columns) =
+            (self.with_number(relation.plan, window)?, relation.columns);
+        columns.push(Output { name: "row_number".into(), value, origin: None });
+        Ok(Relation { plan, columns })
     }
 
     /// A plan whose first columns are those of `names`, in order, under new names.
-    pub(crate) fn renamed(&self, plan: LogicalPlan, names: Vec<Output>) -> Result<Relation> {
-        let schema = Arc::clone(plan.schema());
-        let columns = names.into_iter().enumerate().map(|(at, output)| {
-            let expr = Expr::Column(datafusion::common::Column::from(schema.qualified_field(at)));
-            Output { value: TypedExpr { expr, ..output.value }, ..output }
+    pub(crate) fn renamed(&self, plan: Plan, names: Vec<Output>) -> Result<Relation> {
+        let columns = names.into_iter().zip(plan.names()).map(|(output, name)| Output {
+            value: TypedExpr { expr: Expr::Column(name), ..output.value },
+            ..output
         });
         self.project(plan, columns.collect())
     }
@@ -203,7 +194,7 @@ impl Compiler<'_> {
             };
             keys.push(self.sort_expr(relation.columns[at].value.clone(), item)?);
         }
-        Ok(Relation { plan: sorted(relation.plan, keys), columns: relation.columns })
+        Ok(Relation { plan: self.sorted(relation.plan, keys)?, columns: relation.columns })
     }
 
     /// The key of one ORDER BY item.
@@ -221,26 +212,13 @@ impl Compiler<'_> {
             CteBody::Kept(array) => self.kept_relation(array)?,
             CteBody::Part { rows, columns } => self.part_relation(rows, columns)?,
 
-            CteBody::WorkTable { table, schema, columns } => {
-                let source =
-                    provider_as_source(Arc::new(CteWorkTable::new(table, Arc::clone(schema))));
-                let scan =
-                    LogicalPlan::TableScan(TableScanBuilder::new(table.as_str(), source).build()?);
-                self.renamed(scan, columns.clone())?
+            CteBody::WorkTable { lists, columns } => {
+                self.renamed(self.work_table(lists), columns.clone())?
             }
             CteBody::Query if cte.tree.is_recursive => self.recursive_cte(cte.tree, seen)?,
             CteBody::Query => self.query(&cte.tree.query, seen.around, Some(seen))?,
         };
         name_columns(&mut relation.columns, &cte.tree.item);
         Ok(relation)
-    }
-}
-
-/// A sort on a plan, unless there is nothing to sort by.
-pub(crate) fn sorted(plan: LogicalPlan, keys: Vec<SortExpr>) -> LogicalPlan {
-    if keys.is_empty() {
-        plan
-    } else {
-        LogicalPlan::Sort(Sort { expr: keys, input: Arc::new(plan), fetch: None })
     }
 }

@@ -12,10 +12,11 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::Expr;
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
+use logical::LogicalQuery;
 use syntax::ast;
 use syntax::statement::Statement;
 use tree::{ItemId, Query};
@@ -25,7 +26,7 @@ use crate::bound::{BoundReturning, BoundRules, BoundStatement, OutputColumn, ROW
 use crate::context::Compiler;
 use crate::context::environment::Environment;
 use crate::context::outer_references::substituted;
-use crate::context::relation::filter;
+use crate::context::plan::Plan;
 use crate::context::scope::{Scope, ScopeTable, Source, row_scope};
 use crate::error::{CompileError, Result};
 
@@ -45,7 +46,7 @@ pub fn checked_action(
     let compiler = Compiler { is_own: true, ..Compiler::new(view, settings, &parameters, 0) };
     let info = compiler.relation_of(relation)?;
     let types: Vec<SqlType> = info.columns.iter().map(|column| column.ty).collect();
-    let rows = changed_rows(&info, change, compiler.given_rows("changed", &types.repeat(2))?, 0);
+    let rows = changed_rows(&info, change, compiler.given_rows("changed", &types.repeat(2)), 0);
     let action = compiler.binder().rule_action(action, &info, change)?;
     let bound =
         compiler.in_rule((relation, change), &rows, || compiler.query_statement(&action))?;
@@ -101,16 +102,18 @@ impl Compiler<'_> {
         let returning = statement.returning().cloned();
         let Some(source) = plan_of(&mut statement) else { return Ok(statement) };
         let first = if change == AccessKind::Insert { 0 } else { ROW_IDENTITY };
-        let rows = changed_rows(&info, change, source.clone(), first);
+        let mut rest = self.reopened(source);
+        let rows = changed_rows(&info, change, rest.clone(), first);
         let bound = BoundRules { change, steps: Vec::new(), counted: None, returned: None };
         let mut all = Rewriting { info, change, rows, bound };
         for rule in &rules {
             if let Some(condition) =
                 self.add_actions(&mut all, rule, returning.as_ref())?.filter(|_| rule.is_instead)
             {
-                *source = filter(source.clone(), condition.is_not_true())?;
+                rest = self.filter(rest, condition.is_not_true())?;
             }
         }
+        *source = self.finished(rest);
         let Rewriting { info, mut bound, .. } = all;
         if returning.is_some() && bound.returned.is_none() && rules.iter().any(|it| it.is_instead) {
             return Err(no_returning(&info, change));
@@ -149,7 +152,7 @@ impl Compiler<'_> {
             condition = self.in_rule((info.oid, *change), &rows, compile)?;
         }
         if let Some(condition) = &condition {
-            rows.plan = filter(rows.plan, condition.clone())?;
+            rows.plan = self.filter(rows.plan, condition.clone())?;
         }
         for action in &rule.actions {
             self.count_action()?;
@@ -275,7 +278,7 @@ fn kind_of(step: &BoundStatement) -> Option<AccessKind> {
 }
 
 /// The plan of a change, which from now on is the only source of its rows.
-fn plan_of(statement: &mut BoundStatement) -> Option<&mut LogicalPlan> {
+fn plan_of(statement: &mut BoundStatement) -> Option<&mut LogicalQuery> {
     match statement {
         BoundStatement::Insert(insert) => {
             insert.first_row = None;
@@ -324,13 +327,8 @@ fn check_returning(list: &BoundReturning, info: &RelationInfo) -> Result<()> {
 }
 
 /// `old` and `new`, as far as a change has them, over a plan's columns from `first` on.
-fn changed_rows(
-    info: &RelationInfo,
-    change: AccessKind,
-    plan: LogicalPlan,
-    first: usize,
-) -> Source {
-    let mut fields = plan.schema().columns().into_iter().skip(first);
+fn changed_rows(info: &RelationInfo, change: AccessKind, plan: Plan, first: usize) -> Source {
+    let mut fields = plan.names().into_iter().skip(first);
     let row = |(id, name): &(ItemId, &str)| {
         let mut table = row_scope("t", name, info).tables.remove(0);
         for (column, field) in table.columns.iter_mut().zip(&mut fields) {

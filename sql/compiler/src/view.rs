@@ -9,11 +9,11 @@ use binder::schema::{CatalogView, RelationInfo, ViewInfo};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use datafusion::logical_expr::LogicalPlan;
 use functions::context::{ParameterTypes, SessionSettings};
 use tree::Query;
 
 use crate::context::Compiler;
+use crate::context::plan::Plan;
 use crate::context::relation::Output;
 use crate::context::scope::{ScopeColumn, ScopeTable};
 use crate::error::{CompileError, Result};
@@ -46,7 +46,7 @@ impl Compiler<'_> {
         &self,
         info: &RelationInfo,
         view: &Arc<ViewInfo>,
-    ) -> Result<(LogicalPlan, ScopeTable)> {
+    ) -> Result<(Plan, ScopeTable)> {
         let relation = self.in_view(info, view, |query| self.query(query, None, None))?;
         let named = relation.columns.iter().zip(&info.columns);
         let outputs =
@@ -57,7 +57,7 @@ impl Compiler<'_> {
             columns.push(ScopeColumn {
                 name: shown.name.clone(),
                 value: column.value.clone(),
-                arrow: crate::context::relation::arrow_type(&column.value, &relation.plan)?,
+                arrow: relation.plan.arrow_type(&column.value),
                 origin: Some((info.oid, shown.attnum)),
             });
         }
@@ -69,8 +69,7 @@ impl Compiler<'_> {
 
             ..ScopeTable::default()
         };
-        let plan =
-            if view.is_barrier { self.security_barrier(relation.plan)? } else { relation.plan };
+        let plan = if view.is_barrier { relation.plan.behind_barrier() } else { relation.plan };
         Ok((plan, table))
     }
 }

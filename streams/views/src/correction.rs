@@ -8,12 +8,12 @@ use catalog::objects::Table;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
-use datafusion::logical_expr::TableSource;
 use executor::execute::execute_inside;
 use executor::prepared::Prepared;
 use executor::read::local_rows::source_of;
 use executor::result::{RowReader, StatementResult};
 use executor::session::SessionState;
+use logical::GivenRows;
 use syntax::variables::rows_of;
 use txn::snapshots::Snapshot;
 
@@ -28,7 +28,7 @@ use crate::weighted::Weighted;
 /// A session with given rows and a snapshot, until this is dropped.
 pub struct Scoped<'a> {
     session: &'a mut SessionState,
-    given: Option<HashMap<String, Arc<dyn TableSource>>>,
+    given: Option<HashMap<String, GivenRows>>,
     snapshot: Option<Option<Arc<Snapshot>>>,
 }
 

@@ -16,14 +16,13 @@ use common::error::Report;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use compiler::bound::{BoundStatement, OutputColumn};
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::logical_expr::LogicalPlan;
 use executor::execute::execute_inside;
 use executor::prepared::Prepared;
 use executor::result::{RowReader, StatementResult};
 use executor::session::SessionState;
 use executor::session::definer::prepare_as_server;
 use functions::routines::{has_call, is_immutable};
+use logical::relation::{Item, Relation};
 use parking_lot::Mutex;
 use partition::key::KeyColumn;
 use schema::schema_view::query_info;
@@ -122,30 +121,24 @@ fn require_linear(session: &SessionState, prepared: &Prepared) -> Result<(), Rep
     let BoundStatement::Query { query, .. } = &prepared.bound.statement else {
         return Err(refused("no query"));
     };
-    let (routines, mut outcome) = (session.expression_settings().routines, Ok(()));
-    let _ = query.plan.apply_with_subqueries(|node| {
-        use LogicalPlan::{EmptyRelation, Filter, Join, Projection, SubqueryAlias, TableScan};
-        let is_plain = matches!(
-            node,
-            Projection(_)
-                | Filter(_)
-                | Join(_)
-                | SubqueryAlias(_)
-                | TableScan(_)
-                | EmptyRelation(_)
-        );
-        let expressions = node.expressions();
-        outcome = refuse([
-            (!is_plain, "a set-returning function"),
-            (expressions.iter().any(has_call), "a user-defined function"),
-            (
-                !expressions.iter().all(|it| is_immutable(it, &routines)),
-                "a function that is not immutable",
-            ),
-        ]);
-        Ok(if outcome.is_ok() { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
-    });
-    outcome
+    let (routines, query) = (session.expression_settings().routines, query.plan.query());
+    let is_plain = |relation: &Relation| match relation {
+        Relation::Join(block) => {
+            !block.items.iter().any(|item| matches!(item, Item::Unnest { .. }))
+        }
+        other => matches!(
+            other,
+            Relation::Compute { .. }
+                | Relation::Filter { .. }
+                | Relation::Tree { .. }
+                | Relation::Given { .. }
+        ),
+    };
+    refuse([
+        (query.has_part(has_call), "a user-defined function"),
+        (query.has_part(|it| !is_immutable(it, &routines)), "a function that is not immutable"),
+        (!query.relations().all(is_plain), "a set-returning function"),
+    ])
 }
 
 impl Plan {

@@ -108,6 +108,13 @@ fn only_the_parser_uses_sqlparser_and_not_its_tree() {
     assert!(found.is_empty(), "{found:?}");
 }
 
+/// Only the subtrees for the batch executor become DataFusion's plans.
+#[test]
+fn the_compiler_builds_the_planners_own_form() {
+    let found = product_files_with(&["LogicalPlan"]);
+    assert!(!found.iter().any(|name| name.starts_with("sql/")), "{found:?}");
+}
+
 /// The server builds its own statements as trees (`syntax::ast`).
 #[test]
 fn only_the_text_of_users_is_parsed_as_statements() {

@@ -8,12 +8,9 @@ use common::composites::encode_record;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
-use compiler::given_rows::fill_in;
-use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::datasource::MemTable;
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan, TableSource};
+use datafusion::logical_expr::Expr;
 use functions::routines::{Invocation, set};
+use logical::GivenRows;
 
 use crate::locks::for_update::locked_rows;
 use crate::prepared::Prepared;
@@ -26,9 +23,9 @@ pub(crate) struct CalledLocking {
     pub prepared: Arc<Prepared>,
     pub parameters: Vec<Datum>,
     /// The rows of the locking queries that were carried out beforehand.
-    pub before: Vec<Arc<MemTable>>,
+    pub before: Vec<GivenRows>,
     /// The rows of the parts that have run.
-    pub parts: HashMap<String, Arc<dyn TableSource>>,
+    pub parts: HashMap<String, GivenRows>,
     /// The rows of queries without outer references, which run once.
     pub known: HashMap<Oid, Datum>,
 }
@@ -58,14 +55,21 @@ pub(crate) async fn call(
         constants.push((reference, functions::resolve::literal(value, *ty).expr));
     }
     for plan in query.plans() {
-        *plan = fill_in(plan, &statement.parts)
-            .and_then(|plan| with_constants(plan, &constants))
+        let value = |leaf: &Expr| {
+            constants
+                .iter()
+                .find(|(reference, _)| reference == leaf)
+                .map(|(_, value)| value.clone())
+        };
+        *plan = plan
+            .with_rows(&statement.parts)
+            .substituted(&value)
             .map_err(|e| query::errors::report(&e))?;
     }
     let prepared = Arc::new(statement.prepared.without_plans());
     let mut rows = Vec::new();
     for batch in
-        locked_rows(session, &prepared, &query, &statement.parameters, &statement.before).await?.1
+        locked_rows(session, &prepared, &query, &statement.parameters, &statement.before).await?
     {
         batch_rows(&batch, &query.types, &mut rows)?;
     }
@@ -78,36 +82,4 @@ pub(crate) async fn call(
         statement.known.insert(invocation.oid, rows.clone());
     }
     Ok(rows)
-}
-
-fn with_constants(
-    plan: LogicalPlan,
-    constants: &[(Expr, Expr)],
-) -> datafusion::error::Result<LogicalPlan> {
-    let is_outer = |part: &Expr| !constants.iter().any(|(reference, _)| reference == part);
-    let replace = |mut part: Expr| {
-        match &mut part {
-            Expr::ScalarSubquery(subquery) => subquery.outer_ref_columns.retain(is_outer),
-            Expr::Exists(exists) => exists.subquery.outer_ref_columns.retain(is_outer),
-            Expr::InSubquery(within) => within.subquery.outer_ref_columns.retain(is_outer),
-            _ => {}
-        }
-        Ok(Transformed::yes(
-            constants
-                .iter()
-                .find(|(reference, _)| *reference == part)
-                .map_or(part, |(_, value)| value.clone()),
-        ))
-    };
-    let replaced = plan.transform_up_with_subqueries(|mut node| {
-        if let LogicalPlan::Subquery(lateral) = &mut node {
-            lateral.outer_ref_columns.retain(is_outer);
-        }
-        let names = NamePreserver::new(&node);
-        node.map_expressions(|expr| {
-            let name = names.save(&expr);
-            Ok(expr.transform_up(replace)?.update_data(|expr| name.restore(expr)))
-        })
-    });
-    Ok(replaced?.data)
 }

@@ -1,7 +1,7 @@
 //! Queries that lock rows: SELECT … FOR UPDATE, alone or inside of another statement.
 //!
 //! Each locking query of a statement ([`BoundLocking`]) runs before the statement, innermost first,
-//! and its rows replace its placeholder scan. One pass over a query's rows, in their order: lock
+//! and its rows are given to the later plans. One pass over a query's rows, in their order: lock
 //! the row at its owner, and compare its newest version with the one that the plan saw. The same:
 //! the row counts. Gone: it does not. Another one: it may no longer match the condition, or sort
 //! differently, so the pass is made again at a new snapshot, with the locks kept: what is locked
@@ -16,18 +16,18 @@
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
-use arrow::datatypes::{DataType, Field, Schema};
+use arrow::datatypes::{DataType, Field};
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use compiler::LockedRows;
 use compiler::bound::{BoundLocking, BoundRowLock, BoundStatement, ROW_IDENTITY, RowCount};
-use datafusion::common::tree_node::Transformed;
-use datafusion::datasource::{MemTable, provider_as_source};
-use datafusion::error::DataFusionError;
+use compiler::given_rows::locking_number;
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Placeholder;
-use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
+use logical::relation::{Query, Relation};
+use logical::slots::slot_of;
+use logical::{GivenRows, LogicalQuery};
 use query::memory::batch_sizes::total_bytes;
 use query::memory::{Reservation, Spool};
 use query::row_expression::RowExpression;
@@ -94,17 +94,17 @@ async fn explain(
     prepared: &Arc<Prepared>,
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
-    let mut results: Vec<Arc<MemTable>> = Vec::with_capacity(prepared.bound.locking.len());
+    let mut results: Vec<GivenRows> = Vec::with_capacity(prepared.bound.locking.len());
     let mut statement = prepared.bound.statement.clone();
     for locking in &prepared.bound.locking {
-        let plan = filled(locking.plan.clone(), &results)?;
-        results.push(Arc::new(result_table(&plan, locking.types.len(), Vec::new())?));
+        let plan = filled(&locking.plan, &results);
+        results.push(GivenRows::default());
         let plan = match &locking.limit {
             Some(RowCount::Value(count)) => first_rows(&plan, count.clone()),
             Some(RowCount::Query(_)) | None => plan,
         };
         statement.for_each_plan(&mut |shown| {
-            if is_scan_of(shown, results.len() - 1) {
+            if is_scan_of(shown.query(), results.len() - 1) {
                 *shown = plan.clone();
             }
             Ok::<_, Report>(())
@@ -115,11 +115,11 @@ async fn explain(
     Box::pin(execute::execute_bound(session, &filled, parameters)).await
 }
 
-/// Whether a plan is the placeholder of a locking query's rows.
-pub(crate) fn is_scan_of(plan: &LogicalPlan, number: usize) -> bool {
-    let LogicalPlan::TableScan(scan) = plan else { return false };
-    let source: &dyn std::any::Any = scan.source.as_ref();
-    source.downcast_ref::<LockedRows>().is_some_and(|rows| rows.number == number)
+/// Whether a query only returns the rows of a locking query.
+pub(crate) fn is_scan_of(query: &Query, number: usize) -> bool {
+    let Relation::Given { name, slots } = &query.relation else { return false };
+    locking_number(name) == Some(number)
+        && query.outputs.iter().map(slot_of).eq(slots.iter().copied().map(Some))
 }
 
 /// A result all of whose rows are here.
@@ -152,20 +152,20 @@ async fn run(
         let around = Arc::new(Prepared::new(Arc::clone(&prepared.view), Arc::clone(around)));
         return Box::pin(execute::execute_once(session, &around, &values, origin)).await;
     }
-    let mut results: Vec<Arc<MemTable>> = Vec::with_capacity(prepared.bound.locking.len());
+    let mut results: Vec<GivenRows> = Vec::with_capacity(prepared.bound.locking.len());
     let memory = Reservation::new(PURPOSE);
     for locking in &prepared.bound.locking {
-        let (plan, batches) = match locking.called_with {
-            Some(_) => (locking.plan.clone(), Vec::new()),
+        let batches = match locking.called_with {
+            Some(_) => Vec::new(),
             None => locked_rows(session, prepared, locking, parameters, &results).await?,
         };
         memory.grow(batches.iter().map(total_bytes).sum())?;
         if let BoundStatement::Query { query, .. } = &prepared.bound.statement
-            && is_scan_of(&query.plan, results.len())
+            && is_scan_of(query.plan.query(), results.len())
         {
             return as_result(prepared, batches);
         }
-        results.push(Arc::new(result_table(&plan, locking.types.len(), batches)?));
+        results.push(batches.into());
     }
     let mut statement = prepared.bound.statement.clone();
     fill(&mut statement, &results)?;
@@ -201,76 +201,34 @@ fn as_result(prepared: &Prepared, batches: Vec<RecordBatch>) -> Result<Statement
     })
 }
 
-/// Carries out one locking query; `before` has the rows of those that have run. Gives its plan too.
+/// Carries out one locking query; `before` has the rows of those that have run.
 pub(super) async fn locked_rows(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     locking: &BoundLocking,
     parameters: &[Datum],
-    before: &[Arc<MemTable>],
-) -> Result<(LogicalPlan, Vec<RecordBatch>), Report> {
-    let plan = filled(locking.plan.clone(), before)?;
+    before: &[GivenRows],
+) -> Result<Vec<RecordBatch>, Report> {
+    let plan = filled(&locking.plan, before);
     let query = Box::pin(Locking::new(session, prepared, locking, parameters, before)).await?;
     let counted = counted(locking, &plan, parameters.len());
     let parts = Box::pin(query.run(session, prepared, (&counted, None), parameters)).await?;
-    Ok((plan, parts.into_iter().map(Part::into_batch).collect::<Result<_, _>>()?))
+    parts.into_iter().map(Part::into_batch).collect()
 }
 
 /// Substitutes the rows of the locking queries into a statement.
-fn fill(statement: &mut BoundStatement, results: &[Arc<MemTable>]) -> Result<(), Report> {
+fn fill(statement: &mut BoundStatement, results: &[GivenRows]) -> Result<(), Report> {
     statement.for_each_plan(&mut |plan| {
-        *plan = filled(std::mem::take(plan), results)?;
+        *plan = filled(plan, results);
         Ok(())
     })
 }
 
-/// The plan with each locking query that has run replaced by its rows.
-fn filled(plan: LogicalPlan, results: &[Arc<MemTable>]) -> Result<LogicalPlan, Report> {
-    if results.is_empty() {
-        return Ok(plan);
-    }
-    let fill = |node: LogicalPlan| -> Result<Transformed<LogicalPlan>, DataFusionError> {
-        let LogicalPlan::TableScan(scan) = &node else { return Ok(Transformed::no(node)) };
-        let source: &dyn std::any::Any = scan.source.as_ref();
-        let Some(rows) =
-            source.downcast_ref::<LockedRows>().and_then(|rows| results.get(rows.number))
-        else {
-            return Ok(Transformed::no(node));
-        };
-        let table =
-            provider_as_source(Arc::clone(rows) as Arc<dyn datafusion::catalog::TableProvider>);
-        let scan = TableScanBuilder::new(scan.table_name.clone(), table).build()?;
-        Ok(Transformed::yes(LogicalPlan::TableScan(scan)))
-    };
-    Ok(plan.transform_down_with_subqueries(fill).map_err(|e| query::errors::report(&e))?.data)
-}
-
-/// The first `width` columns of a plan's rows, as a table.
-fn result_table(
-    plan: &LogicalPlan,
-    width: usize,
-    batches: Vec<RecordBatch>,
-) -> Result<MemTable, Report> {
-    let fields = plan
-        .schema()
-        .fields()
-        .iter()
-        .take(width)
-        .map(|field| field.as_ref().clone().with_nullable(true));
-    let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-    let narrow = |batch: RecordBatch| {
-        let options =
-            arrow::array::RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-        RecordBatch::try_new_with_options(
-            Arc::clone(&schema),
-            batch.columns()[..width].to_vec(),
-            &options,
-        )
-    };
-    let batches: Result<Vec<_>, _> = batches.into_iter().map(narrow).collect();
-    let batches =
-        batches.map_err(|e| Report::internal(format!("locked rows have another form: {e}")))?;
-    MemTable::try_new(Arc::clone(&schema), vec![batches]).map_err(|e| query::errors::report(&e))
+/// A plan that is given the rows of the locking queries that have run.
+fn filled(plan: &LogicalQuery, results: &[GivenRows]) -> LogicalQuery {
+    let mut plan = plan.clone();
+    plan.give(|name| results.get(locking_number(name)?).cloned());
+    plan
 }
 
 /// One locking query that is carried out.
@@ -300,7 +258,7 @@ impl<'a> Locking<'a> {
         prepared: &Arc<Prepared>,
         bound: &'a BoundLocking,
         parameters: &[Datum],
-        before: &[Arc<MemTable>],
+        before: &[GivenRows],
     ) -> Result<Self, Report> {
         let offset =
             row_count(session, prepared, bound.offset.as_ref(), parameters, before).await?;
@@ -322,7 +280,7 @@ impl<'a> Locking<'a> {
         &self,
         session: &mut SessionState,
         prepared: &Arc<Prepared>,
-        plan: (&LogicalPlan, Option<&[SqlType]>),
+        plan: (&LogicalQuery, Option<&[SqlType]>),
         parameters: &[Datum],
     ) -> Result<Vec<Part>, Report> {
         let total = self.wanted.map_or(usize::MAX, |wanted| wanted.saturating_add(self.offset));
@@ -356,7 +314,7 @@ impl<'a> Locking<'a> {
         &self,
         session: &mut SessionState,
         prepared: &Arc<Prepared>,
-        (plan, value_types): (&LogicalPlan, Option<&[SqlType]>),
+        (plan, value_types): (&LogicalQuery, Option<&[SqlType]>),
         parameters: &[Datum],
         total: usize,
     ) -> Result<Pass, Report> {
@@ -464,7 +422,7 @@ async fn row_count(
     prepared: &Arc<Prepared>,
     count: Option<&RowCount>,
     parameters: &[Datum],
-    before: &[Arc<MemTable>],
+    before: &[GivenRows],
 ) -> Result<Datum, Report> {
     let (types, ty) = (&prepared.bound.parameters, Scalar::Int8.into());
     match count {
@@ -479,8 +437,7 @@ async fn row_count(
         Some(RowCount::Query(plan)) => {
             let context = statement_context(session, &prepared.view).await?;
             let stream =
-                run_plan(session, &context, prepared, &filled(plan.clone(), before)?, parameters)
-                    .await?;
+                run_plan(session, &context, prepared, &filled(plan, before), parameters).await?;
             Ok(collect_rows(stream, &[ty], COUNT_BYTES_MAX)
                 .await?
                 .into_iter()
@@ -511,9 +468,9 @@ pub(crate) fn mode_of(strength: RowLockStrength) -> LockMode {
 /// given number of others, so that it is planned once.
 pub(crate) fn counted(
     locking: &BoundLocking,
-    plan: &LogicalPlan,
+    plan: &LogicalQuery,
     parameters: usize,
-) -> LogicalPlan {
+) -> LogicalQuery {
     if locking.limit.is_none() {
         return plan.clone();
     }
@@ -524,11 +481,11 @@ pub(crate) fn counted(
     )
 }
 
-fn first_rows(plan: &LogicalPlan, fetch: Expr) -> LogicalPlan {
-    LogicalPlan::Limit(datafusion::logical_expr::Limit {
-        skip: None,
-        fetch: Some(Box::new(fetch)),
-        input: Arc::new(plan.clone()),
+fn first_rows(plan: &LogicalQuery, fetch: Expr) -> LogicalQuery {
+    let Query { relation, outputs } = plan.query().clone();
+    plan.with_query(Query {
+        relation: Relation::Limit { input: Box::new(relation), skip: None, fetch: Some(fetch) },
+        outputs,
     })
 }
 

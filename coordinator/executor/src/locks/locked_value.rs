@@ -9,10 +9,10 @@ use arrow::datatypes::Field;
 use common::datum::Datum;
 use common::types::Scalar;
 use compiler::bound::{Bound, BoundLocking, BoundStatement, RowCount};
-use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::error::DataFusionError;
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Placeholder;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use logical::LogicalQuery;
+use logical::nested::{Nested, NestedKind};
 
 use super::for_update::is_scan_of;
 
@@ -41,39 +41,14 @@ pub(crate) fn around(bound: &Bound) -> Option<Bound> {
         format!("${}", around.parameters.len()),
         Some(field),
     ));
-    let (mut is_replaced, mut is_scanned) = (false, false);
-    let mut replace = |part: Expr| match &part {
-        Expr::ScalarSubquery(query)
-            if is_locked_value(&query.subquery)
-                && *query.subquery.schema().field(0).data_type() == ty.arrow() =>
-        {
-            is_replaced = true;
-            Ok(Transformed::yes(parameter.clone()))
-        }
-        _ => Ok(Transformed::no(part)),
+    let is_it = |it: &&Nested| it.kind == NestedKind::Value(ty.arrow()) && is_scan_of(&it.query, 0);
+    let value = |part: &Expr| Nested::of(part).filter(is_it).map(|_| parameter.clone());
+    let (rows, mut is_replaced) = (compiler::given_rows::locked_rows(0), false);
+    let mut replace = |plan: &mut LogicalQuery| {
+        is_replaced |= plan.reads(&rows);
+        *plan = plan.substituted(&value).ok().filter(|rest| !rest.reads(&rows)).ok_or(())?;
+        Ok::<_, ()>(())
     };
-    let mut in_node = |node: LogicalPlan| {
-        is_scanned |= is_scan_of(&node, 0);
-        node.map_expressions(|expr| expr.transform_down(&mut replace))
-    };
-    around
-        .statement
-        .for_each_plan(&mut |plan| {
-            *plan = std::mem::take(plan).transform_down_with_subqueries(&mut in_node)?.data;
-            Ok::<_, DataFusionError>(())
-        })
-        .ok()?;
-    (is_replaced && !is_scanned).then_some(around)
-}
-
-/// Whether a plan gives the one column of the locking query as it is.
-fn is_locked_value(plan: &LogicalPlan) -> bool {
-    match plan {
-        LogicalPlan::Projection(projection) => {
-            matches!(&projection.expr[..], [only] if matches!(only.clone().unalias(), Expr::Column(_)))
-                && is_locked_value(&projection.input)
-        }
-        LogicalPlan::SubqueryAlias(alias) => is_locked_value(&alias.input),
-        _ => is_scan_of(plan, 0),
-    }
+    around.statement.for_each_plan(&mut replace).ok()?;
+    is_replaced.then_some(around)
 }

@@ -4,10 +4,8 @@ use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
 use compiler::bound::BoundStatement;
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::logical_expr::utils::split_conjunction;
-use query::access::table::PartitaTable;
+use logical::relation::{Item, Query, Relation, TableItem};
 use row_plan::SingleTable;
 
 use crate::point::key::ColumnValue;
@@ -40,19 +38,15 @@ fn has_one_form(ty: SqlType) -> bool {
 }
 
 /// The part of a plan that filters the only table that it scans.
-fn only_scan(mut plan: &LogicalPlan) -> Option<SingleTable> {
-    let mut scans = 0;
-    let counted = plan.apply_with_subqueries(|node| {
-        scans += usize::from(matches!(node, LogicalPlan::TableScan(_)));
-        Ok(TreeNodeRecursion::Continue)
-    });
-    counted.ok().filter(|_| scans == 1)?;
-    loop {
-        match (SingleTable::of(plan), plan.inputs().as_slice()) {
-            (None, [input]) => plan = input,
-            (found, _) => return found,
+fn only_scan(query: &Query) -> Option<SingleTable<'_>> {
+    let scans = |relation: &Relation| match relation {
+        Relation::Join(block) => {
+            block.items.iter().filter(|item| matches!(item, Item::Table(_))).count()
         }
-    }
+        other => usize::from(matches!(other, Relation::Tree { .. } | Relation::Provided { .. })),
+    };
+    let is_alone = query.relations().map(scans).sum::<usize>() == 1;
+    query.relations().find_map(|it| SingleTable::of(it, &[])).filter(|it| is_alone && !it.is_tree)
 }
 
 impl Equalities {
@@ -62,8 +56,8 @@ impl Equalities {
             statement => statement,
         };
         let BoundStatement::Query { query } = statement else { return None };
-        let SingleTable { provider, filter, .. } = only_scan(&query.plan)?;
-        let table = prepared.view.state().table(provider.downcast_ref().map(PartitaTable::oid)?)?;
+        let SingleTable { item: TableItem { table, .. }, filter, .. } =
+            only_scan(query.plan.query())?;
         let (settings, parameters) = (&session.expression_settings(), &prepared.bound.parameters);
         let planner = Planner { view: &prepared.view, settings, parameters, partition: None };
         let conjuncts = split_conjunction(filter.as_ref()?);

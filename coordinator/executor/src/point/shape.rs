@@ -3,11 +3,10 @@
 use catalog::state::CatalogState;
 use common::ids::Oid;
 use compiler::bound::{Bound, BoundLocking, BoundStatement, ROW_IDENTITY};
-
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::Expr;
 use functions::effects::{has_part, is_required_row};
-use query::access::table::PartitaTable;
-use query::access::table_tree::TableTree;
+use logical::LogicalQuery;
+use logical::relation::Query;
 use row_plan::SingleTable;
 
 use crate::locks::for_update::is_scan_of;
@@ -39,10 +38,10 @@ impl Shape {
             _ => return None,
         };
         let (subqueries, rest) = split_subqueries(bound, catalog).unzip();
-        let SingleTable { provider, filter, outputs } =
-            SingleTable::of(rest.as_ref().unwrap_or(plan))?;
-        let tree = provider.downcast_ref().map(TableTree::oid);
-        let table = catalog.table(tree.or(provider.downcast_ref().map(PartitaTable::oid))?)?;
+        let Query { relation, outputs } = plan.query();
+        let SingleTable { item, is_tree, filter, outputs } =
+            SingleTable::of(relation, rest.as_ref().unwrap_or(outputs))?;
+        let table = &item.table;
         let width = table.visible_columns().count();
         let values = match &bound.statement {
             BoundStatement::Query { query } => outputs.get(..query.columns.len())?.to_vec(),
@@ -57,18 +56,15 @@ impl Shape {
         let mut named = values.iter().chain(&filter).flat_map(Expr::column_refs);
         let suits = named.all(|column| column.name.parse().is_ok_and(|at: usize| at < width))
             && target.is_none_or(|target| target == table.oid)
-            && (tree.is_none() || (table.is_declaratively_partitioned() && subqueries.is_none()))
+            && (!is_tree || (table.is_declaratively_partitioned() && subqueries.is_none()))
             // A policy checks the new row in one of its values, which need not be assigned.
             && !outputs.iter().any(|output| has_part(output, is_required_row));
-        let (table, in_partitions) = (table.oid, tree.is_some());
+        let (table, in_partitions) = (table.oid, is_tree);
         suits.then_some(Self { table, in_partitions, filter, values, subqueries })
     }
 }
 
-fn split_subqueries(
-    bound: &Bound,
-    catalog: &CatalogState,
-) -> Option<(SubqueryValues, LogicalPlan)> {
+fn split_subqueries(bound: &Bound, catalog: &CatalogState) -> Option<(SubqueryValues, Vec<Expr>)> {
     let BoundStatement::Update(update) = &bound.statement else { return None };
     let table = catalog.table(update.target)?;
     let columns: Vec<_> = table.visible_columns().map(|column| column.ty).collect();
@@ -76,7 +72,7 @@ fn split_subqueries(
 }
 
 /// Whether a plan returns the rows of a locking query as they are.
-fn returns_all(plan: &LogicalPlan, locking: &BoundLocking) -> bool {
+fn returns_all(plan: &LogicalQuery, locking: &BoundLocking) -> bool {
     matches!(locking, BoundLocking { limit: None, offset: None, called_with: None, .. })
-        && is_scan_of(plan, 0)
+        && is_scan_of(plan.query(), 0)
 }

@@ -10,12 +10,15 @@ use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
 use compiler::bound::{Bound, BoundUpdate, ROW_IDENTITY};
-use datafusion::common::{DFSchema, DFSchemaRef, ScalarValue};
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Placeholder;
-use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, Projection, lit};
-use functions::effects::{
-    has_part, has_subquery, is_required_row, is_volatile_plan, plan_has_part, subquery_of,
-};
+use datafusion::logical_expr::{Expr, lit};
+use functions::effects::has_subquery;
+use logical::LogicalQuery;
+use logical::nested::references;
+use logical::relation::{Query, Relation};
+use logical::slots::slot_of;
+use logical::substitution::Substitution;
 use row_plan::SingleTable;
 
 use crate::prepared::Prepared;
@@ -25,7 +28,7 @@ use crate::session::SessionState;
 /// See the module.
 #[derive(Clone)]
 pub(super) struct SubqueryValues {
-    plan: LogicalPlan,
+    plan: LogicalQuery,
     /// The statement's parameters, and then the columns that are read.
     parameters: Vec<SqlType>,
     /// The visible columns that it reads, and those that it computes, with their types.
@@ -35,34 +38,48 @@ pub(super) struct SubqueryValues {
 }
 
 impl SubqueryValues {
-    /// Those of a table with these visible columns, and the statement's plan with NULL in their
+    /// Those of a table with these visible columns, and the source's outputs with NULL in their
     /// place. `None` if there are none, or they need more than the row and a snapshot.
     pub(super) fn split(
         bound: &Bound,
         update: &BoundUpdate,
         columns: &[SqlType],
-    ) -> Option<(Self, LogicalPlan)> {
-        let LogicalPlan::Projection(whole) = &update.source else { return None };
+    ) -> Option<(Self, Vec<Expr>)> {
+        let (source, Query { relation, outputs }) = (&update.source, update.source.query());
         let output = |column: &usize| ROW_IDENTITY + columns.len() + column;
-        let is_queried = |column: &usize| whole.expr.get(output(column)).is_some_and(has_subquery);
+        let is_queried = |column: &usize| outputs.get(output(column)).is_some_and(has_subquery);
         let assigned: Vec<usize> = update.assigned.iter().copied().filter(is_queried).collect();
         if assigned.is_empty() || bound.calls_routines {
             return None;
         }
-        let mut rest = whole.clone();
-        let take = |at| std::mem::replace(&mut rest.expr[at], lit(ScalarValue::Null));
+        let mut rest = outputs.clone();
+        let take = |at| std::mem::replace(&mut rest[at], lit(ScalarValue::Null));
         let values: Vec<Expr> = assigned.iter().map(output).map(take).collect();
-        // A policy checks the new row in one of its values.
-        if values.iter().any(|value| has_part(value, is_required_row)) {
-            return None;
+        let first = SingleTable::of(relation, &[])?.item.first;
+        let named =
+            values.iter().flat_map(references).map(|leaf| slot_of(leaf)?.checked_sub(first));
+        let reads: Vec<usize> = named.collect::<Option<BTreeSet<_>>>()?.into_iter().collect();
+        let (mut parameters, mut row) = (bound.parameters.clone(), Vec::new());
+        for &at in &reads {
+            parameters.push(*columns.get(at)?);
+            let (name, field) =
+                (format!("${}", parameters.len()), Arc::clone(source.slots().field(first + at)));
+            row.push((
+                first + at,
+                Expr::Placeholder(Placeholder::new_with_field(name, Some(field))),
+            ));
         }
-        let mut parameters = bound.parameters.clone();
-        let (row, reads) = row_of_parameters(&whole.input, &values, columns, &mut parameters)?;
-        let plan = projection(row, values, (&whole.schema, assigned.iter().map(output)))?;
+        let mut query = Query { relation: Relation::unit(), outputs: values };
+        let parameter =
+            |leaf: &Expr| row.iter().find(|it| slot_of(leaf) == Some(it.0)).map(|it| it.1.clone());
+        Substitution::new(&parameter)
+            .in_query(&mut query)
+            .ok()
+            .filter(|()| !query.is_volatile())?;
+        let forms = assigned.iter().map(|at| source.schema().field(output(at)).data_type().clone());
+        let plan = LogicalQuery::new(query, source.slots().clone(), forms);
         let types = assigned.iter().map(|column| columns[*column]).collect();
-        (!is_volatile_plan(&plan)).then(|| {
-            (Self { plan, parameters, reads, assigned, types }, LogicalPlan::Projection(rest))
-        })
+        Some((Self { plan, parameters, reads, assigned, types }, rest))
     }
 
     /// The value of each [assigned](Self::assigned) column, for the visible columns of a row.
@@ -86,56 +103,4 @@ impl SubqueryValues {
         }
         Err(Report::internal("the values of an UPDATE have no row"))
     }
-}
-
-/// One row in place of `input`, with a new parameter for each column that the values name; and the
-/// visible columns that those stand for.
-fn row_of_parameters(
-    input: &LogicalPlan,
-    values: &[Expr],
-    columns: &[SqlType],
-    parameters: &mut Vec<SqlType>,
-) -> Option<(LogicalPlan, Vec<usize>)> {
-    let (schema, table) = (input.schema(), SingleTable::of(input)?);
-    let mut named = BTreeSet::new();
-    let mut note = |part: &Expr| {
-        if let Expr::Column(column) | Expr::OuterReferenceColumn(_, column) = part {
-            named.extend(schema.maybe_index_of_column(column));
-        }
-        false
-    };
-    for value in values {
-        has_part(value, |part| match subquery_of(part) {
-            Some(query) => plan_has_part(&query.subquery, &mut note),
-            None => note(part),
-        });
-    }
-    let (mut reads, mut placeholders) = (Vec::new(), Vec::new());
-    for &at in &named {
-        let column: usize = table.outputs[at].try_as_col()?.name.parse().ok()?;
-        let field = schema.field(at);
-        parameters.push(*columns.get(column).filter(|ty| ty.arrow() == *field.data_type())?);
-        let field = Arc::new(field.as_ref().clone().with_nullable(true));
-        let name = format!("${}", parameters.len());
-        placeholders.push(Expr::Placeholder(Placeholder::new_with_field(name, Some(field))));
-        reads.push(column);
-    }
-    let unit = EmptyRelation { produce_one_row: true, schema: Arc::new(DFSchema::empty()) };
-    let row = projection(LogicalPlan::EmptyRelation(unit), placeholders, (schema, named))?;
-    Some((row, reads))
-}
-
-/// Values under the names of some fields of a schema.
-fn projection(
-    input: LogicalPlan,
-    values: Vec<Expr>,
-    (schema, fields): (&DFSchemaRef, impl IntoIterator<Item = usize>),
-) -> Option<LogicalPlan> {
-    let fields = fields.into_iter().map(|at| {
-        let (qualifier, field) = schema.qualified_field(at);
-        (qualifier.cloned(), Arc::new(field.as_ref().clone().with_nullable(true)))
-    });
-    let schema = DFSchema::new_with_metadata(fields.collect(), Default::default()).ok()?;
-    let projection = Projection::try_new_with_schema(values, Arc::new(input), Arc::new(schema));
-    projection.ok().map(LogicalPlan::Projection)
 }

@@ -4,13 +4,13 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use arrow::datatypes::SchemaRef;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
 use compiler::bound::BoundStatement;
-use datafusion::common::DFSchemaRef;
-use datafusion::logical_expr::LogicalPlan;
 use futures::{StreamExt, stream};
+use logical::LogicalQuery;
 use parking_lot::Mutex;
 use query::context::{Reader, StatementContext};
 use query::memory::Spool;
@@ -33,12 +33,11 @@ use crate::session::SessionState;
 /// Plans of one statement that are kept.
 const PLANS_MAX: usize = 64;
 
-type Entry = (DFSchemaRef, Arc<Plans>);
+type Entry = (SchemaRef, Arc<Plans>);
 
 /// The row plans of a statement's bound plans, made at first use.
 ///
-/// A plan is known by the address of its schema: that stays the same when rows are filled in, and
-/// each plan of a statement ends with a projection of its own.
+/// A plan is known by the address of its schema, which stays the same when it is given rows.
 #[derive(Default)]
 pub(crate) struct RowPlanCache {
     first: OnceLock<Entry>,
@@ -65,7 +64,7 @@ pub(crate) struct ByRows<'a> {
     /// The variant that [`Self::run_alone`] has chosen.
     chosen: Option<Chosen>,
     prepared: &'a Prepared,
-    bound: &'a LogicalPlan,
+    bound: &'a LogicalQuery,
     types: &'a [SqlType],
     parameters: &'a [Datum],
     wanted: Wanted,
@@ -90,7 +89,7 @@ impl<'a> ByRows<'a> {
     pub(crate) fn of(
         session: &SessionState,
         prepared: &'a Prepared,
-        bound: &'a LogicalPlan,
+        bound: &'a LogicalQuery,
         (types, parameters): (&'a [SqlType], &'a [Datum]),
         wanted: Wanted,
     ) -> Self {

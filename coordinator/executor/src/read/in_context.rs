@@ -12,6 +12,7 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::logical_expr::LogicalPlan;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
+use logical::LogicalQuery;
 use query::context::{JoinSettings, StatementContext};
 use query::planner::{Planner, has_keyed_join};
 use query::row_expression::execution_props;
@@ -25,7 +26,7 @@ use crate::session::SessionState;
 pub(super) struct InContext<'a> {
     coordinator: Arc<Coordinator>,
     context: Arc<StatementContext>,
-    bound: Cow<'a, LogicalPlan>,
+    bound: Cow<'a, LogicalQuery>,
     types: Cow<'a, [SqlType]>,
     parameters: Cow<'a, [Datum]>,
     settings: Option<Arc<ConfigOptions>>,
@@ -36,7 +37,7 @@ impl<'a> InContext<'a> {
     pub(super) fn new(
         session: &SessionState,
         context: &Arc<StatementContext>,
-        bound: &'a LogicalPlan,
+        bound: &'a LogicalQuery,
         arguments: Arguments<'a>,
         reads_session: bool,
     ) -> Self {

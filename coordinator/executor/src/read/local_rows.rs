@@ -4,16 +4,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow::record_batch::RecordBatch;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
 use compiler::bound::WRITTEN_ROWS;
-use compiler::given_rows::{fill_in, schema_of};
-use datafusion::datasource::{MemTable, provider_as_source};
-use datafusion::logical_expr::{LogicalPlan, TableSource};
 use functions::sizes::row_bytes;
 use futures::StreamExt;
+use logical::{GivenRows, LogicalQuery};
 use query::context::StatementContext;
 use query::memory::batch_sizes::total_bytes;
 use query::memory::{Reservation, batch_bytes};
@@ -35,7 +32,7 @@ pub struct PlanInputs<'a> {
     pub context: Arc<StatementContext>,
     pub prepared: &'a Prepared,
     pub parameters: &'a [Datum],
-    pub(crate) parts: HashMap<String, Arc<dyn TableSource>>,
+    pub(crate) parts: HashMap<String, GivenRows>,
     /// For the rows that the statement keeps in memory until it ends.
     memory: Reservation,
 }
@@ -86,7 +83,7 @@ impl<'a> PlanInputs<'a> {
             self.reserve(total_bytes(&batch))?;
             batches.push(batch);
         }
-        self.parts.insert(name.to_owned(), table_of(types, batches)?);
+        self.parts.insert(name.to_owned(), batches.into());
         Ok(())
     }
 
@@ -95,19 +92,11 @@ impl<'a> PlanInputs<'a> {
         self.memory.grow(bytes)
     }
 
-    /// The plan with the parts' rows in it.
-    pub fn fill(&self, plan: &LogicalPlan) -> Result<LogicalPlan, Report> {
-        if self.parts.is_empty() {
-            return Ok(plan.clone());
-        }
-        fill_in(plan, &self.parts).map_err(|e| query::errors::report(&e))
-    }
-
     /// Starts a plan.
     pub async fn batches(
         &self,
         session: &mut SessionState,
-        plan: &LogicalPlan,
+        plan: &LogicalQuery,
     ) -> Result<ResultStream, Report> {
         by_rows::batches(self.start(session, plan, None).await?)
     }
@@ -116,7 +105,7 @@ impl<'a> PlanInputs<'a> {
     pub(crate) async fn parts(
         &self,
         session: &mut SessionState,
-        plan: &LogicalPlan,
+        plan: &LogicalQuery,
         types: &[SqlType],
     ) -> Result<Parts, Report> {
         Parts::of(self.start(session, plan, Some(types)).await?)
@@ -125,10 +114,10 @@ impl<'a> PlanInputs<'a> {
     async fn start(
         &self,
         session: &mut SessionState,
-        plan: &LogicalPlan,
+        plan: &LogicalQuery,
         value_types: Option<&[SqlType]>,
     ) -> Result<Rows, Report> {
-        let filled = if self.parts.is_empty() { None } else { Some(self.fill(plan)?) };
+        let filled = (!self.parts.is_empty()).then(|| plan.with_rows(&self.parts));
         let plan = filled.as_ref().unwrap_or(plan);
         rows_of_plan(session, &self.context, self.prepared, plan, self.parameters, value_types)
             .await
@@ -138,7 +127,7 @@ impl<'a> PlanInputs<'a> {
     pub async fn rows(
         &self,
         session: &mut SessionState,
-        plan: &LogicalPlan,
+        plan: &LogicalQuery,
         types: &[SqlType],
     ) -> Result<Vec<Vec<Datum>>, Report> {
         reserved_rows(self.batches(session, plan).await?, types, &self.memory).await
@@ -148,12 +137,12 @@ impl<'a> PlanInputs<'a> {
     pub(crate) async fn over_written(
         &self,
         session: &mut SessionState,
-        plan: &LogicalPlan,
+        plan: &LogicalQuery,
         written: (&[SqlType], &[Vec<Datum>]),
         types: &[SqlType],
     ) -> Result<Vec<Vec<Datum>>, Report> {
         let source = HashMap::from([(WRITTEN_ROWS.to_owned(), source_of(written.0, written.1)?)]);
-        let plan = fill_in(plan, &source).map_err(|e| query::errors::report(&e))?;
+        let plan = plan.with_rows(&source);
         reserved_rows(self.batches(session, &plan).await?, types, &Reservation::new(PURPOSE)).await
     }
 }
@@ -173,7 +162,7 @@ async fn reserved_rows(
 }
 
 /// Rows as a plan reads them.
-pub fn source_of(types: &[SqlType], rows: &[Vec<Datum>]) -> Result<Arc<dyn TableSource>, Report> {
+pub fn source_of(types: &[SqlType], rows: &[Vec<Datum>]) -> Result<GivenRows, Report> {
     let (mut batches, mut start, mut bytes) = (Vec::new(), 0, 0);
     for (at, row) in rows.iter().enumerate() {
         if bytes >= batch_bytes() {
@@ -183,11 +172,5 @@ pub fn source_of(types: &[SqlType], rows: &[Vec<Datum>]) -> Result<Arc<dyn Table
         bytes += row_bytes(row);
     }
     batches.push(batch_of(types, &rows[start..])?);
-    table_of(types, batches)
-}
-
-fn table_of(types: &[SqlType], batches: Vec<RecordBatch>) -> Result<Arc<dyn TableSource>, Report> {
-    let table = MemTable::try_new(schema_of(types), vec![batches])
-        .map_err(|e| query::errors::report(&e))?;
-    Ok(provider_as_source(Arc::new(table)))
+    Ok(batches.into())
 }

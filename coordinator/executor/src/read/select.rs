@@ -8,8 +8,8 @@ use common::error::Report;
 use common::ids::CatalogVersion;
 use common::types::{Scalar, SqlType};
 use compiler::bound::BoundQuery;
-use compiler::given_rows::fill_in;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::Expr;
+use logical::LogicalQuery;
 use query::context::StatementContext;
 use rpc::worker_api::{ReadAt, Reading};
 use schema::schema_view::SchemaView;
@@ -21,7 +21,6 @@ use crate::read::by_rows::{self, ByRows, Wanted};
 use crate::read::parts::Parts;
 use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
-use crate::routine_calls;
 use crate::session::SessionState;
 
 /// Runs a query; rows come as the client takes them.
@@ -42,7 +41,7 @@ pub(crate) async fn execute(
     {
         return Ok(result(Rows::Values(vec![vec![value]])));
     }
-    let plan = with_transition_tables(session, &bound.plan)?;
+    let plan = with_transition_tables(session, &bound.plan);
     let mut by_rows =
         ByRows::of(session, prepared, &plan, (&prepared.bound.parameters, parameters), wanted);
     if let Some(rows) = by_rows.run_alone(session).await? {
@@ -52,17 +51,15 @@ pub(crate) async fn execute(
 }
 
 /// The value of a query that only calls a function that waits, with parameters as its arguments. A
-/// plan would cost more than most such calls, and would print the values into its columns' names.
+/// plan would cost more than most such calls.
 async fn asked(
     session: &SessionState,
     prepared: &Prepared,
-    plan: &LogicalPlan,
+    plan: &LogicalQuery,
     parameters: &[Datum],
 ) -> Result<Option<Datum>, Report> {
-    let Some([only]) = routine_calls::expression::only_row(plan) else { return Ok(None) };
-    let Expr::ScalarFunction(call) =
-        (if let Expr::Alias(alias) = only { alias.expr.as_ref() } else { only })
-    else {
+    let row = plan.only_row();
+    let Some([Expr::ScalarFunction(call)]) = row.as_deref() else {
         return Ok(None);
     };
     let Some((name, result)) = functions::resolve::registry::asking_function(&call.func) else {
@@ -108,14 +105,10 @@ async fn in_context(
 /// The plan with the rows that the session was given in place of their names.
 pub(crate) fn with_transition_tables<'p>(
     session: &SessionState,
-    plan: &'p LogicalPlan,
-) -> Result<Cow<'p, LogicalPlan>, Report> {
+    plan: &'p LogicalQuery,
+) -> Cow<'p, LogicalQuery> {
     let tables = &session.transition_tables.sources;
-    if tables.is_empty() {
-        Ok(Cow::Borrowed(plan))
-    } else {
-        fill_in(plan, tables).map(Cow::Owned).map_err(|error| query::errors::report(&error))
-    }
+    if tables.is_empty() { Cow::Borrowed(plan) } else { Cow::Owned(plan.with_rows(tables)) }
 }
 
 /// What the plans of one statement share: a snapshot (the block's, or a new one), the catalog
@@ -177,7 +170,7 @@ pub(crate) async fn run_plan(
     session: &mut SessionState,
     context: &Arc<StatementContext>,
     prepared: &Prepared,
-    plan: &LogicalPlan,
+    plan: &LogicalQuery,
     parameters: &[Datum],
 ) -> Result<ResultStream, Report> {
     by_rows::batches(rows_of_plan(session, context, prepared, plan, parameters, None).await?)
@@ -188,11 +181,11 @@ pub(super) async fn rows_of_plan(
     session: &mut SessionState,
     context: &Arc<StatementContext>,
     prepared: &Prepared,
-    plan: &LogicalPlan,
+    plan: &LogicalQuery,
     parameters: &[Datum],
     value_types: Option<&[SqlType]>,
 ) -> Result<Rows, Report> {
-    let filled = with_transition_tables(session, plan)?;
+    let filled = with_transition_tables(session, plan);
     let arguments = (prepared.bound.parameters.as_slice(), parameters);
     let by_rows = ByRows::of(session, prepared, &filled, arguments, Wanted::Batches);
     observed(session, context, by_rows.or_values(value_types)).await
@@ -202,11 +195,11 @@ pub(super) async fn rows_of_plan(
 pub(crate) async fn run_anew(
     session: &mut SessionState,
     prepared: &Prepared,
-    plan: &LogicalPlan,
+    plan: &LogicalQuery,
     arguments: (&[SqlType], &[Datum]),
     value_types: Option<&[SqlType]>,
 ) -> Result<Parts, Report> {
-    let filled = with_transition_tables(session, plan)?;
+    let filled = with_transition_tables(session, plan);
     let mut by_rows =
         ByRows::of(session, prepared, &filled, arguments, Wanted::Batches).or_values(value_types);
     if session.observed_plan.is_none()

@@ -10,7 +10,7 @@ use common::types::{Scalar, SqlType};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, TableReference};
 use datafusion::config::ConfigOptions;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use functions::context::{CatalogLookup, SessionSettings};
 use functions::domains::checks_by_routines;
 use functions::evaluation::live_settings;
@@ -340,11 +340,4 @@ impl Expression {
             }
         })
     }
-}
-
-/// The expressions of a query that is nothing but one row of them.
-pub fn only_row(plan: &LogicalPlan) -> Option<&[Expr]> {
-    let LogicalPlan::Projection(projection) = plan else { return None };
-    let LogicalPlan::EmptyRelation(input) = &*projection.input else { return None };
-    input.produce_one_row.then_some(projection.expr.as_slice())
 }

@@ -1,14 +1,13 @@
 //! One call of a trigger's function, and the transition tables that it can read.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use catalog::objects::View;
 use catalog::objects::triggers::Trigger;
 use common::composites::RowType;
 use common::datum::Datum;
 use common::ids::Oid;
-use datafusion::logical_expr::TableSource;
+use logical::GivenRows;
 use schema::target_table::TargetTable;
 
 /// The tables of REFERENCING while a trigger's function runs.
@@ -17,7 +16,7 @@ pub struct TransitionTables {
     /// The type of their rows, by name.
     pub rows: HashMap<String, RowType>,
     /// The rows, as plans name them.
-    pub sources: HashMap<String, Arc<dyn TableSource>>,
+    pub sources: HashMap<String, GivenRows>,
 }
 
 /// What a trigger belongs to.

@@ -9,10 +9,12 @@ use common::datum::Datum;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use compiler::bound::{Bound, BoundInsert, BoundStatement};
-use datafusion::logical_expr::{Expr, LogicalPlan};
-use query::access::shape::{Compared, Conditions, ScanColumn};
+use datafusion::logical_expr::Expr;
+use logical::LogicalQuery;
 use telemetry::sample::Kind;
 use xxhash_rust::xxh3::xxh3_64;
+
+use super::shape::{Compared, Conditions, ScanColumn};
 
 /// So many values of a list, or rows of a join, stand for all.
 pub(super) const PROBES_MAX: usize = 8;
@@ -112,7 +114,7 @@ impl Finder<'_> {
     /// `assigned` are positions among the visible columns of the target.
     fn add_plan(
         &mut self,
-        plan: &LogicalPlan,
+        plan: &LogicalQuery,
         (targets, kind): (&[Oid], Kind),
         assigned: &[usize],
     ) {

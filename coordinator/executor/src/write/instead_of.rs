@@ -7,7 +7,7 @@ use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
 use compiler::bound::{BoundReturning, BoundStatement, MergeAction, ROW_IDENTITY, RowCheck};
-use datafusion::logical_expr::LogicalPlan;
+use logical::LogicalQuery;
 
 use super::merge::action_of;
 use crate::prepared::Prepared;
@@ -24,7 +24,7 @@ use crate::write::row_checks::RowChecks;
 pub(crate) struct Change<'a> {
     /// `None` for MERGE, whose plan says it for each row.
     event: Option<Event>,
-    source: &'a LogicalPlan,
+    source: &'a LogicalQuery,
     returning: Option<&'a BoundReturning>,
     /// Of the views above it.
     checks: &'a [RowCheck],

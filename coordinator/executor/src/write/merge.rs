@@ -8,8 +8,8 @@ use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use compiler::bound::{MergeAction, ROW_IDENTITY};
-use datafusion::logical_expr::LogicalPlan;
 use futures::StreamExt;
+use logical::LogicalQuery;
 use query::memory::Spool;
 use schema::target_tree::TargetTree;
 
@@ -42,7 +42,7 @@ impl Merge {
         session: &mut SessionState,
         given: &PlanInputs<'_>,
         (visible, from): (&[SqlType], &[SqlType]),
-        source: &LogicalPlan,
+        source: &LogicalQuery,
         mut touch: impl FnMut(Oid, &Bytes) -> Result<(), Report>,
     ) -> Result<Self, Report> {
         let action_at = ROW_IDENTITY + visible.len();

@@ -6,9 +6,9 @@ use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
 use compiler::bound::BoundReturning;
-use datafusion::logical_expr::LogicalPlan;
 use functions::context::{CatalogLookup, SessionSettings};
 use functions::sizes::row_bytes;
+use logical::LogicalQuery;
 use query::memory::batch_bytes;
 use query::row_expression::RowExpression;
 use schema::schema_view::SchemaView;
@@ -33,7 +33,7 @@ enum Evaluation {
     /// Row by row.
     Rows(Vec<RowExpression>),
     /// Over many rows at once: there are subqueries in it.
-    Plan(LogicalPlan),
+    Plan(LogicalQuery),
 }
 
 impl Returning {

@@ -12,7 +12,7 @@ use common::types::{Scalar, SqlType};
 use compiler::bound::{RowCheck, RowCheckKind};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::Expr;
-use functions::effects::{has_subquery, plan_has_part, waits};
+use functions::effects::{has_subquery, waits};
 use functions::routines::as_call;
 use parking_lot::Mutex;
 use query::row_expression::RowExpression;
@@ -129,7 +129,7 @@ impl<'a> Check<'a> {
                 .is_none_or(|routine| routine.volatility == Volatility::Volatile),
             None => part.is_volatile_node() && !functions::is_required_row(part),
         };
-        let passed = (!plan_has_part(&bound.plan, is_volatile)).then(Mutex::default);
+        let passed = (!bound.plan.query().has_part(is_volatile)).then(Mutex::default);
         Ok(Self { bound, given, types, expression: None, passed })
     }
 

@@ -17,7 +17,7 @@ use common::types::SqlType;
 use compiler::bound::{
     BoundDelete, BoundReturning, BoundUpdate, ROW_IDENTITY, RowCheck, RowCheckKind,
 };
-use datafusion::logical_expr::LogicalPlan;
+use logical::LogicalQuery;
 use rpc::worker_api::{LockMode, Precondition};
 use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;
@@ -45,7 +45,7 @@ const ATTEMPTS_MAX: u32 = 100;
 /// An UPDATE or DELETE of one table, and of those that inherit from it.
 pub(crate) struct Change<'a> {
     pub targets: Arc<TargetTree>,
-    source: &'a LogicalPlan,
+    source: &'a LogicalQuery,
     is_update: bool,
     /// For each of the targets: positions of the named table's visible columns that it assigns and
     /// that belong to a unique key there.
@@ -100,7 +100,7 @@ impl<'a> Change<'a> {
         session: &SessionState,
         prepared: &Prepared,
         target: Oid,
-        source: &'a LogicalPlan,
+        source: &'a LogicalQuery,
         assigned: Option<&[usize]>,
         returning: Option<&BoundReturning>,
         checks: &'a [RowCheck],

@@ -11,13 +11,13 @@ use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::Expr;
 use functions::tid::{self, Equality, Location};
+use logical::relation::TableItem;
+use logical::slots::column;
 use partition::key::KeySchema;
 
 use crate::access::ranges::NoRanges;
 use crate::access::structures::Structure;
 use crate::access::terms::{Subject, Subjects, Term, Test};
-use crate::relation::TableItem;
-use crate::slots::column;
 
 /// The term of a condition that names rows of the table by their `ctid`.
 pub(crate) fn term(subjects: &Subjects<'_>, condition: &Expr, position: usize) -> Option<Term> {

@@ -23,6 +23,8 @@ use datafusion::logical_expr::Expr;
 use functions::domains::checks_by_routines;
 use functions::effects::{has_part, waits};
 use functions::resolve::array_length;
+use logical::relation::TableItem;
+use logical::slots::{Slot, Slots, column, slots_in};
 use query::context::Reader;
 use query::statistics::{Statistics, TableStatistics, Tracked};
 
@@ -32,8 +34,7 @@ use super::restriction::{Restriction, members};
 use crate::access::terms::{Term, Test};
 use crate::expression::{Expression, Kind, reads_session};
 use crate::operand::{Arguments, Operand};
-use crate::relation::{Symbols, TableItem};
-use crate::slots::{Slot, Slots, column, slots_in};
+use crate::symbols::Symbols;
 
 /// The rows of a table without statistics: enough that a lookup beats a scan.
 const UNKNOWN_TABLE_ROWS: f64 = 100_000.0;

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, SortExpr};
+use logical::relation::TableItem;
+use logical::slots::SlotSet;
 
 use crate::access::estimate::{Estimator, ReadId, points};
 use crate::access::nearest::NearestIndex;
@@ -16,8 +18,7 @@ use crate::access::structures::{Structure, implication, structures, vector_struc
 use crate::access::terms::{Subjects, Term, Test};
 use crate::access::{ctids, sort_keys};
 use crate::cost;
-use crate::relation::{Symbols, TableItem};
-use crate::slots::SlotSet;
+use crate::symbols::Symbols;
 
 /// An OR of more conditions does not use several indexes.
 const UNION_MAX: usize = 16;

@@ -11,10 +11,11 @@ use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::utils::split_binary;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
 use functions::described_call;
+use logical::relation::SystemItem;
+use logical::slots::{SlotSet, slot_of};
 use query::system::SystemRows;
 
-use crate::relation::{Symbols, SystemItem};
-use crate::slots::{SlotSet, slot_of};
+use crate::symbols::Symbols;
 
 /// The elements that an array is taken to have.
 const ARRAY_ELEMENTS: f64 = 5.0;

@@ -4,10 +4,11 @@ use std::cell::RefCell;
 
 use common::types::Scalar;
 use datafusion::logical_expr::{Expr, Operator};
+use logical::relation::TableItem;
 
 use crate::access::estimate::{Estimator, points};
 use crate::access::terms::{Term, Test};
-use crate::relation::{Symbols, TableItem};
+use crate::symbols::Symbols;
 
 /// Of a condition that is no term, and that the sample cannot estimate.
 const UNKNOWN_SHARE: f64 = 0.33;

@@ -13,6 +13,8 @@ use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
 use functions::collation_classes::code_point_expr;
 use functions::context::{SessionSettings, settings_of};
+use logical::relation::TableItem;
+use logical::slots::{column, not_covered, slot_of, slots_in, substituted};
 use partition::key::KeySchema;
 use query::errors::raise;
 use query::inverted::{SearchedColumn, is_inverted, searched_columns};
@@ -24,8 +26,6 @@ use crate::access::nearest::NearestIndex;
 use crate::access::sort_keys::Collated;
 use crate::access::terms::{Term, Test};
 use crate::expression::folded;
-use crate::relation::TableItem;
-use crate::slots::{column, not_covered, slot_of, slots_in, substituted};
 
 /// Keys in an order.
 #[derive(Clone, Debug)]
@@ -186,13 +186,14 @@ fn over_slots(
     catalog: &CatalogState,
     props: &ExecutionProps,
 ) -> Result<Expr> {
-    let translate = |part: Expr| match (slot_of(&part).map(|position| item.slot_at(position)), part)
-    {
-        (Some(Some(slot)), _) => Ok(column(slot)),
-        (Some(None), _) => not_covered("an index on a hidden column"),
-        (None, Expr::Alias(alias)) => Ok(*alias.expr),
-        (None, other) => Ok(folded(other, props)),
-    };
+    let position = |part: &Expr| part.try_as_col()?.name.parse::<usize>().ok();
+    let translate =
+        |part: Expr| match (position(&part).map(|position| item.slot_at(position)), part) {
+            (Some(Some(slot)), _) => Ok(column(slot)),
+            (Some(None), _) => not_covered("an index on a hidden column"),
+            (None, Expr::Alias(alias)) => Ok(*alias.expr),
+            (None, other) => Ok(folded(other, props)),
+        };
     let stored = match &props.config_options {
         _ if !computation.calls_routines => stored_expression::decode(&computation.code),
         Some(options) => {

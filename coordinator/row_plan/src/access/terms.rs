@@ -13,13 +13,14 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::utils::split_binary;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
 use functions::described_call;
+use logical::relation::TableItem;
+use logical::slots::{SlotSet, slot_of};
 use query::inverted::Search;
 use types::regexp::literals::fixed_start;
 
 use crate::access::ctids;
 use crate::access::searches::of_operator;
-use crate::relation::{Symbols, TableItem};
-use crate::slots::{SlotSet, slot_of};
+use crate::symbols::Symbols;
 
 /// An AND of ORs that has more combinations says less than it could.
 const COMBINATIONS_MAX: usize = 64;

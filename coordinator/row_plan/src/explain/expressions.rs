@@ -4,12 +4,10 @@
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
 use functions::resolve::constant;
 use functions::{DescribedCall, described_call};
+use logical::slots::{Slot, SlotName, Slots, slot_of};
 use query::describe::{infix, is_transparent, literal, name, numeric_of_key};
-use types::format_settings::FormatSettings;
-use types::format_settings::TimeZone;
+use types::format_settings::{FormatSettings, TimeZone};
 use types::value::text_output::to_text;
-
-use crate::slots::{Slot, SlotName, Slots, slot_of};
 
 pub(super) struct Writer<'a> {
     pub(super) slots: &'a Slots,
@@ -111,7 +109,7 @@ impl Writer<'_> {
                     if is_star { "*".to_owned() } else { self.list(&call.params.args) }
                 )
             }
-            call if let Some(call) = described_call(call) => self.call(call),
+            call if let Some(call) = functions::any_call(call) => self.call(call),
             Expr::ScalarFunction(call) => format!(
                 "{}({})",
                 call.func.name().split('(').next().unwrap_or_default(),

@@ -23,13 +23,13 @@ use std::sync::OnceLock;
 
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::Expr;
+use logical::relation::Relation;
+use logical::slots::column;
 use schema::settings::planning::Executor;
 
 use self::builder::Builder;
 use super::{PipelineBuilder, Planner, UNKNOWN_SHARE};
 use crate::cost;
-use crate::relation::Relation;
-use crate::slots::column;
 use crate::steps::{BatchRead, Step};
 
 /// A relation is built again for each one above it. After so many, no more are compared.

@@ -5,13 +5,14 @@ use std::cell::{Cell, OnceCell};
 use datafusion::error::Result;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use functions::evaluation::barrier::is_leakproof;
+use logical::relation::{Block, Item, Relation};
+use logical::slots::{Slot, SlotSet};
 
 use super::{FEW_ROWS, PipelineBuilder, Planner};
 use crate::access::paths::{Requirements, TablePaths};
 use crate::access::probes::Probes;
 use crate::cost::Estimate;
-use crate::relation::{Block, Item, Relation, Usage};
-use crate::slots::{Slot, SlotSet};
+use crate::symbols::Usage;
 
 /// Once so many stages are planned, a derived item gets only one plan.
 const ALTERNATIVES_STAGES_MAX: usize = 2_000;

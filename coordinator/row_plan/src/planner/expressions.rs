@@ -14,13 +14,13 @@ use datafusion::logical_expr::{
 };
 use functions::effects::{has_part, is_required_row, needs_guard};
 use functions::evaluation::call_order::RowCalls;
+use logical::slots::{Slot, SlotName, column, slot_of};
 use query::optimizer::simplify::computed;
 
 use super::{PipelineBuilder, Planner};
 use crate::access::paths::Requirements;
 use crate::cost;
 use crate::expression::{Expression, held_value, is_awaited, is_foldable, may_widen};
-use crate::slots::{Slot, SlotName, column, slot_of};
 use crate::steps::{Branch, FunctionCall, Step, Subquery};
 
 /// The condition under which a part of an expression is reached; `None`: always.

@@ -14,12 +14,12 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::aggregate::AggregateExprBuilder;
 use datafusion::physical_expr::{PhysicalExpr, expressions};
 use datafusion::physical_planner::create_window_expr_with_name;
+use logical::relation::Relation;
+use logical::slots::{Slot, SlotSet, column, slot_of, slots_in};
 
 use super::{FEW_ROWS, PipelineBuilder, Planner};
 use crate::access::paths::Requirements;
 use crate::cost;
-use crate::relation::Relation;
-use crate::slots::{Slot, SlotSet, column, slot_of, slots_in};
 use crate::steps::{Call, SortKey, Step, Window};
 
 type Grouping<'r> = (&'r [(Slot, Expr)], &'r [(Slot, AggregateFunction)]);

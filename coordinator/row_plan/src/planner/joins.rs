@@ -7,6 +7,8 @@ use datafusion::error::Result;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use functions::effects::{fails_readily, has_part, needs_guard};
+use logical::relation::{Block, Item, Relation, TableItem};
+use logical::slots::not_covered;
 
 use super::entries::{JoinKey, Source};
 use super::search::{Move, Search, Way};
@@ -14,9 +16,8 @@ use super::{PipelineBuilder, Planner};
 use crate::access::paths::Requirements;
 use crate::cost;
 use crate::expression::has_awaited_call;
-use crate::relation::{Block, Item, Relation, TableItem, Usage};
-use crate::slots::not_covered;
 use crate::steps::{Branch, HashJoin, HashKey, Step};
+use crate::symbols::Usage;
 
 /// A block's pipeline while its items are added.
 struct JoinState<'a> {

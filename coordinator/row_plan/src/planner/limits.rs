@@ -2,12 +2,13 @@
 
 use datafusion::error::Result;
 use datafusion::logical_expr::Expr;
+use logical::relation::Relation;
 
 use super::{PipelineBuilder, Planner};
 use crate::access::paths::Requirements;
 use crate::cost;
-use crate::relation::{Relation, Usage};
 use crate::steps::{Limit, Seeding, Step, may_miss, may_probe};
+use crate::symbols::Usage;
 
 impl Planner<'_> {
     pub(super) fn limit(

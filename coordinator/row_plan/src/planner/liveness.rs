@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use logical::slots::{Slot, SlotSet};
+
 use super::Options;
 use crate::access::structures::is_lossless;
 use crate::expression::Expression;
 use crate::operand::Operand;
-use crate::slots::{Slot, SlotSet};
 use crate::steps::{Append, Apply, Branch, HashJoin, InEntry, Pipeline, Read, Step, Subquery};
 
 /// Prunes a branch, and answers the slots that it needs of its seeds.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::error::Result;
 use datafusion::logical_expr::Expr;
+use logical::relation::{SystemItem, TableItem};
 
 use super::{PipelineBuilder, Planner};
 use crate::access::nearest::NearestIndex;
@@ -12,7 +13,6 @@ use crate::access::probes::{Equality, Probes};
 use crate::access::terms::Term;
 use crate::cost;
 use crate::operand::Operand;
-use crate::relation::{SystemItem, TableItem};
 use crate::steps::{NearestRead, Path, Read, Step, SystemRead};
 
 /// The width of an `ivfflat` search: this, and so much more for each probe.

@@ -6,6 +6,8 @@
 
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use functions::effects::needs_guard;
+use logical::relation::Item;
+use logical::slots::SlotSet;
 use schema::settings::planning::Executor;
 
 use super::entries::{Conditions, Entry, Source};
@@ -13,8 +15,7 @@ use super::{Options, UNKNOWN_SHARE};
 use crate::access::estimate::Estimator;
 use crate::access::paths::{Access, Requirements, TablePaths};
 use crate::cost;
-use crate::relation::{Item, Symbols};
-use crate::slots::SlotSet;
+use crate::symbols::Symbols;
 
 /// The orders that are kept after each item, up to `SEARCHED_ITEMS_MAX` items.
 const ORDERS_MAX: usize = 12;

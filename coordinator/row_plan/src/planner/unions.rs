@@ -9,6 +9,10 @@ use common::types::Scalar;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ExprSchemable, SortExpr, lit};
+use logical::relation::{Block, Item, Query, Relation, Subquery, TableItem};
+use logical::slots::{
+    Slot, SlotName, SlotSet, column, columns, not_covered, slots_in, substituted,
+};
 
 use super::{FEW_ROWS, PipelineBuilder, Planner};
 use crate::access::estimate::is_of_parameters;
@@ -16,8 +20,6 @@ use crate::access::paths::Requirements;
 use crate::access::restriction::Restriction;
 use crate::access::structures::is_lossless;
 use crate::access::terms::{Subjects, Term};
-use crate::relation::{Block, Item, Query, Relation, Subquery, TableItem};
-use crate::slots::{Slot, SlotName, SlotSet, column, columns, not_covered, slots_in, substituted};
 use crate::steps::{Append, Branch, HashJoin, Pruning, Recursion, SortKey, Step};
 
 impl Planner<'_> {

@@ -5,10 +5,10 @@ use std::ops::Range;
 use arrow::array::ArrayRef;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Accumulator;
+use logical::slots::Slot;
 
 use super::frame::{Frame, Held, Rows, position};
 use super::{Run, Stop};
-use crate::slots::Slot;
 use crate::steps::Call;
 
 #[derive(Default)]

@@ -9,13 +9,13 @@ use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::Field;
 use common::columns::cell;
 use common::ids::Oid;
+use logical::slots::Slot;
 use query::access::table_tree::refuse_older_snapshot;
 
 use super::cursor::{Cursor, Demand};
 use super::frame::{Frame, Held, Rows, converter, position};
 use super::{Run, Stop};
 use crate::access::restriction::members;
-use crate::slots::Slot;
 use crate::steps::{Append, Branch, Pruning, Recursion};
 
 /// For more seeds, partitions are not pruned by the seeds' values.

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, BooleanArray, UInt32Array, new_empty_array};
 use common::error::Report;
 use common::sqlstate::SqlState;
+use logical::slots::Slot;
 
 use super::cursor::Cursor;
 use super::frame::{Frame, Held, Rows, converter, position, take};
 use super::product::Product;
 use super::{Run, Stop};
 use crate::expression::Expression;
-use crate::slots::Slot;
 use crate::steps::{Apply, Subquery};
 
 /// Fewer rows are not searched for equal ones.

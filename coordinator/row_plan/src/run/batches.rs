@@ -13,6 +13,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 use functions::effects::plan_has_part;
 use futures::{StreamExt, TryStreamExt};
+use logical::slots::parameter_of;
 use parking_lot::Mutex;
 use query::errors::raise;
 use query::planner::is_cacheable;
@@ -21,7 +22,6 @@ use rpc::worker_api::BatchStream;
 use super::frame::{Frame, Rows};
 use super::product::Product;
 use super::{Execution, Run, Stop};
-use crate::slots::parameter_of;
 use crate::steps::{BatchRead, Stage, parameter_name};
 
 pub(super) struct BatchReading {

@@ -11,10 +11,10 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUD
 use functions::answers::Answers;
 use functions::routines::{Invocation, RoutineCall, as_call};
 use functions::sizes::row_bytes;
+use logical::slots::Slot;
 
 use super::frame::{Frame, Rows, check_room};
 use super::{Run, Stop};
-use crate::slots::Slot;
 use crate::steps::FunctionCall;
 
 impl Run<'_> {

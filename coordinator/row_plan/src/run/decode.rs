@@ -9,10 +9,10 @@ use common::columns::{BatchBuilder, array_from};
 use common::datum::Datum;
 use common::row::{Field as StoredField, RowReader};
 use common::types::Scalar;
+use logical::slots::{Slot, Slots};
 use rpc::reads::Hit;
 
 use super::Stop;
-use crate::slots::{Slot, Slots};
 use crate::steps::{InEntry, Read};
 
 /// The key of the row that was found.

@@ -8,13 +8,13 @@ use datafusion::common::ScalarValue;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, ExprSchemable};
 use functions::large_values::column_of;
+use logical::slots::Slot;
 use query::memory::batch_bytes;
 use query::memory::batch_sizes::{column_bytes, fixed_width};
 
 use super::frame::{Frame, Rows, check_room, position, take};
 use super::{Run, Stop};
 use crate::expression::{Computed, Expression, Kind};
-use crate::slots::Slot;
 use crate::steps::Stage;
 
 /// Values of any size are computed for so many rows at a time, and at first for `TRIAL_ROWS`.

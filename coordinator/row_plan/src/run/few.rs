@@ -16,13 +16,14 @@ mod rows;
 mod steps;
 
 use common::datum::Datum;
+use logical::slots::Slot;
 
-pub(crate) use self::compile::FewPlan;
 use self::rows::{Table, Values};
 use super::{Execution, FewRows, Run, Running, Stop};
 use crate::scalar::ScalarForm;
-use crate::slots::Slot;
 use crate::steps::RowPlan;
+
+pub(crate) use self::compile::FewPlan;
 
 /// The rows of one step, and of one call.
 const ROWS_MAX: usize = 1_024;

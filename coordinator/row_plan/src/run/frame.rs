@@ -7,11 +7,11 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, DynComparator, UInt32Array, make_comparator, new_null_array};
 use arrow::compute::{SortOptions, concat};
 use arrow::row::{RowConverter, SortField};
+use logical::slots::Slot;
 use query::memory::batch_sizes::{column_bytes, fixed_width};
 use query::memory::{Reservation, batch_bytes};
 
 use super::Stop;
-use crate::slots::Slot;
 use crate::steps::SortKey;
 
 /// A step passes on about so many rows at a time, and fewer if they exceed the size of a batch.

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef};
 use arrow::row::{RowConverter, Rows as Keys};
+use logical::slots::Slot;
 
 use super::cursor::{Cursor, Demand};
 use super::frame::{Frame, Held, Rows, converter, position};
 use super::product::Product;
 use super::{Run, Stop};
-use crate::slots::Slot;
 use crate::steps::{HashJoin, Stage};
 
 /// What a row costs in the map of keys.

@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use arrow::array::{ArrayRef, UInt32Array};
+use logical::slots::Slot;
 use query::memory::batch_bytes;
 use query::memory::batch_sizes::column_bytes;
 
 use super::Stop;
 use super::frame::{FRAME_ROWS, Frame, position, take};
-use crate::slots::Slot;
 use crate::steps::Stage;
 
 /// More consecutive rows than these are not copied.

@@ -7,13 +7,13 @@ use arrow::array::{ArrayRef, AsArray, RecordBatch, UInt32Array, UInt64Array};
 use arrow::datatypes::{SchemaRef, UInt32Type};
 use datafusion::logical_expr::{LogicalPlanBuilder, SortExpr, ident};
 use futures::TryStreamExt;
+use logical::slots::{Slot, column};
 use query::memory::{Spool, batch_bytes};
 use rpc::worker_api::BatchStream;
 
 use super::batches::stream_source;
 use super::frame::{FRAME_ROWS, Frame, Held};
 use super::{Run, Stop};
-use crate::slots::{Slot, column};
 use crate::steps::SortKey;
 
 /// More batches or rows than these are not sorted in one piece.

@@ -6,17 +6,14 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, UInt32Array
 use arrow::compute::{concat, interleave};
 use common::columns::array_from;
 use common::error::Report;
-use datafusion::common::TableReference;
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::datasource::{MemTable, source_as_provider};
-use datafusion::logical_expr::LogicalPlan;
+use logical::LogicalQuery;
+use logical::slots::Slot;
 
 use super::frame::{Frame, Rows, position, take};
 use super::product::Product;
 use super::{Run, Stop};
 use crate::expression::Expression;
 use crate::listed::ListedColumn;
-use crate::slots::Slot;
 use crate::steps::Stage;
 
 /// The batches of given rows that are still to be paired with the rows that ask.
@@ -27,15 +24,10 @@ pub(super) struct GivenReading {
 }
 
 impl GivenReading {
-    pub(super) fn new(
-        input: Frame,
-        plan: &LogicalPlan,
-        name: &TableReference,
-    ) -> Result<Self, Stop> {
-        let mut batches = given_batches(plan, name)
-            .ok_or_else(|| Report::internal("a plan lacks its given rows"))?;
-        batches.reverse();
-        Ok(Self { input, batches })
+    pub(super) fn new(input: Frame, query: &LogicalQuery, name: &str) -> Result<Self, Stop> {
+        let batches =
+            query.given(name).ok_or_else(|| Report::internal("a plan lacks its given rows"))?;
+        Ok(Self { input, batches: batches.iter().rev().cloned().collect() })
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -163,21 +155,4 @@ impl Run<'_> {
         }
         Ok(product)
     }
-}
-
-/// The batches of the table in memory that a plan reads under a name.
-fn given_batches(plan: &LogicalPlan, name: &TableReference) -> Option<Vec<RecordBatch>> {
-    let mut found = None;
-    _ = plan.apply_with_subqueries(|node| {
-        let LogicalPlan::TableScan(scan) = node else { return Ok(TreeNodeRecursion::Continue) };
-        found = source_as_provider(&scan.source).ok().filter(|_| scan.table_name == *name);
-        Ok(if found.is_some() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-    });
-    let parts = found?
-        .downcast_ref::<MemTable>()?
-        .batches
-        .iter()
-        .map(|part| Some(part.try_read().ok()?.clone()))
-        .collect::<Option<Vec<_>>>()?;
-    Some(parts.concat())
 }

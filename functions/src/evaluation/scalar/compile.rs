@@ -192,7 +192,7 @@ impl Compiler<'_> {
         call: &ScalarFunction,
         expected: Option<SqlType>,
     ) -> Option<(Node, Form)> {
-        let Some(described) = described_call(expr) else {
+        let Some(described) = crate::any_call(expr) else {
             // The check of a domain returns its argument.
             let value = call.args.first().filter(|_| call.func.name() == "in_domain")?;
             let (node, form) = self.node(value, expected)?;
@@ -242,7 +242,7 @@ fn converted(node: Node, to: Form) -> (Node, Form) {
 
 /// The number or interval that an expression is the comparison key of.
 fn keyed(expr: &Expr) -> Option<(&Expr, SqlType)> {
-    let call = described_call(expr).filter(|_| crate::routines::as_call(expr).is_none())?;
+    let call = described_call(expr)?;
     matches!(call.name, "float_key" | "numeric_key" | "interval_key")
         .then_some((call.args.first()?, *call.arg_types.first()?))
 }

@@ -3,10 +3,10 @@
 
 use std::rc::Rc;
 
-use datafusion::arrow::datatypes::SchemaRef;
 use tree::{ItemId, With};
 
 use crate::context::environment::Environment;
+use crate::context::plan::PlanColumn;
 use crate::context::relation::Output;
 
 /// One WITH query.
@@ -24,8 +24,8 @@ pub(crate) enum CteBody {
     /// A query whose rows are kept in this array.
     Kept(Box<functions::typed_expr::TypedExpr>),
 
-    /// Inside a recursive query: its working table, under this name in the plan.
-    WorkTable { table: String, schema: SchemaRef, columns: Vec<Output> },
+    /// Inside a recursive query: the lists of its working table.
+    WorkTable { lists: Vec<PlanColumn>, columns: Vec<Output> },
 }
 
 /// A WITH clause and what it could see itself.

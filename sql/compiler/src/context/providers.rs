@@ -6,19 +6,19 @@ use binder::schema::{Provider, RelationInfo, RelationKind};
 use common::error::Report;
 use common::ids::Oid;
 use common::version::PostgresVersion;
-use datafusion::logical_expr::TableSource;
+use logical::RowSource;
 use tree::{RelationRef, Rows};
 
 use crate::context::Compiler;
 use crate::error::Result;
 
 /// A source of rows as [`RelationInfo`] holds it.
-pub fn provider(source: Arc<dyn TableSource>) -> Provider {
+pub fn provider(source: RowSource) -> Provider {
     Provider(Arc::new(source))
 }
 
 /// The source in what [`provider`] has made.
-pub fn source_of(provider: &Provider) -> Option<Arc<dyn TableSource>> {
+pub fn source_of(provider: &Provider) -> Option<RowSource> {
     provider.0.downcast_ref().cloned()
 }
 

@@ -1,16 +1,14 @@
 //! A compiled query: a plan, and what its output columns are in SQL.
 
-use std::sync::Arc;
-
 use common::ids::Oid;
-use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::{Expr, ExprSchemable, Filter, LogicalPlan, Projection, lit};
+use datafusion::logical_expr::Expr;
 use functions::typed_expr::{PLAN_NAME_SEPARATOR, TypedExpr};
 use tree::Item;
 
-use crate::bound::OutputColumn;
-use crate::context::Compiler;
+use crate::bound::{BoundQuery, OutputColumn};
+use crate::context::plan::{Plan, PlanColumn};
+use crate::context::{Compiler, plan_name};
 use crate::error::Result;
 
 /// One output column: its name in SQL, and where it stands in the plan.
@@ -24,7 +22,7 @@ pub(crate) struct Output {
 /// A plan and its output columns; every value is a column of the plan.
 #[derive(Clone, Debug)]
 pub(crate) struct Relation {
-    pub(crate) plan: LogicalPlan,
+    pub(crate) plan: Plan,
     pub(crate) columns: Vec<Output>,
 }
 
@@ -44,7 +42,7 @@ impl Relation {
 
 impl Compiler<'_> {
     /// One value for each row of a plan.
-    pub(crate) fn only_column(&self, plan: LogicalPlan, value: TypedExpr) -> Result<Relation> {
+    pub(crate) fn only_column(&self, plan: Plan, value: TypedExpr) -> Result<Relation> {
         self.project(plan, vec![Output { name: String::new(), value, origin: None }])
     }
 
@@ -55,68 +53,47 @@ impl Compiler<'_> {
         self.only_column(relation.plan, functions::resolve::row_value(fields, None, false))
     }
 
-    /// Puts a projection on a plan: the outputs' values become columns of new unique names.
-    pub(crate) fn project(&self, plan: LogicalPlan, outputs: Vec<Output>) -> Result<Relation> {
-        let alias = self.unique("q");
-        let reference = TableReference::bare(alias);
-        let mut exprs = Vec::with_capacity(outputs.len());
-        let mut columns = Vec::with_capacity(outputs.len());
-        for (at, output) in outputs.into_iter().enumerate() {
-            let shown = match &output.value.expr {
-                Expr::Column(column) if output.name.is_empty() => {
+    /// A plan whose columns are the outputs' values, under new unique names.
+    pub(crate) fn project(&self, mut plan: Plan, outputs: Vec<Output>) -> Result<Relation> {
+        let (added, mut columns) = self.named_outputs(&mut plan, outputs)?;
+        columns.iter_mut().for_each(|it| it.value.collation = it.value.collation.of_column());
+        Ok(Relation { plan: Plan { columns: added, ..plan }, columns })
+    }
+
+    /// The same beside the columns that the plan has.
+    pub(crate) fn put_beside(
+        &self,
+        mut plan: Plan,
+        outputs: Vec<Output>,
+    ) -> Result<(Plan, Vec<Output>)> {
+        let (added, outputs) = self.named_outputs(&mut plan, outputs)?;
+        plan.columns.extend(added);
+        Ok((plan, outputs))
+    }
+
+    fn named_outputs(
+        &self,
+        plan: &mut Plan,
+        mut outputs: Vec<Output>,
+    ) -> Result<(Vec<PlanColumn>, Vec<Output>)> {
+        let alias = TableReference::bare(self.unique("q"));
+        let named = outputs.iter_mut().enumerate().map(|(at, Output { name, value, .. })| {
+            let shown = match &value.expr {
+                Expr::Column(column) if name.is_empty() => {
                     column.name.split(PLAN_NAME_SEPARATOR).next().unwrap_or_default()
                 }
-                _ => output.name.as_str(),
+                _ => name.as_str(),
             };
-            let name = super::plan_name(shown, &format!("{}_{at}", reference.table()));
-            let column = Expr::Column(Column::new(Some(reference.clone()), name.clone()));
-            exprs.push(output.value.expr.clone().alias_qualified(Some(reference.clone()), name));
-            let collation = output.value.collation.of_column();
-            columns.push(Output {
-                value: TypedExpr { expr: column, collation, ..output.value },
-                ..output
-            });
-        }
-        Ok(Relation {
-            plan: LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?),
-            columns,
-        })
+            let name = Column::new(Some(alias.clone()), plan_name(shown, &at.to_string()));
+            (name.clone(), std::mem::replace(&mut value.expr, Expr::Column(name)))
+        });
+        Ok((self.computed(plan, named.collect())?, outputs))
     }
-}
 
-/// A plan with one more column.
-pub(crate) fn with_column(plan: LogicalPlan, column: Column, value: Expr) -> Result<LogicalPlan> {
-    let mut exprs: Vec<Expr> = plan.schema().columns().into_iter().map(Expr::Column).collect();
-    exprs.push(value.alias_qualified(column.relation, column.name));
-    Ok(LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?))
-}
-
-/// A filter on a plan.
-pub(crate) fn filter(plan: LogicalPlan, predicate: Expr) -> Result<LogicalPlan> {
-    let predicate = functions::tid::with_implied_conditions(predicate);
-    // The predicate is known to be a boolean. DataFusion's check of that prints all its constants.
-    let mut filter = Filter::try_new(lit(true), Arc::new(plan))?;
-    filter.predicate = predicate.unalias_nested().data;
-    Ok(LogicalPlan::Filter(filter))
-}
-
-/// One row without columns.
-pub(crate) fn one_row() -> LogicalPlan {
-    LogicalPlan::EmptyRelation(datafusion::logical_expr::EmptyRelation {
-        produce_one_row: true,
-        schema: Arc::new(datafusion::common::DFSchema::empty()),
-    })
-}
-
-/// The column by which a plan node gives the result of an expression.
-pub(crate) fn result_column(expr: &Expr) -> Column {
-    let (relation, name) = expr.qualified_name();
-    Column::new(relation, name)
-}
-
-/// What carries a value in a plan.
-pub(crate) fn arrow_type(value: &TypedExpr, plan: &LogicalPlan) -> Result<DataType> {
-    Ok(value.expr.get_type(plan.schema())?)
+    /// A query as the whole of a statement, or of one of its parts.
+    pub(crate) fn bound_query(&self, relation: Relation) -> BoundQuery {
+        BoundQuery { columns: relation.output_columns(), plan: self.finished(relation.plan) }
+    }
 }
 
 /// Gives columns the names that an item has for them.

@@ -7,11 +7,12 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::Expr;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use tree::{Item, ItemId};
 
+use crate::context::plan::Plan;
 use crate::context::system_columns;
 use crate::error::{CompileError, Result};
 
@@ -146,7 +147,7 @@ impl Scope {
 /// A plan and the names that it gives.
 #[derive(Clone)]
 pub(crate) struct Source {
-    pub(crate) plan: LogicalPlan,
+    pub(crate) plan: Plan,
     pub(crate) scope: Scope,
 }
 

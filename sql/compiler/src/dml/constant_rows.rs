@@ -4,17 +4,14 @@
 //! writing its rows.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use arrow::array::ArrayRef;
-use arrow::datatypes::{Field, Schema};
 use binder::schema::RelationInfo;
 use common::columns::array_from;
 use common::datum::Datum;
 use common::types::SqlType;
 use datafusion::common::utils::SingleRowListArrayBuilder;
-use datafusion::common::{Column, DFSchema, NullHandling, UnnestOptions};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection, lit};
+use datafusion::logical_expr::{Expr, lit};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use tree::keywords::Overriding;
@@ -22,7 +19,8 @@ use tree::{Expr as Tree, Kind};
 
 use crate::context::Compiler;
 use crate::context::environment::Environment;
-use crate::context::relation::{Output, one_row};
+use crate::context::plan::{Plan, one_row};
+use crate::context::relation::Output;
 use crate::context::scope::Scope;
 use crate::error::Result;
 use crate::view::updatable::InsertTarget;
@@ -98,31 +96,19 @@ impl Compiler<'_> {
         columns: Vec<(usize, ArrayRef)>,
         mut row: Vec<Expr>,
         types: &[SqlType],
-    ) -> Result<LogicalPlan> {
-        let (mut lists, mut names, mut fields) = (Vec::new(), Vec::new(), Vec::new());
-        for (at, column) in columns {
-            let (name, list) = (
-                Column::from_name(self.unique("u")),
-                SingleRowListArrayBuilder::new(column).build_list_scalar(),
-            );
-            fields.push(Field::new(&name.name, list.data_type(), true));
-            lists.push(lit(list).alias(&name.name));
-            names.push(name.clone());
-            row[at] = Expr::Column(name);
-        }
+    ) -> Result<Plan> {
+        let list =
+            |(at, column)| (at, lit(SingleRowListArrayBuilder::new(column).build_list_scalar()));
+        let (positions, lists): (Vec<usize>, _) = columns.into_iter().map(list).unzip();
+        let (plan, elements) = self.with_elements(one_row(), lists, false)?;
+        positions.into_iter().zip(elements).for_each(|(at, element)| row[at] = element);
         let output = |(value, ty): (Expr, &SqlType)| Output {
             name: String::new(),
             value: TypedExpr::new(value, *ty),
             origin: None,
         };
         let outputs = row.into_iter().zip(types).map(output).collect();
-        // Deriving the schema would print the lists.
-        let schema = Arc::new(DFSchema::try_from(Schema::new(fields))?);
-        let lists = Projection::try_new_with_schema(lists, Arc::new(one_row()), schema)?;
-        let lists = LogicalPlan::Projection(lists);
-        let options = UnnestOptions::new().with_null_handling(NullHandling::Drop);
-        let plan = LogicalPlanBuilder::from(lists).unnest_columns_with_options(names, options)?;
-        Ok(self.project(plan.build()?, outputs)?.plan)
+        Ok(self.project(plan, outputs)?.plan)
     }
 }
 

@@ -4,7 +4,7 @@ use binder::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
 use common::datum::Datum;
 use common::error::SqlError;
 use common::types::SqlType;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::Expr;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use tree::keywords::Overriding;
@@ -14,6 +14,7 @@ use crate::accesses::AccessKind;
 use crate::bound::{BoundInsert, ConflictAction, FirstRow, RowCheckKind};
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
+use crate::context::plan::Plan;
 use crate::context::relation::{Output, Relation};
 use crate::context::scope::{Scope, row_table};
 use crate::context::{Compiler, needs_plan, system_columns};
@@ -24,7 +25,7 @@ use crate::error::{CompileError, Result};
 use crate::view::updatable::{InsertTarget, ViewChange, ViewTarget};
 
 /// The plan of the rows to insert, and the first of them if it can be computed without it.
-type InsertSource = (LogicalPlan, Option<FirstRow>);
+type InsertSource = (Plan, Option<FirstRow>);
 
 impl Compiler<'_> {
     pub(crate) fn insert(&self, insert: &Insert, ctes: Option<&Ctes<'_>>) -> Result<BoundInsert> {
@@ -42,7 +43,7 @@ impl Compiler<'_> {
         let reads = returning.is_some() || on_conflict.is_some();
         let checked = self.beneath(view.as_ref(), || self.checked_insert(&source, &info, reads))?;
         let first_row = first_row.filter(|_| checked.is_none());
-        let source = checked.unwrap_or(source);
+        let source = self.finished(checked.unwrap_or(source));
         let updates = on_conflict
             .as_ref()
             .is_some_and(|conflict| matches!(conflict.action, ConflictAction::Update { .. }));

@@ -11,7 +11,7 @@ use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
-use datafusion::logical_expr::{Case, Expr, JoinType, LogicalPlan, lit};
+use datafusion::logical_expr::{Case, Expr, JoinType, lit};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use tree::keywords::{MergeMatch, Overriding};
@@ -21,6 +21,7 @@ use crate::accesses::AccessKind;
 use crate::bound::{BoundMerge, BoundReturning, MergeAction, RowCheckKind};
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
+use crate::context::plan::Plan;
 use crate::context::relation::Output;
 use crate::context::scope::{RowIdentity, Scope, ScopeTable, Source};
 use crate::context::{Compiler, system_columns};
@@ -186,7 +187,7 @@ impl Compiler<'_> {
         target: Source,
         key: &Expr,
         ctes: Option<&Ctes<'_>>,
-    ) -> Result<(LogicalPlan, Scopes)> {
+    ) -> Result<(Plan, Scopes)> {
         let has = |when| merge.clauses.iter().any(|clause| clause.when == when);
         let kind = match (has(MergeMatch::NotMatched), has(MergeMatch::NotMatchedBySource)) {
             (false, false) => JoinType::Inner,
@@ -216,7 +217,7 @@ impl Compiler<'_> {
     fn bound_merge(
         &self,
         Written { info, view, .. }: &Written,
-        source: LogicalPlan,
+        source: Plan,
         branches: Vec<Branch>,
         returning: Option<BoundReturning>,
     ) -> Result<BoundMerge> {
@@ -232,7 +233,14 @@ impl Compiler<'_> {
             (_, list) => list,
         };
         let assigned = branches.into_iter().flat_map(|branch| branch.assigned).collect();
-        Ok(BoundMerge { target: info.oid, source, actions, assigned, returning, checks })
+        Ok(BoundMerge {
+            target: info.oid,
+            source: self.finished(source),
+            actions,
+            assigned,
+            returning,
+            checks,
+        })
     }
 
     fn branch(

@@ -12,7 +12,7 @@ use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::Output;
 use crate::context::scope::{Scope, row_table};
-use crate::error::Result;
+use crate::error::{CompileError, Result};
 
 impl Compiler<'_> {
     pub(super) fn on_conflict(
@@ -76,10 +76,10 @@ impl Compiler<'_> {
             return Ok(ConflictAction::Update { assignments, filter, plan: None });
         }
         let types: Vec<SqlType> = info.columns.iter().map(|c| c.ty).collect();
-        let rows = self.written_rows(&[("t", &types), ("excluded", &types)])?;
+        let rows = self.written_rows(&[("t", &types), ("excluded", &types)]);
         let rows = guard.iter().chain(&filter).try_fold(rows, |rows, condition| {
-            let rows = crate::context::relation::filter(rows, condition.clone())?;
-            if guard.is_some() { self.security_barrier(rows) } else { Ok(rows) }
+            let rows = self.filter(rows, condition.clone())?;
+            Ok::<_, CompileError>(if guard.is_some() { rows.behind_barrier() } else { rows })
         })?;
         let output = |(at, value): &(usize, Expr)| Output {
             name: String::new(),
@@ -87,6 +87,10 @@ impl Compiler<'_> {
             origin: None,
         };
         let plan = self.project(rows, assignments.iter().map(output).collect())?.plan;
-        Ok(ConflictAction::Update { assignments, filter, plan: Some(Box::new(plan)) })
+        Ok(ConflictAction::Update {
+            assignments,
+            filter,
+            plan: Some(Box::new(self.finished(plan))),
+        })
     }
 }

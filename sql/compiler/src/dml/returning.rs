@@ -6,7 +6,7 @@ use std::sync::Arc;
 use binder::schema::{RelationInfo, TABLE_OID};
 use common::types::{Scalar, SqlType};
 use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
+use datafusion::logical_expr::Expr;
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
@@ -16,6 +16,7 @@ use crate::bound::{BoundReturning, OutputColumn, WRITTEN_ROWS};
 use crate::context::Compiler;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
+use crate::context::plan::Plan;
 use crate::context::relation::Output;
 use crate::context::scope::{Scope, ScopeColumn, ScopeTable, row_scope};
 use crate::context::system_columns::{self, XMAX, XMIN};
@@ -203,28 +204,23 @@ impl Compiler<'_> {
             let types: Vec<SqlType> = values.iter().map(|value| value.ty).collect();
             let outputs =
                 values.into_iter().map(|value| Output { name: String::new(), value, origin: None });
-            let rows = self.project(self.written_rows(&list.inputs(own))?, outputs.collect())?;
-            list.plan = Some(self.cast_columns(rows, &types)?.plan);
+            let rows = self.project(self.written_rows(&list.inputs(own)), outputs.collect())?;
+            list.plan = Some(self.finished(self.cast_columns(rows, &types)?.plan));
         }
         Ok(())
     }
 
     /// The rows that a change writes, as columns `<qualifier>.<i>`.
-    pub(crate) fn written_rows(&self, qualifiers: &[(&str, &[SqlType])]) -> Result<LogicalPlan> {
+    pub(crate) fn written_rows(&self, qualifiers: &[(&str, &[SqlType])]) -> Plan {
         let types: Vec<SqlType> =
             qualifiers.iter().flat_map(|(_, types)| types.iter().copied()).collect();
-        let scan = self.given_rows(WRITTEN_ROWS, &types)?;
-        let mut fields = scan.schema().columns().into_iter();
-        let mut named = Vec::with_capacity(types.len());
-        for (qualifier, types) in qualifiers {
-            for (at, field) in (0..types.len()).zip(&mut fields) {
-                named.push(
-                    Expr::Column(field)
-                        .alias_qualified(Some(TableReference::bare(*qualifier)), at.to_string()),
-                );
-            }
-        }
-        Ok(LogicalPlan::Projection(Projection::try_new(named, Arc::new(scan))?))
+        let mut scan = self.given_rows(WRITTEN_ROWS, &types);
+        let names = qualifiers.iter().flat_map(|(qualifier, types)| {
+            (0..types.len())
+                .map(|at| Column::new(Some(TableReference::bare(*qualifier)), at.to_string()))
+        });
+        scan.columns.iter_mut().zip(names).for_each(|(column, name)| column.name = name);
+        scan
     }
 }
 

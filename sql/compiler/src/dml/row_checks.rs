@@ -9,7 +9,6 @@ use functions::typed_expr::TypedExpr;
 use crate::bound::{RowCheck, RowCheckKind};
 use crate::context::Compiler;
 use crate::context::outer_references::refers_to;
-use crate::context::relation::filter;
 use crate::error::Result;
 use crate::view::updatable::ViewTarget;
 
@@ -43,13 +42,13 @@ impl Compiler<'_> {
         condition: Expr,
     ) -> Result<RowCheck> {
         let types: Vec<SqlType> = info.columns.iter().map(|column| column.ty).collect();
-        let row = self.written_rows(&[("t", &types)])?;
+        let row = self.written_rows(&[("t", &types)]);
         // The condition of a view is compiled as a filter, and that of policies as a value.
         let (row, value) = match kind {
-            RowCheckKind::View(_) => (filter(row, condition.clone())?, lit(true)),
+            RowCheckKind::View(_) => (self.filter(row, condition.clone())?, lit(true)),
             RowCheckKind::Inserted | RowCheckKind::Updated => (row, condition.clone()),
         };
-        let plan = self.only_column(row, TypedExpr::new(value, Scalar::Bool))?.plan;
+        let plan = self.finished(self.only_column(row, TypedExpr::new(value, Scalar::Bool))?.plan);
         let named = condition.column_refs();
         let is_read = |at: &usize| {
             let column = Column::new(Some("t"), at.to_string());

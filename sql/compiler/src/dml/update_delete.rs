@@ -4,7 +4,7 @@ use binder::schema::{RelationInfo, RelationKind};
 use common::datum::Datum;
 use common::types::Scalar;
 use datafusion::common::JoinType;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, lit};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use tree::{Delete, Expr as Tree, FromItem, Update};
@@ -14,7 +14,8 @@ use crate::bound::{BoundDelete, BoundReturning, BoundUpdate, RowCheckKind};
 use crate::context::Compiler;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
-use crate::context::relation::{Output, Relation, filter};
+use crate::context::plan::Plan;
+use crate::context::relation::{Output, Relation};
 use crate::context::scope::{RowIdentity, Scope, ScopeTable};
 use crate::dml::returning::Returns;
 use crate::error::{CompileError, Result};
@@ -23,7 +24,7 @@ use crate::view::updatable::{ViewChange, ViewTarget};
 /// The target, and FROM or USING beside it.
 struct Target {
     info: std::sync::Arc<RelationInfo>,
-    plan: LogicalPlan,
+    plan: Plan,
     /// The table's columns.
     own: Vec<TypedExpr>,
     /// The view through which it is changed.
@@ -107,7 +108,7 @@ impl Compiler<'_> {
             self.row_checks(&target.info, target.view.as_ref(), [RowCheckKind::Updated], true)?;
         Ok(BoundUpdate {
             target: target.info.oid,
-            source: source.plan,
+            source: self.finished(source.plan),
             assigned,
             returning,
             checks,
@@ -128,7 +129,7 @@ impl Compiler<'_> {
             ctes,
         )?;
         let returning = target.returning(self, returning)?;
-        Ok(BoundDelete { target: target.info.oid, source: source.plan, returning })
+        Ok(BoundDelete { target: target.info.oid, source: self.finished(source.plan), returning })
     }
 
     fn change_target(
@@ -152,10 +153,7 @@ impl Compiler<'_> {
         if !others.is_empty() {
             let source = self.sources(others, None, ctes)?;
             target.scope.tables.extend(source.scope.tables);
-            let joined = datafusion::logical_expr::LogicalPlanBuilder::from(target.plan);
-            target.plan = joined
-                .join_on(source.plan, JoinType::Inner, [datafusion::logical_expr::lit(true)])?
-                .build()?;
+            target.plan = self.join_plan(target.plan, source.plan, JoinType::Inner, lit(true))?;
         }
         Ok(target)
     }
@@ -165,7 +163,7 @@ impl Compiler<'_> {
     pub(crate) fn target_scan(
         &self,
         info: &RelationInfo,
-    ) -> Result<(LogicalPlan, ScopeTable, RowIdentity)> {
+    ) -> Result<(Plan, ScopeTable, RowIdentity)> {
         let (plan, own) = self.scan(info)?;
         if info.kind == RelationKind::View {
             // Its rows have no keys.
@@ -188,17 +186,17 @@ impl Compiler<'_> {
         target: &Target,
         condition: Option<&Tree>,
         ctes: Option<&Ctes<'_>>,
-    ) -> Result<LogicalPlan> {
+    ) -> Result<Plan> {
         let plan = target.plan.clone();
         match condition {
             None => Ok(plan),
             Some(tree) => {
                 if let Some(current) = self.current_of(tree, &target.info, &target.identity)? {
-                    return filter(plan, current.expr);
+                    return self.filter(plan, current.expr);
                 }
                 let env = Environment::new(&target.scope, None, ctes, "WHERE").filtering();
                 let holds = self.with_full_tids(self.condition(tree, &env, "WHERE")?, &[&plan]);
-                filter(plan, holds)
+                self.filter(plan, holds)
             }
         }
     }
@@ -207,7 +205,7 @@ impl Compiler<'_> {
     /// each target row once.
     fn change_source(
         &self,
-        plan: LogicalPlan,
+        plan: Plan,
         mut outputs: Vec<Output>,
         scope: &Scope,
         info: &RelationInfo,
@@ -233,7 +231,7 @@ impl Compiler<'_> {
                         .value
                         .expr
                         .eq(resolve::literal(&Datum::Int8(1), Scalar::Int8.into()).expr);
-                relation.plan = filter(relation.plan, first)?;
+                relation.plan = self.filter(relation.plan, first)?;
                 relation = self.project(relation.plan, relation.columns)?;
             }
         }

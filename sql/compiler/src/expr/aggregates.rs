@@ -5,6 +5,7 @@ use binder::expr::call::is_hypothetical;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
+use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::grouping::grouping_udaf;
 use datafusion::logical_expr::{Expr, when};
@@ -13,11 +14,10 @@ use functions::resolve::{self, AggregateCall, SortKey};
 use functions::typed_expr::TypedExpr;
 use tree::{Aggregate, Expr as Tree, Function, SortItem};
 
-use crate::context::Compiler;
 use crate::context::environment::{Collected, Environment};
 use crate::context::outer_references::refers_to;
-use crate::context::relation::result_column;
 use crate::context::sort_keys::{depends_on_order, sorted_by};
+use crate::context::{Compiler, plan_name};
 use crate::error::{CompileError, Result};
 use crate::expr::positions::at_beginning;
 
@@ -214,24 +214,13 @@ fn collector<'e>(env: &Environment<'e>, what: &str) -> Result<&'e Collected> {
     })
 }
 
-/// The index of a call among those of one operator, to which it is added if it is new. DataFusion
-/// names a result by its expression without casts, parentheses and subqueries: where that name is
-/// taken, it gets another.
-pub(crate) fn index_among(call: Expr, calls: &mut Vec<Expr>) -> usize {
-    let is_it = |known: &Expr| {
-        if let Expr::Alias(named) = known { *named.expr == call } else { *known == call }
-    };
-    let is_volatile_aggregate = matches!(call, Expr::AggregateFunction(_)) && call.is_volatile();
-    calls.iter().position(is_it).filter(|_| !is_volatile_aggregate).unwrap_or_else(|| {
-        let column = result_column(&call);
-        let is_taken = calls.iter().any(|known| result_column(known) == column);
-        calls.push(if is_taken {
-            call.alias(crate::context::plan_name(&column.name, &calls.len().to_string()))
-        } else {
-            call
-        });
-        calls.len() - 1
-    })
+/// The aggregates of a list, each with the column that stands for it.
+pub(crate) fn named_aggregates(list: Vec<Expr>) -> Vec<(Column, Expr)> {
+    list.into_iter().enumerate().map(|(at, call)| (result_name(at), call)).collect()
+}
+
+fn result_name(at: usize) -> Column {
+    Column::from_name(plan_name("aggregate", &at.to_string()))
 }
 
 /// Moves the aggregates of an expression to the list; columns stand for them.
@@ -241,8 +230,14 @@ pub(crate) fn take_aggregates(expr: Expr, list: &std::cell::RefCell<Vec<Expr>>) 
             return Ok(Transformed::no(e));
         }
         let mut list = list.borrow_mut();
-        let at = index_among(e, &mut list);
-        Ok(Transformed::new(Expr::Column(result_column(&list[at])), true, TreeNodeRecursion::Jump))
+        let at =
+            list.iter().position(|known| *known == e).filter(|_| !e.is_volatile()).unwrap_or_else(
+                || {
+                    list.push(e);
+                    list.len() - 1
+                },
+            );
+        Ok(Transformed::new(Expr::Column(result_name(at)), true, TreeNodeRecursion::Jump))
     })?;
     Ok(taken.data)
 }

@@ -1,5 +1,6 @@
 //! Calls of user-defined functions and procedures.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use common::ids::Oid;
@@ -217,6 +218,7 @@ impl Compiler<'_> {
         let inside = Compiler {
             inlining,
             arguments,
+            slots: Rc::clone(&self.slots),
             ..Compiler::new(self.view, self.settings.of_session(), self.parameters, 0)
         };
         let bound = inside.inlined_value(routine, &tree, *result);

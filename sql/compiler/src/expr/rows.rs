@@ -1,19 +1,16 @@
 //! Rows as values: of FROM items, of constructors, and their columns.
 
-use std::sync::Arc;
-
 use common::error::Report;
 use common::types::{Scalar, SqlType};
 use datafusion::common::Column;
-use datafusion::logical_expr::{Expr, LogicalPlan, lit, when};
+use datafusion::logical_expr::{Expr, lit, when};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use tree::{ItemId, Step};
 
 use crate::context::Compiler;
 use crate::context::environment::Environment;
-use crate::context::outer_references::as_subquery;
-use crate::context::relation::{Output, with_column};
+use crate::context::relation::Output;
 use crate::context::scope::{MissingRows, ScopeColumn, Source, dropped_column};
 use crate::error::{CompileError, Result};
 
@@ -39,13 +36,9 @@ impl Compiler<'_> {
                 origin: None,
             }));
         }
-        let plan = match (mark, plan) {
-            (None, plan) => plan,
-            (Some(mark), LogicalPlan::Subquery(lateral)) => LogicalPlan::Subquery(as_subquery(
-                with_column(Arc::unwrap_or_clone(lateral.subquery), mark, lit(true))?,
-            )),
-            (Some(mark), plan) => with_column(plan, mark, lit(true))?,
-        };
+        let plan = mark
+            .into_iter()
+            .try_fold(plan, |plan, mark| self.with_column(plan, mark, lit(true)))?;
         Ok(Source { plan, scope })
     }
 

@@ -3,24 +3,22 @@
 //! EXISTS and IN stay as they are in filters where NULL counts as FALSE ([`Truth`]), and become
 //! joins; elsewhere both are said by counting.
 
-use std::sync::Arc;
-
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::expr::{Exists, InSubquery};
-use datafusion::logical_expr::{Expr, LogicalPlan, lit, when};
+use datafusion::logical_expr::{Expr, lit, when};
 use functions::resolve::{self, AggregateCall};
 use functions::tid;
 use functions::typed_expr::TypedExpr;
+use logical::nested::NestedKind;
 use tree::{Operator, Query, RowOperator};
 
 use crate::context::Compiler;
 use crate::context::environment::{Environment, Truth};
-use crate::context::outer_references::{as_subquery, is_correlated};
 use crate::context::placeholders::has_set;
-use crate::context::relation::{Relation, filter};
+use crate::context::plan::Plan;
+use crate::context::relation::Relation;
 use crate::error::{CompileError, Result};
 
 /// The rows that decide a quantified comparison: those of which the operator says this.
@@ -54,7 +52,7 @@ impl Compiler<'_> {
     ) -> Result<TypedExpr> {
         let relation = self.subquery(query, env)?;
         let value = Self::one_column(&relation)?;
-        Ok(TypedExpr { expr: scalar(relation.plan), ..value })
+        Ok(TypedExpr { expr: self.scalar(relation.plan), ..value })
     }
 
     /// The columns of a subquery's one row.
@@ -64,7 +62,7 @@ impl Compiler<'_> {
         env: &Environment<'_>,
     ) -> Result<Vec<TypedExpr>> {
         let rows = self.as_rows(self.subquery(query, env)?)?;
-        let row = TypedExpr { expr: scalar(rows.plan.clone()), ..Self::one_column(&rows)? };
+        let row = TypedExpr { expr: self.scalar(rows.plan.clone()), ..Self::one_column(&rows)? };
         Ok(super::rows::fields(&row)?.into_iter().map(|(_, value)| value).collect())
     }
 
@@ -75,7 +73,12 @@ impl Compiler<'_> {
         negated: bool,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        Ok(exists(self.subquery(query, env)?.plan, negated))
+        Ok(self.existence(self.subquery(query, env)?.plan, negated))
+    }
+
+    fn existence(&self, plan: Plan, negated: bool) -> TypedExpr {
+        let found = self.has_row(plan);
+        TypedExpr::new(if negated { !found } else { found }, Scalar::Bool)
     }
 
     /// `x IN (SELECT …)`, also of a row.
@@ -93,7 +96,7 @@ impl Compiler<'_> {
             Truth::Positive => !negated,
             // Only this form knows NULLs without looking at each pair of rows, and only without
             // correlation.
-            Truth::Conjunct => !negated || !is_correlated(&relation.plan),
+            Truth::Conjunct => !negated || !relation.plan.is_correlated(),
         };
         if let ([value], [column]) = (left.as_slice(), relation.columns.as_slice())
             && tid::is_tid(value.ty)
@@ -105,11 +108,11 @@ impl Compiler<'_> {
                 && self.is_ctid(&column.value.expr, &relation.plan)
             {
                 let within =
-                    InSubquery::new(Box::new(value.expr), as_subquery(relation.plan), negated);
-                return Ok(TypedExpr::new(Expr::InSubquery(within), Scalar::Bool));
+                    self.nested(relation.plan, NestedKind::In { negated }, Some(value.expr));
+                return Ok(TypedExpr::new(within, Scalar::Bool));
             }
             // As EXISTS, these would run the query for each row.
-            if negated || functions::effects::is_volatile_plan(&relation.plan) {
+            if negated || relation.plan.is_volatile() {
                 let (op, array) = (if negated { "<>" } else { "=" }, self.array_of_rows(relation)?);
                 return Ok(resolve::any_all(&self.cx(), value, op, array, negated)?);
             }
@@ -124,8 +127,7 @@ impl Compiler<'_> {
             // Both sides in the form in which they are compared.
             let keys =
                 self.only_column(relation.plan, TypedExpr::new(*equal.right, Scalar::Bytea))?;
-            let expr =
-                Expr::InSubquery(InSubquery::new(equal.left, as_subquery(keys.plan), negated));
+            let expr = self.nested(keys.plan, NestedKind::In { negated }, Some(*equal.left));
             return Ok(TypedExpr::new(expr, Scalar::Bool));
         }
         self.any(left, DecidingRows { op, truth: true }, relation, negated, env)
@@ -204,14 +206,14 @@ impl Compiler<'_> {
         let matches = if sought.truth { holds } else { !holds };
         if env.truth.get() != Truth::Value {
             // Where NULL counts as FALSE, existence says it all.
-            return Ok(exists(
-                filter(relation.plan, if negated { matches.is_not_false() } else { matches })?,
+            return Ok(self.existence(
+                self.filter(relation.plan, if negated { matches.is_not_false() } else { matches })?,
                 negated,
             ));
         }
         let found = match self.found_by_bounds(&left, sought, &relation)? {
             Some(found) => found,
-            None => has_row(filter(relation.plan.clone(), matches.clone())?),
+            None => self.has_row(self.filter(relation.plan.clone(), matches.clone())?),
         };
         let open = self.open(&left, relation, matches)?;
         let answer = when(found, lit(!negated))
@@ -249,14 +251,15 @@ impl Compiler<'_> {
     /// alone, and then no pair of rows need be looked at.
     fn open(&self, left: &[TypedExpr], relation: Relation, matches: Expr) -> Result<Expr> {
         let ([value], [column], false) =
-            (left, relation.columns.as_slice(), is_correlated(&relation.plan))
+            (left, relation.columns.as_slice(), relation.plan.is_correlated())
         else {
-            return Ok(has_row(filter(relation.plan, matches.is_null())?));
+            return Ok(self.has_row(self.filter(relation.plan, matches.is_null())?));
         };
-        let nulls = has_row(filter(relation.plan.clone(), column.value.expr.clone().is_null())?);
+        let nulls =
+            self.has_row(self.filter(relation.plan.clone(), column.value.expr.clone().is_null())?);
         let value =
             resolve::settle_unknown(&self.cx(), resolve::refreshed(&self.cx(), value.clone()))?;
-        Ok(nulls.or(value.expr.is_null().and(has_row(relation.plan))))
+        Ok(nulls.or(value.expr.is_null().and(self.has_row(relation.plan))))
     }
 
     /// `x < ANY (…)` is `x < max(…)`; the like for the other orders. Only where the bound is the
@@ -274,7 +277,7 @@ impl Compiler<'_> {
             _ => return Ok(None),
         };
         let ([value], [column], true) =
-            (left, relation.columns.as_slice(), !is_correlated(&relation.plan))
+            (left, relation.columns.as_slice(), !relation.plan.is_correlated())
         else {
             return Ok(None);
         };
@@ -298,18 +301,14 @@ impl Compiler<'_> {
     }
 
     /// One aggregate over a plan as a value.
-    pub(super) fn aggregated(&self, plan: LogicalPlan, aggregate: TypedExpr) -> Result<TypedExpr> {
+    pub(super) fn aggregated(&self, plan: Plan, aggregate: TypedExpr) -> Result<TypedExpr> {
         let list = std::cell::RefCell::default();
         let expr = super::aggregates::take_aggregates(aggregate.expr.clone(), &list)?;
-        let node = datafusion::logical_expr::Aggregate::try_new(
-            Arc::new(plan),
-            Vec::new(),
-            list.into_inner(),
-        )?;
-        let relation =
-            self.only_column(LogicalPlan::Aggregate(node), TypedExpr { expr, ..aggregate })?;
+        let groups =
+            self.groups(plan, Vec::new(), super::aggregates::named_aggregates(list.into_inner()))?;
+        let relation = self.only_column(groups, TypedExpr { expr, ..aggregate })?;
         let value = Self::one_column(&relation)?;
-        Ok(TypedExpr { expr: scalar(relation.plan), ..value })
+        Ok(TypedExpr { expr: self.scalar(relation.plan), ..value })
     }
 
     /// `ARRAY(SELECT …)`.
@@ -330,16 +329,10 @@ impl Compiler<'_> {
     }
 
     /// An aggregate of a query's one column in the query's order, and the rows that it reads.
-    pub(super) fn over_rows(
-        &self,
-        name: &str,
-        relation: Relation,
-    ) -> Result<(LogicalPlan, TypedExpr)> {
+    pub(super) fn over_rows(&self, name: &str, relation: Relation) -> Result<(Plan, TypedExpr)> {
         let value = Self::one_column(&relation)?;
-        let (plan, order_by) = match self.numbered_by_sort(&relation.plan)? {
-            Some((plan, order)) => (plan, vec![order]),
-            None => (relation.plan, Vec::new()),
-        };
+        let mut plan = relation.plan;
+        let order_by = self.number_at_sort(&mut plan.relation)?.into_iter().collect();
         Ok((
             plan,
             resolve::aggregate(
@@ -348,38 +341,4 @@ impl Compiler<'_> {
             )?,
         ))
     }
-}
-
-/// The sort that ends a plan, below a limit and a projection, and a value over the rows there.
-pub(crate) fn at_sort(
-    plan: &LogicalPlan,
-    value: &Expr,
-) -> Option<(LogicalPlan, Expr, Vec<datafusion::logical_expr::SortExpr>)> {
-    match plan {
-        LogicalPlan::Sort(sort) => Some((plan.clone(), value.clone(), sort.expr.clone())),
-        LogicalPlan::Projection(projection) => {
-            let Expr::Column(column) = value else { return None };
-            let at = projection.schema.index_of_column(column).ok()?;
-            at_sort(&projection.input, &projection.expr[at].clone().unalias())
-        }
-        LogicalPlan::Limit(limit) => {
-            let (below, value, order) = at_sort(&limit.input, value)?;
-            let limited =
-                datafusion::logical_expr::Limit { input: Arc::new(below), ..limit.clone() };
-            Some((LogicalPlan::Limit(limited), value, order))
-        }
-        _ => None,
-    }
-}
-
-fn exists(plan: LogicalPlan, negated: bool) -> TypedExpr {
-    TypedExpr::new(Expr::Exists(Exists::new(as_subquery(plan), negated)), Scalar::Bool)
-}
-
-fn scalar(plan: LogicalPlan) -> Expr {
-    Expr::ScalarSubquery(as_subquery(plan))
-}
-
-fn has_row(plan: LogicalPlan) -> Expr {
-    exists(plan, false).expr
 }

@@ -7,6 +7,7 @@ use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, WindowFrame, WindowFrameBound, WindowFrameUnits};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use functions::context::CastContext;
+use functions::effects::has_subquery;
 use functions::resolve::{
     self, AggregateCall, FrameEnd, FrameUnits, SortKey, SoughtFrame, WindowCall,
 };
@@ -190,6 +191,9 @@ impl Compiler<'_> {
                 tree,
                 CompileError::new(SqlState::INVALID_COLUMN_REFERENCE, message),
             ));
+        }
+        if has_subquery(&cast.expr) {
+            return Ok(cast);
         }
         let computed =
             ExprSimplifier::new(SimplifyContext::builder().build()).simplify(cast.expr.clone())?;

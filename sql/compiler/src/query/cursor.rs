@@ -100,8 +100,8 @@ impl Compiler<'_> {
             }
         };
         let (relation, keys): (Relation, _) = relation;
-        let columns = relation.output_columns();
-        Ok(Some((BoundQuery { plan: relation.plan, columns }, keys)))
+
+        Ok(Some((self.bound_query(relation), keys)))
     }
 
     /// `CURRENT OF cursor`: the row is the cursor's. `None` for any other condition.

@@ -3,49 +3,43 @@
 //! Equal values need not look the same (`1.5` and `1.50`), so rows are distinguished by the keys of
 //! their values (`resolve::group_key_expr`), and the first of several equal ones is shown.
 
-use std::sync::Arc;
-
-use datafusion::common::{Column, JoinType, NullEquality};
+use common::error::Report;
+use datafusion::common::Column;
 use datafusion::functions_aggregate::first_last::first_value;
-use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, LogicalPlan, LogicalPlanBuilder, Projection, Union,
-};
+use datafusion::logical_expr::Expr;
 use functions::collation::Derivation;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use tree::keywords::SetOperator;
 
 use crate::context::Compiler;
-use crate::context::relation::{Output, Relation, result_column};
+use crate::context::plan::Plan;
+use crate::context::relation::{Output, Relation};
 use crate::error::Result;
+use crate::operators::unions::with_duplicates;
 
 impl Compiler<'_> {
     /// Each of several equal rows once.
     pub(crate) fn distinct(&self, relation: Relation) -> Result<Relation> {
-        let keys = self.row_keys(&relation)?;
-        if relation.columns.iter().zip(&keys).all(|(column, key)| column.value.expr == *key) {
-            return Ok(Relation {
-                plan: LogicalPlan::Distinct(Distinct::All(Arc::new(relation.plan))),
-                ..relation
-            });
+        let (compared, Relation { mut plan, columns }) = (self.row_keys(&relation)?, relation);
+        if columns.is_empty() {
+            plan.relation = plan.relation.first(1);
+            return Ok(Relation { plan, columns });
         }
-        let mut firsts = Vec::new();
-        let outputs = relation.columns.into_iter().zip(&keys).map(|(column, key)| {
-            let is_key = column.value.expr == *key;
-            let shown = if is_key {
-                key.clone()
-            } else {
-                first_value(column.value.expr.clone(), Vec::new())
-            };
-            let expr = Expr::Column(result_column(&shown));
-            if !is_key {
-                firsts.push(shown);
+        let (mut keys, mut firsts) = (Vec::new(), Vec::new());
+        for (Output { value, .. }, key) in columns.iter().zip(compared) {
+            let mut name = value
+                .expr
+                .try_as_col()
+                .cloned()
+                .ok_or_else(|| Report::internal("an output is no column"))?;
+            if value.expr != key {
+                firsts.push((name, first_value(value.expr.clone(), Vec::new())));
+                name = self.new_name("");
             }
-            Output { value: TypedExpr { expr, ..column.value }, ..column }
-        });
-        let outputs = outputs.collect();
-        let groups = Aggregate::try_new(Arc::new(relation.plan), keys, firsts)?;
-        self.project(LogicalPlan::Aggregate(groups), outputs)
+            keys.push((name, key));
+        }
+        self.project(self.groups(plan, keys, firsts)?, columns)
     }
 
     fn row_keys(&self, relation: &Relation) -> Result<Vec<Expr>> {
@@ -85,11 +79,12 @@ impl Compiler<'_> {
         match op {
             SetOperator::Union => {
                 let names = left.columns.clone();
-                let both = self.renamed(union(left.plan, [right.plan], all)?, names)?;
+                let first = if all { left.plan } else { with_duplicates(left.plan) };
+                let both = self.renamed(self.union(vec![first, right.plan])?, names)?;
                 if all { Ok(both) } else { self.distinct(both) }
             }
-            SetOperator::Intersect => self.matched(left, right, JoinType::LeftSemi, all),
-            SetOperator::Except => self.matched(left, right, JoinType::LeftAnti, all),
+            SetOperator::Intersect => self.matched(left, right, false, all),
+            SetOperator::Except => self.matched(left, right, true, all),
         }
     }
 
@@ -99,23 +94,14 @@ impl Compiler<'_> {
         &self,
         left: Relation,
         right: Relation,
-        join: JoinType,
+        negated: bool,
         all: bool,
     ) -> Result<Relation> {
         let columns = left.columns.clone();
         let (left, right) = (self.with_a_column(left)?, self.with_a_column(right)?);
         let left = if all { left } else { self.distinct(left)? };
-        let (left, left_keys) = self.with_keys(left, all)?;
-        let (right, right_keys) = self.with_keys(right, all)?;
-        let plan = LogicalPlanBuilder::from(left)
-            .join_detailed(
-                right,
-                join,
-                (left_keys, right_keys),
-                None,
-                NullEquality::NullEqualsNull,
-            )?
-            .build()?;
+        let plan =
+            self.with_partners(self.with_keys(left, all)?, self.with_keys(right, all)?, negated)?;
         self.renamed(plan, columns)
     }
 
@@ -135,7 +121,7 @@ impl Compiler<'_> {
         &self,
         relation: Relation,
         numbered: bool,
-    ) -> Result<(LogicalPlan, Vec<Column>)> {
+    ) -> Result<(Plan, Vec<Column>)> {
         let keys = self.row_keys(&relation)?;
         let width = relation.columns.len();
         let relation = match numbered {
@@ -160,59 +146,5 @@ impl Compiler<'_> {
                 _ => None,
             });
         Ok((keyed.plan, columns.collect()))
-    }
-}
-
-/// The branches' columns have the union's names, which have no qualifier: when DataFusion finds
-/// that one branch is empty, it takes the other for the whole. A chain of unions becomes a single
-/// one: thousands of them are as deep as two.
-pub(crate) fn union(
-    left: LogicalPlan,
-    others: impl IntoIterator<Item = LogicalPlan>,
-    all: bool,
-) -> Result<LogicalPlan> {
-    let (schema, mut branches, first) = match union_below(&left, all) {
-        Some(union) => (Arc::clone(&union.schema), union.inputs.clone(), None),
-        None => (Arc::clone(left.schema()), Vec::new(), Some(left)),
-    };
-    for branch in first.into_iter().chain(others) {
-        let names = schema.fields().iter().map(|field| field.name());
-        let renamed = branch
-            .schema()
-            .columns()
-            .into_iter()
-            .zip(names)
-            .map(|(column, name)| Expr::Column(column).alias(name))
-            .collect();
-        branches.push(Arc::new(LogicalPlan::Projection(Projection::try_new(
-            renamed,
-            Arc::new(branch),
-        )?)));
-    }
-    Ok(LogicalPlan::Union(Union::try_new_with_loose_types(branches)?))
-}
-
-/// The union whose rows a plan gives as they are; those of a UNION without ALL may be there twice.
-fn union_below(plan: &LogicalPlan, all: bool) -> Option<&Union> {
-    let mut plan = plan;
-    loop {
-        plan = match plan {
-            LogicalPlan::Union(union) => return Some(union),
-            LogicalPlan::Distinct(Distinct::All(input)) if !all => input,
-            LogicalPlan::Projection(projection) => {
-                let columns = projection.input.schema().columns();
-                let is_same = |(expr, column): (&Expr, &Column)| match expr {
-                    Expr::Alias(alias) => *alias.expr == Expr::Column(column.clone()),
-                    other => *other == Expr::Column(column.clone()),
-                };
-                if projection.expr.len() != columns.len()
-                    || !projection.expr.iter().zip(&columns).all(is_same)
-                {
-                    return None;
-                }
-                &projection.input
-            }
-            _ => return None,
-        };
     }
 }

@@ -9,7 +9,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
+use datafusion::logical_expr::Expr;
 use functions::collation::Derivation;
 use functions::typed_expr::TypedExpr;
 use tree::stored::encode_query;
@@ -19,8 +19,9 @@ use crate::accesses::AccessKind;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::placeholders::IN_FROM;
+use crate::context::plan::{Plan, one_row};
 use crate::context::providers::source_of;
-use crate::context::relation::{Output, Relation, one_row};
+use crate::context::relation::{Output, Relation};
 use crate::context::scope::{Scope, ScopeColumn, ScopeRow, ScopeTable, Source, attnums};
 use crate::context::{Compiler, system_columns};
 use crate::error::{CompileError, Result};
@@ -42,21 +43,6 @@ impl Compiler<'_> {
         Ok(whole.unwrap_or_else(|| Source { plan: one_row(), scope: Scope::default() }))
     }
 
-    /// The plan with one more column, the others as they are.
-    pub(crate) fn extend(
-        &self,
-        plan: LogicalPlan,
-        value: TypedExpr,
-    ) -> Result<(LogicalPlan, TypedExpr)> {
-        let alias = TableReference::bare(self.unique("x"));
-        let name = crate::context::plan_name("", alias.table());
-        let column = Column::new(Some(alias), name);
-        Ok((
-            crate::context::relation::with_column(plan, column.clone(), value.expr)?,
-            TypedExpr { expr: Expr::Column(column), ..value },
-        ))
-    }
-
     pub(crate) fn factor(
         &self,
         factor: &tree::Source,
@@ -70,9 +56,9 @@ impl Compiler<'_> {
             }
             SourceKind::Relation(relation, sample) => {
                 let source = self.named(*relation, item, outer)?;
-                return sample
-                    .iter()
-                    .try_fold(source, |source, it| self.sampled(source, it, (outer, ctes)));
+                return sample.iter().try_fold(source, |source, it| {
+                    self.sampled(source, (*relation, it), (outer, ctes))
+                });
             }
             SourceKind::Joined(joins, shown) => {
                 let source = self.item_with_joins(None, joins, outer, ctes)?;
@@ -91,7 +77,7 @@ impl Compiler<'_> {
                 let (cte, seen) = ctes.and_then(|ctes| ctes.find(*id)).ok_or_else(missing)?;
                 self.cte_relation(&cte, &seen)?
             }
-            SourceKind::Given(name) => self.program_rows(name, item)?,
+            SourceKind::Given(name) => self.program_rows(name, item),
             SourceKind::Subquery(query) => self.query(query, outer, ctes)?,
             SourceKind::JsonTable { document, path, clauses } => self.json_table(
                 document,
@@ -100,39 +86,7 @@ impl Compiler<'_> {
                 &Environment::new(&Scope::default(), outer, ctes, IN_FROM),
             )?,
         };
-        as_item(Self::with_effects(relation)?, item)
-    }
-
-    /// The volatile columns of a subquery are computed whether or not they are read: a
-    /// condition that always holds does.
-    pub(super) fn with_effects(relation: Relation) -> Result<Relation> {
-        fn is_volatile(plan: &LogicalPlan, column: &Column) -> bool {
-            match plan {
-                LogicalPlan::Projection(projection) => {
-                    projection.schema.maybe_index_of_column(column).is_some_and(|at| {
-                        let value = &projection.expr[at];
-                        value.is_volatile()
-                            || value
-                                .column_refs()
-                                .iter()
-                                .any(|below| is_volatile(&projection.input, below))
-                    })
-                }
-                LogicalPlan::Limit(_) | LogicalPlan::Sort(_) => {
-                    is_volatile(plan.inputs()[0], column)
-                }
-                _ => false,
-            }
-        }
-        let columns = relation.columns.iter().filter_map(|column| column.value.expr.try_as_col());
-        let read = |column: &Column| Expr::Column(column.clone()).is_null().is_not_null();
-        let all = datafusion::logical_expr::utils::conjunction(
-            columns.filter(|column| is_volatile(&relation.plan, column)).map(read),
-        );
-        Ok(Relation {
-            plan: all.into_iter().try_fold(relation.plan, crate::context::relation::filter)?,
-            columns: relation.columns,
-        })
+        Ok(as_item(Relation { plan: self.with_effects(relation.plan)?, ..relation }, item))
     }
 
     /// A table or a view, with the rows that its policies show.
@@ -154,18 +108,15 @@ impl Compiler<'_> {
     }
 
     /// Rows that the program around the statement has under a name.
-    fn program_rows(&self, name: &str, item: &Item) -> Result<Relation> {
+    fn program_rows(&self, name: &str, item: &Item) -> Relation {
         let types: Vec<SqlType> = item.columns.iter().map(|column| column.ty).collect();
-        let plan = self.given_rows(&syntax::variables::rows_of(name), &types)?;
+        let plan = self.given_rows(&syntax::variables::rows_of(name), &types);
         let output = |(column, ty)| Output {
             name: String::new(),
             value: TypedExpr::new(Expr::Column(column), ty),
             origin: None,
         };
-        Ok(Relation {
-            columns: plan.schema().columns().into_iter().zip(types).map(output).collect(),
-            plan,
-        })
+        Relation { columns: plan.names().into_iter().zip(types).map(output).collect(), plan }
     }
 
     /// Refuses to read a materialized view that has not been filled, or to lock rows in one.
@@ -197,7 +148,7 @@ impl Compiler<'_> {
     }
 
     /// A scan of a relation, under a new name in the plan.
-    pub(crate) fn scan(&self, info: &RelationInfo) -> Result<(LogicalPlan, ScopeTable)> {
+    pub(crate) fn scan(&self, info: &RelationInfo) -> Result<(Plan, ScopeTable)> {
         if let Some(view) = info.view.as_ref().filter(|_| info.kind == RelationKind::View) {
             if self.locks_rows.get()
                 && let Some((plan, table)) = self.lockable_view(info, view)?
@@ -216,7 +167,7 @@ impl Compiler<'_> {
         let alias = TableReference::bare(self.unique("r"));
         let source = source_of(info.tree.as_ref().unwrap_or(&info.source))
             .ok_or_else(|| Report::internal("a relation without a source"))?;
-        let plan = LogicalPlan::TableScan(TableScanBuilder::new(alias.clone(), source).build()?);
+        let plan = self.scan_plan(&source, &alias);
         let columns = info.columns.iter().map(|column| {
             let expr = Expr::Column(Column::new(Some(alias.clone()), column.name.clone()));
             ScopeColumn {
@@ -263,22 +214,17 @@ impl Compiler<'_> {
 }
 
 /// The columns of a compiled query as a FROM item's.
-pub(crate) fn scope_columns(relation: &Relation) -> Result<Vec<ScopeColumn>> {
-    let column = |output: &Output| {
-        Ok(ScopeColumn {
-            name: output.name.clone(),
-            value: output.value.clone(),
-            arrow: crate::context::relation::arrow_type(&output.value, &relation.plan)?,
-            origin: output.origin,
-        })
+pub(crate) fn scope_columns(relation: &Relation) -> Vec<ScopeColumn> {
+    let shown = |output: &Output| ScopeColumn {
+        name: output.name.clone(),
+        value: output.value.clone(),
+        arrow: relation.plan.arrow_type(&output.value),
+        origin: output.origin,
     };
-    relation.columns.iter().map(column).collect()
+    relation.columns.iter().map(shown).collect()
 }
 
 /// A query's rows as an item of FROM.
-pub(super) fn as_item(relation: Relation, item: &Item) -> Result<Source> {
-    Ok(Source {
-        scope: ScopeTable::of(item, scope_columns(&relation)?).into(),
-        plan: relation.plan,
-    })
+pub(super) fn as_item(relation: Relation, item: &Item) -> Source {
+    Source { scope: ScopeTable::of(item, scope_columns(&relation)).into(), plan: relation.plan }
 }

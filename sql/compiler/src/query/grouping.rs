@@ -5,24 +5,24 @@
 //! unless its table is grouped by its primary key: then the column joins the grouping, which
 //! changes no group.
 
-use std::sync::Arc;
-
 use common::sqlstate::SqlState;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::first_last::first_value;
-use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, Projection, when};
-use functions::effects::{has_subquery, subquery_of};
+use datafusion::logical_expr::{Expr, when};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
+use logical::nested::Nested;
 use tree::{Expr as Tree, GroupItem, Kind, Select};
 
-use crate::context::Compiler;
 use crate::context::environment::{Collected, Environment};
-use crate::context::placeholders::{SET, placeholders, replace_placeholders};
-use crate::context::relation::{Output, result_column};
+use crate::context::placeholders::{SET, has_set, placeholders, replace_placeholders};
+use crate::context::plan::Plan;
+use crate::context::relation::Output;
 use crate::context::scope::Scope;
+use crate::context::{Compiler, plan_name};
 use crate::error::{CompileError, Result};
+use crate::expr::aggregates::named_aggregates;
 use crate::expr::positions::at_beginning;
 
 /// As in PostgreSQL.
@@ -32,12 +32,11 @@ const SETS_MAX: usize = 4096;
 #[derive(Clone)]
 struct Key {
     value: Expr,
-    /// The form by which values are compared; when it is another one, `shown` gives a value of the
-    /// group.
+    /// The form by which values are compared, and its column in the groups.
     compared: Expr,
-    shown: Option<Expr>,
-    /// What is computed before the aggregation, where `compared` is a column that is made for it.
-    computed: Option<Expr>,
+    name: Column,
+    /// If that form is another one: the column with one value of the group, and its aggregate.
+    shown: Option<(Column, Expr)>,
 }
 
 /// GROUP BY.
@@ -58,7 +57,7 @@ impl Grouping {
 
     /// Whether a key is made of set-returning functions: then these come before the groups.
     pub(crate) fn names_sets(&self) -> bool {
-        self.keys.iter().any(|k| crate::context::placeholders::has_set(&k.value))
+        self.keys.iter().any(|k| has_set(&k.value))
     }
 
     /// The keys over the results of set-returning functions.
@@ -67,8 +66,7 @@ impl Grouping {
             for expr in [
                 Some(&mut key.value),
                 Some(&mut key.compared),
-                key.shown.as_mut(),
-                key.computed.as_mut(),
+                key.shown.as_mut().map(|(_, call)| call),
             ]
             .into_iter()
             .flatten()
@@ -97,91 +95,37 @@ impl Grouping {
     pub(crate) fn plan(
         &self,
         compiler: &Compiler<'_>,
-        mut input: LogicalPlan,
+        input: Plan,
         mut aggregates: Vec<Expr>,
-    ) -> Result<LogicalPlan> {
-        for key in &self.keys {
-            if let Some(computed) = &key.computed {
-                input = crate::context::relation::with_column(
-                    input,
-                    result_column(&key.compared),
-                    computed.clone(),
-                )?;
-            }
-        }
-        let compared = |at: &usize| self.keys[*at].compared.clone();
-        let group: Vec<Expr> = match &self.sets {
-            None => self.keys.iter().map(|k| k.compared.clone()).collect(),
-            Some(sets) => {
-                let sets = sets.iter().map(|set| set.iter().map(compared).collect()).collect();
-                vec![Expr::GroupingSet(GroupingSet::GroupingSets(sets))]
-            }
-        };
+    ) -> Result<Plan> {
         for aggregate in &mut aggregates {
-            let name = aggregate.schema_name().to_string();
-            let mut bare = aggregate.clone().unalias();
-            if let Expr::AggregateFunction(call) = &mut bare
+            if let Expr::AggregateFunction(call) = aggregate
                 && call.func.name() == "grouping"
             {
-                let args = self.grouping_arguments(&call.params.args)?;
-                if args != call.params.args {
-                    call.params.args = args;
-                    *aggregate = bare.alias(name);
-                }
-            } else if let Expr::AggregateFunction(call) = &mut bare
-                && call.params.args.iter().any(has_subquery)
-            {
-                // In a projection a subquery can become a join.
-                for arg in call.params.args.iter_mut().filter(|arg| has_subquery(arg)) {
-                    let column =
-                        Column::from_name(crate::context::plan_name("", &compiler.unique("a")));
-                    input = crate::context::relation::with_column(
-                        input,
-                        column.clone(),
-                        std::mem::replace(arg, Expr::Column(column)),
-                    )?;
-                }
-                *aggregate = bare.alias(name);
+                call.params.args = self.grouping_arguments(&call.params.args)?;
             }
         }
-        for shown in self.keys.iter().filter_map(|k| k.shown.clone()) {
-            if !aggregates.contains(&shown) {
-                aggregates.push(shown);
+        let mut calls = named_aggregates(aggregates);
+        calls.extend(self.keys.iter().filter_map(|key| key.shown.clone()));
+        let keys = self.keys.iter().map(|key| (key.name.clone(), key.compared.clone())).collect();
+        let Some(sets) = &self.sets else { return compiler.groups(input, keys, calls) };
+        let mut groups = compiler.grouping_sets(input, &keys, sets, &calls)?;
+        // A key that a set leaves out is shown as NULL. The new column hides the old one of its
+        // name.
+        for key in &self.keys {
+            if let Some((name, _)) = &key.shown {
+                let value =
+                    when(Expr::Column(key.name.clone()).is_not_null(), key.result()).end()?;
+                groups = compiler.with_column(groups, name.clone(), value)?;
             }
         }
-        let groups =
-            LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), group, aggregates)?);
-        if self.sets.is_none() { Ok(groups) } else { self.outputs_of_sets(groups) }
-    }
-
-    /// What the aggregation over grouping sets gives to the outside: not the number of the set, and
-    /// NULL for a key that the set leaves out.
-    fn outputs_of_sets(&self, groups: LogicalPlan) -> Result<LogicalPlan> {
-        let output = |column: Column| {
-            let shows =
-                |key: &&Key| key.shown.as_ref().is_some_and(|shown| result_column(shown) == column);
-            let value = Expr::Column(column.clone());
-            match self.keys.iter().find(shows) {
-                Some(key) => {
-                    let is_there = Expr::Column(result_column(&key.compared)).is_not_null();
-                    Ok(when(is_there, value).end()?.alias_qualified(column.relation, column.name))
-                }
-                None => Ok(value),
-            }
-        };
-        let columns = groups
-            .schema()
-            .columns()
-            .into_iter()
-            .filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID);
-        let outputs = columns.map(output).collect::<Result<_>>()?;
-        Ok(LogicalPlan::Projection(Projection::try_new(outputs, Arc::new(groups))?))
+        Ok(groups)
     }
 }
 
 impl Key {
     fn result(&self) -> Expr {
-        Expr::Column(result_column(self.shown.as_ref().unwrap_or(&self.compared)))
+        Expr::Column(self.shown.as_ref().map_or(&self.name, |(name, _)| name).clone())
     }
 }
 
@@ -341,15 +285,13 @@ impl Compiler<'_> {
         let original = value.expr.clone();
         let value = resolve::settle_unknown(&cx, value)?;
         let compared = resolve::group_key_expr(&cx, value.clone())?;
-        let name = crate::context::plan_name("", &self.unique("k"));
+        let new_name = |label| Column::from_name(plan_name(label, &self.unique("k")));
         let shown = (compared.expr != value.expr)
-            .then(|| first_value(value.expr, Vec::new()).alias(format!("first{name}")));
-        // The name that DataFusion makes of an expression may be another's too.
-        let (compared, computed) = match compared.expr {
-            column @ Expr::Column(_) => (column, None),
-            computed => (Expr::Column(Column::from_name(format!("key{name}"))), Some(computed)),
-        };
-        grouping.keys.push(Key { value: original, compared, shown, computed });
+            .then(|| (new_name("first"), first_value(value.expr, Vec::new())));
+        // A column keeps its name, so that the references of subqueries still find it.
+        let own = compared.expr.try_as_col().filter(|_| !has_set(&compared.expr));
+        let name = own.cloned().unwrap_or_else(|| new_name("key"));
+        grouping.keys.push(Key { value: original, compared: compared.expr, name, shown });
         Ok(grouping.keys.len() - 1)
     }
 
@@ -382,7 +324,7 @@ impl Compiler<'_> {
                 };
             }
             let mut moved = Vec::new();
-            for reference in subquery_of(&e).map_or(&[][..], |s| s.outer_ref_columns.as_slice()) {
+            for reference in Nested::of(&e).into_iter().flat_map(|it| &it.references) {
                 let Expr::OuterReferenceColumn(_, before) = reference else { continue };
                 let column = Expr::Column(before.clone());
                 if !scope.columns().any(|c| c.value.expr == column) {

@@ -7,6 +7,7 @@
 //! runs.
 
 use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use common::types::{Scalar, SqlType};
@@ -27,7 +28,8 @@ use crate::context::Compiler;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::placeholders::IN_FROM;
-use crate::context::relation::{Output, Relation, name_columns, one_row};
+use crate::context::plan::one_row;
+use crate::context::relation::{Output, Relation, name_columns};
 use crate::context::scope::{Scope, Source};
 use crate::error::Result;
 use crate::expr::routines::BoundRoutine;
@@ -89,6 +91,9 @@ impl Compiler<'_> {
             live_readers: self.live_readers.clone(),
             missing_rows: self.missing_rows.clone(),
             next_id: self.next_id.clone(),
+            slots: Rc::clone(&self.slots),
+            ctids: Rc::clone(&self.ctids),
+            copied: Rc::clone(&self.copied),
             expansions: Cell::new(self.expansions.get() + 1),
             accesses: self.accesses.clone(),
             securing: self.securing.clone(),
@@ -149,8 +154,9 @@ impl Compiler<'_> {
         name_columns(&mut declared, item.item);
         let types: Vec<SqlType> = self.arguments.iter().map(|argument| argument.ty).collect();
         let query = self.binder().in_function(routine, &types).statement(query).ok()?;
-        let body = self.query(&query, None, None).and_then(Self::with_effects).ok()?;
-        as_item(self.as_declared(body, declared)?, item.item).ok()
+        let mut body = self.query(&query, None, None).ok()?;
+        body.plan = self.with_effects(body.plan).ok()?;
+        Some(as_item(self.as_declared(body, declared)?, item.item))
     }
 
     /// The body's columns with the declared names, types and collations.

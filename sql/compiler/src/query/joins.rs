@@ -4,7 +4,7 @@ use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use datafusion::common::JoinType;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit};
+use datafusion::logical_expr::{Expr, lit};
 use functions::context::CastContext;
 use functions::resolve;
 use tree::keywords::JoinKind;
@@ -13,8 +13,8 @@ use tree::{Expr as Tree, FromItem, Item, Join, JoinCondition, Merged, SourceKind
 use crate::context::Compiler;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
-use crate::context::outer_references::{as_subquery, referenced, references_of};
-use crate::context::relation::{arrow_type, filter};
+use crate::context::outer_references::referenced;
+use crate::context::plan::Plan;
 use crate::context::scope::{Scope, ScopeColumn, ScopeTable, Source};
 use crate::error::{CompileError, Result};
 use crate::query::set_returning::FunctionItem;
@@ -52,14 +52,12 @@ impl Compiler<'_> {
             )?;
             return self.joins(joined, &item.joins, outer, ctes);
         }
-        let mut right = if item.sources().any(|source| source.is_lateral) {
+        let right = if item.sources().any(|source| source.is_lateral) {
             alone(Some(&Environment::new(&left.scope, outer, ctes, OWN_FROM)))?
         } else {
             alone(outer)?
         };
-        if item_named_by(&right.plan, &left.scope).is_some() {
-            right.plan = LogicalPlan::Subquery(as_subquery(right.plan));
-        }
+
         self.join(left, right, JoinType::Inner, &JoinCondition::Cross, outer, ctes)
     }
 
@@ -105,18 +103,14 @@ impl Compiler<'_> {
         scope.tables.extend(right.scope.tables);
         match constraint {
             JoinCondition::Cross => {
-                let plan = join_plan(left.plan, right.plan, kind, lit(true))?;
+                let plan = self.join_plan(left.plan, right.plan, kind, lit(true))?;
                 Ok(Source { plan, scope })
             }
             JoinCondition::On(condition) => {
                 let env = Environment::new(&scope, outer, ctes, "JOIN conditions").filtering();
                 let on = self.condition(condition, &env, "JOIN/ON")?;
                 let on = self.with_full_tids(on, &[&left.plan, &right.plan]);
-                let plan = if kind == JoinType::Inner && crate::context::needs_plan(&on) {
-                    filter(join_plan(left.plan, right.plan, kind, lit(true))?, on)?
-                } else {
-                    join_plan(left.plan, right.plan, kind, on)?
-                };
+                let plan = self.join_plan(left.plan, right.plan, kind, on)?;
                 Ok(Source { plan, scope })
             }
             JoinCondition::Using(item, merged) => {
@@ -128,7 +122,7 @@ impl Compiler<'_> {
     /// The merged columns are an item of their own. Those that are computed become plain columns.
     fn join_using(
         &self,
-        [left, right]: [LogicalPlan; 2],
+        [left, right]: [Plan; 2],
         mut scope: Scope,
         kind: JoinType,
         item: &Item,
@@ -137,7 +131,7 @@ impl Compiler<'_> {
         let env = Environment::new(&scope, None, None, "JOIN conditions");
         let equal = self.all(merged.iter().map(|column| &column.condition), &env)?;
         let on = equal.into_iter().map(|it| it.expr).reduce(Expr::and).unwrap_or_else(|| lit(true));
-        let (mut plan, mut columns) = (join_plan(left, right, kind, on)?, Vec::new());
+        let (mut plan, mut columns) = (self.join_plan(left, right, kind, on)?, Vec::new());
         for Merged { value: tree, .. } in merged {
             let mut value = resolve::cast(
                 &self.cx(),
@@ -152,7 +146,7 @@ impl Compiler<'_> {
             }
             columns.push(ScopeColumn {
                 name: String::new(),
-                arrow: arrow_type(&value, &plan)?,
+                arrow: plan.arrow_type(&value),
                 value,
                 origin: None,
             });
@@ -201,31 +195,16 @@ impl Compiler<'_> {
         {
             return self.function_item(left, &call, kind == JoinType::Left, (outer, ctes));
         }
-        let right = Source { plan: LogicalPlan::Subquery(as_subquery(right.plan)), ..right };
+
         self.join(left, right, kind, constraint, outer, ctes)
     }
 }
 
 /// The first FROM item whose columns a plan names.
-fn item_named_by<'s>(plan: &LogicalPlan, scope: &'s Scope) -> Option<&'s ScopeTable> {
-    let references = references_of(plan);
-    scope
-        .tables
-        .iter()
-        .find(|item| references.iter().filter_map(referenced).any(|column| item.has_column(column)))
-}
-
-pub(crate) fn join_plan(
-    left: LogicalPlan,
-    right: LogicalPlan,
-    kind: JoinType,
-    on: Expr,
-) -> Result<LogicalPlan> {
-    let builder = LogicalPlanBuilder::from(left);
-    if kind == JoinType::Inner && on == lit(true) && !matches!(right, LogicalPlan::Subquery(_)) {
-        return Ok(builder.cross_join(right)?.build()?);
-    }
-    Ok(builder.join_on(right, kind, [on])?.build()?)
+fn item_named_by<'s>(plan: &Plan, scope: &'s Scope) -> Option<&'s ScopeTable> {
+    scope.tables.iter().find(|item| {
+        plan.references.iter().filter_map(referenced).any(|column| item.has_column(column))
+    })
 }
 
 fn join_type(kind: JoinKind) -> JoinType {

@@ -9,7 +9,8 @@ use tree::{Expr as Tree, JsonBehavior, JsonClauses, JsonColumn};
 
 use crate::context::Compiler;
 use crate::context::environment::Environment;
-use crate::context::relation::{Output, Relation, one_row};
+use crate::context::plan::one_row;
+use crate::context::relation::{Output, Relation};
 use crate::error::Result;
 
 /// A path, the position of its parent, and its COLUMNS clause.

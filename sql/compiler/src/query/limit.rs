@@ -1,20 +1,18 @@
 //! LIMIT, OFFSET and FETCH FIRST.
 
-use std::sync::Arc;
-
 use common::sqlstate::SqlState;
 use common::types::Scalar;
-use datafusion::logical_expr::{Expr, Limit, LogicalPlan, lit};
+use datafusion::logical_expr::{Expr, SortExpr, lit};
 use functions::resolve::{self, SortKey};
 use functions::typed_expr::TypedExpr;
+use logical::relation::Relation as Rows;
 use tree::{Expr as Tree, Query};
 
 use crate::context::Compiler;
 use crate::context::environment::Environment;
+use crate::context::plan::{Plan, one_row};
 use crate::context::relation::Relation;
 use crate::error::{CompileError, Result};
-use crate::expr::subquery::at_sort;
-use crate::query::sorted;
 
 impl Compiler<'_> {
     /// LIMIT, OFFSET, FETCH FIRST.
@@ -35,11 +33,8 @@ impl Compiler<'_> {
         if with_ties || is_computed(&fetch) || is_computed(&skip) {
             return self.limit_by_number(relation, fetch, skip, with_ties);
         }
-        let plan = LogicalPlan::Limit(Limit {
-            skip: skip.map(Box::new),
-            fetch: fetch.map(Box::new),
-            input: Arc::new(relation.plan),
-        });
+        let input = Box::new(relation.plan.relation);
+        let plan = Plan { relation: Rows::Limit { input, skip, fetch }, ..relation.plan };
         Ok(Relation { plan, columns: relation.columns })
     }
 
@@ -69,23 +64,21 @@ impl Compiler<'_> {
         skip: Option<Expr>,
         with_ties: bool,
     ) -> Result<Relation> {
-        let mut plan = relation.plan.clone();
-        let mut order = Vec::new();
-        let mut columns = relation.columns.clone();
-        for column in &mut columns {
-            if let Some((below, value, keys)) = at_sort(&relation.plan, &column.value.expr) {
-                (plan, order) = (below, keys);
-                column.value.expr = value;
-            }
+        let (Relation { mut plan, columns }, mut late) = (relation, Vec::new());
+        let order = sort_keys(&plan.relation).to_vec();
+        // What is computed after the sort is not computed for rows beyond the limit.
+        while let Rows::Compute { input, values } = &mut plan.relation
+            && !order.is_empty()
+        {
+            late.push(std::mem::take(values));
+            plan.relation = input.take();
         }
-
         let keys: Vec<SortKey> = order.iter().map(super::row_order::key).collect();
-        let number = self.ranking("row_number", Vec::new(), keys.clone())?.expr;
-        let rank =
-            if with_ties { self.ranking("rank", Vec::new(), keys)?.expr } else { number.clone() };
-        let column = |window: &Expr| Expr::Column(crate::context::relation::result_column(window));
-        let (number_column, rank_column) = (column(&number), column(&rank));
-        plan = super::select::window_plan(plan, vec![number, rank])?;
+        let names = ["row_number"].into_iter().chain(with_ties.then_some("rank"));
+        let calls = names.map(|name| Ok(self.ranking(name, Vec::new(), keys.clone())?.expr));
+        let (mut plan, results) = self.windows(plan, calls.collect::<Result<_>>()?)?;
+        let (number_column, rank_column) =
+            (results[0].clone(), results[usize::from(with_ties)].clone());
         // A count may be a subquery with counts of its own: each stands in the plan once, or the
         // plan would double at each level.
         let mut first = lit(0_i64);
@@ -101,14 +94,13 @@ impl Compiler<'_> {
         let in_type = |column: Expr| {
             datafusion::logical_expr::cast(column, arrow::datatypes::DataType::Int64)
         };
-        plan = crate::context::relation::filter(plan, in_type(number_column).gt(first.clone()))?;
+        plan = self.filter(plan, in_type(number_column).gt(first.clone()))?;
         if let Some(fetch) = fetch {
-            plan = crate::context::relation::filter(
-                plan,
-                in_type(rank_column).lt_eq(first + fetch).is_not_false(),
-            )?;
+            plan = self.filter(plan, in_type(rank_column).lt_eq(first + fetch).is_not_false())?;
         }
-        self.project(sorted(plan, order), columns)
+        plan = self.sorted(plan, order)?;
+        plan.relation = late.into_iter().rfold(plan.relation, Rows::computing);
+        self.project(plan, columns)
     }
 
     fn row_count(&self, tree: &Tree, env: &Environment<'_>, clause: &'static str) -> Result<Expr> {
@@ -123,15 +115,21 @@ impl Compiler<'_> {
             return Ok(value);
         }
         let ty = value.ty;
-        let query = self.only_column(crate::context::relation::one_row(), value)?;
-        Ok(TypedExpr::new(
-            Expr::ScalarSubquery(crate::context::outer_references::as_subquery(query.plan)),
-            ty,
-        ))
+        let query = self.only_column(one_row(), value)?;
+        Ok(TypedExpr::new(self.scalar(query.plan), ty))
     }
 }
 
 /// How many rows a query skips, and how many it gives; NULL says nothing.
 fn counts(query: &Query) -> [Option<&Tree>; 2] {
     [&query.offset, &query.limit].map(|count| count.as_deref().filter(|tree| !tree.is_null()))
+}
+
+/// The keys of the sort that a relation ends with.
+fn sort_keys(rows: &Rows) -> &[SortExpr] {
+    match rows {
+        Rows::Sort { keys, .. } => keys,
+        Rows::Compute { input, .. } | Rows::Limit { input, .. } => sort_keys(input),
+        _ => &[],
+    }
 }

@@ -3,15 +3,15 @@
 
 use binder::schema::{RelationInfo, RelationKind};
 use datafusion::common::Column;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::Expr;
 use functions::typed_expr::TypedExpr;
 use tree::{Query, SortItem, SourceKind};
 
 use crate::context::Compiler;
 use crate::context::environment::Environment;
+use crate::context::plan::Plan;
 use crate::context::scope::{Scope, ScopeTable, row_table};
 use crate::error::{CompileError, Result};
-use crate::query::sorted;
 
 /// A relation's columns and order, over the scan of the table.
 struct Level {
@@ -23,10 +23,10 @@ impl Compiler<'_> {
     /// The rows of a simple view in its order, or else in that of the nearest sorted view beneath.
     pub(super) fn in_view_order(
         &self,
-        mut plan: LogicalPlan,
+        mut plan: Plan,
         view: &RelationInfo,
         scanned: &ScopeTable,
-    ) -> Result<LogicalPlan> {
+    ) -> Result<Plan> {
         let mut keys = Vec::new();
         for (mut value, item) in self.level(view, scanned)?.order {
             if !matches!(value.expr, Expr::Column(_)) {
@@ -34,7 +34,7 @@ impl Compiler<'_> {
             }
             keys.push(self.sort_expr(value, &item)?);
         }
-        Ok(sorted(plan, keys))
+        self.sorted(plan, keys)
     }
 
     fn level(&self, info: &RelationInfo, scanned: &ScopeTable) -> Result<Level> {

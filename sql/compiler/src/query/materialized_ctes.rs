@@ -17,9 +17,7 @@ use std::rc::Rc;
 
 use common::error::Report;
 use common::types::SqlType;
-use datafusion::common::TableReference;
-use datafusion::logical_expr::{JoinType, LogicalPlan, TableScanBuilder, lit};
-use functions::effects::is_volatile_plan;
+use datafusion::logical_expr::{JoinType, lit};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use tree::{Body, Compared, Expr as Tree, ItemId, Kind, Node, Query, SourceKind, With};
@@ -28,13 +26,12 @@ use crate::bound::{BoundPart, BoundParts, BoundQuery, BoundStatement};
 use crate::context::Compiler;
 use crate::context::ctes::{Cte, CteBody, Ctes};
 use crate::context::environment::Environment;
-use crate::context::outer_references::{as_subquery, outer_reference};
-use crate::context::relation::{Output, Relation, one_row};
+use crate::context::outer_references::outer_reference;
+use crate::context::plan::one_row;
+use crate::context::relation::{Output, Relation};
 use crate::context::scope::Scope;
 use crate::error::Result;
-use crate::given_rows::GivenRows;
 use crate::query::from_clause::scope_columns;
-use crate::query::joins::join_plan;
 
 /// Expansions of other WITH queries and views from which a WITH query is computed once rather than
 /// at each reference.
@@ -54,8 +51,7 @@ impl Compiler<'_> {
                 } else {
                     self.query(query, None, None)?
                 };
-                let columns = relation.output_columns();
-                BoundStatement::Query { query: BoundQuery { plan: relation.plan, columns } }
+                BoundStatement::Query { query: self.bound_query(relation) }
             }
         };
         let parts = self.parts.take();
@@ -86,7 +82,7 @@ impl Compiler<'_> {
                 .then(|| self.measured_cte(&cte, &ctes))
                 .transpose()?;
             let Some((relation, _)) =
-                shared.filter(|(shared, is_large)| *is_large || is_volatile_plan(&shared.plan))
+                shared.filter(|(shared, is_large)| *is_large || shared.plan.is_volatile())
             else {
                 self.locking.borrow_mut().truncate(locking);
                 ctes.queries.push(cte);
@@ -94,7 +90,7 @@ impl Compiler<'_> {
             };
             let array =
                 self.only_column(one_row(), self.array_of_rows(self.as_rows(relation)?)?)?;
-            let column = scope_columns(&array)?.swap_remove(0);
+            let column = scope_columns(&array).swap_remove(0);
             let body = CteBody::Kept(Box::new(TypedExpr {
                 expr: outer_reference(&column, &Scope::default()),
                 ..column.value
@@ -104,12 +100,7 @@ impl Compiler<'_> {
         }
         arrays.into_iter().try_rfold(self.query_body(query, outer, Some(&ctes))?, |body, array| {
             self.project(
-                join_plan(
-                    array,
-                    LogicalPlan::Subquery(as_subquery(body.plan)),
-                    JoinType::Inner,
-                    lit(true),
-                )?,
+                self.join_plan(array, body.plan, JoinType::Inner, lit(true))?,
                 body.columns,
             )
         })
@@ -148,9 +139,7 @@ impl Compiler<'_> {
                 self.change_part(tree, &ctes, reads(whole, tree.item.id) == 0)?
             } else {
                 let (relation, is_large) = self.measured_cte(&cte, &ctes)?;
-                if (is_large || is_volatile_plan(&relation.plan))
-                    && reads_again(whole, tree.item.id)
-                {
+                if (is_large || relation.plan.is_volatile()) && reads_again(whole, tree.item.id) {
                     self.query_part(relation)?
                 } else {
                     self.locking.borrow_mut().truncate(locking);
@@ -200,8 +189,9 @@ impl Compiler<'_> {
         let relation = self.in_own_form(relation)?;
         let columns = relation.output_columns();
         let types = columns.iter().map(|c| c.ty).collect();
-        let statement =
-            BoundStatement::Query { query: BoundQuery { plan: relation.plan, columns } };
+        let statement = BoundStatement::Query {
+            query: BoundQuery { plan: self.finished(relation.plan), columns },
+        };
         let rows = self.unique("part");
         self.parts.borrow_mut().push(BoundPart {
             rows: rows.clone(),
@@ -221,21 +211,14 @@ impl Compiler<'_> {
     /// The rows of a part as a relation.
     pub(crate) fn part_relation(&self, rows: &str, columns: &[Output]) -> Result<Relation> {
         let types: Vec<SqlType> = columns.iter().map(|c| c.value.ty).collect();
-        let plan = self.given_rows(rows, &types)?;
-        let fields = plan.schema().columns();
+        let plan = self.given_rows(rows, &types);
+        let fields = plan.names();
         let outputs = columns.iter().zip(fields);
         let outputs = outputs.map(|(column, field)| Output {
             value: TypedExpr::new(datafusion::logical_expr::Expr::Column(field), column.value.ty),
             ..column.clone()
         });
         self.project(plan, outputs.collect())
-    }
-
-    /// A scan of rows that the executor has.
-    pub(crate) fn given_rows(&self, rows: &str, types: &[SqlType]) -> Result<LogicalPlan> {
-        let source = std::sync::Arc::new(GivenRows::new(rows, types));
-        let scan = TableScanBuilder::new(TableReference::bare(self.unique("g")), source).build()?;
-        Ok(LogicalPlan::TableScan(scan))
     }
 }
 

@@ -1,18 +1,18 @@
 //! The end of a SELECT: its projection, DISTINCT and ORDER BY.
 
 use common::sqlstate::SqlState;
-use datafusion::logical_expr::{LogicalPlan, SortExpr, lit};
+use datafusion::logical_expr::{SortExpr, lit};
 use functions::collation::Derivation;
 use functions::resolve::{self, SortKey};
 use functions::typed_expr::TypedExpr;
 use tree::Expr as Tree;
 
 use crate::context::Compiler;
-use crate::context::relation::{Output, Relation, filter};
+use crate::context::plan::Plan;
+use crate::context::relation::{Output, Relation};
 use crate::error::{CompileError, Result};
 use crate::expr::positions::at_beginning;
 use crate::query::select::{Expressions, OrderItem};
-use crate::query::sorted;
 
 /// The index of an output that rows are sorted by, whether descending, and whether NULLs come
 /// first.
@@ -21,7 +21,7 @@ type OutputOrder = (usize, bool, bool);
 impl Compiler<'_> {
     pub(crate) fn finish(
         &self,
-        plan: LogicalPlan,
+        plan: Plan,
         parts: Expressions,
         distinct: Option<&[Tree]>,
     ) -> Result<Relation> {
@@ -69,23 +69,18 @@ impl Compiler<'_> {
         order.iter().map(key).collect()
     }
 
-    fn in_order(
-        &self,
-        plan: LogicalPlan,
-        outputs: &[Output],
-        order: &[OutputOrder],
-    ) -> Result<LogicalPlan> {
+    fn in_order(&self, plan: Plan, outputs: &[Output], order: &[OutputOrder]) -> Result<Plan> {
         let keys = self
             .order_keys(outputs, order)?
             .into_iter()
             .map(|key| SortExpr::new(key.expr.expr, !key.descending, key.nulls_first));
-        Ok(sorted(plan, keys.collect()))
+        self.sorted(plan, keys.collect())
     }
 
     /// The sort, and then the outputs that are none of its keys.
     fn sorted_first(
         &self,
-        mut plan: LogicalPlan,
+        mut plan: Plan,
         mut outputs: Vec<Output>,
         order: &[OutputOrder],
     ) -> Result<Relation> {
@@ -120,11 +115,11 @@ impl Compiler<'_> {
     /// The first row, in the order of ORDER BY, of each set of rows with equal ON values.
     fn distinct_on(
         &self,
-        plan: LogicalPlan,
+        plan: Plan,
         columns: &[Output],
         on: &[usize],
         order: &[OutputOrder],
-    ) -> Result<LogicalPlan> {
+    ) -> Result<Plan> {
         let leading = order.iter().take_while(|(at, ..)| on.contains(at)).count();
         if leading < order.len()
             && !on.iter().all(|key| order[..leading].iter().any(|(at, ..)| at == key))
@@ -138,15 +133,11 @@ impl Compiler<'_> {
         }
         let (plan, number) = self
             .with_number(plan, self.row_number(partition_by, self.order_keys(columns, order)?)?)?;
-        filter(plan, number.expr.eq(lit(1_i64)))
+        self.filter(plan, number.expr.eq(lit(1_i64)))
     }
 
     /// Carries out DISTINCT ON before the select list is computed.
-    pub(crate) fn first_of_each(
-        &self,
-        plan: LogicalPlan,
-        parts: &mut Expressions,
-    ) -> Result<LogicalPlan> {
+    pub(crate) fn first_of_each(&self, plan: Plan, parts: &mut Expressions) -> Result<Plan> {
         let mut keys = Vec::new();
         let mut position = |value: &TypedExpr| {
             Ok(index_among(resolve::settle_unknown(&self.cx(), value.clone())?, &mut keys))

@@ -1,18 +1,14 @@
 //! Recursive WITH queries.
 
-use std::sync::Arc;
-
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
-use datafusion::logical_expr::{ExprSchemable, LogicalPlanBuilder};
-use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use tree::{Body, SetOperation};
 
 use crate::context::Compiler;
 use crate::context::ctes::{Cte, CteBody, Ctes};
-use crate::context::relation::{Output, Relation, name_columns};
+use crate::context::relation::{Relation, name_columns};
 use crate::error::Result;
 use crate::query::search_cycle::carrying_added_columns;
 
@@ -31,13 +27,9 @@ impl Compiler<'_> {
             false,
         )?)?;
         name_columns(&mut start.columns, &tree.item);
-        let (table, columns) = (self.unique("work"), start.columns.clone());
+        let (lists, columns) = (self.work_lists(&start.plan), start.columns.clone());
         let types: Vec<SqlType> = columns.iter().map(|column| column.value.ty).collect();
-        // The working table's columns go by their position.
-        let fields =
-            start.plan.schema().fields().iter().map(|it| it.as_ref().clone().with_nullable(true));
-        let schema = Arc::new(arrow::datatypes::Schema::new(fields.collect::<Vec<_>>()));
-        let body = CteBody::WorkTable { table: table.clone(), schema, columns: columns.clone() };
+        let body = CteBody::WorkTable { lists: lists.clone(), columns: columns.clone() };
         let step = self.query(
             &carrying_added_columns(tree, right),
             around,
@@ -47,11 +39,7 @@ impl Compiler<'_> {
             refuse_other_collation(&tree.item.name, at, &start.value, &next.value)
                 .map_err(|error| error.at(first.column_span(at)))?;
         }
-        let step = self.with_nulls(self.with_added_columns(
-            tree,
-            self.cast_columns(step, &types)?,
-            true,
-        )?)?;
+        let step = self.with_added_columns(tree, self.cast_columns(step, &types)?, true)?;
         let term = |mut term: Relation| {
             term.columns
                 .iter_mut()
@@ -59,25 +47,8 @@ impl Compiler<'_> {
                 .for_each(|(column, first)| column.value.collation = first.value.collation);
             if *all { Ok(term.plan) } else { self.with_keys(term, false).map(|(plan, _)| plan) }
         };
-        let plan = LogicalPlanBuilder::from(term(start)?)
-            .to_recursive_query(table, term(step)?, !all)?
-            .build()?;
+        let plan = self.recursion([term(start)?, term(step)?], &lists, !all)?;
         self.renamed(plan, columns)
-    }
-
-    /// The optimiser may make an expression of one that is never NULL of which it does not know
-    /// that, and the two parts of a recursive query must agree with what was known at first: what
-    /// may be NULL may be either.
-    fn with_nulls(&self, relation: Relation) -> Result<Relation> {
-        let schema = Arc::clone(relation.plan.schema());
-        let outputs = relation.columns.into_iter().map(|column| {
-            match column.value.expr.nullable(schema.as_ref()) {
-                Ok(true) | Err(_) => column,
-                Ok(false) => Output { value: resolve::possibly_null(column.value), ..column },
-            }
-        });
-        let outputs = outputs.collect();
-        self.project(relation.plan, outputs)
     }
 }
 

@@ -3,7 +3,7 @@
 //! Such a query is carried out before the statement that it stands in ([`BoundLocking`]), wherever
 //! it stands: its plan gives the rows in order, with each table row's identity; whoever
 //! executes it locks them one after the other, until there are as many as LIMIT wants. In the
-//! statement's own plan a scan of [`LockedRows`] stands for the result. One that needs rows of the
+//! statement's own plan a scan of [`locked_rows`] stands for the result. One that needs rows of the
 //! statement is called by its plan instead.
 
 use std::sync::Arc;
@@ -12,13 +12,11 @@ use common::composites::{RowDefinition, RowType};
 use common::ids::{FIRST_USER_OID, Oid};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
-use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder, TableSource};
-use functions::effects::plan_has_part;
+use datafusion::logical_expr::Expr;
 use functions::resolve::{self, SetReturning};
 use functions::routines::as_call;
 use functions::typed_expr::TypedExpr;
+use logical::nested::add_references;
 use tree::keywords::{LockPolicy, RowLockStrength};
 use tree::{Body, FromItem, Item, ItemId, LockClause, Node, Query, Select, SourceKind};
 
@@ -27,24 +25,12 @@ use crate::bound::{BoundLocking, BoundRowLock, LockingOrigin, ROW_IDENTITY, RowC
 use crate::context::Compiler;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
-use crate::context::outer_references::{referenced, references_of, refers_to};
-use crate::context::relation::{Output, Relation, one_row};
+use crate::context::outer_references::{referenced, refers_to};
+use crate::context::plan::one_row;
+use crate::context::relation::{Output, Relation};
 use crate::context::scope::{Scope, ScopeRow};
 use crate::error::{CompileError, Result};
-use crate::given_rows;
-
-/// Stands in a plan for the rows of the statement's `number`-th locking query.
-#[derive(Debug)]
-pub struct LockedRows {
-    pub number: usize,
-    schema: SchemaRef,
-}
-
-impl TableSource for LockedRows {
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
-    }
-}
+use crate::given_rows::locked_rows;
 
 impl Compiler<'_> {
     /// Compiles a query with locking clauses, and puts its result in place of a plan.
@@ -156,18 +142,24 @@ impl Compiler<'_> {
         [limit, offset]: [Option<Expr>; 2],
         outer: Option<&Environment<'_>>,
     ) -> Result<Relation> {
+        let mut references = relation.plan.references.clone();
+        add_references(
+            &mut references,
+            limit.iter().chain(&offset).flat_map(logical::nested::references),
+        );
+        let shown = relation.plan.columns[..relation.columns.len()].to_vec();
         let computed = |count: Expr| -> Result<RowCount> {
             Ok(match crate::context::needs_plan(&count) || refers_to(&count, |_| true) {
-                true => RowCount::Query(
+                true => RowCount::Query(self.finished(
                     self.only_column(one_row(), TypedExpr::new(count, Scalar::Int8))?.plan,
-                ),
+                )),
                 false => RowCount::Value(count),
             })
         };
         let (limit, offset) = (limit.map(computed).transpose()?, offset.map(computed).transpose()?);
         let types: Vec<SqlType> = relation.columns.iter().map(|c| c.value.ty).collect();
         let mut query = BoundLocking {
-            plan: relation.plan,
+            plan: self.finished(relation.plan),
             types,
             locks,
             limit,
@@ -175,43 +167,26 @@ impl Compiler<'_> {
             called_with: None,
             origin,
         };
-        let references: Vec<Expr> = query.plans().flat_map(|plan| references_of(plan)).collect();
-        let reads_part = query
-            .plans()
-            .any(|plan| self.parts.borrow().iter().any(|part| given_rows::reads(plan, &part.rows)));
+
+        let reads_part =
+            query.plans().any(|plan| self.parts.borrow().iter().any(|part| plan.reads(&part.rows)));
         let is_call = |part: &Expr| {
             as_call(part).is_some_and(|call| call.invocation.oid.0 < FIRST_USER_OID.0)
         };
         if reads_part
             || !references.is_empty()
-            || query.plans().any(|plan| plan_has_part(plan, is_call))
+            || query.plans().any(|plan| plan.query().has_part(is_call))
         {
             let number =
                 self.add_locking(BoundLocking { called_with: Some(references.clone()), ..query });
             return self.called_locking(number, &references, relation.columns, outer);
         }
-        let before = self.locking.borrow().len();
-        let number = self.add_locking(query);
-        let count = relation.columns.len();
-        let fields: Vec<Field> = self.locking.borrow()[number]
-            .plan
-            .schema()
-            .fields()
-            .iter()
-            .take(count)
-            .map(|f| Field::new(f.name(), f.data_type().clone(), true))
-            .collect();
-        let schema = Arc::new(Schema::new(fields));
-        let source = Arc::new(LockedRows { number, schema: Arc::clone(&schema) });
-        let alias = TableReference::bare(self.unique("l"));
-        let scan = TableScanBuilder::new(alias.clone(), source).build()?;
-        let columns = relation.columns.into_iter().zip(schema.fields()).map(|(output, field)| {
-            let expr = Expr::Column(Column::new(Some(alias.clone()), field.name()));
-            Output { value: TypedExpr { expr, ..output.value }, ..output }
+        let name = locked_rows(self.add_locking(query));
+        let plan = self.leaf(shown.iter().map(|it| (it.label(), it.ty())), |slots| {
+            slots.iter().zip(&shown).for_each(|(slot, it)| self.note_ctid(*slot, [&it.value]));
+            logical::relation::Relation::Given { name, slots }
         });
-        let (plan, columns) = (LogicalPlan::TableScan(scan), columns.collect());
-        // Each further reader needs column names of its own.
-        if number < before { self.project(plan, columns) } else { Ok(Relation { plan, columns }) }
+        self.renamed(plan, relation.columns)
     }
 
     /// The rows of a locking query that is called for each row of the queries around it.

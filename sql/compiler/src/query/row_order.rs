@@ -1,83 +1,46 @@
-//! The order of a FROM item that ends with ORDER BY, for the aggregates that follow it: `SELECT
-//! array_agg(x) FROM (SELECT x FROM t ORDER BY x) s`.
+//! The order of a FROM item that ends with ORDER BY, for the aggregates that follow it:
+//! `SELECT array_agg(x) FROM (SELECT x FROM t ORDER BY x) s`.
 //!
 //! A plan's operators keep no order that nobody asks for, so the rows get numbers at the sort, and
 //! the aggregates are ordered by these.
 
-use std::sync::Arc;
-
 use common::types::Scalar;
-use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::{Expr, Filter, Limit, LogicalPlan, Projection, Sort, SortExpr};
+use datafusion::logical_expr::{Expr, SortExpr};
 use functions::resolve::SortKey;
 use functions::typed_expr::TypedExpr;
+use logical::relation::{Item, Relation};
 use tree::{Expr as Tree, Kind, Select};
 
 use crate::context::Compiler;
-use crate::context::relation::result_column;
+use crate::context::plan::Plan;
 use crate::context::sort_keys::depends_on_order;
 use crate::error::Result;
 
 impl Compiler<'_> {
-    /// The plan, and what gives the order of the sort that it ends with.
-    pub(crate) fn numbered_by_sort(
-        &self,
-        plan: &LogicalPlan,
-    ) -> Result<Option<(LogicalPlan, SortKey)>> {
-        Ok(self.numbered(plan)?.map(|(plan, number)| {
-            (
-                plan,
-                SortKey {
-                    expr: TypedExpr::new(Expr::Column(number), Scalar::Int8),
-                    descending: false,
-                    nulls_first: false,
-                },
-            )
-        }))
+    /// Numbers the rows at the sort that a relation ends with, if it does.
+    pub(crate) fn number_at_sort(&self, relation: &mut Relation) -> Result<Option<SortKey>> {
+        match relation {
+            Relation::Sort { input, keys } => {
+                let expr = TypedExpr::new(self.number_rows(input, keys)?, Scalar::Int8);
+                Ok(Some(SortKey { expr, descending: false, nulls_first: false }))
+            }
+            Relation::Compute { input, .. }
+            | Relation::Limit { input, .. }
+            | Relation::Filter { input, .. } => self.number_at_sort(input),
+            Relation::Join(block) => match block.items.as_mut_slice() {
+                [Item::Derived(input)] => self.number_at_sort(input),
+                _ => Ok(None),
+            },
+            _ => Ok(None),
+        }
     }
 
-    fn numbered(&self, plan: &LogicalPlan) -> Result<Option<(LogicalPlan, Column)>> {
-        let below = |input: &LogicalPlan| self.numbered(input);
-        Ok(match plan {
-            LogicalPlan::Sort(sort) => {
-                let number = self.row_number(Vec::new(), sort.expr.iter().map(key).collect())?;
-                let (input, number) = self.with_number(LogicalPlan::clone(&sort.input), number)?;
-                Some((
-                    LogicalPlan::Sort(Sort { input: Arc::new(input), ..sort.clone() }),
-                    result_column(&number.expr),
-                ))
-            }
-            LogicalPlan::Projection(projection) => match below(&projection.input)? {
-                Some((input, number)) => {
-                    let column =
-                        Column::new(Some(TableReference::bare(self.unique("order"))), "number");
-                    let mut exprs = projection.expr.clone();
-                    exprs.push(
-                        Expr::Column(number)
-                            .alias_qualified(column.relation.clone(), column.name.clone()),
-                    );
-                    Some((
-                        LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(input))?),
-                        column,
-                    ))
-                }
-                None => None,
-            },
-            LogicalPlan::Limit(limit) => below(&limit.input)?.map(|(input, number)| {
-                (LogicalPlan::Limit(Limit { input: Arc::new(input), ..limit.clone() }), number)
-            }),
-            LogicalPlan::Filter(filter) => match below(&filter.input)? {
-                Some((input, number)) => Some((
-                    LogicalPlan::Filter(Filter::try_new(
-                        filter.predicate.clone(),
-                        Arc::new(input),
-                    )?),
-                    number,
-                )),
-                None => None,
-            },
-            _ => None,
-        })
+    /// Numbers rows in the order of some keys, and returns the slot of the number.
+    pub(super) fn number_rows(&self, rows: &mut Relation, keys: &[SortExpr]) -> Result<Expr> {
+        let call = self.row_number(Vec::new(), keys.iter().map(key).collect())?;
+        let (mut plan, _) = self.with_number(Plan::of(rows.take()), call)?;
+        *rows = plan.relation;
+        Ok(plan.columns.pop().map(|number| number.value).unwrap_or_default())
     }
 }
 

@@ -13,7 +13,7 @@ use tree::{Body, Expr as Tree, FromItem, Query, Search, SourceKind};
 
 use crate::context::Compiler;
 use crate::context::environment::Environment;
-use crate::context::relation::{Output, Relation, filter};
+use crate::context::relation::{Output, Relation};
 use crate::context::scope::Scope;
 use crate::error::{CompileError, Result};
 use crate::expr::rows::{constructor, field};
@@ -83,7 +83,7 @@ impl Compiler<'_> {
             let (found, mut mark) = (constant(&cycle.found)?, constant(&cycle.otherwise)?);
             let (marked, visited) = (carried.next(), carried.next());
             if let Some((marked, visited)) = marked.zip(visited.clone()) {
-                plan = filter(plan, self.binary("<>", marked, found.clone())?.expr)?;
+                plan = self.filter(plan, self.binary("<>", marked, found.clone())?.expr)?;
                 let is_seen =
                     resolve::any_all(&self.cx(), row(None, &cycle.columns), "=", visited, false)?;
                 mark.expr = when(is_seen.expr, found.expr).otherwise(mark.expr)?;

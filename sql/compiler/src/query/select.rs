@@ -5,13 +5,9 @@
 //! collected; grouping, windows and unnesting are put on the plan; the expressions are
 //! rewritten to read their results; and the projection, DISTINCT and the sort end it.
 
-use std::sync::Arc;
-
-use common::error::Report;
 use common::sqlstate::SqlState;
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::logical_expr::{Expr, LogicalPlan, Window};
+use datafusion::logical_expr::Expr;
 use functions::resolve::{self, AggregateCall};
 use functions::typed_expr::TypedExpr;
 use tree::{Expr as Tree, Kind, Query, Select, SortItem, Span};
@@ -20,7 +16,8 @@ use crate::context::Compiler;
 use crate::context::ctes::Ctes;
 use crate::context::environment::{Collected, Environment};
 use crate::context::placeholders::{SET, WINDOW, has_set, placeholders, replace_placeholders};
-use crate::context::relation::{Output, Relation, filter, result_column};
+use crate::context::plan::Plan;
+use crate::context::relation::{Output, Relation};
 use crate::context::scope::Scope;
 use crate::context::sort_keys::sorted_by;
 use crate::error::{CompileError, Result};
@@ -107,7 +104,7 @@ impl Compiler<'_> {
         if let Some(condition) = &select.filter {
             let env = Environment::new(&source.scope, outer, ctes, "WHERE").filtering();
             let holds = self.with_full_tids(self.condition(condition, &env, "WHERE")?, &[&plan]);
-            plan = filter(plan, holds)?;
+            plan = self.filter(plan, holds)?;
         }
         let mut parts = self.expressions(select, outputs, &query.order_by, &env)?;
         let grouping = self.grouping(select, &mut parts.outputs, &env)?;
@@ -138,9 +135,11 @@ impl Compiler<'_> {
             plan = self.with_sets(plan, &mut parts)?.0;
         }
         if !parts.windows.is_empty() {
-            plan = with_windows(plan, &mut parts)?;
+            let results;
+            (plan, results) = self.windows(plan, std::mem::take(&mut parts.windows))?;
+            parts.rewrite(|value| replace_placeholders(value, WINDOW, &results))?;
         }
-        plan = parts.export(plan)?;
+        plan = parts.export(self, plan)?;
         let mut distinct = select.distinct.as_deref();
         if !parts.sets.is_empty() {
             if parts.is_distinct_before_sets() {
@@ -148,9 +147,7 @@ impl Compiler<'_> {
             }
             plan = self.with_ordered_sets(plan, &mut parts, distinct.is_none() && !with_ties)?;
         }
-        if parts.order.is_empty() && distinct.is_none() {
-            plan = self.settings_before_subqueries(plan, &mut parts.outputs)?;
-        }
+
         self.finish(plan, parts, distinct)
     }
 
@@ -181,10 +178,10 @@ impl Compiler<'_> {
     /// keep their order through the sort.
     fn with_ordered_sets(
         &self,
-        plan: LogicalPlan,
+        plan: Plan,
         parts: &mut Expressions,
         is_stable: bool,
-    ) -> Result<LogicalPlan> {
+    ) -> Result<Plan> {
         let plan = self.with_sets(plan, parts)?.0;
         if parts.order.is_empty() || !is_stable {
             return Ok(plan);
@@ -194,28 +191,15 @@ impl Compiler<'_> {
         Ok(plan)
     }
 
-    /// The plan with the result of a window function as one more column, under a name of its own.
-    pub(crate) fn with_number(
-        &self,
-        plan: LogicalPlan,
-        call: TypedExpr,
-    ) -> Result<(LogicalPlan, TypedExpr)> {
-        let name = self.unique("n");
-        Ok((
-            window_plan(plan, vec![call.expr.alias(&name)])?,
-            TypedExpr::new(Expr::Column(Column::from_name(name)), call.ty),
-        ))
-    }
-
     /// The groups for which HAVING holds; the expressions become ones over these.
     fn grouped(
         &self,
-        mut plan: LogicalPlan,
+        mut plan: Plan,
         mut grouping: Grouping,
         parts: &mut Expressions,
         collected: &Collected,
         scope: &Scope,
-    ) -> Result<LogicalPlan> {
+    ) -> Result<Plan> {
         if grouping.names_sets() {
             let results;
             (plan, results) = self.with_sets(plan, parts)?;
@@ -234,35 +218,30 @@ impl Compiler<'_> {
                 .expr,
             );
         }
-        let groups = parts.export(grouping.plan(self, plan, aggregates)?)?;
-        parts.having.take().into_iter().try_fold(groups, filter)
+        let groups = parts.export(self, grouping.plan(self, plan, aggregates)?)?;
+        parts
+            .having
+            .take()
+            .into_iter()
+            .try_fold(groups, |groups, having| self.filter(groups, having))
     }
 
     /// The rows of the set-returning functions, and the result of each.
-    fn with_sets(
-        &self,
-        plan: LogicalPlan,
-        parts: &mut Expressions,
-    ) -> Result<(LogicalPlan, Vec<Expr>)> {
+    fn with_sets(&self, plan: Plan, parts: &mut Expressions) -> Result<(Plan, Vec<Expr>)> {
         let (plan, results) = self.unnest_select_list(plan, std::mem::take(&mut parts.sets))?;
         parts.rewrite(|value| replace_placeholders(value, SET, &results))?;
         Ok((plan, results))
     }
 
     /// The rows of FROM, with their order if an aggregate depends on it.
-    fn with_row_order(
-        &self,
-        select: &Select,
-        plan: LogicalPlan,
-    ) -> Result<(LogicalPlan, Collected)> {
-        let numbered = if needs_order(select) {
-            self.numbered_by_sort(&self.in_inherited_order(plan.clone(), select.filter.is_some())?)?
-        } else {
-            None
-        };
-        let (numbered, row_order) = numbered.unzip();
-        let has_groups = !select.group_by.is_empty();
-        Ok((numbered.unwrap_or(plan), Collected { row_order, has_groups, ..Collected::default() }))
+    fn with_row_order(&self, select: &Select, mut plan: Plan) -> Result<(Plan, Collected)> {
+        let mut collected =
+            Collected { has_groups: !select.group_by.is_empty(), ..Collected::default() };
+        if needs_order(select) {
+            plan = self.in_inherited_order(plan, select.filter.is_some())?;
+            collected.row_order = self.number_at_sort(&mut plan.relation)?;
+        }
+        Ok((plan, collected))
     }
 
     /// Compiles HAVING, ORDER BY and DISTINCT ON over the rows of FROM.
@@ -357,12 +336,10 @@ impl Expressions {
     }
 
     /// The plan with columns for what subqueries name, as far as it can be computed by now.
-    fn export(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
+    fn export(&mut self, compiler: &Compiler<'_>, plan: Plan) -> Result<Plan> {
         let mut ready =
             self.exported.extract_if(.., |(_, value)| placeholders(value, WINDOW).is_empty());
-        ready.try_fold(plan, |plan, (column, value)| {
-            crate::context::relation::with_column(plan, column, value)
-        })
+        ready.try_fold(plan, |plan, (column, value)| compiler.with_column(plan, column, value))
     }
 
     /// Says all expressions over the next step's rows.
@@ -388,86 +365,4 @@ impl Expressions {
         }
         Ok(())
     }
-}
-
-/// Window functions on a plan; those with the same partitions and order are computed together.
-pub(crate) fn window_plan(plan: LogicalPlan, windows: Vec<Expr>) -> Result<LogicalPlan> {
-    let mut plan = plan;
-    let mut rest = windows;
-    rest.dedup();
-    while !rest.is_empty() {
-        let key = |e: &Expr| match e.clone().unalias() {
-            Expr::WindowFunction(w) => {
-                Some((w.params.partition_by.clone(), w.params.order_by.clone()))
-            }
-            _ => None,
-        };
-        let first = key(&rest[0]);
-        let (same, others): (Vec<Expr>, Vec<Expr>) =
-            rest.into_iter().partition(|e| key(e) == first);
-        let (input, same) = with_drawn_keys(plan, same)?;
-        plan = LogicalPlan::Window(Window::try_new(same, Arc::new(input))?);
-        rest = others;
-    }
-    Ok(plan)
-}
-
-/// Calls over one window, of which the keys that are volatile or have subqueries are columns of the
-/// plan: the sort and the window would each compute them for themselves, and not know them for the
-/// same.
-fn with_drawn_keys(mut plan: LogicalPlan, calls: Vec<Expr>) -> Result<(LogicalPlan, Vec<Expr>)> {
-    let width = plan.schema().fields().len();
-    let mut changed = Vec::with_capacity(calls.len());
-    for call in calls {
-        let mut bare = call.clone().unalias();
-        let Expr::WindowFunction(window) = &mut bare else {
-            return Err(Report::internal("a window has no window function").into());
-        };
-        let keys = window
-            .params
-            .partition_by
-            .iter_mut()
-            .chain(window.params.order_by.iter_mut().map(|key| &mut key.expr));
-        let mut drawn = Vec::new();
-        for (at, key) in keys
-            .filter(|key| key.is_volatile() || functions::effects::has_subquery(key))
-            .enumerate()
-        {
-            let column =
-                Column::from_name(crate::context::plan_name("", &format!("drawn{}", width + at)));
-            let value = std::mem::replace(key, Expr::Column(column.clone()));
-            drawn.push((value.clone(), key.clone()));
-            if changed.is_empty() {
-                plan = crate::context::relation::with_column(plan, column, value)?;
-            }
-        }
-        // A frame of distances has the key among the arguments.
-        let known = |part: Expr| {
-            Ok(drawn
-                .iter()
-                .find(|(value, _)| *value == part)
-                .map_or(Transformed::no(part), |(_, key)| Transformed::yes(key.clone())))
-        };
-        changed.push(if drawn.is_empty() {
-            call
-        } else {
-            bare.transform_down(known)?.data.alias(result_column(&call).name)
-        });
-    }
-    Ok((plan, changed))
-}
-
-/// Adds the window functions to the plan, and replaces their placeholders with the results.
-fn with_windows(plan: LogicalPlan, parts: &mut Expressions) -> Result<LogicalPlan> {
-    let mut calls = Vec::new();
-    let positions: Vec<usize> = parts
-        .windows
-        .drain(..)
-        .map(|call| crate::expr::aggregates::index_among(call, &mut calls))
-        .collect();
-    let results: Vec<Expr> =
-        positions.iter().map(|at| Expr::Column(result_column(&calls[*at]))).collect();
-    let plan = window_plan(plan, calls)?;
-    parts.rewrite(|value| replace_placeholders(value, WINDOW, &results))?;
-    Ok(plan)
 }

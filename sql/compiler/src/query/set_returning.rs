@@ -3,19 +3,22 @@
 //! A call gives each row a list; unnesting makes rows of it. Several lists beside each other are
 //! padded with NULLs to the longest.
 
+use std::sync::Arc;
+
 use binder::expr::call::arranged;
 use common::types::{Scalar, SqlType};
-use datafusion::common::{Column, NullHandling, UnnestOptions};
-use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, TableScanBuilder};
+use datafusion::common::TableReference;
+use datafusion::logical_expr::Expr;
 use functions::resolve::{self, SetReturning};
 use functions::typed_expr::TypedExpr;
+use logical::RowSource;
 use tree::{Call, Function, Item, SourceKind};
 
 use crate::context::Compiler;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::placeholders::{IN_FROM, SET, placeholders, replace_placeholders};
+use crate::context::plan::{Plan, one_row};
 use crate::context::relation::{Output, Relation, name_columns};
 use crate::context::scope::{ScopeTable, Source};
 use crate::error::Result;
@@ -85,10 +88,10 @@ impl Compiler<'_> {
         }
         outputs.extend(results);
         name_columns(&mut outputs, item.item);
-        let kept = plan.schema().columns();
-        let (plan, columns) = self.put_beside(plan, kept, outputs)?;
+
+        let (plan, columns) = self.put_beside(plan, outputs)?;
         let relation = Relation { plan, columns };
-        let (mut scope, table) = (left.scope, ScopeTable::of(item.item, scope_columns(&relation)?));
+        let (mut scope, table) = (left.scope, ScopeTable::of(item.item, scope_columns(&relation)));
         scope.tables.push(ScopeTable { optional: keeps_left, ..table });
         Ok(Source { plan: relation.plan, scope })
     }
@@ -166,7 +169,7 @@ impl Compiler<'_> {
     /// The elements of an array as the rows of a query.
     pub(crate) fn elements_of(&self, array: TypedExpr) -> Result<Relation> {
         let (plan, columns) = self.unnest(
-            crate::context::relation::one_row(),
+            one_row(),
             vec![resolve::set_returning(&self.cx(), "unnest", vec![array])?],
             false,
         )?;
@@ -174,22 +177,20 @@ impl Compiler<'_> {
     }
 
     /// A long series: a scan that makes its numbers.
-    fn series(&self, series: Series, ty: SqlType) -> Result<(LogicalPlan, Vec<Output>)> {
-        let alias = datafusion::common::TableReference::bare(self.unique("q"));
-        let column = crate::context::plan_name("generate_series", &format!("{}_0", alias.table()));
-        let source = provider_as_source(std::sync::Arc::new(SeriesTable::new(series, &column)));
-        let scan = LogicalPlan::TableScan(TableScanBuilder::new(alias.clone(), source).build()?);
-        let value = TypedExpr::new(Expr::Column(Column::new(Some(alias), column)), ty);
-        Ok((scan, vec![Output { name: String::new(), value, origin: None }]))
+    fn series(&self, series: Series, ty: SqlType) -> (Plan, Vec<Output>) {
+        let source = RowSource::Provider(Arc::new(SeriesTable::new(series, "generate_series")));
+        let plan = self.scan_plan(&source, &TableReference::bare(self.unique("r")));
+        let value = TypedExpr::new(Expr::Column(plan.columns[0].name.clone()), ty);
+        (plan, vec![Output { name: String::new(), value, origin: None }])
     }
 
     /// The sets of a select list; the result of each, in order. A set whose arguments name
     /// another's result is unnested after that one.
     pub(crate) fn unnest_select_list(
         &self,
-        plan: LogicalPlan,
+        plan: Plan,
         sets: Vec<SetReturning>,
-    ) -> Result<(LogicalPlan, Vec<Expr>)> {
+    ) -> Result<(Plan, Vec<Expr>)> {
         let mut plan = plan;
         let mut results: Vec<Option<Expr>> = vec![None; sets.len()];
         while results.iter().any(Option::is_none) {
@@ -221,40 +222,25 @@ impl Compiler<'_> {
     /// One output for each column of each set.
     pub(super) fn unnest(
         &self,
-        plan: LogicalPlan,
+        plan: Plan,
         sets: Vec<SetReturning>,
         keeps_empty: bool,
-    ) -> Result<(LogicalPlan, Vec<Output>)> {
-        if let ([set], LogicalPlan::EmptyRelation(empty)) = (sets.as_slice(), &plan)
-            && let (true, Some(series)) = (empty.produce_one_row, Series::of_set(set))
+    ) -> Result<(Plan, Vec<Output>)> {
+        if let [set] = sets.as_slice()
+            && plan.relation.is_unit()
+            && plan.columns.is_empty()
+            && let Some(series) = Series::of_set(set)
         {
-            return self.series(series, set.columns[0].1);
+            return Ok(self.series(series, set.columns[0].1));
         }
-        let kept = plan.schema().columns();
-        // Unnesting takes the qualifier from a column's name: what is unnested has a name of its
-        // own.
-        let mut exprs: Vec<Expr> = kept.iter().cloned().map(Expr::Column).collect();
-        let mut lists = Vec::with_capacity(sets.len());
-        let mut outputs = Vec::new();
-        for set in sets {
-            let list = Column::from_name(self.unique("u"));
-            exprs.push(set.expr.expr.alias(list.name.clone()));
-            outputs.push((
-                Expr::Column(list.clone()),
-                (set.of_records, set.as_row, set.expr.collation),
-                set.columns,
-            ));
-            lists.push(list);
-        }
-        let handling =
-            if keeps_empty { NullHandling::PreserveAndExpandEmpty } else { NullHandling::Drop };
-        let options = UnnestOptions::new().with_null_handling(handling);
-        let plan = LogicalPlanBuilder::from(plan)
-            .project(exprs)?
-            .unnest_columns_with_options(lists, options)?
-            .build()?;
+        let parts = |set: SetReturning| {
+            (set.expr.expr, (set.of_records, set.as_row, set.expr.collation, set.columns))
+        };
+        let (lists, forms): (Vec<_>, Vec<_>) = sets.into_iter().map(parts).unzip();
+        let (plan, elements) = self.with_elements(plan, lists, keeps_empty)?;
+        let hidden = plan.columns.len() - elements.len()..plan.columns.len();
         let mut results = Vec::new();
-        for (element, (of_records, as_row, collation), fields) in outputs {
+        for (element, (of_records, as_row, collation, fields)) in elements.into_iter().zip(forms) {
             let part = |at: usize| {
                 datafusion::functions::core::expr_fn::get_field(element.clone(), at.to_string())
             };
@@ -282,26 +268,8 @@ impl Compiler<'_> {
                 });
             }
         }
-        self.put_beside(plan, kept, results)
-    }
-
-    /// A plan of some of its columns, as they are, and outputs of new names.
-    fn put_beside(
-        &self,
-        plan: LogicalPlan,
-        kept: Vec<Column>,
-        outputs: Vec<Output>,
-    ) -> Result<(LogicalPlan, Vec<Output>)> {
-        let alias = datafusion::common::TableReference::bare(self.unique("q"));
-        let mut exprs: Vec<Expr> = kept.into_iter().map(Expr::Column).collect();
-        let mut columns = Vec::with_capacity(outputs.len());
-        for (at, output) in outputs.into_iter().enumerate() {
-            let name = crate::context::plan_name(&output.name, &format!("{}_{at}", alias.table()));
-            let column = Expr::Column(Column::new(Some(alias.clone()), name.clone()));
-            exprs.push(output.value.expr.clone().alias_qualified(Some(alias.clone()), name));
-            columns.push(Output { value: TypedExpr { expr: column, ..output.value }, ..output });
-        }
-        let plan = datafusion::logical_expr::Projection::try_new(exprs, std::sync::Arc::new(plan))?;
-        Ok((LogicalPlan::Projection(plan), columns))
+        let (mut plan, results) = self.put_beside(plan, results)?;
+        plan.columns.drain(hidden);
+        Ok((plan, results))
     }
 }

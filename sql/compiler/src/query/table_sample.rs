@@ -6,22 +6,20 @@ use std::sync::Arc;
 use binder::schema::ROW_KEY;
 use common::datum::Datum;
 use common::types::Scalar;
-use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::{Expr, LogicalPlan, TableScan};
-use functions::effects::{has_subquery, waits};
+use datafusion::logical_expr::Expr;
 use functions::resolve;
-use functions::routines::has_call;
 use functions::typed_expr::TypedExpr;
+use logical::RowSource;
+use logical::relation::Relation;
 use tree::Sample;
 
-use crate::context::Compiler;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
-use crate::context::providers::{provider, source_of};
-use crate::context::relation::filter;
+use crate::context::providers::source_of;
 use crate::context::scope::{Scope, Source};
+use crate::context::{Compiler, needs_plan};
 use crate::error::Result;
+use crate::operators::sources::replace_scan;
 
 /// Hexadecimal digits of a row's hash that decide.
 const DIGITS: i32 = 7;
@@ -29,16 +27,15 @@ const DIGITS: i32 = 7;
 impl Compiler<'_> {
     pub(crate) fn sampled(
         &self,
-        source: Source,
-        sample: &Sample,
+        mut source: Source,
+        (relation, sample): (tree::RelationRef, &Sample),
         (outer, ctes): (Option<&Environment<'_>>, Option<&Ctes<'_>>),
     ) -> Result<Source> {
-        let row = source.scope.tables.first().and_then(|table| table.row.as_ref());
-        let scanned = match &source.plan {
-            LogicalPlan::TableScan(scan) => Some(scan.table_name.clone()),
-            _ => row.map(|row| row.reference.clone()),
-        };
-        let scanned = scanned.ok_or_else(binder::error::cannot_sample)?;
+        let hidden = source.scope.tables.iter().flat_map(|table| &table.beneath);
+        let key = hidden
+            .map(|(name, _)| name.clone())
+            .find(|it| it.name == ROW_KEY)
+            .ok_or_else(binder::error::cannot_sample)?;
         let Sample { is_by_blocks, percent, seed } = sample;
         let cx = self.cx();
         let scope = Scope::default();
@@ -50,55 +47,39 @@ impl Compiler<'_> {
             .map(|seed| self.once(resolve::sample_seed(self.expression(seed, &env)?)))
             .transpose()?;
         let values = std::iter::once(&percent).chain(&seed).map(|value| value.expr.clone());
+        let arguments: Vec<Expr> = values.collect();
         if *is_by_blocks
-            && let Some(plan) = self.by_blocks(&source.plan, &scanned, values.collect())?
+            && !arguments.iter().any(|it| it.contains_outer() || needs_plan(it))
+            && let Some(RowSource::Provider(provider)) = self.by_blocks(relation)?
         {
-            return Ok(Source { plan, scope: source.scope });
+            replace_scan(&mut source.plan.relation, &|slots| Relation::Provided {
+                provider: Arc::clone(&provider),
+                arguments: arguments.clone(),
+                slots,
+            });
+            return Ok(source);
         }
         let random = match seed {
             None => resolve::call(&cx, "random", Vec::new(), false)?,
             Some(seed) => {
-                let key = TypedExpr::new(
-                    Expr::Column(Column::new(Some(scanned), ROW_KEY)),
-                    Scalar::Bytea,
-                );
+                let key = TypedExpr::new(Expr::Column(key), Scalar::Bytea);
                 self.seeded_random(key, self.cast_to(seed, Scalar::Text.into())?)?
             }
         };
         let hundred = resolve::literal(&Datum::Float8(100.0), Scalar::Float8.into());
         let scaled = resolve::binary_operator(&cx, "*", random, hundred)?;
         let taken = resolve::binary_operator(&cx, "<", scaled, percent)?;
-        Ok(Source { plan: filter(source.plan, taken.expr)?, scope: source.scope })
+        Ok(Source { plan: self.filter(source.plan, taken.expr)?, scope: source.scope })
     }
 
-    /// The plan with a sample of blocks in place of the scan of that name.
-    fn by_blocks(
-        &self,
-        plan: &LogicalPlan,
-        scanned: &TableReference,
-        arguments: Vec<Expr>,
-    ) -> Result<Option<LogicalPlan>> {
-        let needs_plan = |value: &Expr| {
-            value.contains_outer() || has_subquery(value) || has_call(value) || waits(value)
-        };
-        if arguments.iter().any(needs_plan) {
-            return Ok(None);
-        }
-        let sampled = plan.clone().transform_up(|node| {
-            if let LogicalPlan::TableScan(scan) = &node
-                && scan.table_name == *scanned
-                && let Some(source) = self
-                    .view
-                    .sampled(&provider(Arc::clone(&scan.source)))
-                    .as_ref()
-                    .and_then(source_of)
-            {
-                let scan = TableScan { source, filters: arguments.clone(), ..scan.clone() };
-                return Ok(Transformed::yes(LogicalPlan::TableScan(scan)));
-            }
-            Ok(Transformed::no(node))
-        })?;
-        Ok(sampled.transformed.then_some(sampled.data))
+    /// What reads some blocks of a relation, if anything does.
+    fn by_blocks(&self, relation: tree::RelationRef) -> Result<Option<RowSource>> {
+        let info = self.relation(relation)?;
+        Ok(self
+            .view
+            .sampled(info.tree.as_ref().unwrap_or(&info.source))
+            .as_ref()
+            .and_then(source_of))
     }
 
     /// A number from 0 to 1 that a row always has for a seed.

@@ -2,15 +2,16 @@
 //! none is ([`functions::tid`]).
 
 use common::types::{Scalar, SqlType};
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::tid;
 use functions::typed_expr::TypedExpr;
+use logical::slots::{Slot, SlotName, slot_of};
 
 use crate::context::Compiler;
+use crate::context::plan::Plan;
 use crate::context::relation::Relation;
 use crate::error::Result;
-use crate::query::row_locks::LockedRows;
 
 /// The functions and operators that compare the elements of arrays.
 const SEARCHES: [&str; 9] = [
@@ -47,7 +48,7 @@ impl Compiler<'_> {
 
     /// A condition over some plans' rows, after a comparison of bytes for each of its equalities
     /// between two `ctid` columns. That tells the planner that the values contain their rows' keys.
-    pub(crate) fn with_full_tids(&self, condition: Expr, plans: &[&LogicalPlan]) -> Expr {
+    pub(crate) fn with_full_tids(&self, condition: Expr, plans: &[&Plan]) -> Expr {
         let is_full = |value: &Expr| plans.iter().any(|plan| self.is_ctid(value, plan));
         let implied: Vec<Expr> = split_conjunction(&condition)
             .into_iter()
@@ -59,43 +60,29 @@ impl Compiler<'_> {
     }
 
     /// Whether a value over a plan's rows is known to be a `ctid` that the statement has read.
-    pub(crate) fn is_ctid(&self, value: &Expr, plan: &LogicalPlan) -> bool {
-        let column = match value {
-            Expr::Column(column) => column,
-            Expr::Alias(alias) => return self.is_ctid(&alias.expr, plan),
-            // The built-in ones of this type are `min` and `max`.
-            Expr::AggregateFunction(call) => {
-                return matches!(call.params.args.as_slice(), [arg] if self.is_ctid(arg, plan));
+    pub(crate) fn is_ctid(&self, value: &Expr, plan: &Plan) -> bool {
+        self.holds_ctid(plan.column(value).map_or(value, |column| &column.value))
+    }
+
+    /// The same of a value over slots.
+    fn holds_ctid(&self, value: &Expr) -> bool {
+        match (slot_of(value), value) {
+            (Some(slot), _) => match self.slots.borrow().name(slot) {
+                SlotName::Value(value) => self.holds_ctid(value),
+                _ => self.ctids.borrow().contains(&slot),
+            },
+            (_, Expr::AggregateFunction(call)) => {
+                matches!(call.func.name().split('(').next(), Some("min" | "max" | "first_value"))
+                    && call.params.args.iter().all(|arg| self.holds_ctid(arg))
             }
-            other => return tid::is_of_row(other),
-        };
-        let Some(at) = plan.schema().maybe_index_of_column(column) else { return false };
-        let is_in = |input: &LogicalPlan| {
-            self.is_ctid(&Expr::Column(input.schema().qualified_field(at).into()), input)
-        };
-        match plan {
-            LogicalPlan::Projection(node) => self.is_ctid(&node.expr[at], &node.input),
-            LogicalPlan::Aggregate(node) => {
-                let mut values = node.group_expr.iter().chain(&node.aggr_expr);
-                !matches!(node.group_expr.as_slice(), [Expr::GroupingSet(_)])
-                    && values.nth(at).is_some_and(|value| self.is_ctid(value, &node.input))
-            }
-            LogicalPlan::Union(_) => plan.inputs().into_iter().all(is_in),
-            LogicalPlan::TableScan(scan) => {
-                let source: &dyn std::any::Any = scan.source.as_ref();
-                let locked = source.downcast_ref::<LockedRows>();
-                let queries = self.locking.borrow();
-                locked.and_then(|rows| queries.get(rows.number)).is_some_and(|of| is_in(&of.plan))
-            }
-            LogicalPlan::Filter(_)
-            | LogicalPlan::Sort(_)
-            | LogicalPlan::Limit(_)
-            | LogicalPlan::Window(_)
-            | LogicalPlan::Distinct(_)
-            | LogicalPlan::Join(_) => {
-                plan.inputs().into_iter().any(|input| self.is_ctid(value, input))
-            }
-            _ => false,
+            _ => tid::is_of_row(value),
+        }
+    }
+
+    /// Notes a slot that gets these values, if each of them is a `ctid`.
+    pub(crate) fn note_ctid<'v>(&self, slot: Slot, values: impl IntoIterator<Item = &'v Expr>) {
+        if values.into_iter().all(|value| self.holds_ctid(value)) {
+            self.ctids.borrow_mut().insert(slot);
         }
     }
 

@@ -1,10 +1,6 @@
 //! VALUES lists.
 
-use std::sync::Arc;
-
-use common::types::SqlType;
-use datafusion::common::DFSchema;
-use datafusion::logical_expr::{Expr, LogicalPlan, Values};
+use datafusion::logical_expr::Expr;
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
@@ -16,7 +12,7 @@ use crate::context::environment::Environment;
 use crate::context::relation::{Output, Relation};
 use crate::context::scope::{Scope, ScopeTable};
 use crate::error::Result;
-use crate::query::{distinct, from_clause, sorted};
+use crate::query::from_clause;
 
 impl Compiler<'_> {
     /// VALUES as a query of its own.
@@ -60,47 +56,6 @@ impl Compiler<'_> {
         self.renamed(plan, named.collect())
     }
 
-    /// Rows of expressions without columns, all cast to `types` already.
-    pub(crate) fn rows_plan(&self, rows: Vec<Vec<Expr>>, types: &[SqlType]) -> Result<LogicalPlan> {
-        let outputs = |row: Vec<Expr>| -> Vec<Output> {
-            let values = row.into_iter().zip(types);
-            values
-                .map(|(expr, ty)| Output {
-                    name: String::new(),
-                    value: TypedExpr::new(expr, *ty),
-                    origin: None,
-                })
-                .collect()
-        };
-        let is_plain = |row: &Vec<Expr>| {
-            !row.iter().any(|e| crate::context::needs_plan(e) || e.contains_outer())
-        };
-        if rows.len() > 1 && rows.iter().all(is_plain) {
-            // The names that the node has when it is built again, for its parameters' values.
-            let fields = types.iter().enumerate();
-            let fields = fields.map(|(at, ty)| {
-                (
-                    None,
-                    Arc::new(arrow::datatypes::Field::new(
-                        format!("column{}", at + 1),
-                        ty.arrow(),
-                        true,
-                    )),
-                )
-            });
-            let schema =
-                DFSchema::new_with_metadata(fields.collect(), std::collections::HashMap::new())?;
-            return Ok(LogicalPlan::Values(Values { schema: Arc::new(schema), values: rows }));
-        }
-        let mut plans = Vec::with_capacity(rows.len());
-        for row in rows {
-            plans.push(self.project(crate::context::relation::one_row(), outputs(row))?.plan);
-        }
-        let mut plans = plans.into_iter();
-        let first = plans.next().unwrap_or_else(crate::context::relation::one_row);
-        if plans.len() == 0 { Ok(first) } else { distinct::union(first, plans, true) }
-    }
-
     /// ORDER BY after VALUES: any expressions over its columns.
     pub(super) fn order_values(
         &self,
@@ -112,7 +67,7 @@ impl Compiler<'_> {
         if order.is_empty() {
             return Ok(relation);
         }
-        let columns = from_clause::scope_columns(&relation)?;
+        let columns = from_clause::scope_columns(&relation);
         let scope = ScopeTable::of(item, columns).into();
         let mut keys = Vec::new();
         for item in order {
@@ -122,6 +77,6 @@ impl Compiler<'_> {
             )?;
             keys.push(self.sort_expr(value, item)?);
         }
-        Ok(Relation { plan: sorted(relation.plan, keys), ..relation })
+        Ok(Relation { plan: self.sorted(relation.plan, keys)?, ..relation })
     }
 }

@@ -11,15 +11,17 @@ use common::datum::Datum;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
-use datafusion::logical_expr::{Expr, LogicalPlan, lit};
-use functions::effects::{has_part, subquery_of};
+use datafusion::logical_expr::{Expr, lit};
+use functions::effects::has_part;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
+use logical::nested::Nested;
 
 use crate::bound::{ConflictAction, OnConflict};
 use crate::context::Compiler;
 use crate::context::environment::Environment;
-use crate::context::relation::{Output, filter};
+use crate::context::plan::Plan;
+use crate::context::relation::Output;
 use crate::context::scope::{ScopeColumn, ScopeTable, attnums, row_scope};
 use crate::dml::merge::case;
 use crate::error::{CompileError, Result};
@@ -65,11 +67,11 @@ impl Compiler<'_> {
     /// The rows of an INSERT, which must fulfil the policies; `None` where there are none.
     pub(crate) fn checked_insert(
         &self,
-        source: &LogicalPlan,
+        source: &Plan,
         info: &RelationInfo,
         reads: bool,
-    ) -> Result<Option<LogicalPlan>> {
-        let columns = source.schema().columns().into_iter().map(Expr::Column);
+    ) -> Result<Option<Plan>> {
+        let columns = source.names().into_iter().map(Expr::Column);
         let mut values: Vec<TypedExpr> = columns
             .zip(&info.columns)
             .map(|(value, column)| TypedExpr::new(value, column.ty))
@@ -112,7 +114,7 @@ impl Compiler<'_> {
         let visible = self.demands(info, &old, 'r', Purpose::Check("new", true))?;
         // Whether WHERE holds for a hidden row would tell of its values, however it is computed.
         let reads_old = |part: &Expr| {
-            subquery_of(part).is_some()
+            Nested::of(part).is_some()
                 || part.try_as_col().is_some_and(|column| {
                     column.relation.as_ref().is_none_or(|row| row.table() != "excluded")
                 })
@@ -165,21 +167,21 @@ impl Compiler<'_> {
     /// The rows of a scan that commands may see.
     pub(crate) fn secured(
         &self,
-        plan: LogicalPlan,
+        plan: Plan,
         table: &ScopeTable,
         info: &RelationInfo,
         commands: &[char],
-    ) -> Result<LogicalPlan> {
+    ) -> Result<Plan> {
         let Some(security) = self.row_security(info)? else { return Ok(plan) };
         let mut plan = plan;
         for command in commands {
             for (_, condition) in
                 self.conditions(&security, table, info, *command, Purpose::Filter)?
             {
-                plan = filter(plan, condition)?;
+                plan = self.filter(plan, condition)?;
             }
         }
-        self.security_barrier(plan)
+        Ok(plan.behind_barrier())
     }
 
     /// Makes the first of the values of new rows demand what the policies say of these, so that

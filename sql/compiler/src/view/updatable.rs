@@ -13,7 +13,7 @@ use binder::schema::{
 use common::error::{ErrorKind, Report};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use datafusion::logical_expr::{Expr, LogicalPlan, when};
+use datafusion::logical_expr::{Expr, when};
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::typed_expr::TypedExpr;
 use tree::{Body, Query, Select, SourceKind, Span, Step};
@@ -23,6 +23,7 @@ use crate::bound::{BoundReturning, ConflictAction, OnConflict};
 use crate::context::Compiler;
 use crate::context::environment::Environment;
 use crate::context::outer_references::substituted;
+use crate::context::plan::Plan;
 use crate::context::scope::{Scope, ScopeColumn, ScopeTable, row_scope, row_table};
 use crate::dml::returning::is_present;
 use crate::error::{CompileError, Result};
@@ -261,13 +262,12 @@ impl ViewTarget {
     pub(crate) fn shown(
         &self,
         compiler: &Compiler<'_>,
-        plan: LogicalPlan,
+        plan: Plan,
         scanned: &[TypedExpr],
-    ) -> Result<LogicalPlan> {
+    ) -> Result<Plan> {
         self.conditions.iter().rev().zip(1..).try_fold(plan, |plan, ((_, condition), count)| {
-            let plan =
-                crate::context::relation::filter(plan, of_scan(condition.clone(), scanned)?)?;
-            if self.barriers.contains(&count) { compiler.security_barrier(plan) } else { Ok(plan) }
+            let plan = compiler.filter(plan, of_scan(condition.clone(), scanned)?)?;
+            Ok(if self.barriers.contains(&count) { plan.behind_barrier() } else { plan })
         })
     }
 }
@@ -288,7 +288,7 @@ impl Compiler<'_> {
         &self,
         info: &RelationInfo,
         view: &Arc<ViewInfo>,
-    ) -> Result<Option<(LogicalPlan, ScopeTable)>> {
+    ) -> Result<Option<(Plan, ScopeTable)>> {
         let Ok(target) = self.view_target(info, view, ViewChange::Update) else { return Ok(None) };
         for (view, beneath) in &target.chain {
             self.accesses.borrow_mut().of(*beneath, Some(*view), AccessKind::Update);

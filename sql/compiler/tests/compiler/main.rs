@@ -1,7 +1,6 @@
-//! Binds and evaluates SQL without tables, and compares the results with those recorded from
+//! Binds and evaluates expressions, and compares the results with those recorded from
 //! PostgreSQL 15.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod expressions;
-mod queries;

@@ -4,7 +4,7 @@ use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
 use compiler::bound::ConflictAction;
-use datafusion::logical_expr::LogicalPlan;
+use logical::LogicalQuery;
 use query::row_expression::RowExpression;
 
 use super::Upsert;
@@ -25,7 +25,7 @@ enum Evaluation<'a> {
         filter: Option<Box<RowExpression>>,
     },
     /// It gives the assigned values, or no row.
-    Plan(&'a LogicalPlan),
+    Plan(&'a LogicalQuery),
 }
 
 impl<'a> DoUpdate<'a> {

@@ -13,14 +13,14 @@ use datafusion::logical_expr::{
 };
 use functions::effects::{has_part, needs_guard};
 use functions::typed_expr::PLAN_NAME_SEPARATOR;
+use logical::relation::TableItem;
+use logical::slots::{Slot, SlotName, SlotSet, column, slot_of, slots_in};
 use query::describe::is_transparent;
 use query::optimizer::simplify::with_evident_type;
 
 use crate::cost;
 use crate::expression::has_awaited_call;
 use crate::planner::Planner;
-use crate::relation::TableItem;
-use crate::slots::{Slot, SlotName, SlotSet, column, slot_of, slots_in};
 use crate::steps::parameter_name;
 
 /// The share of rows for which a condition holds that no statistics cover.

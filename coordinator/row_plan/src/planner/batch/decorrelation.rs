@@ -9,10 +9,11 @@ use datafusion::error::Result;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit, when};
 use functions::effects::{fails_readily, has_part};
+use logical::relation::{Item, Relation, Subquery};
+use logical::slots::{Slot, SlotSet, column, slot_of, slots_in, substituted};
 
 use super::builder::{Builder, Subtree, rows_only};
-use crate::relation::{Item, Relation, Subquery, Usage};
-use crate::slots::{Slot, SlotSet, column, slot_of, slots_in, substituted};
+use crate::symbols::Usage;
 
 /// The right side of a left, semi or anti join.
 pub(super) struct Dependent {

@@ -8,14 +8,15 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::utils::can_hash;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Join, LogicalPlan, Operator};
 use functions::effects::{fails_readily, has_part};
+use logical::relation::{Block, Item};
+use logical::slots::{Slot, SlotSet, slot_of};
 use query::distributed::layout::Layout;
 
 use super::builder::{Builder, Size, Subtree, UNKNOWN_SHARE, rows_only};
 use super::decorrelation::Dependent;
 use super::order::{Graph, Inputs, Tree};
 use crate::cost;
-use crate::relation::{Block, Item, Usage};
-use crate::slots::{Slot, SlotSet, slot_of};
+use crate::symbols::Usage;
 
 /// A sample seldom has two rows of one parent if children are stored together. So a join follows a
 /// foreign key unless the keys seem this many times more than the smaller table's rows.

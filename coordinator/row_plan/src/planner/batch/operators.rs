@@ -10,12 +10,12 @@ use datafusion::logical_expr::{
     Aggregate, Expr, GroupingSet, Limit, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, Union,
     Window, lit,
 };
+use logical::relation::{Compound, Query, Relation, with_stack};
+use logical::slots::{Slot, SlotSet, column};
 
 use super::builder::{Builder, Size, Subtree, UNKNOWN_SHARE, rows_only};
 use super::scans::behind_barrier;
 use crate::cost;
-use crate::relation::{Compound, Query, Relation, with_stack};
-use crate::slots::{Slot, SlotSet, column};
 
 /// DataFusion plans each cell of VALUES by itself.
 const VALUES_ROWS_MAX: usize = 1_000;
@@ -42,7 +42,10 @@ impl Builder<'_, '_> {
             Relation::Window { input, calls, .. } => self.window(input, calls),
             Relation::Materialized { rows, slots } => self.query(&rows.query, slots),
             Relation::Tree { item, conditions } => self.tree(item, conditions),
-            Relation::Provided { scan, slots, rows } => self.provided(scan, slots, *rows),
+            Relation::Provided { provider, arguments, slots } => {
+                self.provided(provider, arguments, slots)
+            }
+            Relation::Compound { operator, slots } => self.compound(operator, slots),
             Relation::Union { slots, origin: Some(origin), .. } => {
                 let whole = self.compound(&origin.operator, slots)?;
                 self.filter(whole, &origin.conditions, UNKNOWN_SHARE)
@@ -114,8 +117,7 @@ impl Builder<'_, '_> {
             plan.schema().columns().into_iter().map(Expr::Column).collect();
         if sets.is_some() {
             // Nobody uses the number of the set, and resolving GROUPING removes it.
-            outputs[keys.len()] =
-                lit(ScalarValue::try_from(self.planner.slots.ty(slots[keys.len()]))?);
+            outputs.remove(keys.len());
         }
         self.named(
             Subtree::new(plan, SlotSet::new(), size, cost),

@@ -3,11 +3,15 @@
 use std::sync::Arc;
 
 use common::row::{ROW_KEY, ROW_VERSION, ROW_XMIN, TABLE_OID};
+use datafusion::catalog::TableProvider;
 use datafusion::common::{Column, TableReference};
+use datafusion::datasource::provider_as_source;
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::{conjunction, split_binary, split_conjunction};
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator, TableScanBuilder, TableSource};
 use functions::evaluation::barrier::Barrier;
+use logical::relation::{Block, Item, TableItem};
+use logical::slots::{Slot, SlotSet};
 use query::access::table::PartitaTable;
 use query::access::table_tree::TableTree;
 
@@ -15,8 +19,9 @@ use super::builder::{Builder, Size, Subtree};
 use crate::access::paths::TablePaths;
 use crate::cost;
 use crate::planner::Planner;
-use crate::relation::{Block, Item, TableItem};
-use crate::slots::{Slot, SlotSet};
+
+/// The rows of a table provider that does not know them.
+const PROVIDED_ROWS: usize = 1_000;
 
 impl Builder<'_, '_> {
     /// A table under its own conditions. `others` are those that also name other items.
@@ -66,12 +71,21 @@ impl Builder<'_, '_> {
 
     pub(super) fn provided(
         &self,
-        scan: &LogicalPlan,
+        provider: &Arc<dyn TableProvider>,
+        arguments: &[Expr],
         slots: &[Slot],
-        rows: f64,
     ) -> Result<Subtree> {
+        let known = provider.statistics().and_then(|known| known.num_rows.get_value().copied());
+        let rows = known.unwrap_or(PROVIDED_ROWS) as f64;
+        let name = TableReference::bare(format!("r{}", slots[0]));
+        let mut scan =
+            TableScanBuilder::new(name, provider_as_source(Arc::clone(provider))).build()?;
+        scan.filters = arguments.to_vec();
         let cost = cost::BATCH_SCAN + rows * cost::BATCH_ROW;
-        self.renamed(Subtree::new(scan.clone(), SlotSet::new(), Size::of(rows), cost), slots)
+        self.renamed(
+            Subtree::new(LogicalPlan::TableScan(scan), SlotSet::new(), Size::of(rows), cost),
+            slots,
+        )
     }
 
     fn scan(

@@ -9,13 +9,13 @@ use common::datum::Datum;
 use common::row::{Field, RowReader, width_of};
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
+use logical::slots::{Slots, slot_of, slots_in};
 
 use super::GIVEN_UP;
 use crate::expression::{Expression, Kind};
 use crate::operand::Arguments;
 use crate::run::Stop;
 use crate::scalar::{ScalarForm, plain_type};
-use crate::slots::{Slots, slot_of, slots_in};
 use crate::steps::Read;
 
 /// One such filter.

@@ -12,13 +12,13 @@ use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::{ColumnarValue, Expr, ExprSchemable};
 use functions::ExactTotal;
 use functions::large_values::into_datum;
+use logical::slots::{Slot, SlotSet, slots_in};
 
 use super::comparison::Comparison;
 use super::rows::FIRST_CELL;
 use crate::expression::{Computed, Expression, Kind};
 use crate::operand::Operand;
 use crate::scalar::{ScalarForm, plain_type, reads_as};
-use crate::slots::{Slot, SlotSet, slots_in};
 use crate::steps::{Branch, Call, Read, RowPlan, Seeding, Stage, Step, may_probe};
 
 /// No step is estimated to have more rows.

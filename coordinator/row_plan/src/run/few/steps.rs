@@ -12,6 +12,7 @@ use datafusion::logical_expr::ColumnarValue;
 use functions::ExactTotal;
 use functions::large_values::into_datum;
 use futures::future::BoxFuture;
+use logical::slots::Slot;
 
 use super::compile::{CELLS_MAX, Compiled, Value};
 use super::read::Probe;
@@ -20,7 +21,6 @@ use super::{Few, GIVEN_UP, ROWS_MAX};
 use crate::run::Stop;
 use crate::run::frame::position;
 use crate::run::limit::GROWTH;
-use crate::slots::Slot;
 use crate::steps::{
     Append, Apply, Branch, Call, HashJoin, Limit, Recursion, SortKey, Stage, Step, Subquery,
 };

@@ -1,53 +1,46 @@
-//! Filters: their conjuncts become conditions and semi joins of a block.
+//! Conjuncts become the conditions and semi joins of a block, and move into its items.
 
 use datafusion::error::Result;
-use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
 use functions::effects::{fails_readily, has_part};
 use functions::tid;
+use logical::nested::Nested;
+use logical::relation::{Block, Item, Query, Relation};
+use logical::slots::{SlotName, SlotSet, column};
 
-use super::Lowering;
-use crate::relation::{Block, Item, Query, Relation, Usage};
-use crate::slots::{SlotName, SlotSet, column};
+use super::Normalizer;
+use crate::symbols::Usage;
 
-impl Lowering<'_> {
-    /// The rows for which a condition over the innermost scope holds.
-    pub(super) fn filtered(&mut self, relation: Relation, condition: &Expr) -> Result<Relation> {
-        let (mut block, mut volatile) = (relation.into_block(), Vec::new());
-        for conjunct in split_conjunction(condition) {
-            let inner = match conjunct {
-                Expr::Exists(exists) if !exists.negated => {
-                    self.query(&exists.subquery.subquery)?.relation.into_block()
+impl Normalizer<'_> {
+    /// The rows of a normalized block for which some conditions hold.
+    pub(super) fn filtered(&mut self, mut block: Block, conditions: Vec<Expr>) -> Result<Relation> {
+        let mut volatile = Vec::new();
+        for mut conjunct in conditions.into_iter().flat_map(split_conjunction_owned) {
+            if let (Some(nested), Expr::ScalarFunction(call)) = (Nested::of(&conjunct), &conjunct)
+                && nested.is_join()
+            {
+                let mut values = call.args.clone();
+                values.iter_mut().try_for_each(|value| self.expr(value))?;
+                // PostgreSQL makes a join of EXISTS, but of IN only without outer references.
+                let is_correlated = !values.is_empty() && !nested.references.is_empty();
+                let Query { relation, outputs } = self.rows_of(nested)?;
+                let mut inner = relation.into_block();
+                inner.conditions.extend(
+                    outputs.into_iter().zip(values).map(|(element, value)| element.eq(value)),
+                );
+                self.semi_join(&mut block, inner, is_correlated)?;
+                continue;
+            }
+            self.expr(&mut conjunct)?;
+            for part in split_conjunction_owned(self.decided(conjunct)?) {
+                match self.symbols.is_volatile(&part) {
+                    true => volatile.push(part),
+                    false => self.symbols.restrict(&mut block, part)?,
                 }
-                Expr::InSubquery(within) if !within.negated => {
-                    let value = self.expr(&within.expr)?;
-                    let Query { relation, outputs } = self.repeatable(&within.subquery.subquery)?;
-                    let mut inner = relation.into_block();
-                    inner
-                        .conditions
-                        .extend(outputs.into_iter().map(|element| element.eq(value.clone())));
-                    inner
-                }
-                other => {
-                    let translated = self.expr(other)?;
-                    for part in split_conjunction(&self.decided(translated)?) {
-                        match self.symbols.is_volatile(part) {
-                            true => volatile.push(part.clone()),
-                            false => self.symbols.restrict(&mut block, part.clone())?,
-                        }
-                    }
-                    continue;
-                }
-            };
-            // PostgreSQL makes a join of EXISTS, but of IN only without outer references.
-            let is_correlated = matches!(conjunct, Expr::InSubquery(within)
-                if !within.subquery.outer_ref_columns.is_empty());
-            self.semi_join(&mut block, inner, is_correlated)?;
+            }
         }
-        Ok(volatile.into_iter().fold(Relation::Join(block), |input, condition| Relation::Filter {
-            input: Box::new(input),
-            condition: Box::new(condition),
-        }))
+        Ok(volatile.into_iter().fold(Relation::Join(block), Relation::filter))
     }
 
     /// Keeps the rows for which `inner` has one. Where equalities tie the two together, either may

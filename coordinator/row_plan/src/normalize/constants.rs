@@ -6,17 +6,17 @@
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
-use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, Operator, lit};
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, Operator, SortExpr, lit};
 use functions::effects::{has_part, is_null_call};
 use query::optimizer::simplify::factored;
 
-use super::Lowering;
+use super::Normalizer;
 use crate::expression::{folded, held_value, is_foldable};
 
 /// A plan with a larger constant serves one execution.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
-impl Lowering<'_> {
+impl Normalizer<'_> {
     /// A part whose operands are simplified. A constant that fails stays as it is.
     pub(super) fn simplified(&mut self, part: Expr) -> Result<Expr> {
         Ok(match part {
@@ -43,7 +43,7 @@ impl Lowering<'_> {
                 self.null_like(&part)?
             }
             other => {
-                let part = folded(other, self.props);
+                let part = folded(other, self.estimator.props);
                 if part.as_literal().is_some_and(|value| value.size() > KEPT_BYTES_MAX) {
                     self.estimator.basis.borrow_mut().has_large_constant = true;
                 }
@@ -80,6 +80,13 @@ impl Lowering<'_> {
             (true, None, Some((_, then))) => self.null_like(&then)?,
             (_, otherwise, _) => Expr::Case(Case::new(None, case.when_then_expr, otherwise)),
         })
+    }
+
+    pub(super) fn decide_keys(&mut self, keys: &mut [SortExpr]) -> Result<()> {
+        for key in keys {
+            key.expr = self.decided(std::mem::take(&mut key.expr))?;
+        }
+        Ok(())
     }
 
     /// A condition or a sort key without the branches that the parameters rule out.

@@ -10,10 +10,10 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
 use functions::described_call;
 use functions::evaluation::barrier::is_leakproof;
-use functions::routines::as_call;
+use logical::relation::{Block, Item, Query, Relation};
+use logical::slots::{Slot, SlotSet, column, slot_of, slots_in, substituted};
 
-use super::{Block, Item, Query, Relation, Symbols, Usage};
-use crate::slots::{Slot, SlotSet, column, slot_of, slots_in, substituted};
+use crate::symbols::{Symbols, Usage};
 
 impl Symbols {
     /// Adds a condition that is no conjunction. One with outer references stays in the block, where
@@ -194,9 +194,7 @@ fn strict_operands(condition: &Expr) -> impl Iterator<Item = &Expr> {
             vec![left, right]
         }
         Expr::InList(list) if !list.negated => vec![&list.expr],
-        _ if let Some(call) = described_call(condition).filter(|it| it.name == "any =")
-            && as_call(condition).is_none() =>
-        {
+        _ if let Some(call) = described_call(condition).filter(|it| it.name == "any =") => {
             call.args.iter().take(1).collect()
         }
         Expr::IsNotNull(operand) => vec![operand],

@@ -2,9 +2,10 @@
 
 use datafusion::logical_expr::Expr;
 use functions::effects::{fails_readily, has_part};
+use logical::relation::{Item, Query, Relation};
+use logical::slots::{Slot, SlotSet, slots_in};
 
-use super::{Item, Query, Relation, Symbols};
-use crate::slots::{Slot, SlotSet, slots_in};
+use crate::symbols::Symbols;
 
 /// Collects the slots that something names, and those that it makes.
 pub(crate) struct Usage<'a> {
@@ -152,9 +153,9 @@ impl<'a> Usage<'a> {
                 self.exprs(rows.iter().flatten());
                 self.made.extend(slots);
             }
-            Relation::Given { slots, .. } | Relation::Provided { slots, .. } => {
-                self.made.extend(slots)
-            }
+            Relation::Compound { slots, .. }
+            | Relation::Given { slots, .. }
+            | Relation::Provided { slots, .. } => self.made.extend(slots),
             Relation::Recursion { start, step, slots, lists, .. } => {
                 self.query(start);
                 self.query(step);
