@@ -124,7 +124,12 @@ fn writer<'a>(plan: &'a RowPlan, execution: &Execution<'_>) -> Writer<'a> {
         reads += usize::from(matches!(stage.step, Step::Read(_) | Step::System(_) | Step::Batch(_)))
     });
 
-    Writer { slots: &plan.slots, names_tables: reads > 1, zone: execution.arguments.zone }
+    Writer {
+        slots: &plan.slots,
+        names_tables: reads > 1,
+        zone: execution.arguments.zone,
+        written: Default::default(),
+    }
 }
 
 fn lines(

@@ -108,6 +108,8 @@ pub(crate) struct Compiler<'a> {
     pub(crate) steps_left: Cell<usize>,
     /// How often a WITH query, or a query inside a view, has been compiled.
     pub(crate) expansions: Cell<usize>,
+    /// The queries that are being compiled, each inside of the one before.
+    pub(crate) depth: Cell<usize>,
     /// The rules whose actions are being compiled, the innermost last: the relation, its change,
     /// and the rows that are `old` and `new`.
     pub(crate) rules: RefCell<Vec<(common::ids::Oid, AccessKind, scope::Source)>>,
@@ -159,6 +161,7 @@ impl<'a> Compiler<'a> {
             with_row_keys: Cell::new(false),
             steps_left: Cell::new(STEPS_MAX + length),
             expansions: Cell::new(0),
+            depth: Cell::new(0),
             rules: RefCell::default(),
             rule_actions: Cell::new(0),
         }

@@ -353,6 +353,26 @@ fn queries_that_repeat_their_parts_do_not_grow_exponentially() {
             (0..24).fold("select 1".to_owned(), |inner, _| format!("select 1 {clause} ({inner})"));
         assert_eq!(client.value(&nested).unwrap().as_deref(), Some("1"), "{clause}");
     }
+    let doubled: String =
+        (1..40).map(|i| format!(", lateral (select l{0}.x + l{0}.x x) l{i}", i - 1)).collect();
+    let lateral = format!("explain select from (select random() x) l0{doubled} where l39.x > 1");
+    client.execute(&lateral).unwrap();
+}
+
+#[test]
+fn a_chain_of_with_queries_has_a_limited_depth() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_partita, mut client) = started(directory.path());
+    let link = |i| {
+        let (open, close) = ("select a from (".repeat(50), ") s".repeat(50));
+        format!(", c{i} as ({open}select a from c{}{close})", i - 1)
+    };
+    let chain = |last: usize| {
+        let links: String = (1..=last).map(link).collect();
+        format!("with c0 as (select 7 a){links} select a from c{last}")
+    };
+    assert_eq!(failure(&mut client, &chain(100)).0, "54001");
+    assert_eq!(client.value(&chain(58)).unwrap().as_deref(), Some("7"));
 }
 
 #[tokio::test]

@@ -1,6 +1,8 @@
 //! Expressions over slots as SQL. The keys through which values are compared, and conversions that
 //! change no value, are not shown.
 
+use std::cell::Cell;
+
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
 use functions::resolve::constant;
 use functions::{DescribedCall, described_call};
@@ -9,11 +11,16 @@ use query::describe::{infix, is_transparent, literal, name, numeric_of_key};
 use types::format_settings::{FormatSettings, TimeZone};
 use types::value::text_output::to_text;
 
+/// A computed slot is shown as its value, which may double the text at each level. After so many
+/// parts of expressions it is shown by its number.
+const WRITTEN_MAX: usize = 200_000;
+
 pub(super) struct Writer<'a> {
     pub(super) slots: &'a Slots,
     /// Whether columns are shown with their tables.
     pub(super) names_tables: bool,
     pub(super) zone: TimeZone,
+    pub(super) written: Cell<usize>,
 }
 
 /// The value that a call stands for in a comparison.
@@ -61,6 +68,7 @@ impl Writer<'_> {
     }
 
     pub(super) fn text(&self, expr: &Expr) -> String {
+        self.written.update(|count| count + 1);
         let not = |negated: bool| if negated { "NOT " } else { "" };
         match unwrapped(expr) {
             column if let Some(slot) = slot_of(column) => self.slot(slot),
@@ -147,6 +155,7 @@ impl Writer<'_> {
                 format!("{table}.{}", name(column))
             }
             SlotName::Column { column, .. } => name(column),
+            SlotName::Value(_) if self.written.get() > WRITTEN_MAX => format!("value_{slot}"),
             SlotName::Value(value) => self.operand(value),
             SlotName::Plain(name) => name.clone(),
             SlotName::Subquery => format!("({})", self.subplan(slot)),
