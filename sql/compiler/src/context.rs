@@ -11,10 +11,12 @@
 //! | `outer_references` | a subquery's references to enclosing queries |
 //! | `placeholders` | columns that stand for window functions and set-returning functions |
 //! | `providers`, `system_columns` | where a scan takes its rows from, and its system columns |
+//! | `depth` | the limit on a query's depth |
 //! | `sort_keys` | ORDER BY items |
 //! | `settings` | the session's settings, or those for stored definitions |
 
 pub(crate) mod ctes;
+mod depth;
 pub(crate) mod environment;
 pub(crate) mod outer_references;
 pub(crate) mod placeholders;
@@ -50,6 +52,7 @@ use tree::Span;
 
 use crate::accesses::{AccessKind, Accesses};
 use crate::bound::{BoundLocking, BoundPart};
+use crate::context::depth::Depth;
 
 /// Compiles one statement.
 pub(crate) struct Compiler<'a> {
@@ -108,8 +111,7 @@ pub(crate) struct Compiler<'a> {
     pub(crate) steps_left: Cell<usize>,
     /// How often a WITH query, or a query inside a view, has been compiled.
     pub(crate) expansions: Cell<usize>,
-    /// The queries that are being compiled, each inside of the one before.
-    pub(crate) depth: Cell<usize>,
+    pub(crate) depth: Rc<Depth>,
     /// The rules whose actions are being compiled, the innermost last: the relation, its change,
     /// and the rows that are `old` and `new`.
     pub(crate) rules: RefCell<Vec<(common::ids::Oid, AccessKind, scope::Source)>>,
@@ -161,7 +163,7 @@ impl<'a> Compiler<'a> {
             with_row_keys: Cell::new(false),
             steps_left: Cell::new(STEPS_MAX + length),
             expansions: Cell::new(0),
-            depth: Cell::new(0),
+            depth: Rc::default(),
             rules: RefCell::default(),
             rule_actions: Cell::new(0),
         }

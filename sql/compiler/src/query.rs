@@ -46,7 +46,6 @@ use datafusion::logical_expr::{Expr, SortExpr, WindowFrame};
 use functions::context::CastContext;
 use functions::resolve::{self, AggregateCall, SortKey, WindowCall};
 use functions::typed_expr::TypedExpr;
-use logical::relation::with_stack;
 use tree::{Body, Kind, Query, SortItem};
 
 use crate::context::Compiler;
@@ -61,8 +60,6 @@ use crate::error::{CompileError, Result};
 /// WITH queries and views are compiled again for each reference, so a short text can stand for a
 /// huge plan. This limits the memory of that plan.
 const EXPANSIONS_MAX: usize = 20_000;
-/// WITH queries that read each other nest more deeply than their text, which the parser limits.
-const DEPTH_MAX: usize = 3_000;
 
 impl Compiler<'_> {
     /// Compiles a query that stands in `outer`.
@@ -72,23 +69,14 @@ impl Compiler<'_> {
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Relation> {
-        if self.depth.get() >= DEPTH_MAX {
-            return Err(CompileError::new(
-                SqlState::STATEMENT_TOO_COMPLEX,
-                "stack depth limit exceeded",
-            ));
-        }
         if !self.owners.borrow().is_empty() || !self.securing.borrow().is_empty() {
             self.count_expansion()?;
         }
-        self.depth.update(|depth| depth + 1);
-        let compiled = with_stack(|| match &query.with {
+        self.depth.nested(|| match &query.with {
             _ if !query.locks.is_empty() => self.locking_query(query, outer, ctes),
             Some(with) => self.inner_with(with, query, outer, ctes),
             None => self.query_body(query, outer, ctes),
-        });
-        self.depth.update(|depth| depth - 1);
-        compiled
+        })
     }
 
     fn count_expansion(&self) -> Result<()> {

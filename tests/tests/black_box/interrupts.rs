@@ -373,6 +373,29 @@ fn a_chain_of_with_queries_has_a_limited_depth() {
     };
     assert_eq!(failure(&mut client, &chain(100)).0, "54001");
     assert_eq!(client.value(&chain(58)).unwrap().as_deref(), Some("7"));
+    // Their reads are counted in one pass, since nothing interrupts that.
+    let many: String = (1..6_000).map(|i| format!(", c{i} as (select a from c0)")).collect();
+    let unread = format!("with c0 as (select 7 a){many} select a from c0");
+    assert_eq!(client.value(&unread).unwrap().as_deref(), Some("7"));
+}
+
+#[test]
+fn chains_of_joins_and_set_operations_have_a_limited_depth() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_partita, mut client) = started(directory.path());
+    let links = [
+        ("select count(*) from (select) first", " full join (select) t# on true"),
+        ("select count(*) from (select) first", " right join (select) t# on true"),
+        ("select 1", " union all select 1 union select 1"),
+    ];
+    for (start, link) in links {
+        let chain = |length: usize| -> String {
+            let links = (0..length).map(|at| link.replace('#', &at.to_string()));
+            std::iter::once(start.to_owned()).chain(links).collect()
+        };
+        assert_eq!(failure(&mut client, &chain(4_500)).0, "54001", "{link}");
+        assert_eq!(client.value(&chain(100)).unwrap().as_deref(), Some("1"), "{link}");
+    }
 }
 
 #[tokio::test]

@@ -26,6 +26,9 @@ impl Compiler<'_> {
             // It stays one item, whose order may become a part of the result's.
             right.relation = Item::Derived(right.relation).into();
         }
+        if matches!(kind, JoinType::Right | JoinType::Full) {
+            self.depth.deepen()?;
+        }
         match kind {
             JoinType::Left => self.outer_join(left, right, on),
             JoinType::Right => self.outer_join(right, left, on),
@@ -84,6 +87,7 @@ impl Compiler<'_> {
         (mut right, theirs): (Plan, Vec<Column>),
         negated: bool,
     ) -> Result<Plan> {
+        self.depth.deepen()?;
         right.columns.retain(|it| theirs.contains(&it.name));
         let equal = |(own, theirs)| {
             binary_expr(Expr::Column(own), Operator::IsNotDistinctFrom, Expr::Column(theirs))

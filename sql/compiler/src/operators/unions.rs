@@ -39,6 +39,7 @@ impl Compiler<'_> {
                         all.extend(branches)
                     }
                 }
+                first if all.is_empty() => self.depth.deepen().map(|()| all.push(first))?,
                 branch => all.push(branch),
             }
         }

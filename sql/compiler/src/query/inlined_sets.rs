@@ -91,7 +91,7 @@ impl Compiler<'_> {
             live_readers: self.live_readers.clone(),
             missing_rows: self.missing_rows.clone(),
             next_id: self.next_id.clone(),
-            depth: self.depth.clone(),
+            depth: Rc::clone(&self.depth),
             slots: Rc::clone(&self.slots),
             ctids: Rc::clone(&self.ctids),
             copied: Rc::clone(&self.copied),

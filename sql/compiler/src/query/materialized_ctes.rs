@@ -13,6 +13,7 @@
 //! A locking query runs once wherever it is compiled ([`crate::bound::LockingOrigin`]). One that
 //! was bound only to be checked or measured does not run.
 
+use std::collections::HashMap;
 use std::rc::Rc;
 
 use common::error::Report;
@@ -71,16 +72,15 @@ impl Compiler<'_> {
         seen: Option<&Ctes<'_>>,
     ) -> Result<Relation> {
         let mut ctes = Ctes::of_clause(with, seen, outer);
-        let mut arrays = Vec::new();
+        let (mut arrays, reads) = (Vec::new(), Reads::of(query));
         for cte in std::mem::take(&mut ctes.queries) {
             let locking = self.locking.borrow().len();
             // Nothing else would find its faults.
-            if reads(query, cte.tree.item.id) == 0 {
+            if reads.count(cte.tree) == 0 {
                 self.cte_relation(&cte, &ctes)?;
             }
-            let shared = reads_again(query, cte.tree.item.id)
-                .then(|| self.measured_cte(&cte, &ctes))
-                .transpose()?;
+            let shared =
+                (reads.count(cte.tree) > 1).then(|| self.measured_cte(&cte, &ctes)).transpose()?;
             let Some((relation, _)) =
                 shared.filter(|(shared, is_large)| *is_large || shared.plan.is_volatile())
             else {
@@ -132,14 +132,14 @@ impl Compiler<'_> {
 
     /// The WITH queries of a statement, with those that are carried out by themselves.
     fn statement_ctes<'t>(&self, with: &'t With, whole: &Query) -> Result<Ctes<'t>> {
-        let mut ctes = Ctes::of_clause(with, None, None);
+        let (mut ctes, reads) = (Ctes::of_clause(with, None, None), Reads::of(whole));
         for cte in std::mem::take(&mut ctes.queries) {
             let (tree, locking) = (cte.tree, self.locking.borrow().len());
             let body = if tree.query.is_dml() {
-                self.change_part(tree, &ctes, reads(whole, tree.item.id) == 0)?
+                self.change_part(tree, &ctes, reads.count(tree) == 0)?
             } else {
                 let (relation, is_large) = self.measured_cte(&cte, &ctes)?;
-                if (is_large || relation.plan.is_volatile()) && reads_again(whole, tree.item.id) {
+                if (is_large || relation.plan.is_volatile()) && reads.count(tree) > 1 {
                     self.query_part(relation)?
                 } else {
                     self.locking.borrow_mut().truncate(locking);
@@ -229,29 +229,35 @@ fn has_several_plans(query: &Query) -> bool {
         || query.with.iter().flat_map(|with| &with.queries).any(|cte| cte.query.is_dml())
 }
 
-/// Whether a query may read a relation more than once: it names it twice, or in a subquery that may
-/// run for each row.
-fn reads_again(whole: &Query, cte: ItemId) -> bool {
-    let in_subquery = |tree: &Tree| match &tree.kind {
-        Kind::Subquery(query) | Kind::Exists(query) | Kind::ArrayQuery(query) => {
-            reads(query, cte) > 0
-        }
-        Kind::Comparison(it) => match &it.right {
-            Compared::Any(_) if it.operator.symbol == "=" => false,
-            Compared::Only(query) | Compared::Any(query) | Compared::All(query) => {
-                reads(query, cte) > 0
-            }
-            Compared::Row(_) => false,
-        },
-        _ => false,
-    };
-    reads(whole, cte) > 1 || Node::Query(whole).expressions().any(in_subquery)
-}
+/// How often a query may read each of its WITH queries.
+struct Reads(HashMap<ItemId, usize>);
 
-/// How often a WITH query is named.
-fn reads(query: &Query, cte: ItemId) -> usize {
-    Node::Query(query)
-        .sources()
-        .filter(|it| matches!(it.kind, SourceKind::Cte(id) if id == cte))
-        .count()
+impl Reads {
+    /// A read in a subquery that may run for each row counts twice.
+    fn of<'t>(whole: &'t Query) -> Self {
+        let repeated = |tree: &'t Tree| match &tree.kind {
+            Kind::Subquery(query) | Kind::Exists(query) | Kind::ArrayQuery(query) => Some(&**query),
+            Kind::Comparison(it) => match &it.right {
+                Compared::Any(_) if it.operator.symbol == "=" => None,
+                Compared::Only(query) | Compared::Any(query) | Compared::All(query) => {
+                    Some(&**query)
+                }
+                Compared::Row(_) => None,
+            },
+            _ => None,
+        };
+        let mut counts = HashMap::new();
+        for query in Node::Query(whole).expressions().filter_map(repeated).chain([whole]) {
+            for source in Node::Query(query).sources() {
+                if let SourceKind::Cte(id) = source.kind {
+                    *counts.entry(id).or_default() += 1;
+                }
+            }
+        }
+        Self(counts)
+    }
+
+    fn count(&self, cte: &tree::Cte) -> usize {
+        self.0.get(&cte.item.id).copied().unwrap_or(0)
+    }
 }
