@@ -229,8 +229,12 @@ impl Binder<'_> {
         values: impl IntoIterator<Item = (SqlType, Span)>,
         what: &str,
     ) -> Result<SqlType> {
-        let mut runs: Vec<_> = values.into_iter().collect();
-        runs.dedup_by_key(|(ty, _)| (*ty, ty.alias));
+        let mut runs: Vec<(SqlType, Span)> = Vec::new();
+        for (ty, span) in values {
+            if runs.last().is_none_or(|(last, _)| (*last, last.alias) != (ty, ty.alias)) {
+                runs.push((ty, span));
+            }
+        }
         let operands: Vec<_> = runs.iter().map(|(ty, _)| of_type(*ty)).collect();
         let common = |count| resolve::common_type(&self.cx(), &operands[..count], what);
         common(runs.len()).map_err(|error| {

@@ -6,18 +6,26 @@ use binder::Binder;
 use binder::dependencies::{columns_used, relations_used};
 use catalog::objects::{ViewQuery, ViewUse};
 use catalog::state::CatalogState;
-use common::error::Report;
+use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::version::PostgresVersion;
+use compiler::bound::Bound;
 use executor::session::SessionState;
 use functions::context::ParameterTypes;
 use schema::built_in::lookup;
 use schema::schema_view::query_info;
 use syntax::ast::Query;
+use syntax::parse::ParsedStatement;
 use tree::stored::encode_query;
 
 use crate::expression::stored_expression;
 use crate::lookup::context::DdlContext;
+
+/// The query compiled, for its errors and its columns. It never runs, so it is not cached.
+pub(crate) fn compiled(session: &SessionState, query: &ParsedStatement) -> Result<Bound, Report> {
+    compiler::compile(query, session.view().as_ref(), &session.expression_settings(), Vec::new())
+        .map_err(|error| error.report())
+}
 
 /// The query in the form that the catalog keeps.
 pub(crate) fn stored_query(

@@ -18,7 +18,7 @@ use syntax::parse::ParsedStatement;
 use syntax::statement::policy::{PolicyClauses, PolicyStatement};
 
 use crate::change::ids::Ids;
-use crate::expression::stored_query::stored_query;
+use crate::expression::stored_query::{compiled, stored_query};
 use crate::lookup::relations::{missing_relation, skipped_relation};
 use crate::permissions::privileges::must_own;
 use crate::role::roles::Work;
@@ -185,7 +185,7 @@ fn stored(work: &Work<'_>, table: &ObjectName, condition: &Expr) -> Result<ViewQ
     let rows = Select::of([Expr::number(1)]).reading(Source::table(table.clone()));
     let query = Query::from(rows.filtered(condition.clone()));
     // Binding reports any error in it.
-    work.session.prepare(&ParsedStatement::built(query.clone()), Vec::new()).map_err(|error| {
+    compiled(work.session, &ParsedStatement::built(query.clone())).map_err(|error| {
         let message = match error.kind.as_deref() {
             Some(ErrorKind::InClause { clause, problem }) if clause == "WHERE" => {
                 let is_construct = matches!(problem, ClauseProblem::NotAllowed(_));

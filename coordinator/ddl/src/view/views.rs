@@ -24,7 +24,7 @@ use crate::definition::ignored_options;
 use crate::definition::storage_parameters::table_parameters;
 use crate::dependency::relation_dependents::views_reading;
 use crate::expression::defaults::stored_default;
-use crate::expression::stored_query::stored_query;
+use crate::expression::stored_query::{compiled, stored_query};
 use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{missing_relation, unsupported_action};
@@ -201,11 +201,11 @@ fn columns(
     create: &CreateView,
 ) -> Result<Vec<(String, SqlType)>, Report> {
     let parsed = prepared.statement.with_statement(Statement::Query(create.query.clone()));
-    let bound = session.prepare(&parsed, Vec::new())?;
-    let BoundStatement::Query { query, .. } = &bound.bound.statement else {
+    let bound = compiled(session, &parsed)?;
+    let BoundStatement::Query { query, .. } = &bound.statement else {
         return Err(Report::unsupported("a view of something that is no query"));
     };
-    if !bound.bound.parameters.is_empty() {
+    if !bound.parameters.is_empty() {
         return Err(Report::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
     }
     if create.columns.len() > query.columns.len() {

@@ -1,7 +1,8 @@
 //! Operators, comparisons of rows, IN, ANY and ALL.
 
+use common::datum::Datum;
 use common::error::Report;
-use common::types::Scalar;
+use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{Expr, lit};
 use functions::context::CastContext;
@@ -17,6 +18,8 @@ use crate::error::Result;
 
 /// From this many constants on, IN is a list and no chain of comparisons.
 const LIST_MIN: usize = 3;
+/// More keys than these are not compiled one by one.
+const KEYS_MAX: usize = 1_000;
 
 impl Compiler<'_> {
     /// An operator with its one or two operands.
@@ -195,8 +198,11 @@ impl Compiler<'_> {
         list: &[Tree],
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        let expr = self.value_in_list(self.expression(value, env)?, self.all(list, env)?)?;
-
+        let value = self.expression(value, env)?;
+        if let Some(array) = long_list(value.ty, list) {
+            return Ok(resolve::any_all(&self.cx(), value, "=", array, false)?);
+        }
+        let expr = self.value_in_list(value, self.all(list, env)?)?;
         Ok(TypedExpr::new(expr, Scalar::Bool))
     }
 
@@ -279,13 +285,24 @@ impl Compiler<'_> {
         self.over_elements(value, operator, array, all, env)
     }
 
-    pub(crate) fn cast_to(
-        &self,
-        value: TypedExpr,
-        ty: common::types::SqlType,
-    ) -> Result<TypedExpr> {
+    pub(crate) fn cast_to(&self, value: TypedExpr, ty: SqlType) -> Result<TypedExpr> {
         Ok(resolve::cast(&self.cx(), value, ty, CastContext::Explicit)?)
     }
+}
+
+/// The array of a long list of keys of a type, without an expression for each of them.
+fn long_list(ty: SqlType, items: &[Tree]) -> Option<TypedExpr> {
+    use Scalar::{Int4, Int8, Text, Uuid};
+    if items.len() <= KEYS_MAX || ty.is_array || !matches!(ty.scalar, Int4 | Int8 | Text | Uuid) {
+        return None;
+    }
+    let key = |item: &Tree| match item.as_written().as_constant()? {
+        _ if item.ty != ty => None,
+        Datum::Int4(small) if ty.scalar == Int8 => Some(Datum::Int8((*small).into())),
+        _ => item.as_constant().cloned(),
+    };
+    let keys = Datum::Array(items.iter().map(key).collect::<Option<_>>()?);
+    Some(resolve::literal(&keys, SqlType::array_of(ty.scalar.into())))
 }
 
 /// A chain of ANDs or ORs as a balanced tree, so that long ones do not nest deeply.
