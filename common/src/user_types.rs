@@ -331,6 +331,11 @@ impl UserTypes {
         self.collations.get(oid).copied()
     }
 
+    /// The name of its schema.
+    pub fn schema_of_collation(&self, oid: Oid) -> Option<&str> {
+        self.collations.name_of(oid).map(|(schema, _)| schema)
+    }
+
     /// All of these.
     pub fn collations(&self) -> impl Iterator<Item = Collation> {
         self.collations.values().copied()

@@ -24,7 +24,7 @@ use syntax::ast::{
     Expr, Kind, LockClause, LockPolicy, ObjectName, Query, RelationName, RowLockStrength, Select,
     Source, TypeName,
 };
-use syntax::parse::{ParsedStatement, parse_expression};
+use syntax::parse::ParsedStatement;
 use syntax::variables::OfDefinition;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -182,9 +182,9 @@ impl Pass {
             !key.is_empty() && key.iter().all(|column| !column.ty.is_array && !column.hidden);
         let key = if has_key { key.iter().map(|it| &*it.name).collect() } else { vec!["ctid"] };
         let key: Vec<Expr> = key.into_iter().map(|name| Expr::column([name])).collect();
-        let written = parse_expression(table.expiry().unwrap_or("NULL"))?;
-        let expiry = table.hints.expiry.as_ref().map_or_else(|| written.clone(), Expr::stored);
-        let expired = expiry.binary("<=", Expr::call("now", []));
+        let expiry = table.expiry_definition().ok_or_else(|| Report::internal("no rows expire"))?;
+        let written = binder::definitions::unresolved(&expiry, &session.expression_settings())?;
+        let expired = Expr::stored(&expiry).binary("<=", Expr::call("now", []));
         let keys = |condition: Expr| {
             let source = Source::from(name.clone());
             Query::from(Select::of(key.clone()).reading(source).filtered(condition))

@@ -21,9 +21,6 @@ mod transactions;
 mod updatability;
 mod views;
 
-use std::sync::Arc;
-
-use catalog::objects::Table;
 use catalog::objects::storage_hints::ReplicaIdentity;
 use common::datum::Datum;
 use common::error::Report;
@@ -137,18 +134,18 @@ fn other_object(
     let about_statistics = |shown: fn(&SystemContext, u32) -> Option<String>| {
         args.oid(0).map(|oid| text(shown(system, oid)))
     };
-    let of_table = |shown: &dyn Fn(&Arc<Table>) -> Option<String>| {
-        args.oid(0).map(|oid| text(system.catalog.table(Oid(oid)).and_then(|table| shown(&table))))
-    };
+    let table = || args.oid(0).map(|oid| system.catalog.table(Oid(oid)));
     Some(match name {
         "pg_get_statisticsobjdef" => about_statistics(rows::pg_catalog::statistics::definition),
         "pg_get_statisticsobjdef_columns" => {
             about_statistics(rows::pg_catalog::statistics::columns)
         }
-        "pg_get_partkeydef" => of_table(&|table| definition_text::partition_key(system, table)),
-        "pg_get_partition_constraintdef" => {
-            of_table(&|table| partition_constraint::definition(system, table))
+        "pg_get_partkeydef" => {
+            table().map(|it| text(it.and_then(|it| definition_text::partition_key(system, &it))))
         }
+        "pg_get_partition_constraintdef" => table().and_then(|it| {
+            it.map_or(Ok(None), |it| partition_constraint::definition(system, &it)).map(text)
+        }),
         "pg_identify_object_as_address" => identities::identify_as_address(system, args),
         "pg_identify_object" => identities::identify(system, args),
         "pg_get_object_address" => identities::address(system, args),

@@ -10,6 +10,7 @@ use catalog::objects::{
 };
 use catalog::state::CatalogState;
 use common::definitions::Stored;
+use common::error::Report;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use printer::{DOMAIN, Definition, Printer};
@@ -18,6 +19,7 @@ use schema::built_in::operator_classes;
 use schema::names::qualified;
 use schema::privileges::visible_parameters;
 use schema::storage_parameters::{OF_INDEXES, PARTITIONS};
+use syntax::ast::Expr;
 use syntax::statement::user_type::VALUE;
 use tree::ItemId;
 use types::system::object_names::ObjectNames;
@@ -243,6 +245,17 @@ pub(super) fn of_table(
     pretty: bool,
 ) -> Definition {
     expression(system, &[("", &columns(table))], stored, ty, pretty)
+}
+
+/// The same for one that is not stored.
+pub(super) fn unresolved(
+    system: &SystemContext,
+    table: &Table,
+    expr: &Expr,
+    pretty: bool,
+) -> Result<String, Report> {
+    let printer = Printer::new(system.schema_view(), &system.settings, pretty);
+    Ok(printer.unresolved(expr, &items(&[("", &columns(table))]))?.text)
 }
 
 fn columns(table: &Table) -> Vec<(String, SqlType)> {

@@ -1,68 +1,49 @@
 //! What the bounds of a partition say of its rows, as SQL: `pg_get_partition_constraintdef`.
 //!
-//! The conditions are PostgreSQL's, in its order: of the outermost table first. Each is written
-//! plainly here, and shown as any expression of a table is.
+//! The conditions are PostgreSQL's, in its order: of the outermost table first. Each is built
+//! as a syntax tree, and shown as any expression of a table is.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use binder::expr::type_name;
+use binder::expr::type_name::name_of;
 use catalog::objects::Table;
 use catalog::objects::declarative_partitions::{
     KeyPart, PartitionBound, PartitionStrategy, RangeEnd,
 };
 use common::datum::Datum;
-use common::definitions::Stored;
-use common::types::Scalar;
+use common::error::Report;
+use common::types::SqlType;
 use schema::partition_routing::key_parts;
-use syntax::ast::Expr;
+use syntax::ast::{Expr, Kind, Test, TypeName};
 use types::format_settings::FormatSettings;
-use types::text::quoting::{quote_ident, quote_literal};
+use types::text::quoting::quote_ident;
+use types::value::text_output::to_text;
 
 use crate::context::SystemContext;
-use crate::definition_text::{node_tree, of_table};
+use crate::definition_text::{node_tree, unresolved};
 
 /// The constraint; `None` for a table that is no partition, or takes any row.
-pub(super) fn definition(system: &SystemContext, table: &Arc<Table>) -> Option<String> {
+pub(super) fn definition(
+    system: &SystemContext,
+    table: &Arc<Table>,
+) -> Result<Option<String>, Report> {
     let mut levels = Vec::new();
     let mut partition = Arc::clone(table);
-    while let Some(bound) = partition.partition_bound.clone() {
-        let Some(whole) = partition.parents.first().and_then(|whole| system.catalog.table(*whole))
-        else {
-            break;
-        };
-        let name = |part: KeyPart<'_>| {
-            part.expression
-                .map_or_else(|| quote_ident(part.name), |it| node_tree(system, &whole, it))
-        };
-        let names = key_parts(&whole).into_iter().map(name).collect();
-        levels.push(Level { bound, names, others: Vec::new(), whole: Arc::clone(&whole) });
+    while let Some(bound) = partition.partition_bound.clone()
+        && let Some(whole) = partition.parents.first().and_then(|it| system.catalog.table(*it))
+    {
+        levels.push((Arc::clone(&whole), bound));
         partition = whole;
     }
-    let mut conditions = Vec::new();
-    for mut level in levels.into_iter().rev() {
-        if level.bound == PartitionBound::Default {
-            let others = system
-                .catalog
-                .children(level.whole.oid)
-                .filter_map(|other| other.partition_bound.clone());
-            level.others = others.filter(|bound| *bound != PartitionBound::Default).collect();
-            level.others.sort_by(compare);
+    let mut texts = Vec::new();
+    for (whole, bound) in levels.iter().rev() {
+        texts.extend(hash(system, whole, bound));
+        for condition in conditions(system, whole, bound)? {
+            texts.push(unresolved(system, whole, &condition, false)?);
         }
-        // The function that tests a hash is shown as it is.
-        conditions.extend(level.hash());
-        conditions.extend(
-            level
-                .conditions()
-                .into_iter()
-                .map(|text| of_table(system, &level.whole, &Stored::Text(text), None, false).text),
-        );
     }
-    match conditions.len() {
-        0 => None,
-        1 => conditions.pop(),
-        _ => Some(format!("({})", conditions.join(" AND "))),
-    }
+    Ok(if texts.len() > 1 { Some(format!("({})", texts.join(" AND "))) } else { texts.pop() })
 }
 
 fn compare(a: &PartitionBound, b: &PartitionBound) -> Ordering {
@@ -77,158 +58,132 @@ fn compare(a: &PartitionBound, b: &PartitionBound) -> Ordering {
     }
 }
 
-/// A partition in its table.
-struct Level {
-    whole: Arc<Table>,
-    /// The parts of its key as SQL.
-    names: Vec<String>,
-    bound: PartitionBound,
-    /// Beside DEFAULT: the others, in order.
-    others: Vec<PartitionBound>,
+/// The call that tests a hash.
+fn hash(system: &SystemContext, whole: &Table, bound: &PartitionBound) -> Option<String> {
+    let PartitionBound::Hash { modulus, remainder } = bound else { return None };
+    let name = |part: KeyPart<'_>| {
+        part.expression.map_or_else(|| quote_ident(part.name), |it| node_tree(system, whole, it))
+    };
+    let names = key_parts(whole).into_iter().map(name).collect::<Vec<_>>().join(", ");
+    Some(format!("satisfies_hash_partition('{}'::oid, {modulus}, {remainder}, {names})", whole.oid))
 }
 
-impl Level {
-    fn columns(&self) -> Vec<KeyPart<'_>> {
-        key_parts(&self.whole)
-            .into_iter()
-            .zip(&self.names)
-            .map(|(part, name)| KeyPart { name, ..part })
-            .collect()
+/// A column or an expression of a key.
+struct Key {
+    value: Expr,
+    ty: SqlType,
+    type_name: TypeName,
+}
+
+impl Key {
+    fn of(part: KeyPart<'_>) -> Result<Self, Report> {
+        let value = part.expression.map_or_else(|| Expr::column([part.name]), Expr::stored);
+        Ok(Self { value, ty: part.ty, type_name: name_of(part.ty)? })
     }
 
-    fn hash(&self) -> Option<String> {
-        let PartitionBound::Hash { modulus, remainder } = self.bound else { return None };
-
-        Some(format!(
-            "satisfies_hash_partition('{}'::oid, {modulus}, {remainder}, {})",
-            self.whole.oid,
-            self.names.join(", ")
-        ))
+    fn is_present(&self) -> Expr {
+        self.value.clone().is_not(Test::Null)
     }
 
-    /// All of them hold.
-    fn conditions(&self) -> Vec<String> {
-        let columns = self.columns();
-        let Some(first) = columns.first() else { return Vec::new() };
-        match &self.bound {
-            PartitionBound::Hash { .. } => Vec::new(),
-            PartitionBound::List(values) => listed(first, values.clone()),
-            PartitionBound::Range { from, to } => {
-                whole_keys(&columns).chain(within(&columns, from, to)).collect()
-            }
-            PartitionBound::Default if self.others.is_empty() => Vec::new(),
-            PartitionBound::Default => {
-                let is_list = self
-                    .whole
-                    .partition_key
-                    .as_ref()
-                    .is_some_and(|key| key.strategy == PartitionStrategy::List);
-                let taken = if is_list {
-                    let values = self.others.iter().flat_map(|other| {
-                        if let PartitionBound::List(values) = other {
-                            values.as_slice()
-                        } else {
-                            &[]
-                        }
-                    });
-                    let mut values: Vec<Datum> = values.cloned().collect();
-                    values.sort_by(Datum::sql_cmp);
-                    listed(first, values)
-                } else {
-                    let ranges = self.others.iter().filter_map(|other| match other {
-                        PartitionBound::Range { from, to } => Some(all(within(&columns, from, to))),
-                        _ => None,
-                    });
-                    whole_keys(&columns).chain([joined(ranges.collect(), " OR ")]).collect()
-                };
-                vec![format!("NOT ({})", all(taken))]
-            }
+    /// A value with its type, unless it shows that by itself.
+    fn constant(&self, value: &Datum) -> Expr {
+        let text = to_text(value, self.ty, &FormatSettings::default());
+        match value {
+            Datum::Int4(0..) => Expr::number(text),
+            Datum::Numeric(_) if text.contains('.') && !text.starts_with('-') => Expr::number(text),
+            Datum::Bool(value) => (*value).into(),
+            _ => Expr::string(text).cast(self.type_name.clone()),
         }
     }
-}
 
-fn joined(mut parts: Vec<String>, word: &str) -> String {
-    if parts.len() == 1 {
-        return parts.remove(0);
+    fn compared(&self, operator: &str, value: &Datum) -> Expr {
+        self.value.clone().binary(operator, self.constant(value))
     }
-    parts.iter().map(|part| format!("({part})")).collect::<Vec<_>>().join(word)
 }
 
-fn all(parts: Vec<String>) -> String {
-    if parts.is_empty() { "true".to_owned() } else { joined(parts, " AND ") }
-}
-
-fn whole_keys<'a>(columns: &'a [KeyPart<'a>]) -> impl Iterator<Item = String> + 'a {
-    columns.iter().map(|column| format!("{} IS NOT NULL", column.name))
-}
-
-/// A value with its type, unless it shows that by itself.
-fn literal(value: &Datum, column: &KeyPart<'_>) -> String {
-    let text = types::value::text_output::to_text(value, column.ty, &FormatSettings::default());
-    match value {
-        Datum::Int4(value) if column.ty.scalar == Scalar::Int4 && *value >= 0 => text,
-        Datum::Numeric(_)
-            if text.starts_with(|first: char| first.is_ascii_digit()) && text.contains('.') =>
-        {
-            text
+/// What holds for the rows of a range, list or default partition.
+fn conditions(
+    system: &SystemContext,
+    whole: &Table,
+    bound: &PartitionBound,
+) -> Result<Vec<Expr>, Report> {
+    let keys = key_parts(whole).into_iter().map(Key::of).collect::<Result<Vec<_>, _>>()?;
+    let Some(first) = keys.first() else { return Ok(Vec::new()) };
+    let present = keys.iter().map(Key::is_present);
+    let mut others: Vec<PartitionBound> = match bound {
+        PartitionBound::Hash { .. } => return Ok(Vec::new()),
+        PartitionBound::List(values) => return Ok(listed(first, values)),
+        PartitionBound::Range { from, to } => {
+            return Ok(present.chain(within(&keys, from, to)).collect());
         }
-        Datum::Bool(value) => value.to_string(),
-        _ => type_name::name_of(column.ty)
-            .map_or_else(|_| quote_literal(&text), |ty| Expr::string(&text).cast(ty).to_string()),
+        PartitionBound::Default => {
+            system.catalog.children(whole.oid).filter_map(|it| it.partition_bound.clone()).collect()
+        }
+    };
+    others.retain(|other| *other != PartitionBound::Default);
+    if others.is_empty() {
+        return Ok(Vec::new());
     }
+    others.sort_by(compare);
+    let (mut values, mut ranges) = (Vec::new(), Vec::new());
+    for other in others {
+        match other {
+            PartitionBound::List(own) => values.extend(own),
+            PartitionBound::Range { from, to } => ranges.push(Expr::all(within(&keys, &from, &to))),
+            PartitionBound::Hash { .. } | PartitionBound::Default => {}
+        }
+    }
+    values.sort_by(Datum::sql_cmp);
+    let taken = match whole.partition_key.as_ref().map(|key| key.strategy) {
+        Some(PartitionStrategy::List) => listed(first, &values),
+        _ => present.chain([Expr::any(ranges)]).collect(),
+    };
+    Ok(vec![!Expr::all(taken)])
 }
 
-fn listed(column: &KeyPart<'_>, values: Vec<Datum>) -> Vec<String> {
-    let name = column.name;
-    let (nulls, values): (Vec<Datum>, Vec<Datum>) = values.into_iter().partition(Datum::is_null);
-    let values: Vec<String> = values.iter().map(|value| literal(value, column)).collect();
+fn listed(key: &Key, values: &[Datum]) -> Vec<Expr> {
+    let (nulls, values): (Vec<&Datum>, Vec<&Datum>) = values.iter().partition(|it| it.is_null());
     let is_one = match values.as_slice() {
         [] => None,
-        [only] => Some(format!("{name} = {only}")),
-        many => Some(format!("{name} = ANY (ARRAY[{}])", many.join(", "))),
+        [only] => Some(key.compared("=", only)),
+        many => {
+            let array = Kind::Array(many.iter().map(|value| key.constant(value)).collect());
+            Some(key.value.clone().is_among(array.into()))
+        }
     };
-    match (nulls.is_empty(), is_one) {
-        (true, is_one) => std::iter::once(format!("{name} IS NOT NULL")).chain(is_one).collect(),
-        (false, Some(is_one)) => vec![format!("({name} IS NULL) OR ({is_one})")],
-        (false, None) => vec![format!("{name} IS NULL")],
+    match nulls.is_empty() {
+        true => [key.is_present()].into_iter().chain(is_one).collect(),
+        false => vec![Expr::any([key.value.clone().is(Test::Null)].into_iter().chain(is_one))],
     }
 }
 
 /// The conditions of both ends: equal columns at the beginning, and then one alternative for each
 /// further column that counts.
-fn within(columns: &[KeyPart<'_>], from: &[RangeEnd], to: &[RangeEnd]) -> Vec<String> {
+fn within(keys: &[Key], from: &[RangeEnd], to: &[RangeEnd]) -> Vec<Expr> {
     let same = |(from, to): &(&RangeEnd, &RangeEnd)| {
         matches!(from, RangeEnd::Value(_)) && from.compare_end(to, None).is_eq()
     };
     let equal = from.iter().zip(to).take_while(same).count();
     let is = |position: usize, operator: &str, end: &RangeEnd| match end {
-        RangeEnd::Value(value) => Some(format!(
-            "{} {operator} {}",
-            columns[position].name,
-            literal(value, &columns[position])
-        )),
+        RangeEnd::Value(value) => Some(keys[position].compared(operator, value)),
         RangeEnd::Min | RangeEnd::Max => None,
     };
-    let side = |ends: &[RangeEnd],
-                (inside, at_end, unbounded): (&str, &str, &RangeEnd)|
-     -> Option<String> {
+    let side = |ends: &[RangeEnd], (inside, at_end, unbounded): (&str, &str, &RangeEnd)| {
         let mut arms = Vec::new();
         for last in equal..ends.len() {
-            let is_end = if *unbounded == RangeEnd::Min { last + 1 == ends.len() } else { false };
+            let is_end = *unbounded == RangeEnd::Min && last + 1 == ends.len();
             let operator =
                 if is_end || ends.get(last + 1) == Some(unbounded) { at_end } else { inside };
             let Some(condition) = is(last, operator, &ends[last]) else { break };
-            arms.push(all((equal..last)
-                .filter_map(|position| is(position, "=", &ends[position]))
-                .chain([condition])
-                .collect()));
+            let before = (equal..last).filter_map(|position| is(position, "=", &ends[position]));
+            arms.push(Expr::all(before.chain([condition])));
             if !matches!(ends.get(last + 1), Some(RangeEnd::Value(_))) {
                 break;
             }
         }
-        (!arms.is_empty()).then(|| joined(arms, " OR "))
+        (!arms.is_empty()).then(|| Expr::any(arms))
     };
-    let mut conditions: Vec<String> =
+    let mut conditions: Vec<Expr> =
         (0..equal).filter_map(|position| is(position, "=", &from[position])).collect();
     conditions.extend(side(from, (">", ">=", &RangeEnd::Min)));
     conditions.extend(side(to, ("<", "<=", &RangeEnd::Max)));

@@ -102,7 +102,7 @@ impl<'a> Binder<'a> {
     /// The stored query of a view or a policy.
     pub fn view(self, view: &'a ViewInfo) -> Result<Decoded<Query>> {
         self.stored_query(&view.query, |binder, text| {
-            binder.in_definition(&view.uses).statement(&syntax::parse::parse_query(text)?)
+            binder.in_definition(&view.uses).statement(&syntax::parse::parse_stored_query(text)?)
         })
     }
 

@@ -2,6 +2,7 @@
 //! an earlier format is parsed and bound, until it has been converted.
 
 mod items;
+mod unresolved;
 
 use std::sync::Arc;
 
@@ -10,10 +11,11 @@ use common::error::Report;
 use common::types::SqlType;
 use functions::context::{ParameterTypes, SessionSettings};
 use syntax::ast::{self, Ident, ObjectName, visit};
-use syntax::parse::parse_expression;
+use syntax::parse::parse_stored_expression;
 use tree::stored::{Decoded, decode, encode};
 use tree::{Expr, Item, ItemId, Kind, Query};
 
+pub use self::unresolved::unresolved;
 use crate::context::Binder;
 use crate::error::Result;
 use crate::schema::NoCatalog;
@@ -39,7 +41,9 @@ pub fn columns_of(stored: &Stored) -> Vec<String> {
         Stored::Tree(tree) => return tree.columns.clone(),
         Stored::Text(text) => text,
     };
-    let (Ok(expr), mut names) = (parse_expression(text), Vec::new()) else { return Vec::new() };
+    let (Ok(expr), mut names) = (parse_stored_expression(text), Vec::new()) else {
+        return Vec::new();
+    };
     visit::any(&expr, |part| {
         if let ast::Kind::Column(name) = &part.kind
             && names.iter().all(|it| it != name.last())
@@ -65,7 +69,7 @@ pub fn rename_column(stored: &mut Stored, old: &str, new: &str) -> Result<(), Re
 
 /// The same in the text of an expression.
 pub fn rename_in_text(text: &mut String, old: &str, new: &str) -> Result<(), Report> {
-    let mut expr = parse_expression(text)?;
+    let mut expr = parse_stored_expression(text)?;
     visit::change(&mut expr, |part| {
         if let ast::Kind::Column(ObjectName(parts)) = &mut part.kind
             && let Some(last) = parts.last_mut().filter(|last| last.name == old)
@@ -100,7 +104,7 @@ impl Binder<'_> {
     /// A stored expression over the columns or variables that are in scope.
     pub(crate) fn stored_expression(&self, stored: &Stored, env: &Environment<'_>) -> Result<Expr> {
         let tree = match stored {
-            Stored::Text(text) => return self.expression(&parse_expression(text)?, env),
+            Stored::Text(text) => return self.expression(&parse_stored_expression(text)?, env),
             Stored::Tree(tree) => tree,
         };
         let (mut value, mut outcome) = (self.decoded(tree)?.intact()?, Ok(()));

@@ -8,7 +8,7 @@ use common::definitions::Stored;
 use common::ids::Oid;
 use syntax::ast::visit::changing::{Node as _, Visitor, walk_query, walk_source};
 use syntax::ast::{self, Alias, Ident, ObjectName};
-use syntax::parse::parse_query;
+use syntax::parse::parse_stored_query;
 use tree::stored::Decoded;
 use tree::{ItemId, Query};
 
@@ -40,7 +40,7 @@ impl<'a> Binder<'a> {
         change: AccessKind,
     ) -> Result<Decoded<Query>> {
         self.stored_query(stored, |binder, text| {
-            let mut action = parse_query(text)?;
+            let mut action = parse_stored_query(text)?;
             let _ = action.accept(&mut OldNames { uses, view: binder.catalog });
             binder.in_definition(uses).rule_action(action, relation, change)
         })

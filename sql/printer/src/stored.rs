@@ -5,6 +5,7 @@ use std::sync::Arc;
 use binder::definitions::row_name;
 use binder::{Binder, row_item};
 use common::definitions::Stored;
+use common::error::Report;
 use common::ids::{Oid, REFERENCE};
 use common::types::{Scalar, SqlType};
 use common::user_types::UserTypeKind;
@@ -33,19 +34,28 @@ impl Printer<'_> {
                 decode(tree, &self.settings.types).ok().map(|it| (it.tree, rows))
             }
             Stored::Text(_) => {
-                let (reader, parameters) =
-                    (self.settings.for_definition(), ParameterTypes::default());
-                let binder = Binder::new(self.catalog, &reader, &parameters);
-                binder
-                    .standalone(&ast::Expr::stored(stored), rows, ty)
-                    .ok()
-                    .zip(Some(rows.to_vec()))
+                self.bound(&ast::Expr::stored(stored), rows, ty).ok().zip(Some(rows.to_vec()))
             }
         };
         match found {
             Some((value, rows)) => self.standalone(&value, &rows),
             None => Definition { text: self.unbound(stored), is_name_or_call: false },
         }
+    }
+
+    /// A syntax tree over these rows, as it would be shown once it was stored.
+    pub fn unresolved(self, expr: &ast::Expr, rows: &[Arc<Item>]) -> Result<Definition, Report> {
+        self.bound(expr, rows, None).map(|value| self.standalone(&value, rows))
+    }
+
+    fn bound(
+        &self,
+        expr: &ast::Expr,
+        rows: &[Arc<Item>],
+        ty: Option<SqlType>,
+    ) -> Result<tree::Expr, Report> {
+        let (reader, parameters) = (self.settings.for_definition(), ParameterTypes::default());
+        Ok(Binder::new(self.catalog, &reader, &parameters).standalone(expr, rows, ty)?)
     }
 
     /// A definition that cannot be bound, as it was written, with names in place of oids.

@@ -1,8 +1,8 @@
 //! The entry points: text to syntax trees, with PostgreSQL's syntax errors.
 //!
 //! [`parse_statements`], [`parse_type`] and [`parse_client_expression`] are for a client's text.
-//! [`parse_expression`] and [`parse_query`] are for definitions that are stored as text, which may
-//! name objects by their oids and have no positions.
+//! [`parse_stored_expression`] and [`parse_stored_query`] are for the definitions that formats 1 to
+//! 13 have stored as text, which may name objects by their oids and have no positions.
 
 use std::sync::Arc;
 
@@ -140,14 +140,14 @@ pub fn parse_table(name: ObjectName, definition: &'static str) -> Result<Stateme
 }
 
 /// Parses a stored expression.
-pub fn parse_expression(text: &str) -> Result<Expr, Report> {
+pub fn parse_stored_expression(text: &str) -> Result<Expr, Report> {
     let mut tree = parse_all(text, Origin::Stored, |parser| parser.expression())?;
     unmark(&mut tree, text);
     Ok(tree)
 }
 
 /// Parses a stored query.
-pub fn parse_query(text: &str) -> Result<Query, Report> {
+pub fn parse_stored_query(text: &str) -> Result<Query, Report> {
     let mut tree = parse_all(text, Origin::Stored, |parser| parser.query_or_dml())?;
     unmark(&mut tree, text);
     Ok(tree)

@@ -51,6 +51,21 @@ const PARSING_STATEMENTS: [&str; 7] = [
     "sql/compiler/src/query/inlined_sets.rs",
     "sql/syntax/src/parse.rs",
 ];
+/// The files that parse an expression which a client has passed as a value.
+const PARSING_EXPRESSIONS: [&str; 3] = [
+    "coordinator/ddl/src/definition/expiry.rs",
+    "coordinator/pg_catalog/src/call/definitions.rs",
+    "sql/syntax/src/parse.rs",
+];
+/// The files that parse the definitions of formats 1 to 13.
+const PARSING_OLD_DEFINITIONS: [&str; 6] = [
+    "coordinator/ddl/src/dependency/extension_dependents.rs",
+    "sql/binder/src/context.rs",
+    "sql/binder/src/definitions.rs",
+    "sql/binder/src/definitions/unresolved.rs",
+    "sql/binder/src/rules.rs",
+    "sql/syntax/src/parse.rs",
+];
 
 /// The crate whose folders are one recursion: statements run constraints and triggers, which run
 /// statements.
@@ -121,6 +136,24 @@ fn only_the_text_of_users_is_parsed_as_statements() {
     let calls = ["parse_statements(", "statements.parse("];
     let found = product_files_with(&calls);
     assert_eq!(found, PARSING_STATEMENTS, "a statement of the server's own must not be SQL text");
+}
+
+/// It builds its expressions as trees too, and passes none off as an old definition.
+#[test]
+fn no_expression_is_printed_to_be_parsed_again() {
+    assert_eq!(product_files_with(&["parse_client_expression("]), PARSING_EXPRESSIONS);
+    let calls = ["parse_stored_expression(", "parse_stored_query("];
+    assert_eq!(product_files_with(&calls), PARSING_OLD_DEFINITIONS);
+    // A pattern binds a name, and a constructor is given a value.
+    let is_made = |name: &&String| {
+        let text = read(&tests::workspace_directory().join(name));
+        let mut uses = text.split("Stored::Text(").skip(1);
+        !name.ends_with("tests.rs")
+            && uses.any(|rest| !rest.starts_with("text) =") && !rest.starts_with("_) ="))
+    };
+    let found = product_files_with(&["Stored::Text("]);
+    // An unconverted `expire_at` has no other place than its parameter.
+    assert_eq!(found.iter().filter(is_made).collect::<Vec<_>>(), ["catalog/src/objects/tables.rs"]);
 }
 
 /// The files below a `src` folder that have any of these texts, sorted.

@@ -23,7 +23,7 @@ pub(crate) fn settle(context: &DdlContext, table: &mut Table) -> Result<(), Repo
         let message = format!("invalid value for option \"{EXPIRE_AT}\": {given}");
         Report::new(SqlState::INVALID_PARAMETER_VALUE, message).with_detail(detail)
     };
-    let bound = syntax::parse::parse_expression(given)
+    let bound = syntax::parse::parse_client_expression(given)
         .and_then(|expr| over_row(context, table, (&expr, Scalar::Timestamptz.into()), EXPIRE_AT))
         .map_err(|cause| invalid(&cause.message))?;
     if bound.calls_routines {

@@ -188,10 +188,9 @@ fn names_in_text(text: &str, extension: Extension, is_only_its: impl Fn(&str) ->
         Kind::Cast(_, ty) => is_built_in(&ty.name) && is_its_type(ty.name.last()),
         _ => false,
     };
-    match syntax::parse::parse_expression(text) {
+    match syntax::parse::parse_stored_expression(text) {
         Ok(expression) => visit::any(&expression, is_named),
-        Err(_) => {
-            syntax::parse::parse_query(text).is_ok_and(|query: Query| visit::any(&query, is_named))
-        }
+        Err(_) => syntax::parse::parse_stored_query(text)
+            .is_ok_and(|query: Query| visit::any(&query, is_named)),
     }
 }

@@ -1,13 +1,15 @@
 //! The first step of DROP OWNED: runs a DROP statement for each object that the roles own.
 
+use binder::expr::type_name::name_of;
 use catalog::objects::roles::FIRST_USER_OID;
+use catalog::objects::routines::RoutineType;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::prepared::Prepared;
 use executor::session::SessionState;
-use syntax::ast::{ObjectName, OperatorName};
+use syntax::ast::{ObjectName, OperatorName, TypeName};
 use syntax::clause::object_kind::ObjectKind;
 use syntax::clause::role_name::RoleName;
 use syntax::parse::parse_type;
@@ -111,6 +113,14 @@ fn object_type(kind: &str) -> ObjectType {
     }
 }
 
+/// A name that means the type under any search path.
+fn type_name(ty: &RoutineType) -> Result<TypeName, Report> {
+    match ty {
+        RoutineType::Value(ty) => name_of(*ty),
+        RoutineType::Pseudo(name) => parse_type(name),
+    }
+}
+
 /// What drops objects of one kind: those that one statement can name together.
 fn drop_statements(
     state: &CatalogState,
@@ -129,16 +139,16 @@ fn drop_statements(
     let (mut statements, mut names) = (Vec::new(), Vec::new());
     for oid in objects {
         if let Some(routine) = state.routine(oid) {
-            let argument = |ty: &String| {
+            let argument = |ty: &RoutineType| {
                 Ok(ArgumentSyntax {
                     mode: ArgumentWord::In,
                     name: None,
-                    ty: parse_type(ty)?,
+                    ty: type_name(ty)?,
                     default: None,
                 })
             };
             let arguments =
-                routine.input_names().iter().map(argument).collect::<Result<_, Report>>()?;
+                routine.inputs().map(|it| argument(&it.ty)).collect::<Result<_, Report>>()?;
             let routines = vec![RoutineName {
                 name: in_schema(routine.schema, &routine.name),
                 arguments: Some(arguments),
@@ -154,10 +164,10 @@ fn drop_statements(
                 schema: schema_name(operator.schema),
                 ..OperatorName::bare(&operator.name)
             };
-            let left = operator.left.as_ref().map(|ty| parse_type(&ty.name())).transpose()?;
+            let left = operator.left.as_ref().map(type_name).transpose()?;
             let operators = vec![OperatorSignature {
                 name,
-                operands: vec![left, Some(parse_type(&operator.right.name())?)],
+                operands: vec![left, Some(type_name(&operator.right)?)],
             }];
             let drop = OperatorStatement::Drop { if_exists: false, operators, cascade };
             statements.push(Statement::Routine(RoutineStatement::Operator(Box::new(drop))));

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use binder::Binder;
-use binder::definitions::to_store;
+use binder::definitions::{columns_of, to_store, unresolved};
 use binder::expr::type_name;
 use binder::schema::NoCatalog;
 use catalog::objects::Table;
@@ -13,13 +13,14 @@ use common::error::Report;
 use functions::context::{ParameterTypes, SessionSettings};
 use schema::sync_index::stored_columns;
 use syntax::ast::{Expr, Kind, TypeName, visit};
-use syntax::parse::parse_expression;
 use tree::Item;
 
-use crate::expression::stored_expression::as_sql;
-
-/// Adapts the checks, generated columns and trigger conditions of a table to its columns' types.
-pub(crate) fn follow_types(table: &mut Table, settings: &SessionSettings) -> Result<(), Report> {
+/// Adapts the checks, generated columns and trigger conditions that read a column to its new type.
+pub(crate) fn follow_type(
+    table: &mut Table,
+    column: &str,
+    settings: &SessionSettings,
+) -> Result<(), Report> {
     let (named, reader) = (stored_columns(&table.columns), settings.for_definition());
 
     let (row, both) = (compiler::one_row_of(&named), compiler::trigger_rows(&named));
@@ -28,7 +29,8 @@ pub(crate) fn follow_types(table: &mut Table, settings: &SessionSettings) -> Res
         values.chain(table.checks.iter_mut().map(|it| &mut it.expression)).map(|it| (it, &row[..]));
     let conditions =
         table.triggers.iter_mut().flat_map(|it| &mut it.condition).map(|it| (it, &both[..]));
-    for (stored, rows) in own.chain(conditions) {
+    let reads_it = |stored: &Stored| columns_of(stored).iter().any(|name| name == column);
+    for (stored, rows) in own.chain(conditions).filter(|(stored, _)| reads_it(stored)) {
         *stored = to_store(&over_rows(stored, rows, &reader)?, rows, None, &reader)?;
     }
     Ok(())
@@ -60,7 +62,7 @@ pub(crate) fn over_rows(
         );
         return Ok(Expr::stored(&linked?));
     };
-    let mut expr = parse_expression(&as_sql(stored, settings, false))?;
+    let mut expr = unresolved(stored, settings)?;
     if to_store(&expr, rows, None, settings).is_err() {
         retype_constants(&mut expr, column)?;
     }

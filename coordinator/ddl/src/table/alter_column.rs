@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use binder::definitions::{rename_column, rename_in_text, to_store};
+use binder::definitions::{rename_column, rename_in_text, to_store, unresolved};
 use binder::expr::type_name;
 use binder::expr::type_name::named_type;
 use catalog::objects::{Column, EXPIRE_AT, ForeignKey, Generated, Table, View};
@@ -20,7 +20,6 @@ use executor::triggers::schema_events::Rewritten;
 use partition::key::KeySchema;
 use schema::not_null;
 use syntax::ast::{Expr, ObjectName, Source, Test, TypeName};
-use syntax::parse::parse_expression;
 use types::text::quoting::quote_ident;
 
 use crate::change::proposal::{propose, redefine, too_many_attempts};
@@ -195,7 +194,7 @@ pub(super) async fn set_type(
         }) {
             column.default = Some(converted_default(&context, default, from, ty)?);
         }
-        retyping::follow_types(&mut table, &context.settings)?;
+        retyping::follow_type(&mut table, name, &context.settings)?;
         let KeySchema { hash_columns, hash_buckets, .. } = table.partitioning.key;
         table.partitioning.key = key_schema(
             &table.columns,
@@ -225,8 +224,7 @@ fn converted_default(
 ) -> Result<Stored, Report> {
     let (tree, reader) = (Expr::stored(&default), context.settings.for_definition());
     // A string in a text has no type of its own.
-    let is_string =
-        matches!(&default, Stored::Text(text) if parse_expression(text)?.as_string().is_some());
+    let is_string = default.is_text() && unresolved(&default, &reader)?.as_string().is_some();
     if !is_string && compiler::bind_expression(&tree, &[], ty, &reader).is_ok() {
         return Ok(default);
     }

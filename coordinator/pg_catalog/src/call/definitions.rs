@@ -2,13 +2,13 @@
 
 use catalog::objects::{Check, Enforcement, ForeignKey, Table, UniqueConstraint};
 use common::datum::Datum;
-use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::SqlType;
 use common::user_types::DomainCheck;
 use common::version::PostgresVersion;
 use schema::{built_in, not_null};
+use syntax::parse::parse_client_expression;
 use types::text::quoting::quote_ident;
 
 use super::{Arguments, exists, index, text};
@@ -16,25 +16,17 @@ use crate::context::SystemContext;
 use crate::rows::pg_catalog::rules;
 use crate::{definition_text, routine_text, view_text};
 
-/// An expression of a relation, which the catalog shows as SQL text.
+/// `pg_get_expr`. Its argument is a client's value of type `pg_node_tree`, which is SQL here.
 pub(super) fn stored_expression(
     system: &SystemContext,
     args: &Arguments<'_>,
 ) -> Result<Datum, Report> {
-    let Datum::Text(stored) = args.value(0) else { return Ok(args.value(0).clone()) };
-    Ok(Datum::Text(match system.catalog.table(Oid(args.oid(1)?)) {
-        Some(table) => {
-            definition_text::of_table(
-                system,
-                &table,
-                &Stored::Text(stored.clone()),
-                None,
-                args.is_true(2),
-            )
-            .text
-        }
-        None => stored.clone(),
-    }))
+    let Datum::Text(given) = args.value(0) else { return Ok(args.value(0).clone()) };
+    let shown = system.catalog.table(Oid(args.oid(1)?)).and_then(|table| {
+        let expr = parse_client_expression(given).ok()?;
+        definition_text::unresolved(system, &table, &expr, args.is_true(2)).ok()
+    });
+    Ok(Datum::Text(shown.unwrap_or_else(|| given.clone())))
 }
 
 pub(super) fn index_definition(

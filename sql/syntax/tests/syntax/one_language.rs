@@ -2,7 +2,7 @@
 //! again.
 
 use syntax::ast::{Expr, Query};
-use syntax::parse::{parse_expression, parse_statements};
+use syntax::parse::{parse_statements, parse_stored_expression};
 use syntax::statement::Statement;
 use syntax::statement::cursor::CursorStatement;
 use syntax::statement::policy::PolicyStatement;
@@ -163,7 +163,8 @@ fn a_stored_expression_keeps_its_tree() {
     for form in FORMS {
         let expected = expression_in(&format!("SELECT ({form})"));
         for text in [format!("({form})"), expected.to_string()] {
-            let found = parse_expression(&text).unwrap_or_else(|error| panic!("{text}: {error}"));
+            let found =
+                parse_stored_expression(&text).unwrap_or_else(|error| panic!("{text}: {error}"));
             assert!(found == expected, "{text}\n   found {found}\nexpected {expected}");
         }
     }

@@ -1,6 +1,6 @@
 //! Definitions as releases up to format 11 have stored them.
 
-use syntax::parse::parse_query;
+use syntax::parse::parse_stored_query;
 
 /// What was stored, with `~` for U+0001, and what it means.
 const STORED: &[(&str, &str)] = &[
@@ -31,7 +31,7 @@ const STORED: &[(&str, &str)] = &[
 #[test]
 fn markers_are_read_as_the_syntax_that_they_stand_for() {
     for (stored, meant) in STORED {
-        let found = parse_query(&stored.replace('~', "\u{1}")).unwrap();
-        assert!(found == parse_query(meant).unwrap(), "{stored} is read as {found}");
+        let found = parse_stored_query(&stored.replace('~', "\u{1}")).unwrap();
+        assert!(found == parse_stored_query(meant).unwrap(), "{stored} is read as {found}");
     }
 }

@@ -1,12 +1,12 @@
 //! CREATE TABLE … AS EXECUTE: replaces the EXECUTE with the prepared query and the values of its
 //! parameters.
 
+use binder::expr::type_name::name_of;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use syntax::ast::{Expr, Kind, Query, visit};
 use syntax::clause::execute::Execute;
-use syntax::parse::parse_type;
 use syntax::statement::Statement;
 
 /// The statement with the query that it names; `None` when it has one of its own.
@@ -31,10 +31,8 @@ pub(super) fn resolved(
         let detail = format!("Expected {} parameters but got {}.", types.len(), arguments.len());
         return Err(Report::new(SqlState::SYNTAX_ERROR, message).with_detail(detail));
     }
-    let values = arguments
-        .iter()
-        .zip(types)
-        .map(|(value, ty)| Ok(value.clone().cast(parse_type(&ty.to_string())?)));
+    let values =
+        arguments.iter().zip(types).map(|(value, ty)| Ok(value.clone().cast(name_of(*ty)?)));
     let (values, mut query) = (values.collect::<Result<Vec<Expr>, Report>>()?, Query::clone(query));
     visit::change(&mut query, |part| {
         if let Kind::Parameter(number) = part.kind
