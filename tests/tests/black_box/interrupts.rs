@@ -396,6 +396,11 @@ fn chains_of_joins_and_set_operations_have_a_limited_depth() {
         assert_eq!(failure(&mut client, &chain(4_500)).0, "54001", "{link}");
         assert_eq!(client.value(&chain(100)).unwrap().as_deref(), Some("1"), "{link}");
     }
+    // Equal unions are one level, also where equal values may look different.
+    for value in ["1", "1.0", "1::float8"] {
+        let unions = vec![format!("select {value}"); 3_500].join(" union ");
+        assert_eq!(client.execute(&unions).unwrap().count(), 1, "{value}");
+    }
 }
 
 #[tokio::test]

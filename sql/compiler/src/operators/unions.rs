@@ -3,6 +3,7 @@
 //! The working table of a recursion is a list for each column, which its step unnests. A step that
 //! treats each of these rows by itself runs for each row instead.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field};
@@ -109,17 +110,35 @@ impl Compiler<'_> {
     }
 }
 
-/// A UNION that is a branch of another one need not remove its duplicates itself.
-pub(crate) fn with_duplicates(mut plan: Plan) -> Plan {
-    if let Relation::Aggregate { input, keys, calls } = &mut plan.relation
-        && let (Relation::Union { slots, .. }, []) = (&**input, calls.as_slice())
-        && keys.iter().map(|(_, key)| key).eq(&columns(slots))
-        && plan.columns.iter().map(|it| slot_of(&it.value)).eq(keys.iter().map(|key| Some(key.0)))
-    {
+/// A UNION that is a branch of another one need not remove its duplicates itself, if both compare
+/// rows by the same keys. Those of the outer one are `compared`.
+pub(crate) fn with_duplicates(mut plan: Plan, compared: Vec<Expr>) -> Result<Plan> {
+    let Relation::Aggregate { input, keys, calls } = &mut plan.relation else { return Ok(plan) };
+    let Relation::Union { slots, .. } = &**input else { return Ok(plan) };
+    // Each column is that of the union: a key, or the first value of its group.
+    let firsts = calls.iter().filter_map(|(at, call)| match call.params.args.as_slice() {
+        [value] if call.func.name() == "first_value" && call.params.filter.is_none() => {
+            Some((at, value))
+        }
+        _ => None,
+    });
+    let results = keys.iter().map(|(at, key)| (at, key)).chain(firsts);
+    let sources: HashMap<Slot, Slot> =
+        results.filter_map(|(at, value)| Some((*at, slot_of(value)?))).collect();
+    let shown = plan.columns.iter().map(|it| sources.get(&slot_of(&it.value)?));
+    if !shown.eq(slots.iter().map(Some)) {
+        return Ok(plan);
+    }
+    let in_union = |leaf: &Expr| {
+        let at = plan.columns.iter().position(|it| leaf.try_as_col() == Some(&it.name))?;
+        Some(column(slots[at]))
+    };
+    let compared = compared.into_iter().map(|key| Substitution::new(&in_union).of(key));
+    if compared.collect::<Result<Vec<_>, _>>()?.iter().eq(keys.iter().map(|(_, key)| key)) {
         plan.columns.iter_mut().zip(slots).for_each(|(it, slot)| it.value = column(*slot));
         plan.relation = input.take();
     }
-    plan
+    Ok(plan)
 }
 
 fn same_types(one: &Plan, other: &Plan) -> Result<()> {

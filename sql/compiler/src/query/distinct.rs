@@ -79,7 +79,13 @@ impl Compiler<'_> {
         match op {
             SetOperator::Union => {
                 let names = left.columns.clone();
-                let first = if all { left.plan } else { with_duplicates(left.plan) };
+                let first = match all {
+                    true => left.plan,
+                    false => {
+                        let compared = self.row_keys(&left)?;
+                        with_duplicates(left.plan, compared)?
+                    }
+                };
                 let both = self.renamed(self.union(vec![first, right.plan])?, names)?;
                 if all { Ok(both) } else { self.distinct(both) }
             }
