@@ -12,6 +12,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use binder::expr::type_name::sql_type;
 use catalog::dependencies::Dependencies;
 use catalog::state::CatalogState;
 use common::composites::relation_of_row_type;
@@ -26,8 +27,10 @@ use executor::session::SessionState;
 use parking_lot::Mutex;
 use schema::schema_view::SchemaView;
 use schema::target_table::check_parameters;
+use syntax::ast::{Kind, visit};
 use syntax::literals::{self, Literal, Parameterised, Which};
 use syntax::parse::{ParsedStatement, parse_statements};
+use syntax::statement::Statement;
 use types::value::text_input;
 
 /// Statements that are kept of each kind.
@@ -287,6 +290,9 @@ fn bind_parameterised(
 ) -> Option<Arc<Binding>> {
     let parsed = parse_statements(&key.text).ok()?;
     let [statement] = parsed.as_slice() else { return None };
+    if casts_string_by_call(session, statement, &key.declared) {
+        return None;
+    }
     let binding =
         Arc::new(Binding::new(session, view, statement, key.declared.clone(), Some(log)).ok()?);
     let looks_up = || {
@@ -302,6 +308,24 @@ fn bind_parameterised(
         && binding.bound.parameters.len() == key.declared.len()
         && (binding.is_by_key() || looks_up());
     serves.then_some(binding)
+}
+
+/// Whether a string that became a parameter is the only argument of a call that names a type.
+/// `date('…')` reads its literal as a date, whereas `date($1)` chooses among the functions of that
+/// name.
+fn casts_string_by_call(
+    session: &SessionState,
+    statement: &ParsedStatement,
+    declared: &[Option<SqlType>],
+) -> bool {
+    let Statement::Query(query) = &*statement.tree else { return false };
+    visit::any(&**query, |expr| {
+        let Kind::Call(call) = &expr.kind else { return false };
+        let [only] = call.arguments.as_slice() else { return false };
+        let Kind::Parameter(number) = only.value.kind else { return false };
+        declared.get(number.wrapping_sub(1)).is_some_and(Option::is_none)
+            && sql_type(&call.name.clone().into(), &session.expression_settings()).is_ok()
+    })
 }
 
 /// Whether it is DDL, which is seldom sent twice and has large syntax trees: it would only push

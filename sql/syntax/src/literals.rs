@@ -22,11 +22,9 @@ const TEXT_BYTES_MAX: usize = 4 << 10;
 const VECTOR_BYTES_MAX: usize = 256 << 10;
 /// Literals of one text.
 const LITERALS_MAX: usize = 64;
-/// Words after which a number does not stand for its value, a literal is not an expression, or a
-/// parameter would mean something else: `cidr('…')` reads the text, `cidr($1)` truncates an
-/// address.
-const POSITIONAL: [&str; 10] =
-    ["cidr", "order", "group", "limit", "offset", "fetch", "interval", "returning", "over", "for"];
+/// Words after which a number does not stand for its value, or a literal is not an expression.
+const POSITIONAL: [&str; 9] =
+    ["order", "group", "limit", "offset", "fetch", "interval", "returning", "over", "for"];
 /// Words of statements that read more than one row by its key. Binding their templates would only
 /// find that out.
 const SEVERAL: [&str; 4] = ["join", "union", "intersect", "except"];
