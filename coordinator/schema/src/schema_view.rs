@@ -439,6 +439,9 @@ impl CatalogView for SchemaView {
         }
         if let Some(view) = self.state.view_named(schema, name) {
             let mut info = view_info(&view, schema);
+            for column in info.columns.iter_mut().filter(|column| column.default.is_none()) {
+                column.default = column.ty.alias_oid().and_then(|it| self.domain_default(it));
+            }
             info.view =
                 info.view.map(|own| rules::with_replaced_changes(&self.state, view.oid, own));
             return Some(Arc::new(info));
