@@ -17,6 +17,7 @@ use common::row::decode_row;
 use common::types::SqlType;
 use compiler::bound::OutputColumn;
 use futures::StreamExt;
+use query::memory::Spool;
 use row_plan::StoredColumns;
 
 use crate::copy::{copy_in, copy_out};
@@ -69,6 +70,7 @@ pub struct RowReader {
     types: Vec<SqlType>,
     read: VecDeque<Vec<Datum>>,
     rest: Option<ResultStream>,
+    is_held: bool,
 }
 
 impl RowReader {
@@ -85,7 +87,17 @@ impl RowReader {
             Rows::Batches(rest) => (VecDeque::new(), Some(rest)),
             Rows::Stored(stored) => (stored.values()?, None),
         };
-        Ok(Self { types, read, rest })
+        Ok(Self { types, read, rest, is_held: false })
+    }
+
+    /// Computes the remaining rows now, so that they can be read after their transaction has ended.
+    pub async fn hold(&mut self) -> Result<(), Report> {
+        if !std::mem::replace(&mut self.is_held, true)
+            && let Some(rest) = self.rest.take()
+        {
+            self.rest = Some(Spool::collect(rest).await?.into_stream());
+        }
+        Ok(())
     }
 
     /// The next row.

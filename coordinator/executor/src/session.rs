@@ -3,6 +3,7 @@
 //! [`SessionState`] is state only: it knows nothing of messages, and does not dispatch statements.
 //! The files of this folder hold its parts, and its methods by subject.
 
+pub mod call_frame;
 pub mod call_stack;
 pub mod definer;
 pub mod prepared_statements;

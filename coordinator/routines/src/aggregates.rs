@@ -1,129 +1,183 @@
-//! User-defined aggregates, as generated PL/pgSQL functions that apply the transition function to
-//! the values of each row.
+//! User-defined aggregates.
+//!
+//! The compiler collects the input into an array: of the values themselves, or of anonymous rows
+//! with one field for each argument. The state and the arguments of one row are the variables of a
+//! program without statements, whose two expressions call the transition and the final function.
 
-use std::fmt::Write;
+use std::sync::Arc;
 
-use catalog::objects::routines::{
-    Aggregate, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Step,
-};
-use common::error::Report;
+use catalog::objects::routines::{Aggregate, ArgumentMode, Routine, Step};
+use common::datum::Datum;
+use common::error::{Report, SqlError};
 use common::types::{Scalar, SqlType};
+use executor::session::SessionState;
 use functions::resolve::routines::concrete;
+use functions::routines::Invocation;
+use plpgsql::tree::{Fragment, Target, VariableId};
+use plpgsql::{Returns, Signature};
 use schema::routine_signatures::called_type;
-use types::text::quoting::quote_literal;
+use syntax::ast::{Call, Expr, ObjectName};
+use types::system::object_names;
+use types::value::{record_text, text_input};
 
-/// The function that computes an aggregate over an array of values, or of rows if the aggregate has
-/// several arguments.
-pub(super) fn program(
-    routine: &Routine,
-    aggregate: &Aggregate,
-    types: &[SqlType],
-) -> Result<Routine, Report> {
-    let rows = types.first().copied().unwrap_or(SqlType::array_of(Scalar::Int4.into()));
-    let columns: Vec<SqlType> =
-        match rows.element().row_definition().filter(|row| row.is_anonymous()) {
-            Some(row) => row.visible().map(|(_, attribute)| attribute.ty).collect(),
-            None => vec![rows.element()],
-        };
-    let parameters: Vec<_> = routine.inputs().map(|argument| called_type(&argument.ty)).collect();
-    let state = concrete(&parameters, &called_type(&aggregate.state), &columns);
-    let state = state.ok_or_else(|| {
-        Report::unsupported(format!("the aggregate {} over values of these types", routine.name))
-    })?;
-    let variable = |name: String, ty: SqlType| RoutineArgument {
-        name: Some(name),
-        mode: ArgumentMode::In,
-        ty: RoutineType::Value(ty),
-        default: None,
-        domain: None,
-    };
-    let mut arguments = vec![
-        variable("rows".into(), rows),
-        variable("state".into(), state),
-        variable("is_begun".into(), Scalar::Bool.into()),
-    ];
-    arguments
-        .extend(columns.iter().enumerate().map(|(at, ty)| variable(format!("a{}", at + 1), *ty)));
-    let mut targets = columns.len();
-    if targets == 1 && rows.element() != columns[0] {
-        // A loop over rows takes them apart for several variables only.
-        targets += 1;
-        arguments.push(variable(format!("a{targets}"), Scalar::Text.into()));
-    }
-    let count = if parameters.is_empty() { 0 } else { columns.len() };
-    let is_spread =
-        routine.arguments.iter().any(|argument| argument.mode == ArgumentMode::Variadic);
-    let takes_array =
-        is_spread && count == parameters.len() && columns.last().is_some_and(|last| last.is_array);
-    Ok(Routine {
-        kind: RoutineKind::Function,
-        arguments,
-        language: "plpgsql".into(),
-        body: body(aggregate, state, (count, targets), takes_array),
-        aggregate: None,
-        ..routine.clone()
-    })
-}
+use crate::instance::Instance;
+use crate::interpreter::Interpreter;
+use crate::slots::{Shape, Slot};
 
-fn called(step: &Step, arguments: &[String]) -> String {
-    format!("{}({})", step.name, arguments.join(", "))
-}
+/// The variable `$1`. Those of the arguments follow it.
+const STATE: VariableId = VariableId(1);
 
-/// `count` of the variables of the loop are arguments.
-fn body(
-    aggregate: &Aggregate,
+/// An aggregate that can be run for arguments of some types.
+pub(super) struct Aggregation {
+    pub(super) instance: Arc<Instance>,
     state: SqlType,
-    (count, targets): (usize, usize),
-    takes_array: bool,
-) -> String {
-    let names: Vec<String> = (1..=targets).map(|n| format!("a{n}")).collect();
-    let (direct, values) = names[..count].split_at(aggregate.kind.direct_arguments().min(count));
-    let transition = &aggregate.transition;
-    let mut out = String::from("BEGIN\n");
-    if let Some(initial) = &aggregate.initial {
-        let cast = if state.scalar.is_row() && !state.is_array {
-            format!("::{state}")
-        } else {
-            String::new()
+    result: SqlType,
+    /// The type of the input's elements, if they are rows of arguments.
+    packed: Option<SqlType>,
+    arguments: Vec<SqlType>,
+    /// How many of the arguments precede WITHIN GROUP.
+    direct: usize,
+    initial: Option<String>,
+    is_strict: bool,
+    transition: Fragment,
+    last: Option<Fragment>,
+}
+
+impl Aggregation {
+    pub(super) fn new(
+        session: &SessionState,
+        routine: &Routine,
+        aggregate: &Aggregate,
+        invocation: &Invocation,
+    ) -> Result<Self, Report> {
+        let element = invocation.types.first().map_or(Scalar::Int4.into(), |rows| rows.element());
+        let fields = element.row_definition().filter(|row| row.is_anonymous());
+        let parameters: Vec<_> = routine.inputs().map(|input| called_type(&input.ty)).collect();
+        let arguments: Vec<SqlType> = match fields {
+            _ if parameters.is_empty() => Vec::new(),
+            Some(row) => row.visible().map(|(_, attribute)| attribute.ty).collect(),
+            None => vec![element],
         };
-        let _ = writeln!(out, "  state := {}{cast};", quote_literal(initial));
+        let state = concrete(&parameters, &called_type(&aggregate.state), &arguments);
+        let state = state.ok_or_else(|| {
+            let name = &routine.name;
+            Report::unsupported(format!("the aggregate {name} over values of these types"))
+        })?;
+
+        // Each call takes the state, and then a range of the arguments.
+        let (count, direct) = (arguments.len(), aggregate.kind.direct_arguments());
+        let direct = direct.min(count);
+        let mut transition = call_of(session, &aggregate.transition, direct..count);
+        transition.is_variadic = count == parameters.len()
+            && arguments.last().is_some_and(|last| last.is_array)
+            && routine.arguments.iter().any(|argument| argument.mode == ArgumentMode::Variadic);
+        let of_last = if aggregate.last_takes_arguments { 0..count } else { 0..direct };
+        let last = aggregate.last.as_ref().map(|last| call_of(session, last, of_last));
+
+        let names = vec![None; 1 + count];
+        let signature = Signature {
+            name: &routine.name,
+            arguments: &names,
+            others: &[],
+            returns: Returns::Value,
+            returns_set: false,
+        };
+        let steps = std::iter::once(&aggregate.transition).chain(&aggregate.last);
+        let (program, fragments) = plpgsql::sql_body(steps.map(|it| it.name.clone()), &signature)?;
+        let shapes: Vec<Shape> =
+            std::iter::once(&state).chain(&arguments).copied().map(Shape::Value).collect();
+        let mut instance = Instance::new(session, routine.name.clone(), program, &shapes)?;
+        instance.built = std::iter::once(transition).chain(last).map(Expr::from).collect();
+        let mut fragments = fragments.into_iter();
+        let catalog = session.state();
+        let step = &aggregate.transition;
+        Ok(Self {
+            instance: Arc::new(instance.collated(invocation.collation)),
+            state,
+            result: invocation.result,
+            packed: fields.map(|_| element),
+            arguments,
+            direct,
+            initial: aggregate.initial.clone(),
+            is_strict: catalog.routine(step.oid).map_or(step.is_strict, |it| it.is_strict),
+            transition: fragments
+                .next()
+                .ok_or_else(|| Report::internal("an aggregate is empty"))?,
+            last: fragments.next(),
+        })
     }
-    let _ =
-        writeln!(out, "  is_begun := {};", aggregate.initial.is_some() || !transition.is_strict);
-    let _ = writeln!(
-        out,
-        "  IF rows IS NOT NULL THEN\n  FOREACH {} IN ARRAY rows LOOP",
-        names.join(", ")
-    );
-    if let (true, Some(first)) = (transition.is_strict, values.first()) {
-        let nulls: Vec<String> = values.iter().map(|value| format!("{value} IS NULL")).collect();
-        let _ = writeln!(out, "    CONTINUE WHEN {};", nulls.join(" OR "));
-        let _ = writeln!(
-            out,
-            "    IF NOT is_begun THEN\n      state := {first};\n      is_begun := true;\n      \
-             CONTINUE;\n    END IF;"
-        );
-    }
-    let mut arguments: Vec<String> =
-        std::iter::once("state".to_owned()).chain(values.iter().cloned()).collect();
-    if let (true, Some(last)) = (takes_array, arguments.last_mut()) {
-        *last = format!("VARIADIC {last}");
-    }
-    let _ =
-        writeln!(out, "    state := {};\n  END LOOP;\n  END IF;", called(transition, &arguments));
-    match &aggregate.last {
-        Some(last) => {
-            let mut arguments: Vec<String> =
-                std::iter::once("state".to_owned()).chain(direct.iter().cloned()).collect();
-            if aggregate.last_takes_arguments {
-                // Of their types, and without their values.
-                arguments
-                    .extend(values.iter().map(|value| format!("CASE WHEN false THEN {value} END")));
-            }
-            let _ = writeln!(out, "  RETURN {};", called(last, &arguments));
+
+    /// The result for the collected input, which is NULL if there are no rows.
+    pub(super) async fn run(
+        &self,
+        session: &mut SessionState,
+        input: Option<Datum>,
+    ) -> Result<Datum, Report> {
+        let initial = self.initial.as_ref().map(|text| {
+            let (names, format) = (session.object_names(&[self.state]), session.input_format());
+            object_names::with(names, || text_input::parse(text, self.state, &format))
+        });
+        let initial = initial.transpose().map_err(|error| error.report())?;
+        let mut run = Interpreter::new(session, Arc::clone(&self.instance), Vec::new(), false);
+        // Without an initial value, a strict aggregate takes its first input as the state.
+        let mut has_state = initial.is_some() || !self.is_strict;
+        if let Some(initial) = initial {
+            run.store(STATE, initial)?;
         }
-        None => out.push_str("  RETURN state;\n"),
+        let target = Target { variable: STATE, name: String::new(), path: Vec::new() };
+        let elements = match input {
+            Some(Datum::Array(elements)) => elements.into_elements(),
+            _ => Vec::new(),
+        };
+        let first = STATE.0 + 1 + self.direct;
+        for element in elements {
+            run.step().await;
+            self.set_arguments(&mut run.slots[STATE.0 + 1..], element)?;
+            let values = &run.slots[first..first + self.arguments.len() - self.direct];
+            if self.is_strict && values.iter().any(|value| value.part(None).is_null()) {
+                continue;
+            }
+            if !has_state && let Some(Slot::Value(ty, value)) = values.first() {
+                let value = run.convert(value.clone(), *ty, self.state)?;
+                run.store(STATE, value)?;
+                has_state = true;
+                continue;
+            }
+            run.assign_expression(&target, &self.transition, &self.transition.text).await?;
+        }
+        let Some(last) = &self.last else {
+            return run.convert(run.slots[STATE.0].whole()?, self.state, self.result);
+        };
+        // The final function gets the types of the aggregated arguments, and not their values.
+        run.slots[first..].iter_mut().for_each(|slot| *slot = Slot::empty(slot.shape()));
+        run.value(last, self.result).await
     }
-    out.push_str("END");
-    out
+
+    fn set_arguments(&self, slots: &mut [Slot], element: Datum) -> Result<(), Report> {
+        let values = match (self.packed, &element) {
+            (Some(row), Datum::Bytea(bytes)) => {
+                let fields = record_text::visible_columns(bytes, row).map_err(|it| it.report())?;
+                fields.into_iter().map(|(_, value)| value).collect()
+            }
+            _ => vec![element],
+        };
+        for ((slot, ty), value) in slots.iter_mut().zip(&self.arguments).zip(values) {
+            *slot = Slot::Value(*ty, value);
+        }
+        Ok(())
+    }
+}
+
+/// The call of a support function with the state and some of the arguments. A user-defined one is
+/// named by its oid, because it may have been renamed or moved.
+fn call_of(session: &SessionState, step: &Step, arguments: std::ops::Range<usize>) -> Call {
+    let variables = std::iter::once(STATE.0).chain(arguments.map(|at| STATE.0 + 1 + at));
+    let values = variables.map(Expr::parameter);
+    match session.state().routine(step.oid) {
+        Some(own) => Call::new(ObjectName::new([step.oid.reference(), own.name.clone()]), values),
+        None => {
+            let name = step.name.strip_prefix("pg_catalog.").unwrap_or(&step.name);
+            Call::built_in(name.trim_matches('"'), values)
+        }
+    }
 }

@@ -17,6 +17,7 @@ use crate::conversion::{convert, with_element};
 use crate::evaluate::in_sql;
 use crate::interpreter::Interpreter;
 use crate::names::not_assigned;
+use crate::row_shapes::is_dropped;
 use crate::slots::{Shape, Slot};
 
 impl Interpreter<'_> {
@@ -64,11 +65,12 @@ impl Interpreter<'_> {
             );
             return Ok(());
         }
-        let Shape::Row(Some(shape)) = declared.shape else {
+        let Shape::Row(Some(shape)) = self.declared_shape(variable) else {
             return Err(Report::internal("a row of no type"));
         };
         let settings = self.session.expression_settings();
-        let mut given = row.unwrap_or_default().into_iter().zip(columns);
+        let given = row.unwrap_or_default().into_iter().zip(columns);
+        let mut given = given.filter(|(_, column)| !is_dropped(column, shape.definition()));
         let value = |(_, attribute): (usize, &common::composites::Attribute)| match given.next() {
             Some((value, column)) => convert(value, column.ty, attribute.ty, &settings),
             None => Ok(Datum::Null),
@@ -90,6 +92,11 @@ impl Interpreter<'_> {
     ) -> Result<(), Report> {
         let to = match (&self.slots[target.variable.0], target.path.as_slice()) {
             (Slot::Value(ty, _), []) => Some(*ty),
+            // An interval's literal is read by the fields of its target.
+            (Slot::Row(Some(row), _), [part]) => {
+                let ty = column_of(*row, part, "").ok().map(|(.., ty)| ty);
+                ty.filter(|ty| ty.scalar == Scalar::Interval)
+            }
             _ => self.element_type(target),
         };
         let assignment = Some((target, text));
@@ -101,8 +108,10 @@ impl Interpreter<'_> {
         let ty = match (bound.appends, to) {
             (Some(kind), _) => return self.append(target.variable, kind, new),
             (_, Some(_)) if target.path.is_empty() => return self.store(target.variable, new),
-            (_, Some(_)) => return self.assign_to_element(target, new).await,
-            (_, None) => bound.ty(),
+            (_, Some(_)) if matches!(self.slots[target.variable.0], Slot::Value(..)) => {
+                return self.assign_to_element(target, new).await;
+            }
+            _ => bound.ty(),
         };
         self.assign(target, new, ty).await.map_err(|error| {
             match error.is(&ErrorKind::RecordField) {
@@ -174,7 +183,7 @@ impl Interpreter<'_> {
     }
 
     /// Puts a value of its type into a variable that is no row.
-    fn store(&mut self, variable: VariableId, new: Datum) -> Result<(), Report> {
+    pub(super) fn store(&mut self, variable: VariableId, new: Datum) -> Result<(), Report> {
         self.refuse_null(variable, &new)?;
         self.instance.declared[variable.0].check(&new)?;
         if let Slot::Value(_, value) = &mut self.slots[variable.0] {
@@ -222,15 +231,19 @@ impl Interpreter<'_> {
         value: Datum,
         ty: SqlType,
     ) -> Result<Slot, Report> {
+        let declared = match self.declared_shape(VariableId(id)) {
+            Shape::Row(row) if !self.instance.declared[id].is_record => row,
+            _ => None,
+        };
         if value.is_null() {
-            return Ok(Slot::Row(shape, None));
+            return Ok(Slot::Row(declared.or(shape), None));
         }
         if !ty.scalar.is_row() || ty.is_array {
             let what = if self.instance.declared[id].is_record { "record" } else { "row" };
             let message = format!("cannot assign non-composite value to a {what} variable");
             return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
         }
-        match shape.filter(|_| !self.instance.declared[id].is_record) {
+        match declared {
             Some(shape) => {
                 let to = Scalar::Row(shape).into();
                 Slot::row(to, &convert(value, ty, to, &self.session.expression_settings())?)

@@ -40,7 +40,7 @@ impl Interpreter<'_> {
     async fn initialise(&mut self, id: VariableId) -> Result<(), Report> {
         let instance = std::sync::Arc::clone(&self.instance);
         let (variable, declared) = (&instance.program.variables[id.0], &instance.declared[id.0]);
-        let shape = if declared.is_record { Shape::Row(None) } else { declared.shape };
+        let shape = if declared.is_record { Shape::Row(None) } else { self.declared_shape(id) };
         self.slots[id.0] = Slot::empty(shape);
         let Some(default) = &variable.default else { return declared.check(&Datum::Null) };
         let (value, ty) = match shape {

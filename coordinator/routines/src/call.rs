@@ -15,7 +15,8 @@ use compiler::bound::{BoundCall, OutputColumn};
 use executor::prepared::Prepared;
 use executor::result::{Rows, RowsTag, StatementResult};
 use executor::routine_calls::expression::Expression;
-use executor::session::{SessionState, definer};
+use executor::session::SessionState;
+use executor::session::call_frame::CallFrame;
 use executor::transaction_control::end_implicit;
 use functions::context::SessionSettings;
 use functions::routines::{Invocation, as_call, set};
@@ -26,10 +27,10 @@ use schema::privileges::check_routine;
 use schema::routine_signatures::{self, inputs};
 use syntax::parse::parse_statements;
 
-use crate::aggregates;
+use crate::aggregates::Aggregation;
 use crate::conversion::is_assignable;
 use crate::domains::{DomainValue, take_all};
-use crate::evaluate::{Outcome, add_context};
+use crate::evaluate::{Outcome, add_context, drain};
 use crate::instance::Instance;
 use crate::interpreter::Interpreter;
 use crate::names::VariableNames;
@@ -50,6 +51,7 @@ pub(crate) struct Ready {
     instance: Arc<Instance>,
     /// The statements of a function in SQL.
     statements: Option<Vec<Fragment>>,
+    aggregation: Option<Aggregation>,
     argument_domains: Vec<DomainValue>,
     result_domains: Vec<DomainValue>,
 }
@@ -124,13 +126,9 @@ async fn run_here(
     invocation: &Invocation,
     arguments: Vec<Datum>,
 ) -> Result<Datum, Report> {
-    let _depth = session.calls.deeper()?;
     // What a function does belongs to the transaction of who calls it.
     session.open_block(true);
-    let outer = std::mem::take(&mut session.statement);
-    let answer = run_ready(programs, session, invocation, arguments, false).await;
-    session.statement = outer;
-    answer
+    run_ready(programs, session, invocation, arguments, false).await
 }
 
 async fn run_ready(
@@ -154,16 +152,11 @@ async fn run_ready(
         .map(|step| step.oid)
         .collect();
     steps.iter().try_for_each(|step| check_routine(&state, state.owner(oid), *step))?;
-    let has_entered = routine.map_or(Ok(false), |routine| definer::enter(session, &routine))?;
+    let mut frame = CallFrame::new(session)?;
+    frame.calls.steps = steps;
     // What it has taken on would not outlast the transaction.
-    let outer = std::mem::replace(&mut session.calls.steps, steps);
-    let answer =
-        run_entered(programs, session, invocation, arguments, is_outermost && !has_entered).await;
-    session.calls.steps = outer;
-    if has_entered {
-        definer::leave(session);
-    }
-    answer
+    let has_entered = routine.map_or(Ok(false), |routine| frame.enter(&routine))?;
+    run_entered(programs, &mut frame, invocation, arguments, is_outermost && !has_entered).await
 }
 
 async fn run_entered(
@@ -179,21 +172,33 @@ async fn run_entered(
     if let Some(settings) = &settings {
         take_all(&mut arguments, &ready.argument_domains, settings)?;
     }
-    let given = given(&ready, arguments)?;
-    let mut interpreter =
-        Interpreter::new(session, Arc::clone(&ready.instance), given, is_outermost);
-    interpreter.result = invocation.result;
-    interpreter.outputs = outputs(&ready.routine);
-    let answer = match &ready.statements {
-        Some(statements) => Box::pin(interpreter.sql_function(&ready.routine, statements)).await?,
-        None => {
-            interpreter.run().await?;
-            interpreter.finished(&ready.routine)?
-        }
+    let answer = match &ready.aggregation {
+        Some(aggregation) => Box::pin(aggregation.run(session, arguments.pop())).await?,
+        None => run_body(session, &ready, arguments, is_outermost).await?,
     };
     match &settings {
         Some(settings) => ready.checked(answer, settings),
         None => Ok(answer),
+    }
+}
+
+async fn run_body(
+    session: &mut SessionState,
+    ready: &Ready,
+    arguments: Vec<Datum>,
+    is_outermost: bool,
+) -> Result<Datum, Report> {
+    let given = given(ready, arguments)?;
+    let mut interpreter =
+        Interpreter::new(session, Arc::clone(&ready.instance), given, is_outermost);
+    interpreter.result = ready.invocation.result;
+    interpreter.outputs = outputs(&ready.routine);
+    match &ready.statements {
+        Some(statements) => Box::pin(interpreter.sql_function(&ready.routine, statements)).await,
+        None => {
+            interpreter.run().await?;
+            interpreter.finished(&ready.routine)
+        }
     }
 }
 
@@ -244,7 +249,24 @@ fn ready(
         Report::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist"))
     };
     let routine = Arc::clone(view.state().routine(oid).ok_or_else(missing)?);
-    let ready = Arc::new(prepare(session, routine, version, invocation)?);
+    let ready = Arc::new(match &routine.aggregate {
+        Some(aggregate) => {
+            let aggregation = Aggregation::new(session, &routine, aggregate, invocation)?;
+            let (result, settings) =
+                (std::iter::once(&routine.result), session.expression_settings());
+            Ready {
+                routine: Arc::clone(&routine),
+                version,
+                invocation: invocation.clone(),
+                instance: Arc::clone(&aggregation.instance),
+                statements: None,
+                aggregation: Some(aggregation),
+                argument_domains: Vec::new(),
+                result_domains: DomainValue::among(result, &settings)?,
+            }
+        }
+        None => prepare(session, Arc::clone(&routine), version, invocation)?,
+    });
     let mut functions = programs.functions.lock();
     if functions.len() >= PROGRAMS_MAX {
         functions.clear();
@@ -272,10 +294,6 @@ fn prepare(
     invocation: &Invocation,
 ) -> Result<Ready, Report> {
     let (types, result) = (&invocation.types, invocation.result);
-    let routine = match &routine.aggregate {
-        Some(aggregate) => Arc::new(aggregates::program(&routine, aggregate, types)?),
-        None => routine,
-    };
     let names: Vec<Option<String>> =
         routine.arguments.iter().map(|argument| argument.name.clone()).collect();
     let returns = if routine.kind == RoutineKind::Procedure {
@@ -337,6 +355,7 @@ fn prepare(
         invocation: invocation.clone(),
         instance,
         statements,
+        aggregation: None,
         argument_domains,
         result_domains,
     })
@@ -353,16 +372,11 @@ pub(crate) fn check(session: &mut SessionState, routine: Routine) -> Result<(), 
         return Ok(());
     };
     // What its names mean is a matter of its own settings.
-    let has_entered = definer::enter(session, &routine)?;
+    let mut frame = CallFrame::new(session)?;
+    frame.enter(&routine)?;
     let invocation = Invocation { oid: routine.oid, types, result, collation: None };
-    let ready = prepare(session, Arc::new(routine), (CatalogVersion(0), 0), &invocation);
-    let checked = ready.and_then(|ready| {
-        if ready.statements.is_some() { check_sql(session, &ready) } else { Ok(()) }
-    });
-    if has_entered {
-        definer::leave(session);
-    }
-    checked
+    let ready = prepare(&frame, Arc::new(routine), (CatalogVersion(0), 0), &invocation)?;
+    if ready.statements.is_some() { check_sql(&frame, &ready) } else { Ok(()) }
 }
 
 /// Whether the error is that no function of this name exists, in whichever schema.
@@ -525,13 +539,6 @@ fn check_record(
     Err(error)
 }
 
-/// Runs a query to its end for what it does.
-async fn drain(outcome: Option<Outcome>) -> Result<(), Report> {
-    let Some(mut rows) = outcome.and_then(|outcome| outcome.rows) else { return Ok(()) };
-    while rows.next().await?.is_some() {}
-    Ok(())
-}
-
 /// CALL.
 pub(crate) async fn procedure(
     programs: &Programs,
@@ -578,6 +585,5 @@ async fn called_procedure(
             argument.ok_or_else(|| Report::unsupported("an argument of this kind in CALL"))?;
         arguments.push(argument.compute(session, &prepared.view, types, &parameters).await?);
     }
-    let _depth = session.calls.deeper()?;
     run_ready(programs, session, &call.invocation, arguments, is_alone).await
 }

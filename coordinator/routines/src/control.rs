@@ -64,10 +64,8 @@ impl Interpreter<'_> {
 
     async fn run_from(&mut self, at: &mut Position<'_>) -> Result<Flow, Report> {
         loop {
-            if self.steps.is_multiple_of(STEPS_PER_CHECK) {
-                self.take_turns().await;
-            }
-            self.steps += 1;
+            self.step().await;
+            self.renew_rows();
             let Some((statement, rest)) = at.rest.split_first() else {
                 let Some(frame) = at.frames.last_mut() else { return Ok(Flow::Next) };
                 at.statement = frame.statement;
@@ -92,6 +90,15 @@ impl Interpreter<'_> {
                 return Ok(flow);
             }
         }
+    }
+
+    /// Counts a statement or an iteration.
+    #[inline]
+    pub(super) async fn step(&mut self) {
+        if self.steps.is_multiple_of(STEPS_PER_CHECK) {
+            self.take_turns().await;
+        }
+        self.steps += 1;
     }
 
     async fn take_turns(&mut self) {

@@ -1,5 +1,5 @@
-//! Type conversion in PL/pgSQL assignments: by an assignment cast, or else
-//! through text.
+//! Type conversion in PL/pgSQL assignments: by an assignment cast, or else by the output function
+//! of one type and the input function of the other.
 
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -11,8 +11,9 @@ use functions::context::{CastContext, ExprContext, ParameterTypes, SessionSettin
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use query::row_expression::RowExpression;
+use types::value::text_output::to_text;
 
-/// The expression as a value of another type.
+/// The expression as a value of another type, unless that [`needs_output`].
 pub(super) fn converted(
     value: TypedExpr,
     to: SqlType,
@@ -25,7 +26,9 @@ pub(super) fn converted(
     let cx = ExprContext { settings, parameters: &parameters };
     let through_text = || {
         let text = resolve::cast(&cx, value.clone(), Scalar::Text.into(), CastContext::Explicit)?;
-        resolve::cast(&cx, text, to, CastContext::Explicit)
+        // An explicit cast would truncate the value to fit the modifier.
+        let read = resolve::cast(&cx, text, to.without_typmod(), CastContext::Explicit)?;
+        resolve::cast(&cx, read, to, CastContext::Assignment)
     };
     let cast =
         resolve::cast(&cx, value.clone(), to, CastContext::Assignment).or_else(|error| match error
@@ -45,6 +48,14 @@ pub(super) fn is_assignable(from: SqlType, to: SqlType, settings: &SessionSettin
     resolve::cast(&cx, TypedExpr::new(column, from), to, CastContext::Assignment).is_ok()
 }
 
+/// Whether a conversion goes through an output function that differs from the type's cast to text.
+/// Only [`convert`] can make it.
+pub(super) fn needs_output(from: SqlType, to: SqlType, settings: &SessionSettings) -> bool {
+    matches!(from.scalar, Scalar::Bool | Scalar::Inet | Scalar::Bpchar)
+        && !from.is_array
+        && !is_assignable(from, to, settings)
+}
+
 /// A value as one of another type.
 pub(crate) fn convert(
     value: Datum,
@@ -57,6 +68,10 @@ pub(crate) fn convert(
     }
     if let Some(cast) = resolve::assigned_value(&value, (from, to), settings) {
         return cast.map_err(|error| error.report());
+    }
+    if needs_output(from, to, settings) {
+        let output = Datum::Text(to_text(&value, from, &settings.format));
+        return convert(output, Scalar::Text.into(), to, settings);
     }
     let column = Expr::Column(Column::new(Some(TableReference::bare("t")), "0"));
     let cast = converted(TypedExpr::new(column, from), to, settings)?;

@@ -9,6 +9,7 @@ use common::type_aliases::REFCURSOR;
 use common::types::Scalar;
 use compiler::bound::OutputColumn;
 use executor::cursors::{missing, statements};
+use executor::result::RowReader;
 use plpgsql::tree::{CursorQuery, Fragment, IntoClause, Movement, Query, Target, VariableId};
 use syntax::statement::Statement;
 use types::text::quoting::quote_ident;
@@ -185,14 +186,16 @@ impl Interpreter<'_> {
         self.assign_row(&into.targets, &outcome.columns, row).await
     }
 
-    pub(super) async fn next_of_cursor(
+    /// Fetches the `NEXT` row of a cursor, or `ALL`.
+    pub(super) async fn rows_of_cursor(
         &mut self,
         cursor: VariableId,
-    ) -> Result<Option<(Arc<[OutputColumn]>, Vec<Datum>)>, Report> {
-        let name = self.cursor_name(cursor)?;
-        let outcome = self.dynamic_text(&format!("FETCH NEXT FROM {}", quoted(&name)), &[]).await?;
-        let mut rows = outcome.rows.ok_or_else(|| Report::internal("FETCH gave no rows"))?;
-        Ok(rows.next().await?.map(|row| (outcome.columns, row)))
+        which: &str,
+    ) -> Result<(Arc<[OutputColumn]>, RowReader), Report> {
+        let fetch = format!("FETCH {which} FROM {}", quoted(&self.cursor_name(cursor)?));
+        let outcome = self.dynamic_text(&fetch, &[]).await?;
+        let rows = outcome.rows.ok_or_else(|| Report::internal("FETCH gave no rows"))?;
+        Ok((outcome.columns, rows))
     }
 
     pub(super) fn close(&mut self, cursor: VariableId) -> Result<(), Report> {

@@ -12,7 +12,7 @@ use executor::prepared::Prepared;
 use executor::result::{RowReader, RowsTag, StatementResult};
 use plpgsql::tree::{Fragment, Part, Query, Target};
 use syntax::ast;
-use syntax::ast::Kind;
+use syntax::ast::{Kind, Literal};
 use syntax::parse::{ParsedStatement, parse_statements};
 use syntax::statement::Statement;
 use syntax::statement::routine::RoutineStatement;
@@ -34,7 +34,12 @@ pub(super) struct Outcome {
 
 impl Interpreter<'_> {
     pub(super) fn still_fits(&self, bound: &Bound) -> bool {
-        bound.prepared.is_current(self.session) && self.has_shapes(bound)
+        bound.prepared.is_current(self.session)
+            && self.has_shapes(bound)
+            && bound
+                .cursors
+                .iter()
+                .all(|(variable, name)| self.slots[variable.0].part(None) == name)
     }
 
     /// Whether the variables have the types that they were bound with.
@@ -44,8 +49,8 @@ impl Interpreter<'_> {
 
     /// Binds a text that sees the names of a fragment.
     pub(super) fn bind(&self, text: &str, fragment: &Fragment) -> Result<Bound, Report> {
-        let parsed = match &self.instance.condition {
-            Some(it) => vec![ParsedStatement::built(ast::Select::of([ast::Expr::stored(it)]))],
+        let parsed = match self.instance.built.get(fragment.id) {
+            Some(built) => vec![ParsedStatement::built(ast::Select::of([built.clone()]))],
             None => parse_statements(text)?,
         };
         let [statement] = parsed.as_slice() else {
@@ -72,6 +77,7 @@ impl Interpreter<'_> {
         Ok(Bound {
             prepared,
             uses: names.uses(),
+            cursors: names.used_cursors(),
             to: None,
             expression: None,
             borrows: false,
@@ -88,8 +94,11 @@ impl Interpreter<'_> {
     ) -> Result<Bound, Report> {
         let prepared = &bound.prepared;
         let may_find_more = prepared.point.is_none()
-            && matches!(&prepared.bound.statement, BoundStatement::Query { query, .. }
-                if query.plan.only_row().is_none());
+            && match &prepared.bound.statement {
+                BoundStatement::Query { query, .. } => query.plan.only_row().is_none(),
+                BoundStatement::Parts(parts) => matches!(*parts.main, BoundStatement::Query { .. }),
+                _ => false,
+            };
         match rows.filter(|_| may_find_more).and_then(|rows| with_limit(&prepared.statement, rows))
         {
             Some(statement) => self.bind_statement(&statement, fragment),
@@ -223,9 +232,9 @@ impl Interpreter<'_> {
         let in_sql = |error| in_sql(error, "SQL statement", text);
         self.expressions.outdate();
         let statements = self.session.hosts.statements.parse(text).map_err(in_sql)?;
-        let mut outcome =
-            Outcome { columns: Arc::from([]), rows: None, count: 0, is_change: false };
+        let mut last = None;
         for statement in statements.iter() {
+            drain(last.take()).await.map_err(in_sql)?;
             refuse_transaction_commands(statement)?;
             self.session.take_over_settings();
             let tables = &self.session.transition_tables.rows;
@@ -240,9 +249,9 @@ impl Interpreter<'_> {
                 return Err(in_sql(Report::new(SqlState::UNDEFINED_PARAMETER, message)));
             }
             let result = self.session.execute_in_routine(&prepared, values.clone()).await;
-            outcome = outcome_of(result.map_err(in_sql)?)?;
+            last = Some(outcome_of(result.map_err(in_sql)?)?);
         }
-        Ok(outcome)
+        last.map_or_else(|| outcome_of(StatementResult::Empty), Ok)
     }
 
     /// Runs a query of either kind.
@@ -259,15 +268,40 @@ impl Interpreter<'_> {
     }
 }
 
-/// The query with a LIMIT; `None` if it may have one already.
+/// The query with a LIMIT of at most so many rows; `None` if it has one already.
 fn with_limit(statement: &ParsedStatement, rows: u8) -> Option<ParsedStatement> {
     let Statement::Query(query) = &*statement.tree else { return None };
-    if query.limit.is_some() {
-        return None;
+    let mut lesser = query.clone().limited(rows.into());
+    // The first row of a result is the same with or without its ties.
+    lesser.with_ties &= rows > 1;
+    if let Some(own) = query.limit.as_deref() {
+        let constant = match &own.kind {
+            Kind::Literal(Literal::Number(digits)) => digits.parse::<u64>().ok(),
+            _ => None,
+        };
+        match constant {
+            Some(own) if own <= u64::from(rows) && lesser.with_ties == query.with_ties => {
+                return None;
+            }
+            Some(own) => lesser.limit = Some(Box::new(ast::Expr::number(own.min(rows.into())))),
+            None => {
+                let bigint = ast::ObjectName::new(["pg_catalog", "int8"]);
+                let both = [own.clone().cast(bigint.into()), ast::Expr::number(rows)];
+                let least = ast::Call::new(ast::ObjectName::new(["least"]), both);
+                lesser.limit = Some(Box::new(least.into()));
+            }
+        }
     }
     let mut limited = statement.clone();
-    limited.tree = Arc::new(Statement::Query(Box::new(query.clone().limited(rows.into()))));
+    limited.tree = Arc::new(Statement::Query(Box::new(lesser)));
     Some(limited)
+}
+
+/// Runs a query to its end, for its effects and its errors.
+pub(super) async fn drain(outcome: Option<Outcome>) -> Result<(), Report> {
+    let Some(mut rows) = outcome.and_then(|outcome| outcome.rows) else { return Ok(()) };
+    while rows.next().await?.is_some() {}
+    Ok(())
 }
 
 /// The block belongs to who has called the program.

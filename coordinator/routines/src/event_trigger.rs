@@ -6,7 +6,8 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::Scalar;
-use executor::session::{SessionState, definer};
+use executor::session::SessionState;
+use executor::session::call_frame::CallFrame;
 use executor::transaction_control::end_implicit;
 use executor::triggers::schema_events::EventFiring;
 use plpgsql::{Returns, Signature};
@@ -30,7 +31,6 @@ pub(crate) async fn run(
             routine.language
         )));
     }
-    let _depth = session.calls.deeper()?;
     let signature = Signature {
         name: &routine.name,
         arguments: &[],
@@ -42,16 +42,15 @@ pub(crate) async fn run(
         .map(|text| Slot::Value(Scalar::Text.into(), Datum::Text(text.to_owned())));
     let (program, shapes) =
         (plpgsql::parse(&routine.body, &signature)?, slots.each_ref().map(Slot::shape));
-    let instance =
-        Arc::new(Instance::new(session, format!("{}()", routine.name), program, &shapes)?);
     let is_alone = session.open_block(true);
-    let has_entered = definer::enter(session, &routine)?;
-    let outer = std::mem::replace(&mut session.schema_event, Arc::downgrade(&firing));
-    let result = Interpreter::new(session, instance, slots.into(), false).run().await;
-    session.schema_event = outer;
-    if has_entered {
-        definer::leave(session);
+    let result = async {
+        let mut frame = CallFrame::new(session)?;
+        frame.enter(&routine)?;
+        frame.schema_event = Arc::downgrade(&firing);
+        let instance = Instance::new(&frame, format!("{}()", routine.name), program, &shapes)?;
+        Interpreter::new(&mut frame, Arc::new(instance), slots.into(), false).run().await
     }
+    .await;
     let ended = if is_alone { end_implicit(session, result.is_ok()).await } else { Ok(()) };
     result.and(ended)
 }

@@ -17,8 +17,10 @@ use executor::routine_calls::expression::{Expression, session_config};
 use functions::typed_expr::{DecimalForm, TypedExpr};
 use futures::future::BoxFuture;
 use plpgsql::tree::{Fragment, Target};
+use syntax::ast::{Body, Kind, Literal};
+use syntax::statement::Statement;
 
-use crate::conversion::converted;
+use crate::conversion::{converted, needs_output};
 use crate::evaluate::{in_sql, outcome_of};
 use crate::instance::Bound;
 use crate::interpreter::Interpreter;
@@ -49,6 +51,11 @@ impl CurrentExpressions {
     pub(super) fn outdate(&mut self) {
         self.generation += 1;
         self.config.take();
+    }
+
+    /// Changes with each call of [`Self::outdate`].
+    pub(super) fn generation(&self) -> u64 {
+        self.generation
     }
 
     /// How an expression was bound when it last ran.
@@ -217,6 +224,17 @@ impl Interpreter<'_> {
         };
         let mut value = TypedExpr { decimal, ..TypedExpr::new(expr.clone(), column.ty) };
         if let Some(to) = bound.to {
+            if needs_output(column.ty, to, &settings) {
+                return Ok(bound);
+            }
+            // An assigned literal is read as its target's type. That differs from a conversion of
+            // its text only for an interval, whose fields give the unit of a bare number.
+            if to.scalar == Scalar::Interval
+                && assignment.is_some()
+                && is_string_literal(&prepared.statement.tree)
+            {
+                value = TypedExpr::new(expr.clone().unalias(), Scalar::Unknown);
+            }
             value = converted(value, to, &settings)?;
         }
         let (appends, suffix) = assignment
@@ -229,6 +247,13 @@ impl Interpreter<'_> {
         bound.borrows = !bound.uses.iter().any(Use::is_whole_row);
         Ok(bound)
     }
+}
+
+/// Whether the query of an expression selects a string of unknown type.
+fn is_string_literal(statement: &Statement) -> bool {
+    let Statement::Query(query) = statement else { return false };
+    let Body::Select(select) = &query.body else { return false };
+    matches!(&*select.outputs, [only] if matches!(only.value.kind, Kind::Literal(Literal::String(_))))
 }
 
 /// An error of an expression's query. Its position refers to the reported text, which ends with the

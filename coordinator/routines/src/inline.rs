@@ -7,6 +7,7 @@ use common::sqlstate::SqlState;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use executor::session::call_frame::CallFrame;
 use executor::transaction_control::end_implicit;
 use plpgsql::{Returns, Signature};
 use schema::names::in_statement;
@@ -14,6 +15,7 @@ use schema::privileges;
 
 use crate::instance::Instance;
 use crate::interpreter::Interpreter;
+use crate::program_start::ProgramStart;
 
 /// The name that errors use for it.
 const NAME: &str = "inline_code_block";
@@ -49,11 +51,13 @@ pub async fn execute(
     let program = plpgsql::parse(body, &signature)
         .map_err(|error| in_statement(error, body, prepared.statement.source()))?;
     let instance = Arc::new(Instance::new(session, NAME.to_owned(), program, &[])?);
-    let _depth = session.calls.deeper()?;
-    let is_alone = session.open_block(true);
-    let result = Interpreter::new(session, instance, Vec::new(), is_alone).run().await;
+    let (start, is_alone) = (ProgramStart::of(session), session.open_block(true));
+    let result = async {
+        let mut frame = CallFrame::new(session)?;
+        Interpreter::new(&mut frame, instance, Vec::new(), is_alone).run().await
+    }
+    .await;
     let ended = if is_alone { end_implicit(session, result.is_ok()).await } else { Ok(()) };
-    result?;
-    ended?;
+    result.and(ended).map_err(|error| start.failure(session, error))?;
     Ok(StatementResult::Command("DO".into()))
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use common::collations::Collation;
 use common::datum::Datum;
-use common::definitions::Stored;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::type_aliases::REFCURSOR;
@@ -15,9 +14,9 @@ use executor::session::SessionState;
 use functions::context::SessionSettings;
 use functions::domains::Guard;
 use parking_lot::Mutex;
-use plpgsql::tree::{DeclaredType, Program, Variable};
+use plpgsql::tree::{DeclaredType, Program, Variable, VariableId};
 use schema::target_table::{check_domain, guard};
-use syntax::ast::ObjectName;
+use syntax::ast::{Expr, ObjectName};
 
 use crate::in_place::Appended;
 use crate::names::Use;
@@ -36,6 +35,8 @@ pub(super) struct Declared {
 pub(super) struct Bound {
     pub(super) prepared: Arc<Prepared>,
     pub(super) uses: Vec<Use>,
+    /// The variables after CURRENT OF, with the values that they were bound with.
+    pub(super) cursors: Vec<(VariableId, Datum)>,
     /// The type that its value is converted to.
     pub(super) to: Option<SqlType>,
     /// For an expression that reads nothing but variables.
@@ -62,8 +63,9 @@ pub(crate) struct Instance {
     pub(super) declared: Vec<Declared>,
     /// Of each variable, where it is not the database's.
     pub(super) collations: Vec<Option<Collation>>,
-    /// A trigger's condition, which its only expression stands for.
-    pub(super) condition: Option<Stored>,
+    /// What its fragments stand for, if the server has built it: a trigger's condition, or the
+    /// calls of an aggregate.
+    pub(super) built: Vec<Expr>,
     bound: Mutex<Vec<Option<Arc<Bound>>>>,
 }
 
@@ -107,7 +109,7 @@ impl Instance {
             .map(|variable| variable.collation.as_ref().map(named).transpose())
             .collect::<Result<_, _>>()?;
         Ok(Self {
-            condition: None,
+            built: Vec::new(),
             name,
             program,
             declared,

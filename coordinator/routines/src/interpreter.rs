@@ -16,6 +16,7 @@ use txn::commit_phase;
 use crate::evaluate::{Outcome, add_context};
 use crate::expressions::CurrentExpressions;
 use crate::instance::Instance;
+use crate::loops::LoopRows;
 use crate::slots::Slot;
 
 /// What comes after a statement.
@@ -34,6 +35,10 @@ pub(crate) struct Interpreter<'s> {
     pub(super) instance: Arc<Instance>,
     pub(super) slots: Vec<Slot>,
     pub(super) expressions: CurrentExpressions,
+    /// The generation of those in which the variables' row types were last checked.
+    pub(super) rows_generation: u64,
+    /// The rows of the loops that are running, the innermost last.
+    pub(super) loops: Vec<LoopRows>,
     /// Statements and iterations so far.
     pub(super) steps: u64,
     /// What was added to arrays in place since the size of one was checked.
@@ -76,6 +81,8 @@ impl<'s> Interpreter<'s> {
         Self {
             session,
             expressions: CurrentExpressions::new(instance.program.fragments),
+            rows_generation: 0,
+            loops: Vec::new(),
             steps: 0,
             unmeasured_bytes: 0,
             instance,
@@ -235,6 +242,7 @@ impl<'s> Interpreter<'s> {
                 "invalid transaction termination",
             ));
         }
+        Box::pin(self.hold_loops()).await?;
         self.expressions.outdate();
         Box::pin(transaction_control::next_implicit(self.session, commit, chain)).await?;
         commit_phase::end();

@@ -9,8 +9,9 @@
 //! | --- | --- |
 //! | [`programs`] | a session's compiled functions; the executor's entry point |
 //! | `call`, `trigger`, `search_trigger`, [`inline`] | functions and procedures; trigger functions; the built-in triggers of text search; DO |
-//! | `aggregates` | user-defined aggregates, as generated PL/pgSQL |
-//! | `instance`, `names`, `slots` | the types of variables, their names in SQL, and their values |
+//! | `aggregates` | user-defined aggregates |
+//! | `program_start` | CALL and DO never run again after they have committed |
+//! | `instance`, `names`, `slots`, `row_shapes` | the types of variables, their names in SQL, their values, and rows whose type changes |
 //! | `interpreter`, `control` | statements; their order |
 //! | `assignment`, `in_place` | assignment to variables and their parts; without a copy |
 //! | `blocks`, `loops`, `cursors`, `messages`, `returned` | blocks with exception handlers; loops; cursors; RAISE and ASSERT; RETURN |
@@ -22,7 +23,8 @@
 //! - A compiled function is used only with the catalog version that it was compiled for.
 //! - The locks in `Programs` are never held while a function is compiled or run, because functions
 //!   call each other.
-//! - Call depth is limited (`executor::session::call_stack`), and the stack grows on demand.
+//! - Each call has a frame (`executor::session::call_frame`). Their depth is limited, and the stack
+//!   grows on demand.
 
 mod aggregates;
 mod assignment;
@@ -42,8 +44,10 @@ mod interpreter;
 mod loops;
 mod messages;
 mod names;
+mod program_start;
 pub mod programs;
 mod returned;
+mod row_shapes;
 mod search_trigger;
 mod slots;
 mod trigger;

@@ -1,9 +1,13 @@
 //! Loops.
 
+use std::sync::Arc;
+
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use compiler::bound::OutputColumn;
+use executor::result::RowReader;
 use plpgsql::tree::{Fragment, Loop, Over, Query, Statement, Target, Targets, VariableId};
 
 use crate::interpreter::{Flow, Interpreter};
@@ -24,6 +28,12 @@ pub(super) fn after(flow: Flow, label: Option<&String>) -> After {
         Flow::Exit(of) if of.as_ref() == label => After::Leave(Flow::Next),
         Flow::Exit(_) | Flow::Continue(_) | Flow::Return => After::Leave(flow),
     }
+}
+
+/// Where a loop takes its rows from.
+pub(crate) enum LoopRows {
+    Query(Arc<[OutputColumn]>, RowReader),
+    Cursor(VariableId),
 }
 
 /// The state of a loop over integers. What its body assigns to the variable does not last.
@@ -98,17 +108,11 @@ impl Interpreter<'_> {
         body: &[Statement],
     ) -> Result<Flow, Report> {
         let outcome = self.query(query).await?;
-        let mut rows =
-            outcome.rows.ok_or_else(|| Report::internal("a loop's query gave no rows"))?;
-        let (mut found, mut flow) = (false, Flow::Next);
-        while let Some(row) = rows.next().await? {
-            found = true;
-            self.assign_row(into, &outcome.columns, Some(row)).await?;
-            if let After::Leave(out) = after(self.statements(body).await?, label) {
-                flow = out;
-                break;
-            }
-        }
+        let rows = outcome.rows.ok_or_else(|| Report::internal("a loop's query gave no rows"))?;
+        self.loops.push(LoopRows::Query(Arc::clone(&outcome.columns), rows));
+        let ended = self.each_row(into, label, body).await;
+        self.loops.pop();
+        let (found, flow) = ended?;
         if !found {
             self.assign_row(into, &outcome.columns, None).await?;
         }
@@ -125,19 +129,58 @@ impl Interpreter<'_> {
         body: &[Statement],
     ) -> Result<Flow, Report> {
         self.open_bound(cursor, arguments).await?;
-        let target = Target { variable: record, name: String::new(), path: Vec::new() };
-        let (mut found, mut flow) = (false, Flow::Next);
-        while let Some((columns, row)) = self.next_of_cursor(cursor).await? {
-            found = true;
-            self.assign_row(std::slice::from_ref(&target), &columns, Some(row)).await?;
-            if let After::Leave(out) = after(self.statements(body).await?, label) {
-                flow = out;
-                break;
-            }
+        let into = [Target { variable: record, name: String::new(), path: Vec::new() }];
+        self.loops.push(LoopRows::Cursor(cursor));
+        let ended = self.each_row(&into, label, body).await;
+        let is_open = matches!(self.loops.pop(), Some(LoopRows::Cursor(_)));
+        let (found, flow) = ended?;
+        if is_open {
+            self.close(cursor)?;
         }
-        self.close(cursor)?;
         self.set_found(found);
         Ok(flow)
+    }
+
+    /// Runs a body for the rows of the innermost loop; also answers whether there were any.
+    async fn each_row(
+        &mut self,
+        into: &[Target],
+        label: Option<&String>,
+        body: &[Statement],
+    ) -> Result<(bool, Flow), Report> {
+        let mut found = false;
+        loop {
+            let (columns, row) = match self.loops.last_mut() {
+                Some(LoopRows::Query(columns, rows)) => (Arc::clone(columns), rows.next().await?),
+                Some(&mut LoopRows::Cursor(cursor)) => {
+                    let (columns, mut rows) = self.rows_of_cursor(cursor, "NEXT").await?;
+                    (columns, rows.next().await?)
+                }
+                None => return Err(Report::internal("a loop has lost its rows")),
+            };
+            if row.is_none() {
+                return Ok((found, Flow::Next));
+            }
+            found = true;
+            self.assign_row(into, &columns, row).await?;
+            if let After::Leave(flow) = after(self.statements(body).await?, label) {
+                return Ok((true, flow));
+            }
+        }
+    }
+
+    /// Reads what the running loops have left, before the transaction of their queries ends.
+    pub(super) async fn hold_loops(&mut self) -> Result<(), Report> {
+        for at in 0..self.loops.len() {
+            if let LoopRows::Cursor(cursor) = self.loops[at] {
+                let (columns, rows) = self.rows_of_cursor(cursor, "ALL").await?;
+                self.loops[at] = LoopRows::Query(columns, rows);
+            }
+            if let LoopRows::Query(_, rows) = &mut self.loops[at] {
+                rows.hold().await?;
+            }
+        }
+        Ok(())
     }
 
     async fn elements(

@@ -4,8 +4,10 @@ use std::collections::HashMap;
 
 use common::collations::Collation;
 use common::composites::RowType;
+use common::datum::Datum;
 use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
+use common::type_aliases::REFCURSOR;
 use common::types::{Scalar, SqlType};
 use parking_lot::Mutex;
 use plpgsql::scope::Scope;
@@ -40,6 +42,10 @@ pub(super) struct VariableNames {
     shapes: Vec<Shape>,
     collations: Vec<Option<Collation>>,
     uses: Mutex<Vec<Use>>,
+    /// The values of the variables of type `refcursor`.
+    cursors: Vec<(VariableId, Datum)>,
+    /// Those of them that CURRENT OF names.
+    used_cursors: Mutex<Vec<(VariableId, Datum)>>,
     /// The tables of a trigger.
     rows: HashMap<String, RowType>,
 }
@@ -48,12 +54,20 @@ impl VariableNames {
     pub(super) fn new(scope: &Scope, instance: &Instance, slots: &[Slot]) -> Self {
         let (conflict, collations) = (instance.program.conflict, instance.collations.clone());
         let shapes = slots.iter().map(Slot::shape).collect();
+        let cursors = slots.iter().enumerate().filter_map(|(at, slot)| match slot {
+            Slot::Value(ty, name) if ty.oid() == REFCURSOR.oid() => {
+                Some((VariableId(at), name.clone()))
+            }
+            _ => None,
+        });
         Self {
             scope: scope.clone(),
             conflict,
             shapes,
             collations,
             uses: Mutex::default(),
+            cursors: cursors.collect(),
+            used_cursors: Mutex::default(),
             rows: HashMap::new(),
         }
     }
@@ -66,6 +80,11 @@ impl VariableNames {
     /// What the statement's parameters are, in their order.
     pub(super) fn uses(&self) -> Vec<Use> {
         self.uses.lock().clone()
+    }
+
+    /// The variables whose values the binding depends on.
+    pub(super) fn used_cursors(&self) -> Vec<(VariableId, Datum)> {
+        self.used_cursors.lock().clone()
     }
 
     fn number(&self, variable: VariableId, field: Option<usize>, ty: SqlType) -> NamedValue {
@@ -113,6 +132,17 @@ impl Names for VariableNames {
 
     fn rows(&self, name: &str) -> Option<RowType> {
         self.rows.get(name).copied()
+    }
+
+    fn cursor(&self, name: &str) -> Option<String> {
+        let (variable, _) = self.scope.find(&[name.to_owned()])?;
+        let (_, value) = self.cursors.iter().find(|(known, _)| *known == variable)?;
+        let mut used = self.used_cursors.lock();
+        if used.iter().all(|(known, _)| *known != variable) {
+            used.push((variable, value.clone()));
+        }
+        // No cursor has the empty name.
+        Some(if let Datum::Text(held) = value { held.clone() } else { String::new() })
     }
 
     fn preference(&self) -> Preference {

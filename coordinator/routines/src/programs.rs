@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 
 use crate::call::{self, Ready};
 use crate::event_trigger;
+use crate::program_start::ProgramStart;
 use crate::trigger::{self, ReadyTrigger};
 
 /// Functions, and triggers, that a session keeps compiled.
@@ -59,7 +60,11 @@ impl RoutineHost for Programs {
         call: &'a BoundCall,
         parameters: &'a [Datum],
     ) -> Running<'a, StatementResult> {
-        Box::pin(call::procedure(self, session, prepared, call, parameters))
+        Box::pin(async move {
+            let start = ProgramStart::of(session);
+            let result = call::procedure(self, session, prepared, call, parameters).await;
+            result.map_err(|error| start.failure(session, error))
+        })
     }
 
     fn fire<'a>(

@@ -82,6 +82,9 @@ fn converted_row(
     settings: &SessionSettings,
 ) -> Result<Datum, Report> {
     let Datum::Bytea(bytes) = value else { return Ok(Datum::Null) };
+    // Two definitions of one named type have their columns in the same positions.
+    let is_named = to.row_definition().is_some_and(|row| !row.is_anonymous());
+    let from = if is_named && from == to { to } else { from };
     let columns = record_text::visible_columns(bytes, from).map_err(|error| error.report())?;
     let types: Vec<(String, SqlType)> =
         columns.iter().map(|(ty, _)| (String::new(), *ty)).collect();

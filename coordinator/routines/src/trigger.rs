@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use catalog::objects::routines::Routine;
 use catalog::objects::triggers::SEARCH_TRIGGERS;
 use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
@@ -12,10 +13,12 @@ use common::ids::CatalogVersion;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use executor::read::local_rows::source_of;
-use executor::session::{SessionState, definer};
+use executor::session::SessionState;
+use executor::session::call_frame::CallFrame;
 use executor::triggers::firing::{Firing, Relation, TransitionTables};
 use futures::future::BoxFuture;
 use plpgsql::{Returns, Signature};
+use syntax::ast::Expr;
 
 use crate::call::on_stack;
 use crate::instance::Instance;
@@ -46,7 +49,7 @@ pub(super) struct ReadyTrigger {
     /// The row type of the table.
     row: SqlType,
     /// `None` for one of [`SEARCH_TRIGGERS`].
-    function: Option<Arc<Instance>>,
+    function: Option<(Arc<Routine>, Arc<Instance>)>,
     /// WHEN, as the body of a function.
     condition: Option<Arc<Instance>>,
 }
@@ -58,24 +61,7 @@ pub(crate) fn run<'a>(
     session: &'a mut SessionState,
     firing: &'a Firing<'a>,
 ) -> BoxFuture<'a, Result<Option<Vec<Datum>>, Report>> {
-    on_stack(async move {
-        let _depth = session.calls.deeper()?;
-        let tables = transition_tables(session, firing)?;
-        let outer = std::mem::take(&mut session.statement);
-        let outer_tables = std::mem::replace(&mut session.transition_tables, tables);
-        let function = session.state().routine(firing.trigger.function).cloned();
-        let has_entered = function.map_or(Ok(false), |function| definer::enter(session, &function));
-        let returned = match has_entered {
-            Ok(_) => run_here(programs, session, firing).await,
-            Err(ref error) => Err(error.clone()),
-        };
-        if has_entered == Ok(true) {
-            definer::leave(session);
-        }
-        session.transition_tables = outer_tables;
-        session.statement = outer;
-        returned
-    })
+    on_stack(run_here(programs, session, firing))
 }
 
 async fn run_here(
@@ -84,19 +70,23 @@ async fn run_here(
     firing: &Firing<'_>,
 ) -> Result<Option<Vec<Datum>>, Report> {
     let ready = ready(programs, session, firing)?;
+    let tables = transition_tables(session, firing)?;
+    let mut frame = CallFrame::new(session)?;
+    // The condition belongs to the statement, and has its role and settings.
     if let Some(condition) = &ready.condition
-        && interpret(session, condition, firing, (ready.row, Scalar::Bool.into())).await?
+        && interpret(&mut frame, condition, firing, (ready.row, Scalar::Bool.into())).await?
             != Datum::Bool(true)
     {
         return Ok(firing.new.or(firing.old).map(<[Datum]>::to_vec));
     }
-    let Some(function) = &ready.function else {
-        return search_trigger::run(firing, ready.row, &session.expression_settings()).map(Some);
+    let Some((routine, function)) = &ready.function else {
+        return search_trigger::run(firing, ready.row, &frame.expression_settings()).map(Some);
     };
-    session.calls.trigger_depth += 1;
-    let returned = interpret(session, function, firing, (ready.row, ready.row)).await;
-    session.calls.trigger_depth -= 1;
-    match Slot::row(ready.row, &returned?)? {
+    frame.enter(routine)?;
+    frame.transition_tables = tables;
+    frame.calls.trigger_depth += 1;
+    let returned = interpret(&mut frame, function, firing, (ready.row, ready.row)).await?;
+    match Slot::row(ready.row, &returned)? {
         Slot::Row(_, values) => Ok(values),
         Slot::Value(..) => Err(Report::internal("a trigger returned no row")),
     }
@@ -196,6 +186,11 @@ fn ready(
     }
     let row = row_type(session, firing.relation)?;
     let shapes: Vec<Shape> = slots(firing, row, session)?.iter().map(Slot::shape).collect();
+    // The function's own settings decide what the names of its types mean.
+    let mut frame = CallFrame::new(session)?;
+    if let Some(routine) = routine {
+        frame.enter(routine)?;
+    }
     let instance = |name: &str, body: &str, condition: Option<&Stored>| {
         let signature = Signature {
             name,
@@ -204,20 +199,17 @@ fn ready(
             returns: Returns::Value,
             returns_set: false,
         };
-        let mut instance = Instance::new(
-            session,
-            format!("{name}()"),
-            plpgsql::parse(body, &signature)?,
-            &shapes,
-        )?;
-        instance.condition = condition.cloned();
+        let program = plpgsql::parse(body, &signature)?;
+        let mut instance = Instance::new(&frame, format!("{name}()"), program, &shapes)?;
+        instance.built.extend(condition.map(Expr::stored));
         Ok::<_, Report>(Arc::new(instance))
     };
     let condition = firing.trigger.condition.as_ref();
+    let function = routine.map(|routine| instance(name, &routine.body, None)).transpose()?;
     let ready = Arc::new(ReadyTrigger {
         version,
         row,
-        function: routine.map(|routine| instance(name, &routine.body, None)).transpose()?,
+        function: routine.cloned().zip(function),
         condition: condition
             .map(|it| instance(name, "BEGIN RETURN (condition); END", Some(it)))
             .transpose()?,

@@ -71,7 +71,7 @@ impl Binder<'_> {
             Written::Indirection(root, steps) => self.access(root, steps, env),
             Written::Stored(stored) => self.stored_expression(stored, env),
             Written::Default => Err(BindError::syntax("DEFAULT is not allowed in this context")),
-            Written::CurrentOf(cursor) => Ok(Expr::boolean(Kind::CurrentOf(cursor.name.clone()))),
+            Written::CurrentOf(cursor) => Ok(self.current_of(&cursor.name)),
             Written::SessionValue(name, digits) => self.session_value(name, *digits),
             Written::Prefix(name, operand) => self.operator(name, self.all([&**operand], env)?),
             Written::Binary(left, name, right) => self.binary(left, name, right, env),

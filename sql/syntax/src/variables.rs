@@ -37,6 +37,10 @@ pub trait Names: Debug + Send + Sync {
     /// The rows of a name that stands in FROM, if the program has some: the trigger's OLD TABLE and
     /// NEW TABLE. A plan reads them as the compiler's `GivenRows`, named by [`rows_of`].
     fn rows(&self, name: &str) -> Option<RowType>;
+    /// The name of the cursor that a variable holds, if the name after CURRENT OF is a variable's.
+    fn cursor(&self, _: &str) -> Option<String> {
+        None
+    }
     /// What wins over what.
     fn preference(&self) -> Preference;
     /// Whether `$1` is one of its names. Otherwise it is a parameter of the statement, as usual.

@@ -2,9 +2,11 @@
 //! DEFINER) or with their own settings (SET), and statements that the server runs on behalf of a
 //! role.
 //!
-//! The previous context is restored when the function ends. A cancelled function does not get that
-//! far, so the session restores what remains before it runs its next statement. Running code holds
-//! a [`Depth`], by which the session knows that there is nothing to restore yet.
+//! What `set_config` has set is taken over at both ends of a context, so it takes effect on the side
+//! where it was called. A function leaves its context with its [`super::call_frame::CallFrame`]. A
+//! cancelled statement of the server does not get as far as [`leave`], so the session restores what
+//! remains before it runs its next statement. Running code holds a [`Depth`], by which the session
+//! knows that there is nothing to restore yet.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -24,10 +26,8 @@ use crate::prepared::Prepared;
 use crate::session::SessionState;
 use crate::session::call_stack::Depth;
 
-/// What a function has changed of its session.
+/// A context that the session is in.
 pub struct Entered {
-    roles: SessionRoles,
-    settings: Vec<(String, String)>,
     /// All settings, where nothing that is set meanwhile shall stay.
     all: Option<Box<(Settings, SettingsScope)>>,
 }
@@ -105,10 +105,7 @@ impl DerefMut for AsOwner<'_> {
 
 impl Drop for AsOwner<'_> {
     fn drop(&mut self) {
-        // A cancelled function has not left its own.
-        while self.session.entered.len() > self.outer {
-            leave(self.session);
-        }
+        leave_to(self.session, self.outer);
     }
 }
 
@@ -119,85 +116,59 @@ fn act(session: &mut SessionState, object: Oid, is_restricted: bool) -> Result<D
     let missing =
         || Report::new(SqlState::UNDEFINED_OBJECT, format!("role with OID {owner} does not exist"));
     let owner = Identity::of(state.role(owner).ok_or_else(missing)?);
-    let roles = session.settings.roles().clone();
-    session.settings_scope.keep(&session.settings);
+    session.take_over_pending();
+    session.settings_scope.enter(&session.settings, Vec::new(), true);
     let all =
         is_restricted.then(|| Box::new((session.settings.clone(), session.settings_scope.clone())));
-    let definer = roles.with_definer(owner);
+    let definer = session.settings.roles().with_definer(owner);
     session.settings.set_roles(if is_restricted { definer.restricted() } else { definer });
-    session.entered.push(Entered { roles, settings: Vec::new(), all });
+    session.entered.push(Entered { all });
     Ok(depth)
 }
 
-/// Takes on what a function wants; answers whether there is something to put back.
-pub fn enter(session: &mut SessionState, routine: &Routine) -> Result<bool, Report> {
+/// Takes on what a function wants; answers whether it wants anything. After an error the context
+/// must be left too.
+pub(super) fn enter(session: &mut SessionState, routine: &Routine) -> Result<bool, Report> {
     if !is_apart(routine) {
         return Ok(false);
     }
-    let roles = session.settings.roles().clone();
+    session.take_over_pending();
     let (of_role, wanted): (Vec<_>, Vec<_>) =
         settings(routine).into_iter().partition(|(name, _)| SessionRoles::is_setting(name));
-    let before = wanted.iter().map(|(name, _)| Ok((name.clone(), session.settings.show(name)?)));
-    let before = before.collect::<Result<Vec<_>, Report>>()?;
-    session.settings_scope.keep(&session.settings);
-    session.entered.push(Entered { roles: roles.clone(), settings: before, all: None });
-    let taken = take_on(session, routine, roles, &of_role, &wanted);
-    if taken.is_err() {
-        leave(session);
-    }
-    taken.map(|()| true)
-}
-
-fn take_on(
-    session: &mut SessionState,
-    routine: &Routine,
-    roles: SessionRoles,
-    of_role: &[(String, String)],
-    wanted: &[(String, String)],
-) -> Result<(), Report> {
-    if routine.options.iter().any(|option| option == "SECURITY DEFINER") {
-        let state = session.state();
-        if let Some(owner) = state.role(state.owner(routine.oid)) {
-            session.settings.set_roles(roles.with_definer(Identity::of(owner)));
-        }
-    }
-    for (name, value) in of_role {
-        let roles = session.settings.roles().with(&session.state(), name, Some(value))?;
+    let is_definer = routine.options.iter().any(|option| option == "SECURITY DEFINER");
+    let names = wanted.iter().map(|(name, _)| name.clone()).collect();
+    session.settings_scope.enter(&session.settings, names, is_definer || !of_role.is_empty());
+    session.entered.push(Entered { all: None });
+    let state = session.state();
+    if is_definer && let Some(owner) = state.role(state.owner(routine.oid)) {
+        let roles = session.settings.roles().with_definer(Identity::of(owner));
         session.settings.set_roles(roles);
     }
-    wanted.iter().try_for_each(|(name, value)| session.settings.set(name, value))
+    for (name, value) in &of_role {
+        let roles = session.settings.roles().with(&state, name, Some(value))?;
+        session.settings.set_roles(roles);
+    }
+    wanted.iter().try_for_each(|(name, value)| session.settings.set(name, value))?;
+    Ok(true)
 }
 
-/// Puts back what was there before the last function.
+/// Puts back what was there before the last context.
 pub fn leave(session: &mut SessionState) {
     let Some(entered) = session.entered.pop() else { return };
     if let Some(all) = entered.all {
         session.set_by_functions.lock().clear();
         (session.settings, session.settings_scope) = *all;
+    } else if std::thread::panicking() {
+        // The statement is cancelled, and what it has set would be rolled back.
+        session.set_by_functions.lock().clear();
     }
-    put_back(&mut session.settings, &entered.settings, entered.roles);
+    session.take_over_pending();
+    session.settings_scope.leave(&mut session.settings);
 }
 
-fn put_back(settings: &mut Settings, values: &[(String, String)], roles: SessionRoles) {
-    for (name, value) in values {
-        // It was valid before.
-        let _ = settings.set(name, value);
-    }
-    settings.set_roles(roles);
-}
-
-/// The settings without what functions that run have brought along.
-pub(crate) fn own_settings(session: &SessionState) -> Settings {
-    let mut settings = session.settings.clone();
-    for entered in session.entered.iter().rev() {
-        put_back(&mut settings, &entered.settings, entered.roles.clone());
-    }
-    settings
-}
-
-/// Restores the context that cancelled functions have left changed.
-pub(crate) fn leave_all(session: &mut SessionState) {
-    while !session.entered.is_empty() {
+/// Leaves contexts until so many are left.
+pub(super) fn leave_to(session: &mut SessionState, outer: usize) {
+    while session.entered.len() > outer {
         leave(session);
     }
 }

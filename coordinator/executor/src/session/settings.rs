@@ -102,9 +102,12 @@ impl SessionState {
     /// statement that was one by itself.
     pub fn take_over_settings(&mut self) {
         if !self.calls.is_running() {
-            self.calls.steps.clear();
-            definer::leave_all(self);
+            definer::leave_to(self, 0);
         }
+        self.take_over_pending();
+    }
+
+    pub(super) fn take_over_pending(&mut self) {
         let changes = std::mem::take(&mut *self.set_by_functions.lock());
         if !changes.is_empty() {
             self.take_over(changes);
@@ -163,8 +166,7 @@ impl SessionState {
         local: bool,
         change: impl Fn(&mut Settings) -> Result<(), Report>,
     ) -> Result<(), Report> {
-        let own = local.then(|| definer::own_settings(self));
-        self.settings_scope.change(&mut self.settings, own, change)
+        self.settings_scope.change(&mut self.settings, local, change)
     }
 
     /// The value that SHOW prints.

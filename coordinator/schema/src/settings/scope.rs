@@ -3,6 +3,9 @@
 //!
 //! The settings at the start of the block and at each savepoint are saved by the first SET after
 //! that point; a block without SET costs nothing.
+//!
+//! The settings in a function's SET clause go back to its caller's values when it returns. A SET
+//! that is not local changes those values too, so it outlasts the function.
 
 use crate::settings::Settings;
 
@@ -12,6 +15,31 @@ use crate::settings::Settings;
 struct Saved {
     settings: Settings,
     lasting: Option<Settings>,
+    callers: Vec<Caller>,
+}
+
+/// What a running function restores when it returns.
+#[derive(Clone, Debug)]
+struct Caller {
+    settings: Settings,
+    /// The settings that the function brings along.
+    names: Vec<String>,
+    restores_roles: bool,
+}
+
+impl Caller {
+    fn restore(&self, settings: &mut Settings) {
+        for name in &self.names {
+            // The value was valid before. Only a custom setting may have had none.
+            let _ = match self.settings.show(name) {
+                Ok(value) => settings.set(name, &value),
+                Err(_) => settings.reset(name),
+            };
+        }
+        if self.restores_roles {
+            settings.set_roles(self.settings.roles().clone());
+        }
+    }
 }
 
 /// What `set_config` has set, which the session takes over when the statement has ended.
@@ -30,6 +58,8 @@ pub struct SettingsScope {
     /// set in it.
     levels: Vec<Option<Box<Saved>>>,
     lasting: Option<Settings>,
+    /// The innermost is last.
+    callers: Vec<Caller>,
 }
 
 impl SettingsScope {
@@ -43,12 +73,26 @@ impl SettingsScope {
         self.levels.push(None);
     }
 
-    /// What comes now is not what a level that has begun goes back to: functions bring settings
-    /// along that end with them.
-    pub fn keep(&mut self, settings: &Settings) {
+    /// A function is about to change the settings of these names, and perhaps the roles, until
+    /// [`Self::leave`].
+    pub fn enter(&mut self, settings: &Settings, names: Vec<String>, restores_roles: bool) {
+        // No level that has begun may go back to the function's values.
         if self.levels.iter().any(Option::is_none) {
-            self.keep_before(&Saved { settings: settings.clone(), lasting: self.lasting.clone() });
+            self.keep_before(&self.saved(settings));
         }
+        self.callers.push(Caller { settings: settings.clone(), names, restores_roles });
+    }
+
+    /// The function that was entered last returns.
+    pub fn leave(&mut self, settings: &mut Settings) {
+        if let Some(caller) = self.callers.pop() {
+            caller.restore(settings);
+        }
+    }
+
+    fn saved(&self, settings: &Settings) -> Saved {
+        let (lasting, callers) = (self.lasting.clone(), self.callers.clone());
+        Saved { settings: settings.clone(), lasting, callers }
     }
 
     fn keep_before(&mut self, before: &Saved) {
@@ -57,25 +101,35 @@ impl SettingsScope {
         }
     }
 
-    /// Changes settings: those that last, or only what is left of the block; then `own` are those
-    /// that last until now.
+    /// Changes settings for the session, or (`is_local`) for what is left of the block.
     pub fn change<E>(
         &mut self,
         settings: &mut Settings,
-        own: Option<Settings>,
+        is_local: bool,
         change: impl Fn(&mut Settings) -> Result<(), E>,
     ) -> Result<(), E> {
-        if self.levels.is_empty() {
-            return change(settings);
-        }
-        let before = Saved { settings: settings.clone(), lasting: self.lasting.clone() };
+        let before = self.saved(settings);
         change(settings)?;
-        if let Some(own) = own {
-            self.lasting.get_or_insert(own);
-        } else if let Some(lasting) = &mut self.lasting {
-            change(lasting)?;
-        }
         self.keep_before(&before);
+        if is_local {
+            if self.is_open() && self.lasting.is_none() {
+                let mut lasting = before.settings;
+                self.callers.iter().rev().for_each(|caller| caller.restore(&mut lasting));
+                self.lasting = Some(lasting);
+            }
+            return Ok(());
+        }
+        let of_callers = self.callers.iter_mut().map(|caller| &mut caller.settings);
+        for later in self.lasting.iter_mut().chain(of_callers) {
+            // The role that makes the change may have a privilege that the later one lacks.
+            if change(later).is_err() {
+                let roles = later.roles().clone();
+                later.set_roles(settings.roles().clone());
+                let changed = change(later);
+                later.set_roles(roles);
+                changed?;
+            }
+        }
         Ok(())
     }
 
@@ -86,6 +140,7 @@ impl SettingsScope {
         if let Some(saved) = self.levels.get_mut(level).and_then(Option::take) {
             settings.go_back(saved.settings);
             self.lasting = saved.lasting;
+            self.callers.iter_mut().zip(saved.callers).for_each(|(now, before)| *now = before);
         }
     }
 
@@ -115,8 +170,7 @@ mod tests {
     use super::*;
 
     fn set(scope: &mut SettingsScope, settings: &mut Settings, local: bool, value: &str) {
-        let own = local.then(|| settings.clone());
-        scope.change(settings, own, |settings| settings.set("application_name", value)).unwrap();
+        scope.change(settings, local, |settings| settings.set("application_name", value)).unwrap();
     }
 
     fn shown(settings: &Settings) -> String {

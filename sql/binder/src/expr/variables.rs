@@ -32,6 +32,12 @@ impl Binder<'_> {
         })
     }
 
+    /// `CURRENT OF name`, where the name is a cursor's, or that of a variable which holds one.
+    pub(super) fn current_of(&self, name: &str) -> Expr {
+        let held = self.names.and_then(|names| names.cursor(name));
+        Expr::boolean(Kind::CurrentOf(held.unwrap_or_else(|| name.to_owned())))
+    }
+
     /// What a name means that may be a variable, where it is this column or none.
     pub(crate) fn or_variable(&self, column: Option<Expr>, name: &[Ident]) -> Result<Option<Expr>> {
         let Some(names) = self.names.filter(|_| self.uses.is_none()) else {

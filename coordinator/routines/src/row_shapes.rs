@@ -1,0 +1,94 @@
+//! Variables of a named row type, whose definition may change while a program runs.
+//!
+//! Such a variable follows its type. Its values stay with their columns, which are identified by
+//! their positions among all attributes, dropped ones included.
+
+use common::composites::{RowDefinition, RowType, relation_of_row_type};
+use common::datum::Datum;
+use common::types::{Scalar, SqlType};
+use compiler::bound::OutputColumn;
+use executor::session::SessionState;
+use plpgsql::tree::VariableId;
+
+use crate::interpreter::Interpreter;
+use crate::slots::{Shape, Slot};
+
+impl Interpreter<'_> {
+    /// Gives the variables the present definitions of their types, if these may have changed.
+    #[inline]
+    pub(super) fn renew_rows(&mut self) {
+        let generation = self.expressions.generation();
+        if std::mem::replace(&mut self.rows_generation, generation) != generation {
+            self.slots.iter_mut().for_each(|slot| renew(slot, self.session));
+        }
+    }
+
+    /// What a variable is declared to hold, by the present definition of its type.
+    pub(super) fn declared_shape(&self, variable: VariableId) -> Shape {
+        match self.instance.declared[variable.0].shape {
+            Shape::Row(Some(row)) => Shape::Row(Some(newer(row, self.session).unwrap_or(row))),
+            Shape::Value(ty) => Shape::Value(current_type(ty, self.session)),
+            record @ Shape::Row(None) => record,
+        }
+    }
+}
+
+/// Whether a query's column is one of the row type's own table that was dropped after the query had
+/// begun.
+pub(super) fn is_dropped(column: &OutputColumn, row: &RowDefinition) -> bool {
+    column.origin.is_some_and(|(table, attnum)| {
+        let attribute = usize::try_from(attnum - 1).ok().and_then(|at| row.attributes.get(at));
+        relation_of_row_type(row.oid) == Some(table) && attribute.is_some_and(|it| it.dropped)
+    })
+}
+
+/// The present definition of a named row type, if it is another one.
+fn newer(row: RowType, session: &SessionState) -> Option<RowType> {
+    if row.definition().is_anonymous() {
+        return None;
+    }
+    let view = session.view();
+    let Scalar::Row(now) = view.state().user_types().value_type(row.definition().oid)?.scalar
+    else {
+        return None;
+    };
+    (now.fingerprint() != row.fingerprint()).then_some(now)
+}
+
+fn current_type(ty: SqlType, session: &SessionState) -> SqlType {
+    let Scalar::Row(row) = ty.scalar else { return ty };
+    newer(row, session).map_or(ty, |now| SqlType { scalar: Scalar::Row(now), ..ty })
+}
+
+fn renew(slot: &mut Slot, session: &SessionState) {
+    match slot {
+        // The rows in an array have all attributes, and so fit both definitions.
+        Slot::Value(ty, _) => *ty = current_type(*ty, session),
+        Slot::Row(Some(old), values) => {
+            let Some(new) = newer(*old, session) else { return };
+            *slot = match values.take() {
+                Some(values) => carried_over(old.definition(), values, new),
+                None => Slot::Row(Some(new), None),
+            };
+        }
+        Slot::Row(None, _) => {}
+    }
+}
+
+/// A row's values under a newer definition. If the type of a column has changed, its value keeps
+/// the old one, and the row is anonymous until another is assigned.
+fn carried_over(old: &RowDefinition, values: Vec<Datum>, new: RowType) -> Slot {
+    let mut held = vec![Datum::Null; old.attributes.len()];
+    old.visible().zip(values).for_each(|((at, _), value)| held[at] = value);
+    let (mut columns, mut values, mut fits) = (Vec::new(), Vec::new(), true);
+    for (at, attribute) in new.definition().visible() {
+        let value = held.get_mut(at).map_or(Datum::Null, |it| std::mem::replace(it, Datum::Null));
+        let has_changed = !value.is_null() && old.attributes[at].ty != attribute.ty;
+        let ty = if has_changed { old.attributes[at].ty } else { attribute.ty };
+        fits &= !has_changed;
+        columns.push((attribute.name.clone(), ty));
+        values.push(value);
+    }
+    let shape = if fits { new } else { RowType::intern(RowDefinition::anonymous(columns)) };
+    Slot::Row(Some(shape), Some(values))
+}
