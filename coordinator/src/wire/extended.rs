@@ -148,7 +148,9 @@ impl Client {
         check_parameters(&types, &values, || self.session.expression_settings())?;
         drop(types);
 
-        self.portals.insert(portal, Portal::new(prepared, values, result_formats));
+        let mut bound = Portal::new(prepared, values, result_formats);
+        bound.level = self.session.transaction.savepoints();
+        self.portals.insert(portal, bound);
         self.connection.put_raw(b'2', |_| ());
         Ok(())
     }
@@ -234,8 +236,12 @@ impl Client {
         if let Some(cursor) = self.cursor(name) {
             return Box::pin(self.run_cursor(&cursor, max_rows)).await;
         }
-        if self.failed_portal.as_deref() == Some(name) && !self.portals.contains_key(name) {
-            self.session.refuse_if_failed()?;
+        match self.portals.get(name) {
+            Some(portal) => self.session.refuse_in_failed_block(&portal.prepared.statement)?,
+            None if self.failed_portal.as_deref() == Some(name) => {
+                self.session.refuse_if_failed()?
+            }
+            None => {}
         }
         let mut portal = self.portals.remove(name).ok_or_else(|| no_portal(name))?;
         let request = Request::Extended { max_rows, is_last: self.connection.next_is(SYNC) };

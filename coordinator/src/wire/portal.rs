@@ -16,6 +16,8 @@ use executor::result::{Rows, RowsTag, StatementResult};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::CommandComplete;
+use syntax::statement::Statement;
+use syntax::statement::transaction::TransactionStatement;
 use types::text::encodings::Charset;
 
 use crate::wire::client::Client;
@@ -75,11 +77,13 @@ pub(super) struct Portal {
     pub(super) formats: Formats,
     guard: Option<Guard>,
     state: State,
+    /// How many savepoints its block had when it was bound, not counting released ones.
+    pub(super) level: usize,
 }
 
 impl Portal {
     pub(super) fn new(prepared: Arc<Prepared>, parameters: Vec<Datum>, formats: Formats) -> Self {
-        Self { prepared, formats, guard: None, state: State::Ready(parameters) }
+        Self { prepared, formats, guard: None, state: State::Ready(parameters), level: 0 }
     }
 
     /// The same under the limits that its statement was bound under.
@@ -149,6 +153,24 @@ impl Portals {
     pub(super) fn clear(&mut self) {
         self.unnamed = None;
         self.named.clear();
+    }
+
+    /// Ends the portals of a transaction or a savepoint that a statement has ended. `savepoints`
+    /// are left.
+    fn follow(&mut self, statement: &TransactionStatement, savepoints: usize) {
+        match statement {
+            TransactionStatement::End { .. } | TransactionStatement::Prepare(_) => self.clear(),
+            TransactionStatement::RollbackTo(_) => {
+                self.unnamed.take_if(|portal| portal.level >= savepoints);
+                self.named.retain(|_, portal| portal.level < savepoints);
+            }
+            TransactionStatement::Release(_) => {
+                for portal in self.unnamed.iter_mut().chain(self.named.values_mut()) {
+                    portal.level = portal.level.min(savepoints);
+                }
+            }
+            _ => {}
+        }
     }
 }
 
@@ -240,6 +262,9 @@ impl Client {
         let result = guard
             .run(&mut self.connection, pin!(self.session.execute(&portal.prepared, parameters)))
             .await?;
+        if let Statement::Transaction(statement) = &*portal.prepared.statement.tree {
+            self.portals.follow(statement, self.session.transaction.savepoints());
+        }
         portal.guard = Some(guard);
         portal.state = State::Started(Box::new(result));
         Ok(())
@@ -258,6 +283,9 @@ impl Client {
         }
         let Some(portal) = self.portals.remove(name) else { return Ok(()) };
         let prepared = Arc::clone(&portal.prepared);
+        if let Some(denied) = &prepared.denied {
+            return Err(Report::clone(denied).into());
+        }
         let (rows, passed) = match portal.state {
             State::Ready(parameters) => {
                 let guard = Guard::new(&self.session, writes(&prepared));
@@ -298,7 +326,7 @@ impl Client {
             created_micros: self.session.coordinator.clock.unix_micros(),
             rows: ScrollRows::new(rows, Scroll::WhileKept, passed),
         };
-        Ok(self.session.cursors.open(parts, self.session.transaction.savepoints())?)
+        Ok(self.session.cursors.open(parts, portal.level)?)
     }
 
     /// Execute of a cursor: its next rows, at most so many (0: all).
@@ -307,6 +335,8 @@ impl Client {
         cursor: &Arc<Cursor>,
         max_rows: u64,
     ) -> Result<(), Failure> {
+        self.session.refuse_if_failed()?;
+        cursor.check()?;
         let limit = if max_rows == 0 { u64::MAX } else { max_rows };
         let rows = Rows::Batches(statements::rows_on(
             Arc::clone(cursor),

@@ -1,6 +1,9 @@
 //! Raw protocol exchanges, compared between PostgreSQL and Partita: client encodings, reported
-//! settings, and errors that a session survives.
+//! settings, portals, and errors that a session survives.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod portals;
+mod procedures;
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -244,6 +247,8 @@ fn conversations_are_as_with_postgresql() {
         ("UTF8", invalid_text()),
         ("SQL_ASCII", invalid_text()),
         ("UTF8", reported_settings()),
+        ("UTF8", portals::transactions()),
+        ("UTF8", portals::savepoints()),
         ("UTF8", vec![query("SET exit_on_error = on"), query("SELECT 1 FROM missing")]),
     ];
     let mut differences = Vec::new();
