@@ -224,6 +224,19 @@ pub fn has_texts(ty: SqlType) -> bool {
     }
 }
 
+/// Whether a field of a composite type has a nondeterministic collation, at any depth. Equal values
+/// may then differ in their bytes.
+pub fn has_loose_field(ty: SqlType) -> bool {
+    match ty.scalar {
+        Scalar::Array(of) => has_loose_field(of.definition().base),
+        Scalar::Row(of) => of.definition().visible().any(|(_, field)| {
+            field.collation.is_some_and(|own| !own.definition().compares_bytes())
+                || has_loose_field(field.ty)
+        }),
+        _ => false,
+    }
+}
+
 /// The collation that the type name has.
 pub fn of_names() -> Collation {
     static C: LazyLock<Collation> = LazyLock::new(|| BUILT_IN.all[1]);

@@ -13,7 +13,10 @@ use crate::numeric::Numeric;
 /// A value of some SQL type. The variant identifies the representation, not the type: `Text`
 /// carries text, varchar, bpchar (blank-padded), name, json and jsonb (canonical); `Timestamp`
 /// carries timestamp and timestamptz.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+///
+/// `==` is [`Self::sql_cmp`], so every value equals itself, NaN too. It knows nothing of types such
+/// as citext, whose equal values may differ here.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Datum {
     Null,
     Bool(bool),
@@ -81,6 +84,25 @@ impl Datum {
         }
     }
 
+    /// Whether two values also have the same form, as `1.0` and `1.00`, or `0` and `-0`, have not.
+    pub fn is_identical(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Float4(a), Self::Float4(b)) => a.to_bits() == b.to_bits(),
+            (Self::Float8(a), Self::Float8(b)) => a.to_bits() == b.to_bits(),
+            (Self::Numeric(a), Self::Numeric(b)) => {
+                a == b && a.display_scale() == b.display_scale()
+            }
+            (Self::Interval(a), Self::Interval(b)) => {
+                (a.months, a.days, a.micros) == (b.months, b.days, b.micros)
+            }
+            (Self::Array(a), Self::Array(b)) => {
+                a.dimensions() == b.dimensions()
+                    && a.iter().zip(b.iter()).all(|(a, b)| a.is_identical(b))
+            }
+            _ => self == other,
+        }
+    }
+
     fn variant(&self) -> u8 {
         match self {
             Self::Null => 0,
@@ -102,6 +124,23 @@ impl Datum {
             Self::Array(_) => 16,
         }
     }
+}
+
+impl PartialEq for Datum {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            // Lengths often decide these without a look at the contents.
+            (Self::Text(a), Self::Text(b)) => a == b,
+            (Self::Bytea(a), Self::Bytea(b)) => a == b,
+            (Self::Array(a), Self::Array(b)) => a == b,
+            _ => self.sql_cmp(other).is_eq(),
+        }
+    }
+}
+
+/// Whether two rows are [identical](Datum::is_identical) in each column.
+pub fn are_identical(a: &[Datum], b: &[Datum]) -> bool {
+    a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.is_identical(b))
 }
 
 /// PostgreSQL's order of floats: zeros are equal, NaN equals itself and is above everything.

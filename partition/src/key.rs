@@ -95,6 +95,12 @@ impl KeyColumn {
         Ok(())
     }
 
+    /// Whether the values of another version of its type keep their keys. They do not if a
+    /// composite type in it has gained or lost an attribute.
+    pub fn encodes_like(self, other: Self) -> bool {
+        encodes_alike(self.ty, other.ty)
+    }
+
     /// The [short hash](short_hash_of) of a value as the only hashed column of a key.
     pub fn short_hash(self, value: &Datum) -> Option<u32> {
         let mut encoded = Vec::with_capacity(24);
@@ -134,10 +140,33 @@ fn each_value_a_bucket() -> u32 {
 
 impl KeySchema {
     /// Appends the key of `values`: one for each of the first columns; all of them for a row's key.
+    /// It is to be stored, so one that is too long is refused.
     ///
     /// With a hash prefix there must be values for all hashed columns. The beginning of a key with
     /// a salted value needs [`Self::spread`].
     pub fn encode(&self, values: &[Datum], out: &mut Vec<u8>) -> Result<(), KeyError> {
+        let start = out.len();
+        self.append(values, out)?;
+        let size = out.len() - start;
+        if size > KEY_BYTES_MAX { Err(KeyError::TooLong { size }) } else { Ok(()) }
+    }
+
+    /// The key by which `values` are looked up. One that is too long to be stored is cut just
+    /// beyond the limit: it then matches no stored key, and keeps its position among them.
+    pub fn probe(&self, values: &[Datum]) -> Result<Vec<u8>, KeyError> {
+        let mut key = self.comparable(values)?;
+        key.truncate(KEY_BYTES_MAX + 1);
+        Ok(key)
+    }
+
+    /// The key of `values` at any length, to be compared or hashed in memory.
+    pub fn comparable(&self, values: &[Datum]) -> Result<Vec<u8>, KeyError> {
+        let mut out = Vec::with_capacity(HASH_PREFIX_LEN + 10 * values.len());
+        self.append(values, &mut out)?;
+        Ok(out)
+    }
+
+    fn append(&self, values: &[Datum], out: &mut Vec<u8>) -> Result<(), KeyError> {
         if values.len() > self.columns.len() {
             return Err(KeyError::TooManyValues {
                 columns: self.columns.len(),
@@ -159,11 +188,22 @@ impl KeySchema {
         if !self.salts.is_empty() && values.len() == self.columns.len() {
             self.add_salt(&mut out[start..]);
         }
-        let size = out.len() - start;
-        if size > KEY_BYTES_MAX { Err(KeyError::TooLong { size }) } else { Ok(()) }
+        Ok(())
     }
 
-    /// The key of `values` as a new vector.
+    /// Whether a bound can lie between two keys that are equal in their first `columns`.
+    pub fn divides(&self, bound: &[u8], columns: usize) -> bool {
+        let mut at = if self.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 };
+        for column in self.columns.iter().take(columns) {
+            match bound.get(at..).and_then(|rest| column.decode(rest)) {
+                Some((_, used)) => at += used,
+                None => return false,
+            }
+        }
+        at < bound.len()
+    }
+
+    /// [`Self::encode`] into a new vector.
     pub fn key(&self, values: &[Datum]) -> Result<Vec<u8>, KeyError> {
         let mut out = Vec::with_capacity(HASH_PREFIX_LEN + 10 * values.len());
         self.encode(values, &mut out)?;
@@ -260,6 +300,26 @@ fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Result<(), Key
         Datum::Array(_) | Datum::Null => return Err(KeyError::WrongValue(ty)),
     }
     Ok(())
+}
+
+fn encodes_alike(one: SqlType, other: SqlType) -> bool {
+    if one.is_array && other.is_array {
+        return encodes_alike(one.element(), other.element());
+    }
+    match (one.scalar, other.scalar) {
+        (Scalar::Row(one), Scalar::Row(other)) => {
+            let (one, other) = (one.definition(), other.definition());
+            one.visible().count() == other.visible().count()
+                && one
+                    .visible()
+                    .zip(other.visible())
+                    .all(|((at, a), (other_at, b))| at == other_at && encodes_alike(a.ty, b.ty))
+        }
+        (one, other) => match one.range_kind().zip(other.range_kind()) {
+            Some((one, other)) => encodes_alike(one.element(), other.element()),
+            None => true,
+        },
+    }
 }
 
 fn encode_array(ty: SqlType, array: &Array, out: &mut Vec<u8>) -> Result<(), KeyError> {
@@ -596,5 +656,9 @@ mod tests {
             schema.key(&[Datum::Text("x".repeat(9_000))]),
             Err(KeyError::TooLong { .. })
         ));
+        let text = |text: String| [Datum::Text(text)];
+        let probe = schema.probe(&text("x".repeat(90_000))).unwrap();
+        assert!(probe > schema.key(&text("x".repeat(KEY_BYTES_MAX - 2))).unwrap());
+        assert!(probe < schema.key(&text("xy".into())).unwrap());
     }
 }

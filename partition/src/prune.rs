@@ -80,7 +80,7 @@ pub fn key_ranges(
     let encoded = if in_buckets {
         in_each_bucket(schema, &prefixes)?
     } else {
-        schema.spread(prefixes.iter().map(|p| schema.key(p)).collect::<Result<_, _>>()?, used)
+        schema.spread(prefixes.iter().map(|p| schema.probe(p)).collect::<Result<_, _>>()?, used)
     };
     let mut ranges = Vec::with_capacity(encoded.len());
     for encoded in encoded {

@@ -223,7 +223,13 @@ pub fn compiled(expr: &Expr, ty: SqlType, types: &[SqlType]) -> Result<RowExpres
     RowExpression::compile(expr, &[(ROW, types)], &[], ty, &SessionSettings::default())
 }
 
-/// The key of an index's entry with these values.
+/// Whether a row may have no entry in an index: an expression fails, or the key is too long.
+pub fn may_refuse_rows(index: &Index) -> bool {
+    index.computations().next().is_some()
+        || index.key.columns.iter().any(|column| common::row::width_of(column.ty).is_none())
+}
+
+/// The key by which an index's entry with these values is looked up.
 pub fn entry_key(table: &Table, index: &Index, values: &[Datum]) -> Result<Bytes, Report> {
     check_collator(index)?;
     let schema = match &index.scope {
@@ -235,7 +241,7 @@ pub fn entry_key(table: &Table, index: &Index, values: &[Datum]) -> Result<Bytes
         .zip(&index.columns)
         .map(|(value, column)| class_of(value.clone(), column.ty(table), column.classes));
     let classes: Vec<Datum> = classes.collect::<Result<_, _>>().map_err(|e| e.report())?;
-    schema.key(&classes).map(Bytes::from).map_err(|e| e.report())
+    schema.probe(&classes).map(Bytes::from).map_err(|e| e.report())
 }
 
 /// A constraint would miss the entries that another collator has made.

@@ -5,15 +5,18 @@
 //! [`crate::objects::Partitioning`].
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use common::collations::Collation;
 use common::datum::Datum;
 use common::definitions::Stored;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use partition::error::KeyError;
 use partition::hash::hash_of;
-use partition::key::{KeyColumn, KeySchema};
+use partition::key::KeyColumn;
 use serde::{Deserialize, Serialize};
+use types::text::collation::Rules;
+use types::value::order;
 
 use crate::objects::Table;
 
@@ -37,14 +40,70 @@ impl PartitionStrategy {
 }
 
 /// What decides to which partition a row goes.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, Debug)]
 pub struct RowKey {
     pub values: Vec<Datum>,
     hash: u64,
-    orders: Vec<LocaleOrder>,
+    order: KeyOrder,
 }
 
-/// A part of a range key that a locale sorts.
+/// How the values of a partition key compare: by the type and the collation of each part. Routing,
+/// pruning and the checks of new bounds all go by it.
+#[derive(Clone, Debug)]
+pub struct KeyOrder {
+    is_hashed: bool,
+    parts: Arc<[(SqlType, Option<Collation>)]>,
+}
+
+impl KeyOrder {
+    /// The order of two values of one part. NULL equals itself, and comes last.
+    pub fn compare(&self, part: usize, a: &Datum, b: &Datum) -> Ordering {
+        let typed = |(ty, collation): &(SqlType, Option<Collation>)| {
+            order::compare(a, b, *ty, *collation).ok()
+        };
+        self.parts.get(part).and_then(typed).unwrap_or_else(|| a.sql_cmp(b))
+    }
+
+    /// Whether a collation has a say in one part.
+    pub fn is_collated(&self, part: usize) -> bool {
+        self.parts.get(part).is_some_and(|(_, collation)| collation.is_some())
+    }
+
+    /// Which of two ends of ranges comes first.
+    pub fn compare_ends(&self, a: &[RangeEnd], b: &[RangeEnd]) -> Ordering {
+        let rank = |end: &RangeEnd| match end {
+            RangeEnd::Min => 0,
+            RangeEnd::Value(_) => 1,
+            RangeEnd::Max => 2,
+        };
+        let compare = |(at, ends): (usize, (&RangeEnd, &RangeEnd))| match ends {
+            (RangeEnd::Value(a), RangeEnd::Value(b)) => self.compare(at, a, b),
+            (a, b) => i32::cmp(&rank(a), &rank(b)),
+        };
+        a.iter().zip(b).enumerate().map(compare).find(|it| it.is_ne()).unwrap_or(Ordering::Equal)
+    }
+
+    /// The key of a row, from the values of the key's parts.
+    pub fn key_of(&self, values: Vec<Datum>) -> Result<RowKey, KeyError> {
+        let mut encoded = Vec::new();
+        for (value, (ty, collation)) in values.iter().zip(&*self.parts).filter(|_| self.is_hashed) {
+            match (value, collation.and_then(|it| it.definition().locale.as_ref())) {
+                (Datum::Text(text), Some(locale)) => {
+                    let rules = Rules::of(locale).map_err(|_| KeyError::WrongValue(*ty))?;
+                    let is_padded = ty.scalar == Scalar::Bpchar;
+                    let text = if is_padded { text.trim_end_matches(' ') } else { text };
+                    rules.write_class(text, &mut encoded);
+                }
+                _ => KeyColumn::ascending(*ty).encode(value, &mut encoded)?,
+            }
+        }
+        let hash = if self.is_hashed { hash_of(&encoded) } else { 0 };
+        Ok(RowKey { values, hash, order: self.clone() })
+    }
+}
+
+/// A part of a key that a locale compares: in a range key any locale, and in the others one that
+/// holds different texts equal.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub struct LocaleOrder {
     pub position: usize,
@@ -100,20 +159,15 @@ impl PartitionKey {
         self.columns.iter().filter_map(part).collect()
     }
 
-    /// The key of a row of `table`, from the values of the key's columns.
-    pub fn of_row(&self, table: &Table, values: Vec<Datum>) -> Result<RowKey, KeyError> {
-        if self.strategy != PartitionStrategy::Hash {
-            return Ok(RowKey { values, hash: 0, orders: self.orders.clone() });
-        }
-        let types = self.parts(table).into_iter().map(|part| KeyColumn::ascending(part.ty));
-        let schema = KeySchema {
-            columns: types.collect(),
-            hash_columns: 0,
-            hash_buckets: 0,
-            salts: Vec::new(),
+    /// How its values compare.
+    pub fn order(&self, table: &Table) -> KeyOrder {
+        let part = |(at, part): (usize, KeyPart<'_>)| {
+            (part.ty, self.orders.iter().find(|by| by.position == at).map(|by| by.collation))
         };
-        let hash = hash_of(&schema.key(&values)?);
-        Ok(RowKey { values, hash, orders: Vec::new() })
+        KeyOrder {
+            is_hashed: self.strategy == PartitionStrategy::Hash,
+            parts: self.parts(table).into_iter().enumerate().map(part).collect(),
+        }
     }
 }
 
@@ -123,31 +177,6 @@ pub enum RangeEnd {
     Min,
     Value(Datum),
     Max,
-}
-
-impl RangeEnd {
-    fn compare(&self, value: &Datum, order: Option<&LocaleOrder>) -> Ordering {
-        match self {
-            Self::Min => Ordering::Less,
-            Self::Value(end) => order
-                .and_then(|by| {
-                    types::value::order::compare(end, value, by.ty, Some(by.collation)).ok()
-                })
-                .unwrap_or_else(|| end.sql_cmp(value)),
-            Self::Max => Ordering::Greater,
-        }
-    }
-
-    /// Which of two ends comes first.
-    pub fn compare_end(&self, other: &Self, order: Option<&LocaleOrder>) -> Ordering {
-        match (self, other) {
-            (Self::Min, Self::Min) | (Self::Max, Self::Max) => Ordering::Equal,
-            (_, Self::Value(value)) => self.compare(value, order),
-            (Self::Value(value), _) => other.compare(value, order).reverse(),
-            (Self::Min, Self::Max) => Ordering::Less,
-            (Self::Max, Self::Min) => Ordering::Greater,
-        }
-    }
 }
 
 /// Which rows a partition holds: FOR VALUES.
@@ -167,10 +196,9 @@ impl PartitionBound {
     /// Whether a row with that key belongs there; never for DEFAULT, which has what is left.
     pub fn accepts(&self, key: &RowKey) -> bool {
         match self {
-            Self::List(values) => key
-                .values
-                .first()
-                .is_some_and(|value| values.iter().any(|listed| is_same(listed, value))),
+            Self::List(values) => key.values.first().is_some_and(|value| {
+                values.iter().any(|listed| key.order.compare(0, listed, value).is_eq())
+            }),
             Self::Range { from, to } => {
                 let is_whole = !key.values.iter().any(Datum::is_null);
                 is_whole
@@ -183,14 +211,14 @@ impl PartitionBound {
     }
 
     /// Whether a row may belong to both.
-    pub fn overlaps(&self, other: &Self, orders: &[LocaleOrder]) -> bool {
+    pub fn overlaps(&self, other: &Self, order: &KeyOrder) -> bool {
         match (self, other) {
-            (Self::List(values), Self::List(others)) => {
-                values.iter().any(|value| others.iter().any(|other| is_same(value, other)))
-            }
+            (Self::List(values), Self::List(others)) => values
+                .iter()
+                .any(|value| others.iter().any(|other| order.compare(0, value, other).is_eq())),
             (Self::Range { from, to }, Self::Range { from: other_from, to: other_to }) => {
-                compare_ends(from, other_to, orders) == Ordering::Less
-                    && compare_ends(other_from, to, orders) == Ordering::Less
+                order.compare_ends(from, other_to) == Ordering::Less
+                    && order.compare_ends(other_from, to) == Ordering::Less
             }
             (
                 Self::Hash { modulus, remainder },
@@ -205,15 +233,8 @@ impl PartitionBound {
     }
 
     /// Whether a range has no row in it.
-    pub fn is_empty(&self, orders: &[LocaleOrder]) -> bool {
-        matches!(self, Self::Range { from, to } if compare_ends(from, to, orders) != Ordering::Less)
-    }
-}
-
-fn is_same(a: &Datum, b: &Datum) -> bool {
-    match (a.is_null(), b.is_null()) {
-        (false, false) => a.sql_cmp(b) == Ordering::Equal,
-        (a, b) => a && b,
+    pub fn is_empty(&self, order: &KeyOrder) -> bool {
+        matches!(self, Self::Range { from, to } if order.compare_ends(from, to).is_ge())
     }
 }
 
@@ -222,18 +243,11 @@ fn compare_key(end: &[RangeEnd], key: &RowKey) -> Ordering {
     end.iter()
         .zip(&key.values)
         .enumerate()
-        .map(|(at, (end, value))| {
-            end.compare(value, key.orders.iter().find(|by| by.position == at))
+        .map(|(at, (end, value))| match end {
+            RangeEnd::Min => Ordering::Less,
+            RangeEnd::Value(end) => key.order.compare(at, end, value),
+            RangeEnd::Max => Ordering::Greater,
         })
-        .find(|order| order.is_ne())
-        .unwrap_or(Ordering::Equal)
-}
-
-fn compare_ends(a: &[RangeEnd], b: &[RangeEnd], orders: &[LocaleOrder]) -> Ordering {
-    a.iter()
-        .zip(b)
-        .enumerate()
-        .map(|(at, (a, b))| a.compare_end(b, orders.iter().find(|by| by.position == at)))
         .find(|order| order.is_ne())
         .unwrap_or(Ordering::Equal)
 }
@@ -246,6 +260,10 @@ mod tests {
         PartitionBound::Range { from: vec![from], to: vec![to] }
     }
 
+    fn integers() -> KeyOrder {
+        KeyOrder { is_hashed: false, parts: [(Scalar::Int4.into(), None)].into() }
+    }
+
     fn at(value: i32) -> RangeEnd {
         RangeEnd::Value(Datum::Int4(value))
     }
@@ -253,22 +271,25 @@ mod tests {
     #[test]
     fn a_range_has_its_first_end_and_not_its_second() {
         let bound = range(at(1), at(5));
-        let key = |value| RowKey { values: vec![value], hash: 0, orders: Vec::new() };
+        let key = |value| integers().key_of(vec![value]).unwrap();
         let accepts = |value| bound.accepts(&key(value));
         assert!(accepts(Datum::Int4(1)) && accepts(Datum::Int4(4)));
         assert!(!accepts(Datum::Int4(0)) && !accepts(Datum::Int4(5)) && !accepts(Datum::Null));
         assert!(range(RangeEnd::Min, at(5)).accepts(&key(Datum::Int4(i32::MIN))));
-        assert!(range(at(3), at(3)).is_empty(&[]) && !bound.is_empty(&[]));
+        assert!(range(at(3), at(3)).is_empty(&integers()) && !bound.is_empty(&integers()));
     }
 
     #[test]
     fn neighbours_do_not_overlap() {
-        assert!(!range(at(1), at(5)).overlaps(&range(at(5), RangeEnd::Max), &[]));
-        assert!(range(at(1), at(5)).overlaps(&range(at(4), RangeEnd::Max), &[]));
-        assert!(!range(RangeEnd::Min, at(1)).overlaps(&range(at(1), at(2)), &[]));
+        assert!(!range(at(1), at(5)).overlaps(&range(at(5), RangeEnd::Max), &integers()));
+        assert!(range(at(1), at(5)).overlaps(&range(at(4), RangeEnd::Max), &integers()));
+        assert!(!range(RangeEnd::Min, at(1)).overlaps(&range(at(1), at(2)), &integers()));
         let hash = |modulus, remainder| PartitionBound::Hash { modulus, remainder };
-        assert!(hash(4, 1).overlaps(&hash(2, 1), &[]) && !hash(4, 1).overlaps(&hash(2, 0), &[]));
+        assert!(
+            hash(4, 1).overlaps(&hash(2, 1), &integers())
+                && !hash(4, 1).overlaps(&hash(2, 0), &integers())
+        );
         let list = |value| PartitionBound::List(vec![Datum::Null, Datum::Int4(value)]);
-        assert!(list(1).overlaps(&list(2), &[]));
+        assert!(list(1).overlaps(&list(2), &integers()));
     }
 }

@@ -1,7 +1,7 @@
 //! Local and global indexes, and the format of their entries.
 
 use bytes::Bytes;
-use common::collations::{COLLATOR_VERSION, Collation};
+use common::collations::{COLLATOR_VERSION, Collation, has_loose_field};
 use common::definitions::Stored;
 use common::ids::{Oid, RelationId};
 use common::types::SqlType;
@@ -112,6 +112,7 @@ impl IndexColumn {
     /// Whether equal values of a plain column are equal in the table's key too.
     pub fn compares_bytes(&self, table: &super::Table) -> bool {
         self.collation_in(table).is_none_or(|collation| collation.definition().compares_bytes())
+            && !has_loose_field(self.ty(table))
     }
 
     /// A column in ascending order.

@@ -47,9 +47,17 @@ pub struct Partitioning {
 }
 
 impl Partitioning {
-    /// The columns that decide which partition a row is in.
-    pub fn routing_columns(&self) -> &[i16] {
-        if self.key.salts.is_empty() { &self.columns } else { &self.key_columns }
+    /// The columns that decide which partition a row is in, under these bounds. They are more than
+    /// the partition columns if a value is salted, or a bound continues into the rest of the key.
+    pub fn routing_columns<'b>(&self, bounds: impl Iterator<Item = &'b Bytes>) -> &[i16] {
+        let all = self.key_columns.len();
+        let mut count = if self.key.salts.is_empty() { self.columns.len() } else { all };
+        for bound in bounds {
+            while count < all && self.key.divides(bound, count) {
+                count += 1;
+            }
+        }
+        &self.key_columns[..count]
     }
 
     /// Whether a table was made without any wish about its partitions.
@@ -167,6 +175,11 @@ impl PartitionMap {
     /// The map of a new key space.
     pub fn new(relation: RelationId, partitions: Vec<Partition>) -> Self {
         Self { relation, partitions, raised_at: Timestamp::MIN, readable_from: None, origin: None }
+    }
+
+    /// The lower bounds of its partitions.
+    pub fn lowers(&self) -> impl Iterator<Item = &Bytes> {
+        self.partitions.iter().map(|partition| &partition.lower)
     }
 
     /// Whether any partition [is pinned](Partition::is_pinned).

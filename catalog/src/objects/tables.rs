@@ -1,5 +1,6 @@
 //! Tables.
 
+use bytes::Bytes;
 use common::datum::Datum;
 use common::definitions::Stored;
 use common::ids::{Oid, RelationId};
@@ -11,7 +12,8 @@ use crate::objects::storage_hints::{ReplicaIdentity, StorageHints};
 use crate::objects::streams::Published;
 use crate::objects::triggers::{ConstraintTiming, Trigger};
 use crate::objects::{
-    Check, Column, ForeignKey, Materialized, Partitioning, UniqueConstraint, View,
+    Check, Column, Enforcement, ForeignKey, Index, IndexColumn, Materialized, Partitioning,
+    UniqueConstraint, View,
 };
 
 /// The storage parameter of [`Table::is_reference`].
@@ -195,6 +197,23 @@ impl Table {
     /// The primary key.
     pub fn primary_key(&self) -> Option<&UniqueConstraint> {
         self.uniques.iter().find(|u| u.is_primary)
+    }
+
+    /// Whether rows that are equal in these columns are in one partition, under these bounds.
+    /// Only then can a local index keep the columns unique.
+    pub fn keeps_together<'b>(
+        &self,
+        columns: &[IndexColumn],
+        bounds: impl Iterator<Item = &'b Bytes>,
+    ) -> bool {
+        self.partitioning.routing_columns(bounds).iter().all(|attnum| {
+            columns.iter().any(|column| column.attnum == *attnum && column.compares_bytes(self))
+        })
+    }
+
+    /// Whether an index is unique, or is that of a deferrable key.
+    pub fn has_key_in(&self, index: &Index) -> bool {
+        index.unique || self.keys().any(|key| key.enforced_by == Enforcement::Index(index.oid))
     }
 
     /// When a deferrable key is looked at; `None` for one that always holds.

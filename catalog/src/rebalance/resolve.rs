@@ -11,7 +11,7 @@ use partition::range::KeyRange;
 
 use crate::objects::placements::Placement;
 use crate::objects::rebalancing::{Action, Handover, Part, Placed, Plan, PlanKind, Position};
-use crate::objects::{Group, IndexState, Partition, PartitionMap};
+use crate::objects::{Group, Index, IndexScope, IndexState, Partition, PartitionMap};
 use crate::state::CatalogState;
 
 /// What a step needs now.
@@ -97,6 +97,9 @@ fn change(
             moved(position, *to)
         }
         Action::Split { at, moves, .. } if map.partitions[bounds.route(at)].lower != at => {
+            if let Some(index) = divided_key(state, map.relation, at) {
+                return Err(Next::Gone(format!("it would divide the keys of index \"{index}\"")));
+            }
             Ok((bounds.route(at), Shape::Split(at.clone()), moves.is_none()))
         }
         Action::Split { at, moves: Some((from, to)), .. }
@@ -121,6 +124,20 @@ fn change(
         }
         _ => Err(Next::Done),
     }
+}
+
+/// The name of a local unique index in a family whose equal keys a split point would separate.
+fn divided_key(state: &CatalogState, relation: RelationId, at: &Bytes) -> Option<String> {
+    state.family(relation).into_iter().find_map(|member| {
+        let table = state.table_of_storage(member).filter(|table| table.storage == member)?;
+        let is_divided = |index: &&Arc<Index>| {
+            index.scope == IndexScope::Local
+                && table.has_key_in(index)
+                && !table.keeps_together(&index.columns, std::iter::once(at))
+        };
+        let name = state.indexes_of(&table).find(is_divided).map(|index| index.name.clone());
+        name.filter(|_| table.partitioning.key.divides(at, table.partitioning.columns.len()))
+    })
 }
 
 /// The first partition with such keys that is not at its position yet.

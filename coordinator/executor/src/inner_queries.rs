@@ -77,6 +77,12 @@ pub fn literal(value: &Datum, ty: SqlType) -> Expr {
     Expr::string(types::value::text_output::to_text(value, ty, &FormatSettings::default()))
 }
 
+/// Whether a value is not NULL as keys see it. Unlike IS NOT NULL, it holds for a composite value
+/// with NULL fields.
+pub(crate) fn is_present(value: Expr) -> Expr {
+    Expr::call("num_nulls", [value]).binary("=", Expr::number(0))
+}
+
 /// The value of a column of an index.
 pub(crate) fn index_value(table: &Table, column: &IndexColumn) -> Expr {
     column.expression.as_ref().map_or_else(

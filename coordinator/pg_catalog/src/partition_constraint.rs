@@ -9,7 +9,7 @@ use std::sync::Arc;
 use binder::expr::type_name::name_of;
 use catalog::objects::Table;
 use catalog::objects::declarative_partitions::{
-    KeyPart, PartitionBound, PartitionStrategy, RangeEnd,
+    KeyOrder, KeyPart, PartitionBound, PartitionStrategy, RangeEnd,
 };
 use common::datum::Datum;
 use common::error::Report;
@@ -46,14 +46,11 @@ pub(super) fn definition(
     Ok(if texts.len() > 1 { Some(format!("({})", texts.join(" AND "))) } else { texts.pop() })
 }
 
-fn compare(a: &PartitionBound, b: &PartitionBound) -> Ordering {
+fn compare(order: &KeyOrder, a: &PartitionBound, b: &PartitionBound) -> Ordering {
     match (a, b) {
-        (PartitionBound::Range { from: a, .. }, PartitionBound::Range { from: b, .. }) => a
-            .iter()
-            .zip(b)
-            .map(|(a, b)| a.compare_end(b, None))
-            .find(|order| order.is_ne())
-            .unwrap_or(Ordering::Equal),
+        (PartitionBound::Range { from: a, .. }, PartitionBound::Range { from: b, .. }) => {
+            order.compare_ends(a, b)
+        }
         _ => Ordering::Equal,
     }
 }
@@ -109,6 +106,9 @@ fn conditions(
 ) -> Result<Vec<Expr>, Report> {
     let keys = key_parts(whole).into_iter().map(Key::of).collect::<Result<Vec<_>, _>>()?;
     let Some(first) = keys.first() else { return Ok(Vec::new()) };
+    let Some(order) = whole.partition_key.as_ref().map(|key| key.order(whole)) else {
+        return Ok(Vec::new());
+    };
     let present = keys.iter().map(Key::is_present);
     let mut others: Vec<PartitionBound> = match bound {
         PartitionBound::Hash { .. } => return Ok(Vec::new()),
@@ -124,7 +124,7 @@ fn conditions(
     if others.is_empty() {
         return Ok(Vec::new());
     }
-    others.sort_by(compare);
+    others.sort_by(|a, b| compare(&order, a, b));
     let (mut values, mut ranges) = (Vec::new(), Vec::new());
     for other in others {
         match other {
@@ -133,7 +133,7 @@ fn conditions(
             PartitionBound::Hash { .. } | PartitionBound::Default => {}
         }
     }
-    values.sort_by(Datum::sql_cmp);
+    values.sort_by(|a, b| order.compare(0, a, b));
     let taken = match whole.partition_key.as_ref().map(|key| key.strategy) {
         Some(PartitionStrategy::List) => listed(first, &values),
         _ => present.chain([Expr::any(ranges)]).collect(),
@@ -160,9 +160,8 @@ fn listed(key: &Key, values: &[Datum]) -> Vec<Expr> {
 /// The conditions of both ends: equal columns at the beginning, and then one alternative for each
 /// further column that counts.
 fn within(keys: &[Key], from: &[RangeEnd], to: &[RangeEnd]) -> Vec<Expr> {
-    let same = |(from, to): &(&RangeEnd, &RangeEnd)| {
-        matches!(from, RangeEnd::Value(_)) && from.compare_end(to, None).is_eq()
-    };
+    let same =
+        |(from, to): &(&RangeEnd, &RangeEnd)| matches!(from, RangeEnd::Value(_)) && from == to;
     let equal = from.iter().zip(to).take_while(same).count();
     let is = |position: usize, operator: &str, end: &RangeEnd| match end {
         RangeEnd::Value(value) => Some(keys[position].compared(operator, value)),

@@ -37,6 +37,8 @@ impl TargetTable {
                 .iter()
                 .find(|u| u.oid == oid || u.enforced_by == Enforcement::Index(oid))
         });
+        // A storage key with partition columns besides stands for the primary key in it.
+        let unique = if named.is_some() { unique } else { self.table.primary_key() };
         let index = named.and_then(|oid| state.index(oid));
         let name = match (unique, &index) {
             (Some(unique), _) => unique.name.clone(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use catalog::objects::{ForeignKey, Table};
 use catalog::state::CatalogState;
-use common::collations::Collation;
+use common::collations::{Collation, has_loose_field, of_names};
 use common::datum::Datum;
 use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
@@ -30,6 +30,8 @@ pub enum Conversion {
     Integers(Scalar),
     /// A cast that PostgreSQL finds by itself.
     Cast(RowExpression),
+    /// A cast to a less precise type of the same family: a value that it changes equals nothing.
+    Narrowing(RowExpression),
 }
 
 /// A foreign key, ready to be checked.
@@ -44,11 +46,12 @@ pub struct CompiledKey {
     pub parent_columns: Columns,
     pub child_types: Vec<SqlType>,
     pub parent_types: Vec<SqlType>,
-    /// The collations of the referenced columns that are nondeterministic.
+    /// The collations of the referenced columns that are nondeterministic; `C` for a composite
+    /// type whose fields have such collations.
     pub collations: Vec<Option<Collation>>,
     pub conversions: Vec<Conversion>,
     /// From a referenced value to the referencing column's type, for ON UPDATE CASCADE.
-    pub assigned: Vec<RowExpression>,
+    assigned: Vec<RowExpression>,
     /// Equal values of the referenced columns are equal bytes.
     canonical: KeySchema,
 }
@@ -69,7 +72,22 @@ pub fn comparison(child: SqlType, parent: SqlType) -> Option<bool> {
     if same || (is_integer(child) && is_integer(parent)) {
         return Some(true);
     }
-    casts_implicitly(child, parent).then_some(false)
+    (casts_implicitly(child, parent) || narrows(child, parent)).then_some(false)
+}
+
+/// Whether two types are compared with each other, though the first has values that the second
+/// lacks.
+fn narrows(child: SqlType, parent: SqlType) -> bool {
+    use Scalar::{Date, Float4, Float8, Name, Text, Timestamp, Timestamptz};
+    !child.is_array
+        && !parent.is_array
+        && matches!(
+            (child.scalar, parent.scalar),
+            (Float8, Float4)
+                | (Timestamp | Timestamptz, Date)
+                | (Timestamptz, Timestamp)
+                | (Text, Name)
+        )
 }
 
 impl CompiledKey {
@@ -101,6 +119,7 @@ impl CompiledKey {
             conversions.push(match comparison(*from, *to) {
                 Some(true) if from.scalar == to.scalar => Conversion::Same,
                 Some(true) => Conversion::Integers(to.scalar),
+                _ if narrows(*from, *to) => Conversion::Narrowing(cast(*from, *to)?),
                 _ => Conversion::Cast(cast(*from, *to)?),
             });
             assigned.push(cast(*to, *from)?);
@@ -108,7 +127,9 @@ impl CompiledKey {
         let collations: Vec<_> = parent_columns
             .iter()
             .map(|(at, _)| {
-                parent.columns[*at].collation.filter(|of| !of.definition().compares_bytes())
+                let column = &parent.columns[*at];
+                let own = column.collation.filter(|of| !of.definition().compares_bytes());
+                own.or_else(|| has_loose_field(column.ty).then(of_names))
             })
             .collect();
         let types = parent_types
@@ -163,7 +184,7 @@ impl CompiledKey {
     /// can equal them.
     pub fn wanted(&self, values: &[Datum]) -> Result<Option<Vec<Datum>>, Report> {
         let mut wanted = Vec::with_capacity(values.len());
-        for (value, conversion) in values.iter().zip(&self.conversions) {
+        for (at, (value, conversion)) in values.iter().zip(&self.conversions).enumerate() {
             wanted.push(match conversion {
                 Conversion::Same => value.clone(),
                 Conversion::Integers(to) => match as_integer(value, *to) {
@@ -171,9 +192,24 @@ impl CompiledKey {
                     None => return Ok(None),
                 },
                 Conversion::Cast(cast) => cast.evaluate(&[std::slice::from_ref(value)], &[])?,
+                Conversion::Narrowing(cast) => {
+                    match cast.evaluate(&[std::slice::from_ref(value)], &[]) {
+                        Ok(narrow) if self.as_child(at, &narrow)? == *value => narrow,
+                        Err(error) if !error.sqlstate.as_str().starts_with("22") => {
+                            return Err(error);
+                        }
+                        // It is rounded, or out of range.
+                        _ => return Ok(None),
+                    }
+                }
             });
         }
         Ok(Some(wanted))
+    }
+
+    /// A value of one of the referenced columns as one of the column that references it.
+    pub fn as_child(&self, column: usize, value: &Datum) -> Result<Datum, Report> {
+        self.assigned[column].evaluate(&[std::slice::from_ref(value)], &[])
     }
 
     /// Values of the referenced columns as bytes that are equal when the values are.
@@ -183,7 +219,7 @@ impl CompiledKey {
             let class = class_of(values[at].clone(), self.parent_types[at], *collation);
             values.to_mut()[at] = class.map_err(|e| e.report())?;
         }
-        self.canonical.key(&values).map(Bytes::from).map_err(|e| e.report())
+        self.canonical.comparable(&values).map(Bytes::from).map_err(|e| e.report())
     }
 
     /// What referencing values, none of them NULL, reference, as [`Self::canonical`] has it.
@@ -310,8 +346,9 @@ impl TableKeys {
 
     /// Whether a constraint is concerned with the change of a stored row.
     pub fn concern(&self, old: Option<&[Datum]>, new: Option<&[Datum]>, moves: bool) -> bool {
+        // Another form of an equal value counts: ON UPDATE CASCADE passes it on.
         let changed = |at: usize| match (old, new) {
-            (Some(old), Some(new)) => old[at] != new[at],
+            (Some(old), Some(new)) => !old[at].is_identical(&new[at]),
             _ => true,
         };
         // A row that moves is another one to whoever looks for it later.

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use catalog::objects::declarative_partitions::{
-    KeyPart, PartitionBound, PartitionKey, RangeEnd, RowKey,
+    KeyOrder, KeyPart, PartitionBound, PartitionKey, RangeEnd, RowKey,
 };
 use catalog::objects::{RowComputation, Table};
 use catalog::state::CatalogState;
@@ -39,6 +39,7 @@ enum Share {
 struct KeyOfRows {
     table: Arc<Table>,
     key: PartitionKey,
+    order: KeyOrder,
     /// The positions of the key's columns in the rows.
     positions: Vec<usize>,
     /// For a key with expressions: the attnums of those columns, and the expressions over the
@@ -84,7 +85,7 @@ impl KeyOfRows {
         };
         let computed = (!key.expressions.is_empty())
             .then(|| (read, key.expressions.iter().map(compile).collect()));
-        Some(Self { table: Arc::clone(table), key, positions, computed })
+        Some(Self { table: Arc::clone(table), order: key.order(table), key, positions, computed })
     }
 
     fn of(&self, row: &[Datum]) -> Result<RowKey, Report> {
@@ -106,7 +107,7 @@ impl KeyOfRows {
             };
             values = self.key.columns.iter().map(value).collect::<Result<_, _>>()?;
         }
-        self.key.of_row(&self.table, values).map_err(|e| e.report())
+        self.order.key_of(values).map_err(|e| e.report())
     }
 }
 

@@ -10,7 +10,7 @@ pub mod colocation;
 pub mod shown;
 
 pub use catalog::objects::{AUTO_SALT, REFERENCE};
-use catalog::objects::{IndexColumn, Table};
+use catalog::objects::{IndexColumn, PartitionMap, Table};
 pub use catalog::rebalance::policies::SPLIT_SIZE;
 
 /// A storage parameter: name and value.
@@ -96,13 +96,9 @@ pub struct IndexShape<'a> {
 }
 
 impl IndexShape<'_> {
-    /// A local unique index is sound only if equal keys are in the same partition.
-    pub fn can_be_local(self, table: &Table) -> bool {
+    /// A local unique index is sound only if equal keys are in the same partition of `map`.
+    pub fn can_be_local(self, table: &Table, map: Option<&PartitionMap>) -> bool {
         !self.unique
-            || table.partitioning.routing_columns().iter().all(|attnum| {
-                self.columns
-                    .iter()
-                    .any(|column| column.attnum == *attnum && column.compares_bytes(table))
-            })
+            || table.keeps_together(self.columns, map.into_iter().flat_map(PartitionMap::lowers))
     }
 }

@@ -106,7 +106,7 @@ impl SyncIndex {
 
     /// Whether two forms of a row certainly have the same entry, if they have one key.
     pub(crate) fn reads_the_same(&self, old: &[Datum], new: &[Datum]) -> bool {
-        self.positions().all(|at| is_identical(&old[at], &new[at]))
+        self.positions().all(|at| old[at].is_identical(&new[at]))
     }
 
     /// The positions in the stored row that an entry is made of.
@@ -137,12 +137,6 @@ impl SyncIndex {
         row::encode_row(&self.value_types, &value, &mut out).map_err(|e| e.report())?;
         Ok(Some(IndexEntry { key: key.into(), value: out.into(), is_unique }))
     }
-}
-
-/// Equal values of other types may differ in form, as `1.0` and `1.00`, or `0` and `-0`.
-fn is_identical(old: &Datum, new: &Datum) -> bool {
-    use Datum::{Bool, Int2, Int4, Int8, Null, Text, Uuid};
-    matches!(old, Null | Bool(_) | Int2(_) | Int4(_) | Int8(_) | Text(_) | Uuid(_)) && old == new
 }
 
 /// The columns of a stored row as the expressions of indexes name them.

@@ -1,6 +1,6 @@
 //! The sort keys that indexes store: one for each class of values that are equal in a collation.
 
-use common::collations::{Collation, folded};
+use common::collations::{Collation, folded, has_loose_field};
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::Expr;
@@ -51,6 +51,11 @@ pub fn class_of(
     ty: SqlType,
     collation: Option<Collation>,
 ) -> Result<Datum, ValueError> {
+    if collation.is_some() && has_loose_field(ty) && !value.is_null() {
+        let mut class = Vec::new();
+        write_key_by(&value, ty, collation, &mut class)?;
+        return Ok(Datum::Bytea(class.into()));
+    }
     let Some(locale) = collation.and_then(|of| of.definition().locale.as_ref()) else {
         return Ok(value);
     };

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use catalog::objects::Table;
-use catalog::objects::declarative_partitions::{PartitionBound, RangeEnd, RowKey};
+use catalog::objects::declarative_partitions::{KeyOrder, PartitionBound, RangeEnd, RowKey};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use partition::prune::Constraint;
 
-use crate::access::constraints::{Constraints, allows, both};
+use crate::access::constraints::Constraints;
 
 /// Whether a table is a partition, or in one, that has no row for these conditions.
 pub(crate) fn is_left_out(
@@ -63,6 +63,7 @@ pub fn members(
 /// What conditions say of a table's partition key.
 struct KeyConstraints<'a> {
     table: &'a Arc<Table>,
+    order: KeyOrder,
     columns: Vec<Option<&'a Constraint>>,
     /// The keys that they leave, if these are few.
     keys: Option<Vec<RowKey>>,
@@ -75,14 +76,15 @@ impl<'a> KeyConstraints<'a> {
         let column =
             |attnum: &i16| table.column(*attnum).and_then(|column| conditions.get(&column.name));
         let columns: Vec<Option<&Constraint>> = key.columns.iter().map(column).collect();
-        let keys = keys(&columns).and_then(|keys| {
-            keys.into_iter().map(|values| key.of_row(table, values).ok()).collect()
-        });
-        Some(Self { table, columns, keys })
+        let order = key.order(table);
+        let keys = keys(&columns)
+            .and_then(|keys| keys.into_iter().map(|values| order.key_of(values).ok()).collect());
+        Some(Self { table, order, columns, keys })
     }
 
     fn may_be_in(&self, state: &CatalogState, bound: &PartitionBound) -> bool {
-        let first = self.columns.first().copied().flatten();
+        // Constraints are in the order of code points.
+        let first = self.columns.first().copied().flatten().filter(|_| !self.order.is_collated(0));
         match (bound, &self.keys) {
             (PartitionBound::Default, Some(keys)) => {
                 let others = || {
@@ -93,16 +95,35 @@ impl<'a> KeyConstraints<'a> {
                 !keys.iter().all(|key| others().any(|other| other.accepts(key)))
             }
             (_, Some(keys)) => keys.iter().any(|key| bound.accepts(key)),
-            (PartitionBound::List(values), None) => {
-                first.is_none_or(|known| values.iter().any(|value| allows(known, value)))
-            }
-            (PartitionBound::Range { from, to }, None) => {
-                // Constraints are in the order of code points.
-                let mut orders = self.table.partition_key.iter().flat_map(|key| &key.orders);
-                orders.any(|by| by.position == 0)
-                    || first.is_none_or(|known| meets(known, from, to))
-            }
+            (PartitionBound::List(values), None) => first.is_none_or(|known| {
+                let only = |value| Some((value, true));
+                values.iter().any(|value| self.meets(known, only(value), only(value)))
+            }),
+            // With further columns, rows at the second end may be in it.
+            (PartitionBound::Range { from, to }, None) => first.is_none_or(|known| {
+                self.meets(known, first_value(from, true), first_value(to, to.len() > 1))
+            }),
             (PartitionBound::Default | PartitionBound::Hash { .. }, None) => true,
+        }
+    }
+
+    /// Whether a constraint on the first column leaves a value between two ends.
+    fn meets(&self, known: &Constraint, from: End<'_>, to: End<'_>) -> bool {
+        let reaches = |low: End<'_>, high: End<'_>| {
+            low.zip(high).is_none_or(|((low, has_low), (high, has_high))| {
+                let order = self.order.compare(0, low, high);
+                order.is_lt() || (order.is_eq() && has_low && has_high)
+            })
+        };
+        match known {
+            Constraint::OneOf(values) => values.iter().any(|value| {
+                reaches(from, Some((value, true))) && reaches(Some((value, true)), to)
+            }),
+            Constraint::Between { lo, hi } => {
+                let [lo, hi] = [lo, hi].map(|end| end.as_ref().map(|(it, is_in)| (it, *is_in)));
+                // NULL is between nothing.
+                from.is_none_or(|(from, _)| !from.is_null()) && reaches(lo, to) && reaches(from, hi)
+            }
         }
     }
 }
@@ -125,25 +146,12 @@ fn keys(known: &[Option<&Constraint>]) -> Option<Vec<Vec<Datum>>> {
     }
 }
 
-/// Whether the first column of a range has values that a constraint leaves.
-fn meets(known: &Constraint, from: &[RangeEnd], to: &[RangeEnd]) -> bool {
-    let end = |ends: &[RangeEnd], is_in| match ends.first() {
-        Some(RangeEnd::Value(value)) => Some((value.clone(), is_in)),
+/// One end of an interval, and whether it belongs to it; `None` for no limit.
+type End<'a> = Option<(&'a Datum, bool)>;
+
+fn first_value(ends: &[RangeEnd], is_in: bool) -> End<'_> {
+    match ends.first() {
+        Some(RangeEnd::Value(value)) => Some((value, is_in)),
         _ => None,
-    };
-    // With further columns rows at the second end may be in it.
-    match both(
-        known.clone(),
-        Constraint::Between { lo: end(from, true), hi: end(to, to.len() > 1) },
-    ) {
-        Constraint::OneOf(values) => !values.is_empty(),
-        Constraint::Between { lo: Some((lo, lo_is_in)), hi: Some((hi, hi_is_in)) } => {
-            match lo.sql_cmp(&hi) {
-                std::cmp::Ordering::Less => true,
-                std::cmp::Ordering::Equal => lo_is_in && hi_is_in,
-                std::cmp::Ordering::Greater => false,
-            }
-        }
-        Constraint::Between { .. } => true,
     }
 }

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use catalog::objects::{Index, IndexScope, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
+use common::error::SqlError;
 use common::ids::{Oid, PartitionId, RelationId, TransactionId};
 use common::row::encode_bytea_row;
 use common::row::{Field as StoredField, RowError, RowReader, encode_row, width_of};
 use common::types::{Scalar, SqlType};
 use partition::key::KeySchema;
 use query::inverted::{SearchedColumn, is_inverted, searched_columns, tokens};
-use query::stored_expression::IndexedValues;
+use query::stored_expression::{IndexedValues, may_refuse_rows};
 use smallvec::SmallVec;
 
 use crate::error::{Result, WorkerError};
@@ -63,12 +64,35 @@ pub(crate) struct EntryMaker {
     read: Vec<(bool, Option<u8>)>,
 }
 
-/// The local indexes that a writer of a table maintains. Indexes that an open transaction has
-/// created or dropped count for that transaction alone.
+/// The local indexes that a writer of a table maintains.
 pub(crate) fn local_makers(
     state: &CatalogState,
     table: &Table,
     writer: Option<TransactionId>,
+) -> Result<Vec<EntryMaker>> {
+    makers(state, table, writer, |index| {
+        // A write fails if the expression of a vector index does.
+        let computes = index.is_vector() && index.computations().next().is_some();
+        (index.has_entries() || is_inverted(index) || computes) && index.scope == IndexScope::Local
+    })
+}
+
+/// The asynchronous indexes for which a writer must make sure that its rows can have entries: the
+/// feed comes too late to refuse one.
+pub(crate) fn checked_makers(
+    state: &CatalogState,
+    table: &Table,
+    writer: Option<TransactionId>,
+) -> Result<Vec<EntryMaker>> {
+    makers(state, table, writer, |index| index.is_asynchronous() && may_refuse_rows(index))
+}
+
+/// Indexes that an open transaction has created or dropped count for that transaction alone.
+fn makers(
+    state: &CatalogState,
+    table: &Table,
+    writer: Option<TransactionId>,
+    is_wanted: impl Fn(&Index) -> bool,
 ) -> Result<Vec<EntryMaker>> {
     let is_maintained = |index: &Index| {
         let is_retired = state
@@ -76,13 +100,9 @@ pub(crate) fn local_makers(
             .any(|own| Some(own.transaction) == writer && own.retired.contains(&index.oid));
         state.creator_of(index.storage).map_or(!is_retired, |creator| Some(creator) == writer)
     };
-    let local = state.indexes_of(table).filter(|index| {
-        // A write fails if the expression of a vector index does.
-        let computes = index.is_vector() && index.computations().next().is_some();
-        (index.has_entries() || is_inverted(index) || computes) && index.scope == IndexScope::Local
-    });
-    local
-        .filter(|index| is_maintained(index))
+    state
+        .indexes_of(table)
+        .filter(|index| is_wanted(index) && is_maintained(index))
         .map(|index| EntryMaker::new(&with_pending_columns(state, table, index), index))
         .collect()
 }
@@ -178,6 +198,23 @@ impl EntryMaker {
             return Ok(None);
         }
         self.entry_of(partition, table_key, &values, &self.indexed.of(&values)?).map(Some)
+    }
+
+    /// The entry of a committed row in an asynchronous index. A row that can have none is left out,
+    /// so that it does not stop the feed. Writers refuse such rows, so it is older than the index,
+    /// whose creation then fails, or was written by an earlier release.
+    pub(crate) fn fed_entry(&self, table_key: &[u8], row: &[u8]) -> Result<Option<Entry>> {
+        /// The SQLSTATE classes of failures that say nothing about the row.
+        const TRANSIENT: [&str; 4] = ["53", "57", "58", "XX"];
+        // The partition is part of a local index's entries only.
+        self.entry(PartitionId(0), table_key, row).or_else(|error| {
+            let state = error.sqlstate();
+            if TRANSIENT.iter().any(|class| state.as_str().starts_with(class)) {
+                return Err(error);
+            }
+            tracing::warn!(index = %self.oid, %state, "an asynchronous index leaves out a row");
+            Ok(None)
+        })
     }
 
     /// Whether [`Self::write_plain`] can make its entries.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use catalog::objects::PartitionMap;
 use catalog::state::CatalogState;
-use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp};
+use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp};
 use partition::bounds::Bounds;
 use rpc::worker_api::{IndexFeedChange, IndexFeedRequest, PartitionRef};
 use storage::Change;
@@ -132,10 +132,8 @@ impl Sender {
         before: Option<&[u8]>,
         after: Option<&[u8]>,
     ) -> Result<()> {
-        // The partition is part of a local index's entries only.
-        let entry = |row: Option<&[u8]>| {
-            row.map(|row| target.maker.entry(PartitionId(0), row_key, row)).transpose()
-        };
+        let entry =
+            |row: Option<&[u8]>| row.map(|row| target.maker.fed_entry(row_key, row)).transpose();
         let (old, new) = (entry(before)?.flatten(), entry(after)?.flatten());
         if old == new {
             return Ok(());

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::state::CatalogState;
-use common::ids::{CatalogVersion, LogPosition, PartitionId, RelationId, Timestamp};
+use common::ids::{CatalogVersion, LogPosition, RelationId, Timestamp};
 use rpc::reads::Span;
 use storage::Change;
 
@@ -141,6 +141,5 @@ fn added(maker: &EntryMaker, change: &Change) -> Result<Option<Entry>> {
     {
         return Ok(None);
     }
-    // The partition is part of a local index's entries only.
-    maker.entry(PartitionId(0), &change.key, row)
+    maker.fed_entry(&change.key, row)
 }

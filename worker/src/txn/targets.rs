@@ -3,19 +3,40 @@
 use std::sync::Arc;
 
 use catalog::state::CatalogState;
-use common::ids::{IdMap, RelationId, TransactionId};
+use common::ids::{IdMap, PartitionId, RelationId, TransactionId};
 use parking_lot::RwLock;
+use rpc::worker_api::RowWrite;
 
 use crate::error::Result;
-use crate::index::entries::{EntryMaker, local_makers};
+use crate::index::entries::{EntryMaker, checked_makers, local_makers};
 
 /// A relation that is written.
 #[derive(Default)]
 pub(crate) struct Target {
     pub(crate) indexes: Vec<EntryMaker>,
+    /// See [`checked_makers`].
+    pub(crate) checked: Vec<EntryMaker>,
     /// Whether the log records what a row was before.
     pub(crate) is_fed: bool,
     pub(crate) is_table: bool,
+}
+
+impl Target {
+    /// Refuses a row that could have no entry in an asynchronous index.
+    pub(crate) fn check(
+        &self,
+        partition: PartitionId,
+        write: &RowWrite,
+        old: Option<&[u8]>,
+    ) -> Result<()> {
+        let Some(new) = &write.row else { return Ok(()) };
+        for maker in &self.checked {
+            if !old.map_or(Ok(false), |old| maker.reads_the_same(old, new))? {
+                maker.entry(partition, &write.key, new)?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The relations that were used with the last state.
@@ -58,6 +79,7 @@ impl Targets {
             let is_fed = state.indexes_of(&table).any(|index| index.is_asynchronous());
             target = Arc::new(Target {
                 indexes: local_makers(state, &table, own)?,
+                checked: checked_makers(state, &table, own)?,
                 is_fed,
                 is_table: true,
             });

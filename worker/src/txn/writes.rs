@@ -309,6 +309,7 @@ impl Planner {
                     return Ok(Step::Refused(refused));
                 }
             }
+            target.check(part.partition.id, write, old.as_deref())?;
             if self.repeats {
                 written.insert((part.relation, write.key.clone()), write.row.clone());
             }

@@ -10,6 +10,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use partition::hash::{buckets_for, buckets_to_grow};
 use partition::key::{KeyColumn, KeySchema};
+use schema::storage_parameters::IndexShape;
 use syntax::table::partition_clause::{Method, PartitionClause};
 
 use crate::definition::index_keys::{KeyUse, assign_classes, key_columns};
@@ -185,11 +186,8 @@ pub(crate) fn copied_index<'a>(
         copy.columns.iter().filter_map(|column| index_column_name(to, column)).collect();
     let name =
         builder.constraint_name(None, &shown.iter().map(String::as_str).collect::<Vec<_>>(), "idx");
-    let has_partition_columns = to
-        .partitioning
-        .columns
-        .iter()
-        .all(|a| copy.columns.iter().any(|c| c.attnum == *a && c.compares_bytes(to)));
+    let shape = IndexShape { columns: &copy.columns, unique: index.unique, has_entries: true };
+    let can_be_local = shape.can_be_local(to, builder.state.partition_map(to.storage).as_deref());
     let maintenance = match &index.scope {
         IndexScope::Local => Maintenance::Sync,
         IndexScope::Global { maintenance, .. } => *maintenance,
@@ -198,7 +196,7 @@ pub(crate) fn copied_index<'a>(
         name,
         include: index.include.iter().map(|attnum| position(*attnum)).collect::<Result<_, _>>()?,
         unique: index.unique,
-        local: matches!(index.scope, IndexScope::Local) && (!index.unique || has_partition_columns),
+        local: matches!(index.scope, IndexScope::Local) && can_be_local,
         maintenance,
         partitions: None,
         clause: None,

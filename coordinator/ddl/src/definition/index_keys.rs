@@ -2,7 +2,7 @@
 
 use catalog::objects::{Index, IndexColumn, IndexScope, PartitionMethod, Table};
 use catalog::state::CatalogState;
-use common::collations::{COLLATOR_VERSION, in_effect};
+use common::collations::{COLLATOR_VERSION, has_loose_field, in_effect, of_names};
 use common::error::Report;
 use functions::collation::is_collatable;
 use functions::context::SessionSettings;
@@ -42,6 +42,10 @@ pub(crate) fn assign_classes(
     for column in columns {
         let ty = column.ty(table);
         column.classes = None;
+        if has_loose_field(ty) {
+            // The fields have their own collations, and the others are in code point order.
+            (column.classes, column.collator_version) = (Some(of_names()), COLLATOR_VERSION);
+        }
         if !is_collatable(ty) {
             continue;
         }

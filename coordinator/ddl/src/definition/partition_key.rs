@@ -90,7 +90,8 @@ pub(crate) fn locale_orders(
             .map_or(Ok(part.collation), |it| collation_of(it, &table.columns, settings))?;
         if let Some(collation) = in_effect(own, part.ty, settings.types.default_collation)
             && collation.definition().locale.is_some()
-            && key.strategy == PartitionStrategy::Range
+            && (key.strategy == PartitionStrategy::Range
+                || !collation.definition().compares_bytes())
         {
             orders.push(LocaleOrder { position, ty: part.ty, collation });
         }
@@ -163,9 +164,16 @@ fn refuse_key(
 /// 0A000 for a unique index that lacks a column of the partition key, or has what is computed.
 pub(crate) fn refuse_unique_index(table: &Table, columns: &[IndexColumn]) -> Result<(), Report> {
     let Some(key) = &table.partition_key else { return Ok(()) };
+    // Values that the index holds equal must be in one partition.
+    let is_as_strict = |column: &IndexColumn| {
+        column.compares_bytes(table)
+            || table
+                .column(column.attnum)
+                .is_some_and(|it| it.collation == column.collation_in(table))
+    };
     let plain = columns
         .iter()
-        .filter(|column| column.expression.is_none() && column.compares_bytes(table))
+        .filter(|column| column.expression.is_none() && is_as_strict(column))
         .filter_map(|column| table.column(column.attnum));
     refuse_key(table, key, false, &plain.map(|column| column.name.clone()).collect::<Vec<_>>())
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use catalog::objects::EXPIRE_AT;
-use catalog::objects::{Maintenance, PartitionMethod, PartitionPolicy, Table};
+use catalog::objects::{Maintenance, PartitionMap, PartitionMethod, PartitionPolicy, Table};
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -198,9 +198,20 @@ pub(crate) struct IndexPlacement {
     pub(crate) clause: Option<PartitionClause>,
 }
 
-/// Reads and checks the parameters of an index.
+/// Reads and checks the parameters of an index that is not unique.
 pub(crate) fn index_placement(
     table: &Table,
+    shape: IndexShape<'_>,
+    written: Option<&PartitionClause>,
+    parameters: &[Parameter],
+) -> Result<IndexPlacement, Report> {
+    index_placement_in(table, None, shape, written, parameters)
+}
+
+/// Reads and checks the parameters of an index on a table with the partitions of `map`.
+pub(crate) fn index_placement_in(
+    table: &Table,
+    map: Option<&PartitionMap>,
     shape: IndexShape<'_>,
     written: Option<&PartitionClause>,
     parameters: &[Parameter],
@@ -216,13 +227,13 @@ pub(crate) fn index_placement(
     let local = match value(parameters, SCOPE) {
         _ if !shape.has_entries => true,
         Some("global") => false,
-        Some("local") if !shape.can_be_local(table) => {
+        Some("local") if !shape.can_be_local(table, map) => {
             return Err(refused("a local unique index must contain the table's partition columns")
                 .with_hint("Use scope = global."));
         }
         Some("local") => true,
         Some(other) => return Err(split_points::invalid_choice(SCOPE, other, ["local", "global"])),
-        None => clause.is_none() && shape.can_be_local(table),
+        None => clause.is_none() && shape.can_be_local(table, map),
     };
     let maintenance = match value(parameters, MAINTENANCE) {
         Some("async") if shape.unique => {

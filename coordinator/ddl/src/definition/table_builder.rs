@@ -11,6 +11,7 @@ use catalog::objects::{
 };
 use catalog::placement;
 use catalog::state::CatalogState;
+use common::collations::has_loose_field;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{Oid, RelationId};
@@ -29,7 +30,7 @@ use crate::definition::index_builder::{IndexDraft, copied_index};
 use crate::definition::index_keys::{KeyUse, assign_classes};
 use crate::definition::inverted::with_tokens;
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
-use crate::definition::storage_parameters::index_placement;
+use crate::definition::storage_parameters::index_placement_in;
 use crate::expression::defaults::check_generated;
 use crate::expression::stored_expression;
 use crate::lookup::columns::{attnum, column_index};
@@ -118,7 +119,10 @@ impl<'a> TableBuilder<'a> {
             self.unique(&mut new, unique, IndexState::Ready)?;
         }
         for (from, index) in &draft.indexes {
-            let draft = copied_index(index, from, &new.table, &mut self)?;
+            let mut draft = copied_index(index, from, &new.table, &mut self)?;
+            let shape =
+                IndexShape { columns: &draft.columns, unique: draft.unique, has_entries: true };
+            draft.local &= shape.can_be_local(&new.table, new.maps.first());
             let (index, map) = self.index(&new.table, draft)?;
             let index = with_tokens(self.state, &new.table, &index)
                 .map_or(index, |index| Index { state: IndexState::Ready, ..index });
@@ -404,10 +408,10 @@ impl<'a> TableBuilder<'a> {
         let suffix = if draft.is_primary { "pkey" } else { "key" };
         let name = self.constraint_name(draft.name, &shown, suffix);
         let oid = self.ids.oid()?;
-        let partitioning = &new.table.partitioning;
-        let is_key = draft.timing.is_none()
-            && sorted(&columns) == sorted(&partitioning.key_columns)
-            && columns.iter().all(|a| new.table.column(*a).is_some_and(|c| c.not_null))
+        // Only a primary key keeps its columns NOT NULL, and has them in every later storage key.
+        let is_key = draft.is_primary
+            && draft.timing.is_none()
+            && sorted(&columns) == sorted(&new.table.partitioning.key_columns)
             && !new.table.uniques.iter().any(|u| u.enforced_by == Enforcement::TableKey);
         let enforced_by = if is_key {
             Enforcement::TableKey
@@ -416,7 +420,9 @@ impl<'a> TableBuilder<'a> {
             let usage = KeyUse { is_unique: true, method: None, is_range_partitioned: false };
             assign_classes(self.state, self.settings, &new.table, &mut plain, usage)?;
             let shape = IndexShape { columns: &plain, unique: true, has_entries: true };
-            let placement = index_placement(&new.table, shape, None, &draft.parameters)?;
+            let map = self.map_of(new);
+            let placement =
+                index_placement_in(&new.table, map.as_ref(), shape, None, &draft.parameters)?;
             let included = |name: &String| {
                 new.table
                     .column_named(name)
@@ -461,6 +467,12 @@ impl<'a> TableBuilder<'a> {
         Ok(())
     }
 
+    /// The partitions of a table that is being created, or is there.
+    fn map_of(&self, new: &NewTable) -> Option<PartitionMap> {
+        let own = new.maps.iter().find(|map| map.relation == new.table.storage).cloned();
+        own.or_else(|| self.state.partition_map(new.table.storage).as_deref().cloned())
+    }
+
     /// The index of a constraint has the name of the constraint, so no relation may have it.
     fn refuse_taken_index_name(&self, draft: &UniqueDraft) -> Result<(), Report> {
         if let Some(name) = draft
@@ -495,8 +507,10 @@ fn shape(partitioning: &Partitioning) -> String {
 /// Whether a table's own key can keep these columns unique. It has the bytes of texts, so a
 /// nondeterministic collation needs an index.
 pub(crate) fn compare_bytes(columns: &[Column], attnums: &[i16]) -> bool {
-    let named = columns.iter().filter(|column| attnums.contains(&column.attnum));
-    named.filter_map(|column| column.collation).all(|of| of.definition().compares_bytes())
+    columns.iter().filter(|column| attnums.contains(&column.attnum)).all(|column| {
+        column.collation.is_none_or(|of| of.definition().compares_bytes())
+            && !has_loose_field(column.ty)
+    })
 }
 
 pub(crate) fn sorted(attnums: &[i16]) -> Vec<i16> {

@@ -132,7 +132,9 @@ async fn own_entries(
         _ if is_own && !is_written => Ok(()),
         // Its feed begins when the transaction has committed; until it is complete, the table is
         // read instead.
-        IndexScope::Global { maintenance: Maintenance::Async, .. } => Ok(()),
+        IndexScope::Global { maintenance: Maintenance::Async, .. } => {
+            transactional_build::check_rows(session, &state, &table, &index).await
+        }
         IndexScope::Global { maintenance: Maintenance::Sync, .. } => {
             transactional_build::write_entries(session, &state, &table, &index).await
         }
@@ -235,7 +237,8 @@ async fn entries(
             }
         }
         IndexScope::Global { maintenance: Maintenance::Async, .. } => {
-            async_entries(session, &state, &index).await
+            async_entries(session, &state, &index).await?;
+            transactional_build::check_rows(session, &state, &table, &index).await
         }
     }
 }

@@ -263,8 +263,9 @@ fn define(
             &written_parameters(&create.options),
         )?
     } else {
-        storage_parameters::index_placement(
+        storage_parameters::index_placement_in(
             table,
+            context.state.partition_map(table.storage).as_deref(),
             shape,
             clause,
             &written_parameters(&create.options),

@@ -1,7 +1,7 @@
 //! ALTER INDEX … SET of `scope`, `maintenance` and `partitions`: the index is
 //! [rebuilt](super::reindex) in its new form.
 
-use catalog::objects::{Enforcement, Index, IndexScope, IndexState};
+use catalog::objects::{Index, IndexScope, IndexState};
 use catalog::state::changes::Change;
 use common::error::Report;
 use executor::session::SessionState;
@@ -15,7 +15,7 @@ use crate::change::object_locks::outdated;
 use crate::change::proposal::propose_now;
 use crate::change::table_locks::locked_as;
 use crate::definition::index_builder::IndexDraft;
-use crate::definition::storage_parameters::{index_partitions_max, index_placement};
+use crate::definition::storage_parameters::{index_partitions_max, index_placement_in};
 use crate::definition::table_builder::TableBuilder;
 use crate::index::reindex;
 use crate::lookup::context::DdlContext;
@@ -44,10 +44,10 @@ pub(crate) async fn change(
     refuse_unsupported(&table, &old)?;
     let given = parameters(options);
     let wanted = merged(shown::of_index(&context.state, &table, &old), &old, &given);
-    let is_of_key = table.keys().any(|unique| unique.enforced_by == Enforcement::Index(old.oid));
-    let placement = index_placement(
+    let placement = index_placement_in(
         &table,
-        IndexShape { columns: &old.columns, unique: old.unique || is_of_key, has_entries: true },
+        context.state.partition_map(table.storage).as_deref(),
+        IndexShape { columns: &old.columns, unique: table.has_key_in(&old), has_entries: true },
         None,
         &wanted,
     )?;

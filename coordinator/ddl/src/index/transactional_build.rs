@@ -12,6 +12,7 @@ use common::ids::Timestamp;
 use executor::routine_calls::answering;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
+use query::stored_expression::may_refuse_rows;
 use rpc::worker_api::{Precondition, RangeRequest, RangeResponse, ReadAt};
 use schema::sync_index::SyncIndex;
 use schema::target_table::TargetTable;
@@ -166,6 +167,30 @@ pub(super) async fn write_entries(
         }
         if let Some(refusal) = session.write(target.version, &mut writes, wait).await? {
             return Err(not_unique(session, state, &target, &refusal, &index.name));
+        }
+    }
+}
+
+/// Fails if a row can have no entry in a new asynchronous index, whose feed would leave it out.
+pub(super) async fn check_rows(
+    session: &SessionState,
+    state: &CatalogState,
+    table: &Arc<Table>,
+    index: &Arc<Index>,
+) -> Result<(), Report> {
+    if !may_refuse_rows(index) {
+        return Ok(());
+    }
+    let target = TargetTable::new(state, table, &session.expression_settings())?;
+    let maker = SyncIndex::new(state, index, table, &session.expression_settings())?;
+    let mut pieces = RowBatches::new(&target);
+    loop {
+        let rows = pieces.next(session).await?;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        for (key, row) in rows {
+            maker.entry(&target.decode(&row)?, &key)?;
         }
     }
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use catalog::objects::Table;
 use catalog::objects::declarative_partitions::{
-    KeyPart, PartitionBound, PartitionStrategy, RangeEnd,
+    KeyPart, LocaleOrder, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd,
 };
-use common::collations::Collation;
+use common::collations::has_loose_field;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use executor::inner_queries::{has_row, literal};
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
@@ -35,9 +35,9 @@ pub(super) async fn bound(
     let tree =
         tree.ok_or_else(|| Report::new(SqlState::SYNTAX_ERROR, "syntax error at end of input"))?;
     let bound = read(&context, parent, tree)?;
-    let orders = parent.partition_key.as_ref().map_or(&[][..], |key| &key.orders);
+    let order = key_of(parent)?.order(parent);
     if let PartitionBound::Range { from, to } = &bound
-        && bound.is_empty(orders)
+        && bound.is_empty(&order)
     {
         let detail = format!(
             "Specified lower bound {} is greater than or equal to upper bound {}.",
@@ -58,7 +58,7 @@ pub(super) async fn bound(
     let mut default = None;
     for other in context.state.children(parent.oid) {
         let Some(existing) = &other.partition_bound else { continue };
-        if bound.overlaps(existing, orders) {
+        if bound.overlaps(existing, &order) {
             let message = match existing {
                 PartitionBound::Default => format!(
                     "partition \"{name}\" conflicts with existing default partition \"{}\"",
@@ -132,19 +132,22 @@ fn refuse_modulus(
     Ok(())
 }
 
+fn key_of(parent: &Table) -> Result<&PartitionKey, Report> {
+    parent.partition_key.as_ref().ok_or_else(|| Report::internal("the table is not partitioned"))
+}
+
 fn read(
     context: &DdlContext,
     parent: &Table,
     tree: &WrittenBound,
 ) -> Result<PartitionBound, Report> {
-    let key = parent
-        .partition_key
-        .as_ref()
-        .ok_or_else(|| Report::internal("the table is not partitioned"))?;
+    let key = key_of(parent)?;
     let columns = key.parts(parent);
-    let is_loose = |collation: Collation| !collation.definition().compares_bytes();
-    if columns.iter().filter_map(|column| column.collation).any(is_loose) {
-        return Err(Report::unsupported("a partition of a key in this collation"));
+    let is_compound = |order: &LocaleOrder| order.ty.is_array || order.ty.scalar == Scalar::Citext;
+    if key.strategy == PartitionStrategy::Hash
+        && (key.orders.iter().any(is_compound) || columns.iter().any(|it| has_loose_field(it.ty)))
+    {
+        return Err(Report::unsupported("a hash partition of a key in this collation"));
     }
     let constant = |expr: &Expr, ty: SqlType| -> Result<Datum, Report> {
         let settings = &context.settings;

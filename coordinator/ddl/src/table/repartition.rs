@@ -226,12 +226,12 @@ pub(super) async fn carry_out(
     template: &PartitionMap,
     caller: i32,
 ) -> Result<(), Report> {
-    let changes = global_indexes(
+    let changes = global_indexes_in(
         session,
         &DdlContext::of(session),
         old,
         &mut table,
-        template.partitions.len(),
+        (Some(template), template.partitions.len()),
     )
     .await?;
     let rewrite = rewrite_to(table);
@@ -391,15 +391,25 @@ pub(super) async fn global_indexes(
     new: &mut Table,
     partitions: usize,
 ) -> Result<Vec<Change>, Report> {
-    let is_of_key =
-        |oid: Oid| old.keys().any(|unique| unique.enforced_by == Enforcement::Index(oid));
+    let map = context.state.partition_map(old.storage);
+    global_indexes_in(session, context, old, new, (map.as_deref(), partitions)).await
+}
+
+/// The same for a table that gets the partitions of another map.
+async fn global_indexes_in(
+    session: &SessionState,
+    context: &DdlContext,
+    old: &Table,
+    new: &mut Table,
+    (map, partitions): (Option<&PartitionMap>, usize),
+) -> Result<Vec<Change>, Report> {
     let must_be_global = |index: &&Arc<Index>| {
         let shape = IndexShape {
             columns: &index.columns,
-            unique: index.unique || is_of_key(index.oid),
+            unique: old.has_key_in(index),
             has_entries: index.has_entries(),
         };
-        index.scope == IndexScope::Local && !shape.can_be_local(new)
+        index.scope == IndexScope::Local && !shape.can_be_local(new, map)
     };
     let rescoped: Vec<&Arc<Index>> = context.state.indexes_of(old).filter(must_be_global).collect();
     let mut ids = Ids::take(session, (rescoped.len() + 1) * (partitions + 2)).await?;

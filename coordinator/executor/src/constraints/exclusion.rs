@@ -11,8 +11,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::objects::{Enforcement, Index, Table, UniqueConstraint};
+use catalog::objects::{Enforcement, Index, IndexColumn, Table, UniqueConstraint};
 use catalog::state::CatalogState;
+use common::collations::has_texts;
 use common::datum::Datum;
 use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
@@ -23,17 +24,18 @@ use partition::key::{KeyColumn, KeySchema};
 use query::inverted::{is_inverted, searched_columns};
 use query::stored_expression::IndexedValues;
 use rpc::worker_api::LockMode;
+use schema::names::collation_name;
 use schema::target_table::TargetTable;
 use schema::write_set::RowEvent;
 use syntax::ast::{
     Alias, Call, Cte, Expr, FromItem, Ident, Join, JoinCondition, JoinKind, ObjectName, Output,
-    Over, Query, Select, SortItem, Source, Test, TypeName, Window, With,
+    Over, Query, Select, SortItem, Source, TypeName, Window, With,
 };
 use syntax::position::Span;
 use types::format_settings::FormatSettings;
 use types::value::text_output::to_text;
 
-use crate::inner_queries::{index_names, index_value, rows_with};
+use crate::inner_queries::{index_names, index_value, is_present, rows_with};
 use crate::locks::lock_rows::lock_keys;
 use crate::session::SessionState;
 
@@ -60,6 +62,8 @@ struct Element<'a> {
     value: Expr,
     ty: SqlType,
     operator: &'a str,
+    /// Whether it conflicts only with values that have the same encoding as a key.
+    is_keyed: bool,
 }
 
 impl Element<'_> {
@@ -77,7 +81,7 @@ impl Element<'_> {
     /// its text depends on the session's settings. COALESCE gives both sides the same type.
     fn is_identical(&self, value: Expr) -> Expr {
         let own = &self.value;
-        let is_there = Expr::call("num_nulls", [own.clone()]).binary("=", Expr::number(0));
+        let is_there = is_present(own.clone());
         let rows = [[own.clone(), value.clone()], [value, own.clone()]]
             .map(|[one, other]| Expr::row([Expr::coalesce(one, other)]));
         Expr::all([is_there, Expr::call("record_image_eq", rows)])
@@ -223,10 +227,15 @@ impl<'a> Constraint<'a> {
                 .ok_or_else(|| Report::internal("the index of an exclusion constraint has gone"))?,
             &target.table,
         );
-        let element = |(column, operator): (_, &'a String)| Element {
-            value: index_value(table, column),
+        let state = session.state();
+        let element = |(column, operator): (&IndexColumn, &'a String)| Element {
+            value: index_value(table, column)
+                .collated(column.collation.map(|it| collation_name(&state, it))),
             ty: column.ty(table),
             operator,
+            is_keyed: operator == "="
+                && KeyColumn::ascending(column.ty(table)).is_ordered()
+                && compares_bytes(&state, table, column),
         };
         let elements = index.columns.iter().zip(&definition.operators).map(element).collect();
         let filter = index.predicate.as_ref().map(|it| Expr::stored(&it.definition));
@@ -239,7 +248,7 @@ impl<'a> Constraint<'a> {
             elements,
             rows,
             index,
-            state: session.state(),
+            state,
         })
     }
 
@@ -268,13 +277,10 @@ impl<'a> Constraint<'a> {
         written: &[Vec<Datum>],
         mode: LockMode,
     ) -> Result<(), Report> {
-        let is_keyed = |element: &Element<'_>| {
-            element.operator == "=" && KeyColumn::ascending(element.ty).is_ordered()
-        };
         let columns = self
             .elements
             .iter()
-            .filter(|element| is_keyed(element))
+            .filter(|element| element.is_keyed)
             .map(|element| KeyColumn::ascending(element.ty))
             .collect();
         let schema = KeySchema { columns, hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
@@ -283,10 +289,10 @@ impl<'a> Constraint<'a> {
             let equal: Vec<Datum> = values
                 .iter()
                 .zip(&self.elements)
-                .filter(|(_, e)| is_keyed(e))
+                .filter(|(_, e)| e.is_keyed)
                 .map(|(value, _)| value.clone())
                 .collect();
-            let hash = hash_of(&schema.key(&equal).map_err(|e| e.report())?);
+            let hash = hash_of(&schema.comparable(&equal).map_err(|e| e.report())?);
             keys.insert(Bytes::from(
                 [&hash.to_be_bytes()[..], b"\xffexclude", &self.definition.oid.0.to_be_bytes()]
                     .concat(),
@@ -443,7 +449,7 @@ impl<'a> Constraint<'a> {
     /// Any conflict in the table.
     async fn any_conflict(&self, session: &mut SessionState) -> Result<Option<Conflict>, Report> {
         let values = self.elements.iter().map(|element| element.value.clone());
-        let whole = Expr::all(values.clone().map(|value| value.is_not(Test::Null)));
+        let whole = Expr::all(values.clone().map(is_present));
         let number = over(Call::built_in("row_number", []), Vec::new(), Vec::new()).named("n");
         let values = values.enumerate().map(|(at, value)| value.named(format!("c{at}")));
         let rows =
@@ -510,6 +516,19 @@ impl<'a> Constraint<'a> {
             Some(&self.definition.name),
         )
     }
+}
+
+/// Whether no nondeterministic collation can make different texts in an element equal.
+fn compares_bytes(state: &CatalogState, table: &Table, column: &IndexColumn) -> bool {
+    let Some(expression) = column.expression.as_ref().filter(|it| has_texts(it.ty)) else {
+        return column.compares_bytes(table);
+    };
+    let mut named =
+        expression.definition.named().into_iter().filter_map(|oid| state.collation(oid));
+    let mut of_columns = table.visible_columns().filter_map(|column| column.collation);
+    column.compares_bytes(table)
+        && named.all(|collation| collation.compares_bytes())
+        && of_columns.all(|collation| collation.definition().compares_bytes())
 }
 
 /// The outputs of a query that is asked only whether it has a row.

@@ -161,8 +161,7 @@ impl PointKey {
             }
             values.push(value);
         }
-        let mut key = Vec::with_capacity(24);
-        self.target.table.partitioning.key.encode(&values, &mut key).map_err(|e| e.report())?;
+        let key = self.target.table.partitioning.key.probe(&values).map_err(|e| e.report())?;
         Ok(Some(key.into()))
     }
 

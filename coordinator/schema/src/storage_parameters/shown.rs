@@ -156,7 +156,8 @@ pub fn of_index(state: &CatalogState, table: &Table, index: &Index) -> Vec<Param
         return Vec::new();
     }
     let is_given = |name: &str| value(&index.options, name).is_some();
-    let can_be_local = shape(table, index).can_be_local(table);
+    let can_be_local =
+        shape(table, index).can_be_local(table, state.partition_map(table.storage).as_deref());
     let mut derived = Derived::new();
     match &index.scope {
         IndexScope::Local => {
@@ -214,7 +215,7 @@ fn shape<'a>(table: &Table, index: &'a Index) -> IndexShape<'a> {
 pub fn depends_on_key_order(table: &Table, index: &Index) -> bool {
     let shape = shape(table, index);
     shape.unique
-        && shape.can_be_local(table)
+        && shape.can_be_local(table, None)
         && has_default_layout(table)
         && table.primary_key().is_some()
 }

@@ -3,7 +3,7 @@
 
 use catalog::objects::layouts::{IndexLayout, KeyLayout, TableLayout};
 use catalog::objects::{
-    Enforcement, Index, IndexScope, Partition, PartitionMap, PartitionMethod, Partitioning, Table,
+    Index, IndexScope, Partition, PartitionMap, PartitionMethod, Partitioning, Table,
 };
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
@@ -18,7 +18,7 @@ use schema::storage_parameters::{
     IndexShape, OF_INDEXES, OF_TABLES, Parameter, SWITCHES, colocation,
 };
 
-use super::{colocated, global_indexes, key_columns, refuse_declarative, rewrite_to};
+use super::{colocated, global_indexes_in, key_columns, refuse_declarative, rewrite_to};
 use crate::change::proposal::redefine;
 use crate::change::table_locks::locked_in;
 use crate::change::transaction::end_alone;
@@ -67,12 +67,12 @@ async fn rearrange_locked(
         .await;
     }
     let template = shared.map_or_else(|| map_of(state, old.storage, &to.rows), Ok)?;
-    let count = template.partitions.len();
-    let mut changes = global_indexes(session, &context, old, &mut table, count).await?;
+    let partitions = (Some(&template), template.partitions.len());
+    let mut changes = global_indexes_in(session, &context, old, &mut table, partitions).await?;
     let so_far = state.apply(&changes, state.made_at())?;
     for wanted in &to.indexes {
         if let Some(index) = so_far.index(wanted.oid) {
-            changes.extend(rescoped(state, &table, &index, wanted)?);
+            changes.extend(rescoped(state, (&table, &template), &index, wanted)?);
         }
     }
     let caller = session.connected.pid;
@@ -153,15 +153,15 @@ fn map_of(
 /// The changes that give an index of `table` a scope, as far as it can have it.
 fn rescoped(
     state: &CatalogState,
-    table: &Table,
+    (table, map): (&Table, &PartitionMap),
     index: &Index,
     wanted: &IndexLayout,
 ) -> Result<Vec<Change>, Report> {
     let options = replaced(&index.options, &wanted.options, &OF_INDEXES);
     let Some((layout, maintenance)) = &wanted.global else {
-        let is_of_key = table.keys().any(|key| key.enforced_by == Enforcement::Index(index.oid));
-        let (unique, has_entries) = (index.unique || is_of_key, index.has_entries());
-        let may = IndexShape { columns: &index.columns, unique, has_entries }.can_be_local(table);
+        let (unique, has_entries) = (table.has_key_in(index), index.has_entries());
+        let shape = IndexShape { columns: &index.columns, unique, has_entries };
+        let may = shape.can_be_local(table, Some(map));
         let local = || Index { scope: IndexScope::Local, options, ..index.clone() };
         return Ok(Vec::from_iter(may.then(local).map(Change::AlterIndex)));
     };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::{ReferentialAction, Table};
-use common::datum::Datum;
+use common::datum::{Datum, are_identical};
 use common::error::{Report, SqlError};
 use query::row_expression::RowExpression;
 use rpc::worker_api::{FoundRow, LockMode};
@@ -106,7 +106,7 @@ async fn change_children(
             if let Some(assigned) = assigned {
                 let before = target.visible_of(&old);
                 let new = assigned.applied(key, parent, before.clone())?;
-                if new == before {
+                if are_identical(&new, &before) {
                     unchanged.insert(parent.canonical.clone());
                     continue;
                 }
@@ -235,9 +235,7 @@ impl Assigned {
         for (at, visible, becomes) in &self.columns {
             row[*visible] = match (becomes, &gone.new) {
                 (NewValue::Default(Some(default)), _) => default.evaluate(&[], &[])?,
-                (NewValue::New, Some(values)) => {
-                    key.assigned[*at].evaluate(&[std::slice::from_ref(&values[*at])], &[])?
-                }
+                (NewValue::New, Some(values)) => key.as_child(*at, &values[*at])?,
                 (NewValue::Null | NewValue::Default(None) | NewValue::New, _) => Datum::Null,
             };
         }

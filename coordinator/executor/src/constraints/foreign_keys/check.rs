@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::ReferentialAction;
-use common::datum::Datum;
+use common::datum::{Datum, are_identical};
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
@@ -205,7 +205,7 @@ fn add_gone(
     // For a key to the partition itself a row that moves is deleted.
     let moved = event.moved_to.as_ref().filter(|_| key.definition.referenced != event.table);
     let new = event.new.as_ref().or(moved).map(|new| key.parent_values(new));
-    if new.as_ref() == Some(&old) || old.iter().any(Datum::is_null) {
+    if new.as_ref().is_some_and(|new| are_identical(new, &old)) || old.iter().any(Datum::is_null) {
         return;
     }
     let action = match new {

@@ -215,6 +215,9 @@ fn search(
             Conversion::Same | Conversion::Cast(_) => {
                 gone.iter().map(|gone| gone.old[at].clone()).collect()
             }
+            Conversion::Narrowing(_) => {
+                gone.iter().map(|gone| key.as_child(at, &gone.old[at])).collect::<Result<_, _>>()?
+            }
             Conversion::Integers(_) => {
                 gone.iter().filter_map(|gone| as_integer(&gone.old[at], child.scalar)).collect()
             }
@@ -236,9 +239,10 @@ fn search(
         values.resize(values.len().next_power_of_two(), last);
         let (column, ty) = match key.conversions[at] {
             Conversion::Cast(_) => (name.cast(type_name::name_of(parent)?), parent),
-            Conversion::Same | Conversion::Integers(_) => (name, child),
+            Conversion::Same | Conversion::Integers(_) | Conversion::Narrowing(_) => (name, child),
         };
-        let column = column.collated(key.collations[at].map(|it| collation_name(state, it)));
+        let collation = key.collations[at].filter(|_| !parent.scalar.is_row());
+        let column = column.collated(collation.map(|it| collation_name(state, it)));
         conditions.push(match values.len() {
             1 => column.binary("=", Expr::parameter(next)),
             count => column.is_in((next..next + count).map(Expr::parameter).collect()),

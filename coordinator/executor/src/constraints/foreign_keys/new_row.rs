@@ -58,7 +58,7 @@ impl Parent {
             wanted = self.order.iter().map(|at| wanted[*at].clone()).collect();
         }
         let (table, destination) = (&self.target.table, self.target.destination());
-        let key = Bytes::from(table.partitioning.key.key(&wanted).map_err(|e| e.report())?);
+        let key = Bytes::from(table.partitioning.key.probe(&wanted).map_err(|e| e.report())?);
         let (wait, bound) = (session.lock_wait(), session.transaction.bound());
         let Some(transaction) = session.transaction.transaction(&session.coordinator).await? else {
             return Ok(false);

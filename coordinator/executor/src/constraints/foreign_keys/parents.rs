@@ -398,10 +398,12 @@ impl<'a> Lookup<'a> {
             let at = index.columns.iter().position(|c| c.attnum == *attnum)?;
             wanted.values.get(self.order[at]).cloned()
         };
-        let values: Option<Vec<Datum>> = partitioning.routing_columns().iter().map(value).collect();
-        let values = values
-            .ok_or_else(|| Report::internal("a local unique index lacks a partition column"))?;
-        let prefix = partitioning.key.key(&values).map_err(|e| e.report())?;
+        // A split point may continue beyond the partition columns.
+        let values: Vec<Datum> = partitioning.key_columns.iter().map_while(value).collect();
+        if values.len() < partitioning.columns.len() {
+            return Err(Report::internal("a local unique index lacks a partition column"));
+        }
+        let prefix = partitioning.key.probe(&values).map_err(|e| e.report())?;
         let (group, partition) = self.target.destination().route(&prefix);
         let entry = self.entry_key(index, &wanted.values)?;
         let key = [&partition.id.0.to_be_bytes()[..], &entry].concat().into();
@@ -417,7 +419,7 @@ impl<'a> Lookup<'a> {
         schema: &partition::key::KeySchema,
         wanted: &ParentKey,
     ) -> Result<Bytes, Report> {
-        schema.key(&self.ordered(&wanted.values)).map(Bytes::from).map_err(|e| e.report())
+        schema.probe(&self.ordered(&wanted.values)).map(Bytes::from).map_err(|e| e.report())
     }
 }
 
