@@ -312,7 +312,11 @@ fn drop_schema(next: &mut Contents, oid: Oid) -> Result<(), CatalogError> {
 fn put_sequence(next: &mut Contents, sequence: &Sequence) -> Result<(), CatalogError> {
     require(next.schemas.contains_key(&sequence.schema), sequence.schema)?;
     check_name(next, sequence.schema, &sequence.name, sequence.oid)?;
-    next.sequences.insert(sequence.oid, sequence.clone());
+    // `setval` takes effect at once, so a transaction that has only renamed the sequence, or given
+    // it an owner, may bring an older generation.
+    let newer = next.sequences.get(&sequence.oid).filter(|it| it.generation > sequence.generation);
+    let Sequence { generation, restart, .. } = *newer.map_or(sequence, |newer| &**newer);
+    next.sequences.insert(sequence.oid, Sequence { generation, restart, ..sequence.clone() });
     Ok(())
 }
 

@@ -18,7 +18,7 @@
 //! prepared transaction whose coordinator is gone asks the participants named in it. Changes that
 //! are not prepared are removed when their coordinator falls silent.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use common::ids::{GroupId, Oid, RelationId, TransactionId};
@@ -56,6 +56,18 @@ pub struct PendingChanges {
     /// In place of what was said of the same tables before.
     #[serde(default)]
     pub altered: Vec<PendingTable>,
+    /// The sequences that the transaction locks. They stay listed until it ends, and meanwhile
+    /// their users must take a lock too.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sequences: BTreeMap<Oid, AwaitedUsers>,
+}
+
+/// The open transactions that a change of a sequence waits for, of those that have used it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum AwaitedUsers {
+    All,
+    /// Not those that have used it only in the statement that they are running.
+    OfEarlierStatements,
 }
 
 /// What a transaction's own writes must take into account of a table that everybody uses.
@@ -129,6 +141,11 @@ impl CatalogState {
     /// What open transactions have changed of a table that everybody uses.
     pub fn pending_tables(&self, table: Oid) -> impl Iterator<Item = &Arc<PendingTable>> {
         self.contents().pending_tables.find(Term::table(table))
+    }
+
+    /// What each open transaction that locks a sequence waits for.
+    pub fn sequence_lockers(&self, sequence: Oid) -> impl Iterator<Item = AwaitedUsers> {
+        self.pending_changes().filter_map(move |(_, it)| it.sequences.get(&sequence).copied())
     }
 
     /// The open transaction that has created a key space.
@@ -294,11 +311,20 @@ fn put(
             contents.pending_tables.insert(table.key(), table.clone());
         }
     }
+    let mut sequences = locked_sequences(contents, transaction);
+    sequences.extend(&uncommitted.sequences);
     contents.pending_changes.insert(
         transaction,
-        PendingChanges { node: uncommitted.node.clone(), ..PendingChanges::default() },
+        PendingChanges { node: uncommitted.node.clone(), sequences, ..PendingChanges::default() },
     );
     Ok(())
+}
+
+fn locked_sequences(
+    contents: &Contents,
+    transaction: TransactionId,
+) -> BTreeMap<Oid, AwaitedUsers> {
+    contents.pending_changes.get(&transaction).map(|it| it.sequences.clone()).unwrap_or_default()
 }
 
 /// Checks the changes and keeps them until the transaction's outcome is known.
@@ -318,12 +344,14 @@ fn prepare(
         .map(|map| *map.key)
         .filter(|storage| !is_own(contents, transaction, *storage))
         .collect();
+    let sequences = locked_sequences(contents, transaction);
     contents.pending_changes.insert(
         transaction,
         PendingChanges {
             node: node.to_owned(),
             prepared: Some(prepared.clone()),
             held,
+            sequences,
             ..PendingChanges::default()
         },
     );

@@ -29,8 +29,8 @@ use crate::table::{create_table, split_merge, truncate};
 use crate::user_type::type_statements;
 use crate::view::{materialized, views};
 use crate::{
-    comment, event_trigger, maintenance, publication, rule, sequence, statistics, subscription,
-    trigger,
+    change, comment, event_trigger, maintenance, publication, rule, sequence, statistics,
+    subscription, trigger,
 };
 
 mod alter_relation;
@@ -95,7 +95,15 @@ async fn execute_plain(
         Statement::Truncate(truncate) => {
             statement_checks::of_statement(session, tree)?;
             let is_alone = session.open_block(true);
-            let done = truncate::truncate(session, truncate, is_alone).await;
+            let work = async {
+                if truncate.restarts_identity {
+                    session.begin_schema_changes().await?;
+                }
+                let consequences = change::consequences::Consequences::begin(session);
+                let done = truncate::truncate(session, truncate, is_alone).await?;
+                consequences.carry_out(session).await.map(|()| done)
+            };
+            let done = Box::pin(work).await;
             end_alone(session, is_alone, done).await
         }
         Statement::AlterTable(alter)
@@ -123,6 +131,7 @@ async fn execute_in_transaction(
     // Such a one changes the catalog step by step, and has a transaction for its lock alone.
     let is_online = matches!(tree, Statement::AlterTable(alter) if stands_alone(session) && alter_relation::is_online(session, alter));
     let is_alone = !matches!(tree, Statement::CreateIndex(_)) && session.open_block(true);
+    let consequences = change::consequences::Consequences::begin(session);
     let work = async {
         if !is_online {
             session.begin_schema_changes().await?;
@@ -137,7 +146,11 @@ async fn execute_in_transaction(
         session.transaction.exchange_snapshot(snapshot);
         done
     };
-    let done = work.await.map_err(|error| match has_position(tree, &error) {
+    let done = match work.await {
+        Ok(done) => Box::pin(consequences.carry_out(session)).await.map(|()| done),
+        failed => failed,
+    };
+    let done = done.map_err(|error| match has_position(tree, &error) {
         true => error,
         false => error.with(|error| error.position = None),
     });

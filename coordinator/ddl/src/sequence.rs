@@ -5,6 +5,7 @@ use std::sync::Arc;
 use binder::expr::type_name::sql_type;
 use catalog::objects::{Sequence, SequenceOwner, SequencePosition, SequenceRestart, Table};
 use catalog::state::changes::Change;
+use catalog::state::pending::AwaitedUsers;
 use common::datum::Datum;
 use common::definitions::Stored;
 use common::error::{Report, SqlError};
@@ -13,6 +14,7 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use rpc::worker_api::ReadAt;
 use schema::names::split_name;
 use syntax::ast::ObjectName;
 use syntax::clause::sequence::SequenceOptions;
@@ -78,6 +80,9 @@ pub(crate) async fn alter(
             }
             return Err(missing_relation(name));
         };
+        if lock(session, sequence.oid).await? {
+            continue;
+        }
         let mut altered = with_options(session, &context, &sequence, options).await?;
         if let Some(owned_by) = &options.owned_by {
             if sequence.owner.is_some_and(|o| o.is_identity) {
@@ -99,6 +104,19 @@ pub(crate) async fn alter(
     Err(too_many_attempts())
 }
 
+/// Keeps other transactions from a sequence until this one ends. Returns whether the lock is new:
+/// the catalog may then have changed.
+pub(crate) async fn lock(session: &SessionState, sequence: Oid) -> Result<bool, Report> {
+    let public = session.coordinator.state();
+    let changes = session.schema_changes.as_ref().filter(|_| public.sequence(sequence).is_some());
+    let Some(changes) = changes else { return Ok(false) };
+    // A running statement may be waiting for what this transaction holds.
+    let own = session.reading(public.version(), ReadAt::Newest).own;
+    let holds_locks = own.is_some_and(|own| !own.known_at.is_empty());
+    let awaited = if holds_locks { AwaitedUsers::OfEarlierStatements } else { AwaitedUsers::All };
+    Box::pin(session.locks.lock_sequence(changes, sequence, awaited, session.lock_wait())).await
+}
+
 /// The sequence with other options.
 async fn with_options(
     session: &SessionState,
@@ -106,6 +124,10 @@ async fn with_options(
     sequence: &Sequence,
     options: &SequenceOptions,
 ) -> Result<Sequence, Report> {
+    // An owner does not concern the values, so the sequence stays shared.
+    if *options == (SequenceOptions { owned_by: options.owned_by.clone(), ..Default::default() }) {
+        return Ok(sequence.clone());
+    }
     let reader = session.sequence_reader(&context.state);
     reader.give_back(sequence).await?;
     let mut altered = defined(sequence.clone(), options, false)?;
@@ -124,6 +146,7 @@ pub(crate) async fn alter_by_oid(
     oid: Oid,
     options: &SequenceOptions,
 ) -> Result<(), Report> {
+    lock(session, oid).await?;
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
         let sequence = context

@@ -185,14 +185,18 @@ impl SystemContext {
 
     /// The sequences as the statement sees them.
     pub(super) fn sequence_reader(&self) -> Result<SequenceReader, Report> {
-        let coordinator = self
+        let (coordinator, locks) = self
             .coordinator
             .as_ref()
+            .zip(self.locks.as_ref())
             .ok_or_else(|| Report::internal("sequences are asked outside of a coordinator"))?;
         Ok(SequenceReader {
             coordinator: Arc::clone(coordinator),
             memory: Arc::clone(&self.sequences),
             state: Arc::clone(&self.catalog),
+            has_schema_changes: self.has_schema_changes,
+            locks: Arc::clone(locks),
+            wait: self.wait,
         })
     }
 

@@ -12,6 +12,8 @@
 //! locks from the coordinators ([`AdvisorySessions::collect`]), and a holder is ended when the
 //! keeper has not confirmed it for [`LEASE`], which is before the keeper forgets it.
 
+mod sequence_locks;
+
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -19,9 +21,8 @@ use std::time::Duration;
 
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::{GroupId, Oid};
+use common::ids::GroupId;
 use common::sqlstate::SqlState;
-use common::tasks::Flag;
 use parking_lot::Mutex;
 use rpc::beat::beat;
 use rpc::coordinator_api::SessionLock;
@@ -29,8 +30,9 @@ use rpc::locks::{AdvisoryKey, LockMode, LockWait, WaitLimit};
 use rpc::worker_api::WorkerApi;
 use tokio_util::sync::CancellationToken;
 
+pub use self::sequence_locks::locked_sequence;
+use self::sequence_locks::{SequenceUsers, SequenceUses};
 use crate::coordinator::{ConnectedSession, Coordinator};
-use crate::effects::Effects;
 
 /// How often the keeper of advisory locks hears of the sessions that have some.
 const KEEP_SESSIONS: Duration = Duration::from_secs(1);
@@ -87,6 +89,7 @@ pub struct AdvisorySessions {
     sessions: Mutex<HashMap<i32, Weak<SessionLocks>>>,
     /// How often a keeper has collected the locks.
     collections: AtomicU64,
+    sequence_users: SequenceUsers,
 }
 
 impl AdvisorySessions {
@@ -98,7 +101,7 @@ impl AdvisorySessions {
     pub fn collect(&self) -> Vec<SessionLock> {
         self.collections.fetch_add(1, Ordering::SeqCst);
         let mut held = Vec::new();
-        for locks in self.all().iter().filter(|locks| !locks.connection.is_raised()) {
+        for locks in self.all().iter().filter(|locks| !locks.connected.connection.is_raised()) {
             let taken = locks.taken.lock();
             held.extend(taken.iter().filter_map(|(key, taken)| {
                 Some(SessionLock { session: locks.session, key: *key, mode: taken.mode()? })
@@ -113,10 +116,8 @@ pub struct SessionLocks {
     coordinator: Arc<Coordinator>,
     this: Weak<Self>,
     session: i32,
-    database: Oid,
-    /// Ends the session.
-    connection: Arc<Flag>,
-    effects: Effects,
+    connected: Arc<ConnectedSession>,
+    sequences: SequenceUses,
     /// When the keeper last knew of the locks, by the monotonic clock.
     confirmed: Mutex<Duration>,
     taken: Mutex<HashMap<AdvisoryKey, Taken>>,
@@ -124,10 +125,19 @@ pub struct SessionLocks {
     warnings: Mutex<Vec<Report>>,
 }
 
+/// How long a lock is held.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Session,
+    Transaction,
+    /// Until the transaction ends, or returns to an earlier savepoint.
+    Savepoint,
+}
+
 /// What a function's name asks for.
 struct Asked {
     waits: bool,
-    for_transaction: bool,
+    scope: Scope,
     mode: LockMode,
 }
 
@@ -135,7 +145,7 @@ impl Asked {
     fn of(name: &str) -> Self {
         Self {
             waits: !name.starts_with("pg_try_"),
-            for_transaction: name.contains("_xact_"),
+            scope: if name.contains("_xact_") { Scope::Savepoint } else { Scope::Session },
             mode: if name.ends_with("_shared") { LockMode::Share } else { LockMode::Exclusive },
         }
     }
@@ -143,15 +153,14 @@ impl Asked {
 
 impl SessionLocks {
     /// None yet.
-    pub fn new(coordinator: &Arc<Coordinator>, connected: &ConnectedSession) -> Arc<Self> {
+    pub fn new(coordinator: &Arc<Coordinator>, connected: &Arc<ConnectedSession>) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
-            connection: Arc::clone(&connected.connection),
-            effects: connected.effects.clone(),
+            connected: Arc::clone(connected),
+            sequences: SequenceUses::default(),
             confirmed: Mutex::default(),
             coordinator: Arc::clone(coordinator),
             session: connected.pid,
-            database: connected.database_oid(),
             taken: Mutex::default(),
             of_transaction: Mutex::default(),
             warnings: Mutex::default(),
@@ -170,8 +179,10 @@ impl SessionLocks {
             return Ok(Datum::Null);
         }
         let key = match args {
-            [Datum::Int8(key)] => AdvisoryKey::One(self.database, *key),
-            [Datum::Int4(high), Datum::Int4(low)] => AdvisoryKey::Two(self.database, *high, *low),
+            [Datum::Int8(key)] => AdvisoryKey::One(self.connected.database_oid(), *key),
+            [Datum::Int4(high), Datum::Int4(low)] => {
+                AdvisoryKey::Two(self.connected.database_oid(), *high, *low)
+            }
             _ => {
                 return Err(Report::internal(format!(
                     "{name} has other arguments than its signature"
@@ -187,10 +198,13 @@ impl SessionLocks {
         Ok(if asked.waits { Datum::Null } else { Datum::Bool(locked) })
     }
 
+    fn holds(&self, key: AdvisoryKey, mode: LockMode) -> bool {
+        let taken = self.taken.lock();
+        taken.get(&key).is_some_and(|it| it.by_session.get(mode) + it.by_transaction.get(mode) > 0)
+    }
+
     async fn lock(&self, key: AdvisoryKey, asked: &Asked, wait: LockWait) -> Result<bool, Report> {
-        let is_held = self.taken.lock().get(&key).is_some_and(|taken| {
-            taken.by_session.get(asked.mode) + taken.by_transaction.get(asked.mode) > 0
-        });
+        let is_held = self.holds(key, asked.mode);
         let all = &self.coordinator.advisory_sessions;
         let mut taken = loop {
             if is_held {
@@ -215,13 +229,13 @@ impl SessionLocks {
             *self.confirmed.lock() = self.coordinator.clock.monotonic();
         }
         let taken = taken.entry(key).or_default();
-        let counts =
-            if asked.for_transaction { &mut taken.by_transaction } else { &mut taken.by_session };
+        let is_of_session = asked.scope == Scope::Session;
+        let counts = if is_of_session { &mut taken.by_session } else { &mut taken.by_transaction };
         *counts.of(asked.mode) += 1;
-        if asked.for_transaction {
-            self.of_transaction.lock().taken.push((key, asked.mode));
-        } else {
-            self.effects.note();
+        match asked.scope {
+            Scope::Session => self.connected.effects.note(),
+            Scope::Transaction => {}
+            Scope::Savepoint => self.of_transaction.lock().taken.push((key, asked.mode)),
         }
         Ok(true)
     }
@@ -238,7 +252,7 @@ impl SessionLocks {
             };
             let before = taken.mode();
             *taken.by_session.of(mode) -= 1;
-            self.effects.note();
+            self.connected.effects.note();
             let after = taken.mode();
             if after.is_none() {
                 all.remove(&key);
@@ -255,13 +269,13 @@ impl SessionLocks {
         let taken = self.taken.lock();
         if !taken.is_empty()
             && now.saturating_sub(*self.confirmed.lock()) > LEASE
-            && !self.connection.is_raised()
+            && !self.connected.connection.is_raised()
         {
             tracing::warn!(
                 session = self.session,
                 "ending a session: the worker that keeps its advisory locks does not confirm them"
             );
-            self.connection.raise();
+            self.connected.connection.raise();
         }
     }
 
@@ -298,6 +312,7 @@ impl SessionLocks {
 
     /// The transaction has ended: what was taken until then goes.
     pub async fn end_transaction(&self) -> Result<(), Report> {
+        self.sequences.end().await;
         *self.of_transaction.lock() = OfTransaction::default();
         self.let_go(|_, taken| taken.by_transaction = Counts::default()).await
     }
@@ -356,6 +371,7 @@ impl Drop for Unsure<'_> {
 
 impl Drop for SessionLocks {
     fn drop(&mut self) {
+        self.coordinator.advisory_sessions.sequence_users.remove(self.session);
         if self.coordinator.advisory_sessions.sessions.lock().remove(&self.session).is_none() {
             return;
         }

@@ -488,6 +488,7 @@ impl CoordinatorApi for Coordinator {
 
     async fn sessions_at(&self, version: CatalogVersion) -> Answer<Vec<SessionInfo>> {
         self.cache.wait_for(version, CATALOG_WAIT).await?;
+        self.lock_for_sequence_users().await;
         self.sessions().await
     }
 

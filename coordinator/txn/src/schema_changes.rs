@@ -10,6 +10,7 @@
 //! conflict by then (see the crate `ddl`). A later conflict, with a change that takes no such
 //! locks, fails the transaction with 40001.
 
+mod announcement;
 mod cleanup;
 
 use std::collections::HashMap;

@@ -145,9 +145,10 @@ impl Coordinator {
 /// Whether the statements of other sessions must take a change into account.
 fn concerns_statements(change: &Change) -> bool {
     match change {
-        // Readers must know beforehand that an index may go.
+        // Readers must know beforehand that an index may go, and `nextval` that it needs a lock.
         Change::OfTransaction(_, Step::Add(pending)) => {
             pending.altered.iter().any(|table| !table.retired.is_empty())
+                || !pending.sequences.is_empty()
         }
         Change::OfTransaction(_, Step::Prepare { .. } | Step::Discard) | Change::OfPlans(_) => {
             false

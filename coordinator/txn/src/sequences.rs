@@ -8,15 +8,16 @@
 //!
 //! A sequence that the session's own, uncommitted changes have made or altered is not known to the
 //! catalog; its values are counted in the session, and [`SequenceMemory::settle`] writes into the
-//! changes where it stands.
+//! changes where it stands. Other sessions wait meanwhile (`advisory_locks::sequence_locks`). Each
+//! generation is counted apart, so ROLLBACK TO finds the earlier one as it was left.
 
 pub mod supply;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::sync::Arc;
 
-use catalog::objects::{Sequence, SequencePosition};
+use catalog::objects::{Sequence, SequencePosition, SequenceRestart};
 use catalog::sequences::{self, Run, SequenceState};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
@@ -26,9 +27,14 @@ use common::sqlstate::SqlState;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use rpc::catalog_api::{SequenceAnswer, SequenceCall};
+use rpc::locks::LockWait;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+use crate::advisory_locks::SessionLocks;
 use crate::coordinator::{CATALOG_WAIT, Coordinator};
+
+/// How often a call is repeated because a change of its sequence has begun meanwhile.
+const ATTEMPTS_MAX: usize = 100;
 
 /// What one session has seen of sequences.
 #[derive(Debug, Default)]
@@ -38,8 +44,21 @@ pub struct SequenceMemory(Mutex<Seen>);
 struct Seen {
     current: HashMap<Oid, i64>,
     last: Option<Oid>,
-    /// The state of sequences that only this session's uncommitted changes know.
-    own: HashMap<Oid, SequenceState>,
+    /// The positions of sequences that only this session's uncommitted changes know, by generation.
+    own: BTreeMap<(Oid, u64), SequencePosition>,
+}
+
+impl Seen {
+    /// Where the session has left a sequence, if it has counted since the last restart.
+    fn own_position(&self, sequence: &Sequence) -> Option<SequencePosition> {
+        let (_, counted) = self
+            .own
+            .range(
+                (sequence.oid, sequence.restart.generation)..=(sequence.oid, sequence.generation),
+            )
+            .next_back()?;
+        Some(*counted)
+    }
 }
 
 impl SequenceMemory {
@@ -62,15 +81,20 @@ impl SequenceMemory {
         let mut seen = self.0.lock();
         for change in changes {
             if let Change::PutSequence(sequence) = change
-                && let Some(sequence_state) = seen.own.remove(&sequence.oid)
-                && sequence_state.generation == sequence.generation
+                && let Some(position) = seen.own_position(sequence)
             {
-                sequence.restart = catalog::objects::SequenceRestart {
-                    generation: sequence.generation,
-                    position: sequence_state.position,
-                };
+                sequence.restart = SequenceRestart { generation: sequence.generation, position };
             }
         }
+        seen.own.clear();
+    }
+
+    /// Forgets the generations that ROLLBACK TO has undone, before a change uses their numbers
+    /// again. `state` is what the transaction sees.
+    pub fn forget_undone(&self, state: &CatalogState) {
+        self.0.lock().own.retain(|(oid, generation), _| {
+            state.sequence(*oid).is_some_and(|sequence| *generation <= sequence.generation)
+        });
     }
 
     /// Forgets the session's own sequences: their changes were rolled back.
@@ -95,6 +119,10 @@ pub struct SequenceReader {
     pub memory: Arc<SequenceMemory>,
     /// The state that the statement sees.
     pub state: Arc<CatalogState>,
+    /// Whether that has uncommitted changes of the session.
+    pub has_schema_changes: bool,
+    pub locks: Arc<SessionLocks>,
+    pub wait: LockWait,
 }
 
 impl SequenceReader {
@@ -119,60 +147,94 @@ impl SequenceReader {
         self.coordinator.sequences.supply(sequence.oid, &self.coordinator.state())
     }
 
-    /// Whether the catalog knows the sequence as this statement sees it.
-    fn is_shared(&self, sequence: &Sequence) -> bool {
-        self.coordinator
-            .state()
-            .sequence(sequence.oid)
-            .is_some_and(|known| known.generation >= sequence.generation)
+    /// The sequence as all sessions share it; `None` if this session's uncommitted changes have
+    /// created or altered it.
+    fn shared(&self, sequence: &Sequence) -> Result<Option<Arc<Sequence>>, Report> {
+        match self.coordinator.state().sequence(sequence.oid) {
+            None if !self.has_schema_changes => Err(sequences::missing(sequence.oid)),
+            known => Ok(known.filter(|known| known.generation >= sequence.generation)),
+        }
     }
 
-    /// The state of a sequence that this session's uncommitted changes have created or altered.
-    async fn own_state(&self, sequence: &Sequence) -> Result<SequenceState, Report> {
-        let counted = self.memory.0.lock().own.get(&sequence.oid).copied();
+    /// The position of a sequence that is not shared.
+    async fn own_position(&self, sequence: &Sequence) -> Result<SequencePosition, Report> {
+        let counted = self.memory.0.lock().own_position(sequence);
         if let Some(counted) = counted {
-            return Ok(counted.brought_up_to(sequence));
+            return Ok(counted);
         }
         let known = self.coordinator.state().sequence(sequence.oid);
         if known.is_none_or(|known| known.generation < sequence.restart.generation) {
-            return Ok(SequenceState::first(sequence));
+            return Ok(sequence.restart.position);
         }
         let answer = self.coordinator.catalog.sequence(sequence.oid, SequenceCall::Read).await?;
-        let position = SequencePosition { last: answer.value, is_called: answer.is_called };
-        Ok(SequenceState { generation: sequence.generation, position })
+        Ok(SequencePosition { last: answer.value, is_called: answer.is_called })
     }
 
     async fn take_own(&self, sequence: &Sequence, count: u32) -> Result<Run, Report> {
-        let first = self.own_state(sequence).await?;
+        let (first, generation) = (self.own_position(sequence).await?, sequence.generation);
         let mut seen = self.memory.0.lock();
-        let state = seen.own.entry(sequence.oid).or_insert(first);
-        let (run, after) = sequences::take(sequence, *state, count)?;
-        *state = after;
+        let position = seen.own.entry((sequence.oid, generation)).or_insert(first);
+        let (run, after) =
+            sequences::take(sequence, SequenceState { generation, position: *position }, count)?;
+        *position = after.position;
         Ok(run)
+    }
+
+    async fn take_shared(&self, known: &Sequence, count: u32) -> Result<Run, Report> {
+        let (coordinator, oid) = (&self.coordinator, known.oid);
+        let take = |count| async move {
+            let SequenceAnswer { version, generation, value, count, increment, .. } =
+                coordinator.catalog.sequence(oid, SequenceCall::Take(count)).await?;
+            // Without a lease this coordinator may have missed that the sequence is locked.
+            if coordinator.has_lost_schema_lease() {
+                Box::pin(coordinator.cache.wait_for(version, CATALOG_WAIT)).await?;
+            }
+            Ok(Run { generation, first: value, count, increment })
+        };
+        let supply = self.supply(known);
+        if known.cache == 1 {
+            supply.ordered(count, take).await
+        } else {
+            supply.cached(known, count, || coordinator.clock.monotonic(), take).await
+        }
     }
 
     /// Between one and `count` values.
     async fn take(&self, oid: Oid, count: u32) -> Result<Run, Report> {
-        let (sequence, coordinator) = (self.sequence(oid)?, &self.coordinator);
-        let state = coordinator.state();
-        let take = |count| async move {
-            let SequenceAnswer { generation, value, count, increment, .. } =
-                coordinator.catalog.sequence(oid, SequenceCall::Take(count)).await?;
-            Ok(Run { generation, first: value, count, increment })
-        };
-        let run = match state.sequence(oid).filter(|known| known.generation >= sequence.generation)
-        {
-            Some(known) if known.cache == 1 => {
-                coordinator.sequences.supply(oid, &state).ordered(count, take).await?
+        let sequence = self.sequence(oid)?;
+        for _ in 0..ATTEMPTS_MAX {
+            self.locks.use_sequence(oid, self.wait).await?;
+            let run = match self.shared(&sequence)? {
+                Some(known) => self.take_shared(&known, count).await?,
+                None => Box::pin(self.take_own(&sequence, count)).await?,
+            };
+            // Otherwise a transaction that has locked the sequence meanwhile may give them too.
+            if !self.locks.lacks_sequence_lock(oid) {
+                self.memory.note(oid, run.last());
+                return Ok(run);
             }
-            Some(known) => {
-                let now = || coordinator.clock.monotonic();
-                coordinator.sequences.supply(oid, &state).cached(&known, count, now, take).await?
+        }
+        Err(kept_changing(&sequence))
+    }
+
+    async fn set(&self, sequence: &Sequence, value: i64, is_called: bool) -> Result<(), Report> {
+        let oid = sequence.oid;
+        for _ in 0..ATTEMPTS_MAX {
+            self.locks.use_sequence(oid, self.wait).await?;
+            if self.shared(sequence)?.is_none() {
+                let position = sequences::set(sequence, value, is_called)?.restart.position;
+                self.memory.0.lock().own.insert((oid, sequence.generation), position);
+                return Ok(());
             }
-            None => Box::pin(self.take_own(&sequence, count)).await?,
-        };
-        self.memory.note(oid, run.last());
-        Ok(run)
+            let call = SequenceCall::Set { value, is_called };
+            let answer = self.coordinator.catalog.sequence(oid, call).await?;
+            self.coordinator.cache.wait_for(answer.version, CATALOG_WAIT).await?;
+            // Otherwise a transaction that has locked the sequence meanwhile may undo it.
+            if !self.locks.lacks_sequence_lock(oid) {
+                return Ok(());
+            }
+        }
+        Err(kept_changing(sequence))
     }
 
     /// `nextval`.
@@ -228,23 +290,7 @@ impl SequenceReader {
     /// `setval`.
     pub fn set_now(&self, oid: Oid, value: i64, is_called: bool) -> Result<i64, Report> {
         let sequence = self.sequence(oid)?;
-        if self.is_shared(&sequence) {
-            wait(async {
-                let answer = self
-                    .coordinator
-                    .catalog
-                    .sequence(oid, SequenceCall::Set { value, is_called })
-                    .await?;
-                self.coordinator.cache.wait_for(answer.version, CATALOG_WAIT).await
-            })?;
-        } else {
-            let position = sequences::set(&sequence, value, is_called)?.restart.position;
-            self.memory
-                .0
-                .lock()
-                .own
-                .insert(oid, SequenceState { generation: sequence.generation, position });
-        }
+        wait(self.set(&sequence, value, is_called))?;
         let mut seen = self.memory.0.lock();
         if is_called {
             seen.current.insert(oid, value);
@@ -254,13 +300,9 @@ impl SequenceReader {
 
     /// Where a sequence stands, so far as this coordinator has handed out its values.
     pub async fn standing(&self, sequence: &Sequence) -> Result<Standing, Report> {
-        if !self.is_shared(sequence) {
-            let sequence_state = self.own_state(sequence).await?;
-            return Ok(Standing {
-                last: sequence_state.position.last,
-                ahead: 0,
-                is_called: sequence_state.position.is_called,
-            });
+        if self.shared(sequence)?.is_none() {
+            let SequencePosition { last, is_called } = self.own_position(sequence).await?;
+            return Ok(Standing { last, ahead: 0, is_called });
         }
         let answer = self.coordinator.catalog.sequence(sequence.oid, SequenceCall::Read).await?;
         let reserved = *self.supply(sequence).reserved.lock();
@@ -285,7 +327,7 @@ impl SequenceReader {
     /// Gives the rest of the reserved run back to the catalog: before a change of the sequence that
     /// goes on where it stands.
     pub async fn give_back(&self, sequence: &Sequence) -> Result<(), Report> {
-        if !self.is_shared(sequence) {
+        if self.shared(sequence)?.is_none() {
             return Ok(());
         }
         let reserved = self.supply(sequence).reserved.lock().take();
@@ -306,6 +348,11 @@ impl SequenceReader {
         let standing = self.standing(sequence).await?;
         Ok(SequencePosition { last: standing.last, is_called: standing.is_called })
     }
+}
+
+fn kept_changing(sequence: &Sequence) -> Report {
+    let message = format!("sequence \"{}\" kept changing while the statement ran", sequence.name);
+    Report::new(SqlState::SERIALIZATION_FAILURE, message)
 }
 
 /// Whether the catalog has given no run after the reserved one.

@@ -14,6 +14,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use rpc::locks::{HeldLock, LockTarget, LockWaiter};
 use rpc::worker_api::{Answer, WorkerApi};
+use txn::advisory_locks::locked_sequence;
 use txn::coordinator::Coordinator;
 
 use crate::rows::{FALSE, NULL, Reading, Row, TRUE, oid, text};
@@ -62,6 +63,7 @@ pub(crate) fn lock_type(target: LockTarget) -> &'static str {
     match target {
         LockTarget::Row(_) => "transactionid",
         LockTarget::Table(_) => "relation",
+        LockTarget::Advisory(key) if locked_sequence(key).is_some() => "relation",
         LockTarget::Advisory(_) => "advisory",
     }
 }
@@ -135,6 +137,9 @@ impl Shown {
         let (database, table, transaction) = match self.target {
             LockTarget::Row(_) => (NULL, NULL, self.transaction.map_or(NULL, transaction_number)),
             LockTarget::Table(table) => (database, relation(reading.catalog, table), NULL),
+            LockTarget::Advisory(key) if let Some(sequence) = locked_sequence(key) => {
+                (database, oid(sequence), NULL)
+            }
             LockTarget::Advisory(key) => {
                 let (high, low, kind) = key.parts();
                 class = [Datum::Oid(high), Datum::Oid(low), Datum::Int2(kind)];

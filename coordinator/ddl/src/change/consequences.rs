@@ -1,0 +1,100 @@
+//! What follows from the changes of a statement. It is derived from the changes themselves, so no
+//! statement can forget it.
+//!
+//! - A sequence that is changed or dropped is locked against its users.
+//! - The key of a composite value has each of its attributes. So a table is rewritten if a type in
+//!   its storage key, or in the key of one of its indexes, has gained or lost one.
+
+use std::sync::Arc;
+
+use catalog::objects::{Index, Table};
+use catalog::state::CatalogState;
+use catalog::state::changed_objects::changed_objects;
+use catalog::state::changes::Change;
+use common::error::Report;
+use common::ids::Oid;
+use executor::session::SessionState;
+use partition::key::KeyColumn;
+
+use crate::sequence;
+use crate::table::rewrite::{Rewrite, rewrite};
+
+/// The catalog before a statement.
+pub(crate) struct Consequences {
+    state: Arc<CatalogState>,
+    /// How many changes the transaction had then.
+    changes: usize,
+}
+
+impl Consequences {
+    /// A statement begins.
+    pub(crate) fn begin(session: &SessionState) -> Self {
+        let state = session.state();
+        session.sequences.forget_undone(&state);
+        Self { state, changes: session.schema_changes.as_ref().map_or(0, |own| own.len()) }
+    }
+
+    /// The statement has made its changes.
+    pub(crate) async fn carry_out(self, session: &mut SessionState) -> Result<(), Report> {
+        let Some(own) = &session.schema_changes else { return Ok(()) };
+        let changes = own.since(self.changes);
+        for change in &changes {
+            match change {
+                Change::PutSequence(changed) => sequence::lock(session, changed.oid).await?,
+                Change::DropSequence(oid) => sequence::lock(session, *oid).await?,
+                _ => false,
+            };
+        }
+        // A table's columns are the attributes of its row type.
+        if changes.iter().any(|it| matches!(it, Change::AlterType(_) | Change::AlterTable(_))) {
+            for table in with_outdated_keys(&self.state, &session.state()) {
+                Box::pin(encode_again(session, table)).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The tables whose rows or index entries are stored under keys that their values no longer have.
+fn with_outdated_keys(before: &CatalogState, after: &CatalogState) -> Vec<Oid> {
+    let differ = |old: &[KeyColumn], new: &[KeyColumn]| {
+        old.iter().zip(new).any(|(old, new)| !old.encodes_like(*new))
+    };
+    let is_outdated = |old: &Table, new: &Table| {
+        old.storage == new.storage
+            && !new.is_declaratively_partitioned()
+            && (differ(&old.partitioning.key.columns, &new.partitioning.key.columns)
+                || after.indexes_of(new).any(|index| {
+                    let earlier = before.index(index.oid).filter(|it| it.storage == index.storage);
+                    earlier.is_some_and(|it| differ(&encoded(old, &it), &encoded(new, index)))
+                }))
+    };
+    let changed = changed_objects(before, after, None).into_iter();
+    let mut tables: Vec<Oid> =
+        changed.map(|it| after.index(it.oid).map_or(it.oid, |index| index.table)).collect();
+    tables.sort_unstable();
+    tables.dedup();
+    tables.retain(|oid| {
+        before.table(*oid).zip(after.table(*oid)).is_some_and(|(old, new)| is_outdated(&old, &new))
+    });
+    tables
+}
+
+/// The types that an index encodes: those of its key, and those of its columns, of which the key
+/// may have only tokens or sort keys.
+fn encoded(table: &Table, index: &Index) -> Vec<KeyColumn> {
+    let of_columns = index.columns.iter().map(|column| KeyColumn::ascending(column.ty(table)));
+    index.key.columns.iter().copied().chain(of_columns).collect()
+}
+
+/// Rewrites a table as it is, from its newest rows.
+async fn encode_again(session: &mut SessionState, table: Oid) -> Result<(), Report> {
+    let snapshot = session.transaction.exchange_snapshot(None);
+    let done = rewrite(session, table, |_, old| {
+        let (values, fresh, dropped, more) = Default::default();
+        Ok(Rewrite { table: old.clone(), values, fresh, dropped, more, source: None })
+    })
+    .await;
+    session.transaction.exchange_snapshot(snapshot);
+    done.map(drop)
+}
