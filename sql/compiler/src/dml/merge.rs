@@ -36,6 +36,8 @@ struct Branch {
     values: Option<Vec<Expr>>,
     /// The columns that its UPDATE assigns.
     assigned: Vec<usize>,
+    /// The commands whose policies its new row must fulfil.
+    commands: &'static [char],
 }
 
 /// What the expressions of the clauses may name.
@@ -84,11 +86,8 @@ impl Compiler<'_> {
         let (plan, chosen) =
             self.extend(plan, TypedExpr::new(case(chosen, lit(0)), Scalar::Int4))?;
         let when = |number: i32| chosen.expr.clone().eq(lit(number));
-        let actions = branches
-            .iter()
-            .zip(1..)
-            .map(|(branch, number)| (when(number), lit(branch.action as i32)));
-        let action = TypedExpr::new(case(actions, lit(0)), Scalar::Int4);
+        let (plan, action, new) =
+            self.beneath(written.view.as_ref(), || self.merged_row(plan, info, &branches, when))?;
         let output = |value: TypedExpr| Output { name: String::new(), value, origin: None };
         let [key, version, table] = identity;
         // The version as a number that SQL has: that of a row which this transaction has written
@@ -104,14 +103,7 @@ impl Compiler<'_> {
             vec![output(key), output(TypedExpr::new(version, Scalar::Int8)), output(table)];
         outputs.extend(written.old.iter().cloned().map(output));
         outputs.push(output(action));
-        for (at, column) in info.columns.iter().enumerate() {
-            let of_branches = branches.iter().zip(1..);
-            let values = of_branches.filter_map(|(branch, number)| {
-                Some((when(number), branch.values.as_ref()?[at].clone()))
-            });
-            let null = resolve::literal(&Datum::Null, column.ty).expr;
-            outputs.push(output(TypedExpr::new(case(values, null), column.ty)));
-        }
+        outputs.extend(new.into_iter().map(output));
         let mut scope = scopes.both;
         scope.tables.push(action_name(&branches, when));
         let deletes = branches.iter().any(|branch| branch.action == MergeAction::Delete);
@@ -120,6 +112,32 @@ impl Compiler<'_> {
             self.joined_returning(&merge.returning, &scope, written.shape(), rows, ctes)?;
         outputs.extend(given);
         self.bound_merge(&written, self.project(plan, outputs)?.plan, branches, returning)
+    }
+
+    /// The action of the chosen clause, and the new row that it gives. Policies check that row when
+    /// the action is computed.
+    fn merged_row(
+        &self,
+        plan: Plan,
+        info: &RelationInfo,
+        branches: &[Branch],
+        when: impl Fn(i32) -> Expr,
+    ) -> Result<(Plan, TypedExpr, Vec<TypedExpr>)> {
+        let mut new = Vec::with_capacity(info.columns.len());
+        for (at, column) in info.columns.iter().enumerate() {
+            let values = branches.iter().zip(1..).filter_map(|(branch, number)| {
+                Some((when(number), branch.values.as_ref()?[at].clone()))
+            });
+            let null = resolve::literal(&Datum::Null, column.ty).expr;
+            new.push(TypedExpr::new(case(values, null), column.ty));
+        }
+        let (plan, new) = self.new_columns(plan, info, new)?;
+        let mut actions = Vec::with_capacity(branches.len());
+        for (branch, number) in branches.iter().zip(1..) {
+            let is_chosen = self.checked_new(info, when(number), &new, branch.commands)?;
+            actions.push((is_chosen, lit(branch.action as i32)));
+        }
+        Ok((plan, TypedExpr::new(case(actions.into_iter(), lit(0)), Scalar::Int4), new))
     }
 
     /// The relation that the clauses change, and the view through which they do.
@@ -294,7 +312,7 @@ impl Compiler<'_> {
             ),
         };
 
-        let (changes, makes): (_, &[char]) = match action {
+        let (changes, commands): (_, &'static [char]) = match action {
             MergeAction::Nothing => (None, &[]),
             MergeAction::Delete => (Some('d'), &[]),
             MergeAction::Update if scopes.is_returned => (Some('w'), &['w', 'r']),
@@ -302,11 +320,10 @@ impl Compiler<'_> {
             MergeAction::Insert if scopes.is_returned => (None, &['a', 'r']),
             MergeAction::Insert => (None, &['a']),
         };
-        let old = changes.map(|command| (old.as_slice(), command));
-        let condition = self.beneath(view.as_ref(), || {
-            self.checked_clause(info, condition, old, values.as_deref().map(|new| (new, makes)))
+        let condition = changes.into_iter().try_fold(condition, |condition, command| {
+            self.beneath(view.as_ref(), || self.checked_old(info, condition, old, command))
         })?;
-        Ok(Branch { action, condition, values, assigned: positions })
+        Ok(Branch { action, condition, values, assigned: positions, commands })
     }
 
     /// The values of all visible columns for the INSERT action of a WHEN clause.

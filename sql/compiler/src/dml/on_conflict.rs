@@ -58,7 +58,7 @@ impl Compiler<'_> {
 
     /// DO UPDATE; with a plan where its parts hold subqueries, or calls that do more than compute.
     /// That gives the new values, or no row. Nothing sees the existing row before `guard`, with
-    /// which row security refuses a hidden one.
+    /// which row security refuses a hidden one. With a guard, the policies check the new row too.
     pub(crate) fn conflict_update(
         &self,
         info: &RelationInfo,
@@ -81,10 +81,14 @@ impl Compiler<'_> {
             let rows = self.filter(rows, condition.clone())?;
             Ok::<_, CompileError>(if guard.is_some() { rows.behind_barrier() } else { rows })
         })?;
-        let output = |(at, value): &(usize, Expr)| Output {
-            name: String::new(),
-            value: TypedExpr::new(value.clone(), types[*at]),
-            origin: None,
+        let (rows, checked) = match guard {
+            Some(_) => self.checked_upsert(rows, info, &assignments)?,
+            None => (rows, Vec::new()),
+        };
+        let output = |(at, value): &(usize, Expr)| {
+            let given = || TypedExpr::new(value.clone(), types[*at]);
+            let value = checked.get(*at).cloned().unwrap_or_else(given);
+            Output { name: String::new(), value, origin: None }
         };
         let plan = self.project(rows, assignments.iter().map(output).collect())?.plan;
         Ok(ConflictAction::Update {

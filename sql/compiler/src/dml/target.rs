@@ -17,7 +17,7 @@ impl Compiler<'_> {
         relation: RelationRef,
         change: ViewChange,
     ) -> Result<(Arc<RelationInfo>, Option<ViewTarget>)> {
-        let info = self.relation(relation)?;
+        let info = self.with_domain_defaults(self.relation(relation)?);
         match (info.kind, &info.view) {
             // Triggers carry it out: it is written like a table.
             (RelationKind::View, Some(view)) if change.is_instead_of(view.instead) => {
@@ -32,24 +32,27 @@ impl Compiler<'_> {
                     ));
                 }
                 self.note_write(&info, Some(&target), change);
-                let mut base = Arc::clone(&target.base);
-                // The view's own defaults come before the table's.
-                for (at, column) in
-                    info.columns.iter().enumerate().filter(|(_, column)| column.default.is_some())
-                {
-                    if let Ok(position) = target.position(at, change) {
-                        Arc::make_mut(&mut base).columns[position]
-                            .default
-                            .clone_from(&column.default);
-                    }
-                }
-                Ok((base, Some(target)))
+                Ok((Arc::clone(&target.base), Some(target)))
             }
             _ => {
                 self.note_write(&info, None, change);
                 Ok((info, None))
             }
         }
+    }
+
+    /// A view whose columns without a default have that of their domain, as a table's have.
+    pub(crate) fn with_domain_defaults(&self, mut info: Arc<RelationInfo>) -> Arc<RelationInfo> {
+        if info.kind != RelationKind::View {
+            return info;
+        }
+        let columns = Arc::make_mut(&mut info).columns.iter_mut();
+        for column in columns.filter(|column| column.default.is_none()) {
+            let Some(domain) = column.ty.alias_oid() else { continue };
+            let domains = self.settings.types.domain_chain(domain);
+            column.default = domains.into_iter().find_map(|ty| ty.domain()?.default.clone());
+        }
+        info
     }
 }
 

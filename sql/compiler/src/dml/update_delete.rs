@@ -82,9 +82,8 @@ impl Compiler<'_> {
                 None => target.own[at].clone(),
             }
         });
-        let mut new: Vec<TypedExpr> = new.collect();
-        self.beneath(target.view.as_ref(), || {
-            self.demand_of_new(&target.info, &mut new, 'w', true)
+        let (plan, new) = self.beneath(target.view.as_ref(), || {
+            self.checked_rows(plan, &target.info, new.collect(), 'w', true)
         })?;
         let mut outputs = outputs_of(&target.identity);
         outputs.extend(target.own_outputs());

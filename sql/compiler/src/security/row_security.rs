@@ -2,7 +2,8 @@
 //! that are written.
 //!
 //! A new row is checked where its values become final: in the statement's plan, or by the executor
-//! if the table has BEFORE row triggers.
+//! if the table has BEFORE row triggers. In a plan the values become columns first, so that a
+//! volatile one is stored as it was checked.
 
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use datafusion::logical_expr::{Expr, lit};
+use functions::collation::Derivation;
 use functions::effects::has_part;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
@@ -22,10 +24,10 @@ use crate::context::Compiler;
 use crate::context::environment::Environment;
 use crate::context::plan::Plan;
 use crate::context::relation::Output;
-use crate::context::scope::{ScopeColumn, ScopeTable, attnums, row_scope};
+use crate::context::scope::{ScopeColumn, ScopeTable, attnums};
 use crate::dml::merge::case;
 use crate::error::{CompileError, Result};
-use crate::view::updatable::ViewTarget;
+use crate::view::updatable::{ViewTarget, row_values};
 
 /// What a condition is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,19 +73,20 @@ impl Compiler<'_> {
         info: &RelationInfo,
         reads: bool,
     ) -> Result<Option<Plan>> {
+        if !self.is_secured(info)? {
+            return Ok(None);
+        }
         let columns = source.names().into_iter().map(Expr::Column);
-        let mut values: Vec<TypedExpr> = columns
+        let values: Vec<TypedExpr> = columns
             .zip(&info.columns)
             .map(|(value, column)| TypedExpr::new(value, column.ty))
             .collect();
-        if !self.demand_of_new(info, &mut values, 'a', reads)? {
-            return Ok(None);
-        }
+        let (plan, values) = self.checked_rows(source.clone(), info, values, 'a', reads)?;
         let outputs = values.into_iter().zip(&info.columns);
         let outputs = outputs
             .map(|(value, column)| Output { name: column.name.clone(), value, origin: None })
             .collect();
-        Ok(Some(self.project(source.clone(), outputs)?.plan))
+        Ok(Some(self.project(plan, outputs)?.plan))
     }
 
     /// ON CONFLICT DO UPDATE, with what the policies say of the row that is there and of what
@@ -99,17 +102,7 @@ impl Compiler<'_> {
         if !self.is_secured(info)? {
             return Ok(conflict);
         }
-        let scope = row_scope("t", &info.name, info);
-        let old: Vec<TypedExpr> = scope
-            .tables
-            .iter()
-            .flat_map(|table| &table.columns)
-            .map(|column| column.value.clone())
-            .collect();
-        let mut new = old.clone();
-        for (at, value) in assignments {
-            new[*at].expr = value.clone();
-        }
+        let old = row_values("t", info);
         let mut demands = self.demands(info, &old, 'w', Purpose::Check("new", true))?;
         let visible = self.demands(info, &old, 'r', Purpose::Check("new", true))?;
         // Whether WHERE holds for a hidden row would tell of its values, however it is computed.
@@ -126,8 +119,6 @@ impl Compiler<'_> {
             }
             _ => demanded(lit(true), visible),
         };
-        demands.extend(self.demands_in_plan(info, &new, 'w')?);
-        demands.extend(self.demands_in_plan(info, &new, 'r')?);
         let filter = Some(demanded(given.clone().unwrap_or_else(|| lit(true)), demands));
         Ok(OnConflict {
             action: self.conflict_update(info, assignments.clone(), Some(guard), filter)?,
@@ -135,31 +126,65 @@ impl Compiler<'_> {
         })
     }
 
-    /// The condition of a clause of MERGE, with what the policies say of the row that it changes
-    /// (`old`) and of the row that it makes, for each of the commands.
-    pub(crate) fn checked_clause(
+    /// The row that DO UPDATE makes of `t.<i>`, which must fulfil the policies.
+    pub(crate) fn checked_upsert(
+        &self,
+        rows: Plan,
+        info: &RelationInfo,
+        assigned: &[(usize, Expr)],
+    ) -> Result<(Plan, Vec<TypedExpr>)> {
+        let mut new = row_values("t", info);
+        for (at, value) in assigned {
+            new[*at].expr = value.clone();
+        }
+        let (rows, new) = self.new_columns(rows, info, new)?;
+        let holds = self.checked_new(info, lit(true), &new, &['w', 'r'])?;
+        Ok((self.filter(rows, holds)?, new))
+    }
+
+    /// The condition of a clause of MERGE, with what the policies say of the row that it changes.
+    pub(crate) fn checked_old(
         &self,
         info: &RelationInfo,
         condition: Expr,
-        old: Option<(&[TypedExpr], char)>,
-        new: Option<(&[Expr], &[char])>,
+        old: &[TypedExpr],
+        command: char,
     ) -> Result<Expr> {
+        Ok(demanded(condition, self.demands(info, old, command, Purpose::Check("target", true))?))
+    }
+
+    /// The values of a new row as columns of a plan, if policies are going to look at them.
+    pub(crate) fn new_columns(
+        &self,
+        plan: Plan,
+        info: &RelationInfo,
+        values: Vec<TypedExpr>,
+    ) -> Result<(Plan, Vec<TypedExpr>)> {
         if !self.is_secured(info)? {
+            return Ok((plan, values));
+        }
+        let named = values.into_iter().zip(&info.columns);
+        let outputs =
+            named.map(|(value, column)| Output { name: column.name.clone(), value, origin: None });
+        let (plan, outputs) = self.put_beside(plan, outputs.collect())?;
+        Ok((plan, outputs.into_iter().map(|output| output.value).collect()))
+    }
+
+    /// A condition, with what the policies of some commands say of [`Self::new_columns`] where it
+    /// holds.
+    pub(crate) fn checked_new(
+        &self,
+        info: &RelationInfo,
+        condition: Expr,
+        new: &[TypedExpr],
+        commands: &[char],
+    ) -> Result<Expr> {
+        if self.row_security(info)?.is_none_or(|security| security.has_before_triggers) {
             return Ok(condition);
         }
         let mut demands = Vec::new();
-        if let Some((old, command)) = old {
-            demands.extend(self.demands(info, old, command, Purpose::Check("target", true))?);
-        }
-        if let Some((new, commands)) = new {
-            let new: Vec<TypedExpr> = new
-                .iter()
-                .zip(&info.columns)
-                .map(|(v, column)| TypedExpr::new(v.clone(), column.ty))
-                .collect();
-            for command in commands {
-                demands.extend(self.demands_in_plan(info, &new, *command)?);
-            }
+        for command in commands {
+            demands.extend(self.demands(info, new, *command, Purpose::Check("new", false))?);
         }
         Ok(demanded(condition, demands))
     }
@@ -184,30 +209,28 @@ impl Compiler<'_> {
         Ok(plan.behind_barrier())
     }
 
-    /// Makes the first of the values of new rows demand what the policies say of these, so that
-    /// nothing but what is written is looked at; `reads`: they must be seen too. Whether there are
-    /// policies.
-    pub(crate) fn demand_of_new(
+    /// The values of new rows, of which the first demands what the policies say of them, so that
+    /// nothing but what is written is looked at; `reads`: they must be seen too.
+    pub(crate) fn checked_rows(
         &self,
+        plan: Plan,
         info: &RelationInfo,
-        values: &mut [TypedExpr],
+        values: Vec<TypedExpr>,
         command: char,
         reads: bool,
-    ) -> Result<bool> {
+    ) -> Result<(Plan, Vec<TypedExpr>)> {
         if !self.is_secured(info)? {
-            return Ok(false);
+            return Ok((plan, values));
         }
-        let mut demands = self.demands_in_plan(info, values, command)?;
-        if reads {
-            demands.extend(self.demands_in_plan(info, values, 'r')?);
-        }
+        let (plan, mut values) = self.new_columns(plan, info, values)?;
+        let commands: Vec<char> = std::iter::once(command).chain(reads.then_some('r')).collect();
+        let holds = self.checked_new(info, lit(true), &values, &commands)?;
         let Some(first) = values.first_mut() else {
             return Err(CompileError::unsupported("row-level security of a table without columns"));
         };
         let null = resolve::literal(&Datum::Null, first.ty).expr;
-        let holds = demanded(lit(true), demands);
         first.expr = case(std::iter::once((holds, first.expr.clone())), null);
-        Ok(true)
+        Ok((plan, values))
     }
 
     /// What the policies demand of a new row `t.<i>` that BEFORE triggers may have changed; `None`
@@ -221,27 +244,12 @@ impl Compiler<'_> {
         if !self.row_security(info)?.is_some_and(|security| security.has_before_triggers) {
             return Ok(None);
         }
-        let scope = row_scope("t", &info.name, info);
-        let row: Vec<TypedExpr> =
-            scope.tables[0].columns.iter().map(|column| column.value.clone()).collect();
+        let row = row_values("t", info);
         let (mut demands, purpose) = (Vec::new(), Purpose::Check("new", false));
         for command in std::iter::once(command).chain(reads.then_some('r')) {
             demands.extend(self.demands(info, &row, command, purpose)?);
         }
         Ok(Some(demanded(lit(true), demands)))
-    }
-
-    /// What the plan must demand of a new row.
-    fn demands_in_plan(
-        &self,
-        info: &RelationInfo,
-        values: &[TypedExpr],
-        command: char,
-    ) -> Result<Vec<Expr>> {
-        if self.row_security(info)?.is_some_and(|security| security.has_before_triggers) {
-            return Ok(Vec::new());
-        }
-        self.demands(info, values, command, Purpose::Check("new", false))
     }
 
     /// What the policies demand of a row, each of which fails unless it holds.
@@ -279,7 +287,7 @@ impl Compiler<'_> {
     }
 
     /// Gives the columns of a new row that are generated the values that they will have.
-    fn generate(&self, info: &RelationInfo, table: &mut ScopeTable) -> Result<()> {
+    pub(crate) fn generate(&self, info: &RelationInfo, table: &mut ScopeTable) -> Result<()> {
         let given = table.clone();
         for (column, of) in table.columns.iter_mut().zip(&info.columns) {
             let Some(stored) = &of.generation else { continue };
@@ -398,7 +406,9 @@ fn table_of(info: &RelationInfo, values: &[TypedExpr]) -> ScopeTable {
     let columns = info.columns.iter().zip(values).map(|(column, value)| ScopeColumn {
         name: column.name.clone(),
         arrow: column.ty.arrow(),
-        value: value.clone(),
+        value: value
+            .clone()
+            .collated(column.collation.map_or(Derivation::Default, Derivation::Implicit)),
         origin: None,
     });
     ScopeTable {

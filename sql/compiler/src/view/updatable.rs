@@ -93,7 +93,7 @@ struct ViewColumn {
 
 /// A simple view as the target of DML on its table.
 pub(crate) struct ViewTarget {
-    /// The table.
+    /// The table. Each view's defaults replace those beneath it.
     pub(crate) base: Arc<RelationInfo>,
     /// The view's columns, and the table's keys over them.
     pub(crate) shape: Arc<RelationInfo>,
@@ -230,7 +230,9 @@ impl ViewTarget {
         let columns = self.columns.iter();
         columns
             .map(|column| {
-                Ok(TypedExpr::new(of_scan(column.value.expr.clone(), scanned)?, column.value.ty))
+                let expr = of_scan(column.value.expr.clone(), scanned)?;
+                let collation = column.value.collation.of_column();
+                Ok(TypedExpr::new(expr, column.value.ty).collated(collation))
             })
             .collect()
     }
@@ -273,7 +275,7 @@ impl ViewTarget {
 }
 
 /// The columns of a table's row, as `<qualifier>.<i>`.
-fn row_values(qualifier: &str, info: &RelationInfo) -> Vec<TypedExpr> {
+pub(crate) fn row_values(qualifier: &str, info: &RelationInfo) -> Vec<TypedExpr> {
     let tables = row_scope(qualifier, &info.name, info).tables.into_iter();
     tables.flat_map(|table| table.columns).map(|column| column.value).collect()
 }
@@ -330,7 +332,7 @@ impl Compiler<'_> {
         if !item.joins.is_empty() {
             return Err(refused(SINGLE));
         }
-        let inner = self.relation(relation)?;
+        let inner = self.with_domain_defaults(self.relation(relation)?);
         let beneath = match (inner.kind, &inner.view) {
             (RelationKind::Table, _) => None,
             // Triggers change it: to this view it is a table.
@@ -340,12 +342,17 @@ impl Compiler<'_> {
         };
         let mut scope = Scope::from(row_table("t", &item.first.item, &inner));
         beneath.iter().for_each(|beneath| beneath.show_in(&mut scope.tables[0]));
-        let base = beneath
+        let mut base = beneath
             .as_ref()
             .map_or_else(|| Arc::clone(&inner), |beneath| Arc::clone(&beneath.base));
         let columns = self.view_columns(info, select, &scope, change)?;
         if change != ViewChange::Delete && columns.iter().all(|column| column.position.is_none()) {
             return Err(refused("Views that have no updatable columns"));
+        }
+        for (column, shown) in columns.iter().zip(&info.columns) {
+            if let (Some(at), Some(default)) = (column.position, &shown.default) {
+                Arc::make_mut(&mut base).columns[at].default = Some(default.clone());
+            }
         }
         let mut conditions = Vec::new();
         if let Some(condition) = self.view_condition(select, &scope)? {
