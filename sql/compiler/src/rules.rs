@@ -102,8 +102,10 @@ impl Compiler<'_> {
         let returning = statement.returning().cloned();
         let Some(source) = plan_of(&mut statement) else { return Ok(statement) };
         let first = if change == AccessKind::Insert { 0 } else { ROW_IDENTITY };
-        let mut rest = self.reopened(source);
-        let rows = changed_rows(&info, change, rest.clone(), first);
+        let rows = changed_rows(&info, change, self.reopened(source), first);
+        let width = rows.plan.columns.len();
+        let rows = self.with_generated(rows, &info)?;
+        let mut rest = rows.plan.clone();
         let bound = BoundRules { change, steps: Vec::new(), counted: None, returned: None };
         let mut all = Rewriting { info, change, rows, bound };
         for rule in &rules {
@@ -113,6 +115,7 @@ impl Compiler<'_> {
                 rest = self.filter(rest, condition.is_not_true())?;
             }
         }
+        rest.columns.truncate(width);
         *source = self.finished(rest);
         let Rewriting { info, mut bound, .. } = all;
         if returning.is_some() && bound.returned.is_none() && rules.iter().any(|it| it.is_instead) {
@@ -125,6 +128,25 @@ impl Compiler<'_> {
             (bound.counted, bound.returned) = (Some(at), returning.map(|_| at));
         }
         Ok(BoundStatement::Rules(Box::new(bound)))
+    }
+
+    /// Gives the generated columns of `new` their values. A change's plan does not have these,
+    /// because the executor computes them.
+    fn with_generated(&self, mut rows: Source, info: &RelationInfo) -> Result<Source> {
+        let Some(new) = rows.scope.tables.iter_mut().find(|table| table.id == ItemId::NEW) else {
+            return Ok(rows);
+        };
+        let mut generated = new.clone();
+        self.generate(info, &mut generated)?;
+        for ((column, made), of) in new.columns.iter_mut().zip(generated.columns).zip(&info.columns)
+        {
+            if of.generation.is_some() {
+                let (plan, value) = self.extend(rows.plan, made.value)?;
+                rows.plan = plan;
+                column.value.expr = value.expr;
+            }
+        }
+        Ok(rows)
     }
 
     /// Adds the steps of a rule, and gives its condition.
