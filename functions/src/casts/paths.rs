@@ -77,13 +77,15 @@ fn vectors(from: SqlType, to: SqlType) -> Option<CastContext> {
     }
 }
 
-/// Any row is a record, and a record becomes a row of a type column by column.
+/// Any row is a record, and a record becomes a row of a type column by column. A record has no
+/// dropped columns and lacks none, so a row of a named type is rewritten to become one.
 fn rows(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
     let is_named = |scalar| matches!(scalar, Scalar::Row(of) if !of.definition().is_anonymous());
     match (from.is_row() && to.is_row(), is_named(from), is_named(to)) {
         (false, ..) | (true, true, true) => None,
         (true, false, true) => Some((Implicit, Settings)),
-        (true, _, false) => Some((Implicit, Relabel)),
+        (true, true, false) => Some((Implicit, Value)),
+        (true, false, false) => Some((Implicit, Relabel)),
     }
 }
 

@@ -154,8 +154,8 @@ fn convert_other(
         (Datum::Bytea(number), Scalar::Xid8, Scalar::Xid) => {
             Ok(Datum::Oid(types::system::transaction_ids::long_from_bytes(number) as u32))
         }
-        (Datum::Bytea(row), _, Scalar::Row(of)) if from.scalar.is_row() => {
-            cast_record(row, of.definition(), env)
+        (Datum::Bytea(row), _, _) if from.scalar.is_row() && to.scalar.is_row() => {
+            cast_row(row, from, to, env)
         }
         _ => fail(SqlState::CANNOT_COERCE, format!("cannot cast type {from} to {to}")),
     }
@@ -315,13 +315,30 @@ fn jsonb_to(text: &str, to: SqlType, env: &CastEnvironment<'_>) -> Result<Datum,
     }
 }
 
-/// A row that is there already as one of a type with a name.
-pub(crate) fn cast_record(
+/// The visible columns of a row as one of another type.
+fn cast_row(
     bytes: &[u8],
+    from: SqlType,
+    to: SqlType,
+    env: &CastEnvironment<'_>,
+) -> Result<Datum, ValueError> {
+    let named = |ty: SqlType| ty.row_definition().filter(|row| !row.is_anonymous());
+    let columns = match named(from) {
+        Some(_) => record_text::visible_columns(bytes, from)?,
+        None => record_text::columns(bytes)?,
+    };
+    match named(to) {
+        Some(to) => cast_columns(columns, to, env),
+        None => record_text::anonymous(&columns).map(Datum::Bytea),
+    }
+}
+
+/// A row of a named type, of these columns.
+fn cast_columns(
+    columns: Vec<(SqlType, Datum)>,
     to: &RowDefinition,
     env: &CastEnvironment<'_>,
 ) -> Result<Datum, ValueError> {
-    let columns = record_text::columns(bytes)?;
     let refused = |detail: String| {
         let message = format!("cannot cast type record to {}", to.display_name);
         Err(ValueError::Other {

@@ -1,7 +1,6 @@
 //! The hash functions of PostgreSQL's types, `hashtext` and its relatives: Bob Jenkins' lookup3,
 //! with a seed for the 64-bit ones.
 
-use common::composites::decode_record;
 use common::datum::Datum;
 use common::numeric::Numeric;
 use common::types::{Scalar, SqlType};
@@ -13,6 +12,7 @@ use crate::network::Inet;
 use crate::numeric::decimal::to_base_10000;
 use crate::value::multirange;
 use crate::value::range::{self, Range};
+use crate::value::record_text::visible_columns;
 use crate::value::text_input::byte_of_char;
 
 /// What a seed is for: without one, only the low 32 bits of the answer count.
@@ -224,7 +224,7 @@ fn of_form(bytes: &[u8], ty: SqlType, seed: Seed) -> u64 {
             let hash = |(ty, value): &(SqlType, Datum)| {
                 if value.is_null() { 0 } else { of_value(value, *ty, seed) }
             };
-            let columns = decode_record(bytes).unwrap_or_default();
+            let columns = visible_columns(bytes, ty).unwrap_or_default();
             columns
                 .iter()
                 .fold(0, |whole: u64, column| whole.wrapping_mul(31).wrapping_add(hash(column)))

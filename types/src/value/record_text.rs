@@ -106,7 +106,8 @@ pub fn of_values(
     encoded(&columns.collect::<Vec<_>>())
 }
 
-/// The columns of a row's form.
+/// The columns of a row's form, by their positions in its type's definition. A row of a named type
+/// may have dropped ones, and lack added ones: [`visible_columns`] gives those that SQL sees.
 pub fn columns(bytes: &[u8]) -> Result<Vec<(SqlType, Datum)>, ValueError> {
     decode_record(bytes)
         .map_err(|error| ValueError::new(SqlState::INTERNAL_ERROR, error.to_string()))
@@ -122,8 +123,10 @@ pub fn named_columns<'d>(
     let value = |(at, attribute): (usize, &'d common::composites::Attribute)| {
         let (ty, value) =
             found.get_mut(at).and_then(Option::take).unwrap_or((attribute.ty, Datum::Null));
-        // An anonymous row in a row knows its names by its definition alone.
-        let ty = if ty.scalar.is_row() { attribute.ty } else { ty };
+        // An anonymous row in a row knows its names and collations by its definition alone. A row
+        // of another type keeps that type, which says what columns it has dropped.
+        let is_declared = ty.scalar.is_row() && ty.oid() == attribute.ty.without_alias().oid();
+        let ty = if is_declared { attribute.ty } else { ty };
         (attribute.name.as_str(), ty, value)
     };
     Ok(definition.visible().map(value).collect())
@@ -146,12 +149,8 @@ pub fn collated_columns(
     ty: SqlType,
 ) -> Result<Vec<(SqlType, Datum, Option<Collation>)>, ValueError> {
     let mut attributes = ty.row_definition().into_iter().flat_map(RowDefinition::visible);
-    let collated = |(ty, value): (SqlType, Datum)| match attributes.next() {
-        // The definition knows the collations in an anonymous row too.
-        Some((_, attribute)) => {
-            (if ty.scalar.is_row() { attribute.ty } else { ty }, value, attribute.collation)
-        }
-        None => (ty, value, None),
+    let collated = |(ty, value): (SqlType, Datum)| {
+        (ty, value, attributes.next().and_then(|(_, attribute)| attribute.collation))
     };
     Ok(visible_columns(bytes, ty)?.into_iter().map(collated).collect())
 }

@@ -33,10 +33,10 @@ fn is_same(args: &Args<'_>) -> Result<bool, ValueError> {
 }
 
 fn compare(args: &Args<'_>) -> Result<Ordering, ValueError> {
-    let (left, right) =
-        (record_text::columns(args.bytes(0)?)?, record_text::columns(args.bytes(1)?)?);
+    let left = record_text::visible_columns(args.bytes(0)?, args.ty(0))?;
+    let right = record_text::visible_columns(args.bytes(1)?, args.ty(1))?;
     for (at, ((left_type, a), (right_type, b))) in left.iter().zip(&right).enumerate() {
-        if left_type != right_type {
+        if left_type.without_alias().oid() != right_type.without_alias().oid() {
             let (a, b) = (type_word(*left_type), type_word(*right_type));
             return fail(
                 SqlState::DATATYPE_MISMATCH,
