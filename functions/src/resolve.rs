@@ -8,7 +8,7 @@
 //! | `coercion`, `common_types` | casts of expressions; the common type of several |
 //! | [`routines`] | calls of user-defined functions and operators |
 //! | `aggregates`, `windows`, `set_returning` | calls of these kinds of functions |
-//! | `arrays`, `quantified`, `members`, `conditional` | syntax that is no plain call: subscripts, `ANY`, `IN`, COALESCE, NULLIF |
+//! | `arrays`, `quantified`, `quantified_rows`, `members`, `conditional` | syntax that is no plain call: subscripts, `ANY`, `IN`, COALESCE, NULLIF |
 //! | `sort_keys`, `row_counts`, `samples` | the arguments of ORDER BY and GROUP BY, LIMIT and OFFSET, TABLESAMPLE |
 
 mod aggregates;
@@ -21,6 +21,7 @@ mod named_arguments;
 mod overloads;
 mod polymorphic_types;
 pub(crate) mod quantified;
+mod quantified_rows;
 pub mod registry;
 pub mod routines;
 mod row_counts;
@@ -49,6 +50,7 @@ pub use self::coercion::{coerce, leave_open, read_literal, settle_unknown};
 pub use self::common_types::{CASE_WITH_ELSE, common_type, to_boolean, unify};
 pub use self::named_arguments::arrange as arrange_named_arguments;
 pub use self::quantified::{any_all, as_array, in_list};
+pub use self::quantified_rows::{any_all_rows, comparison_keys};
 pub use self::row_counts::row_count;
 pub use self::samples::{sample_percentage, sample_seed};
 pub use self::set_returning::{defined_record_set, is_defined_record_set};

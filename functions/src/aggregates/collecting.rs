@@ -94,7 +94,8 @@ fn result(plan: &Plan, mut rows: Vec<Vec<Datum>>) -> DataFusionResult<ScalarValu
                 continue;
             }
         }
-        state.update(&row[..plan.count]).map_err(raise)?;
+        let (args, keys) = row.split_at(plan.count);
+        state.update_sorted(args, keys).map_err(raise)?;
     }
     plan.scalar(&state.evaluate().map_err(raise)?)
 }

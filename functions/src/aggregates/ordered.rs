@@ -32,7 +32,7 @@ fn make(shape: &Shape<'_>) -> Box<dyn RowState> {
         "percentile_cont" => Goal::Continuous,
         _ => Goal::Discrete,
     };
-    Box::new(Sorted { goal, ty: shape.result, fraction: Datum::Null, values: Vec::new() })
+    Box::new(Sorted { goal, fraction: Datum::Null, values: Vec::new(), keys: Vec::new() })
 }
 
 fn state_types(shape: &Shape<'_>) -> Vec<SqlType> {
@@ -50,10 +50,11 @@ enum Goal {
 #[derive(Debug)]
 struct Sorted {
     goal: Goal,
-    ty: SqlType,
     /// Which percentile; an array asks for several.
     fraction: Datum,
     values: Vec<Datum>,
+    /// For the mode, the sort key of each value.
+    keys: Vec<Datum>,
 }
 
 impl RowState for Sorted {
@@ -65,6 +66,13 @@ impl RowState for Sorted {
             self.values.push(value.clone());
         }
         Ok(())
+    }
+
+    fn update_sorted(&mut self, args: &[Datum], keys: &[Datum]) -> Result<(), ValueError> {
+        if self.goal == Goal::Mode && args.last().is_some_and(|value| !value.is_null()) {
+            self.keys.extend(keys.first().cloned());
+        }
+        self.update(args)
     }
 
     fn state(&self) -> Vec<Datum> {
@@ -94,21 +102,11 @@ impl Sorted {
     fn most_frequent(&self) -> Datum {
         let mut best: (usize, &Datum) = (0, &Datum::Null);
         let mut start = 0;
-        for end in 1..=self.values.len() {
-            if end == self.values.len()
-                || !types::value::order::compare(
-                    &self.values[end],
-                    &self.values[start],
-                    self.ty,
-                    None,
-                )
-                .is_ok_and(|order| order.is_eq())
-            {
-                if end - start > best.0 {
-                    best = (end - start, &self.values[start]);
-                }
-                start = end;
+        for peers in self.keys.chunk_by(|a, b| a.sql_cmp(b).is_eq()) {
+            if peers.len() > best.0 {
+                best = (peers.len(), &self.values[start]);
             }
+            start += peers.len();
         }
         best.1.clone()
     }

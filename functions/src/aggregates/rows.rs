@@ -16,6 +16,10 @@ use crate::large_values::sizes::{row_bytes, value_bytes};
 pub(crate) trait RowState: Send + Sync + std::fmt::Debug {
     /// Takes a row's arguments.
     fn update(&mut self, args: &[Datum]) -> Result<(), ValueError>;
+    /// The same for rows that come sorted by `keys`, which alone say whether two rows are peers.
+    fn update_sorted(&mut self, args: &[Datum], _keys: &[Datum]) -> Result<(), ValueError> {
+        self.update(args)
+    }
     /// The state as values of the kind's state types.
     fn state(&self) -> Vec<Datum>;
     /// Takes what [`Self::state`] of another part answered.

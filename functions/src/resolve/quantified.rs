@@ -140,7 +140,7 @@ fn quantified_call(
 }
 
 /// The one type in which an operator takes both operands: `"char"` and varchar compare as texts.
-fn operand_type(cx: &ExprContext<'_>, op: &str, types: [SqlType; 2]) -> Option<SqlType> {
+pub(super) fn operand_type(cx: &ExprContext<'_>, op: &str, types: [SqlType; 2]) -> Option<SqlType> {
     let Selection::Found(candidate) =
         select_operator(cx.casts(), &crate::resolve::registry::named(op, cx.extensions()), &types)
     else {

@@ -41,6 +41,7 @@ fn all() -> Vec<Definition> {
         crate::collation::definitions(),
         crate::resolve::arrays::definitions(),
         crate::resolve::quantified::definitions(),
+        crate::resolve::quantified_rows::definitions(),
         crate::resolve::conditional::definitions(),
         crate::resolve::row_counts::definitions(),
         crate::resolve::samples::definitions(),

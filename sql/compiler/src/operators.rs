@@ -6,10 +6,12 @@
 //! | `sources` | scans, given rows, VALUES, and the elements of lists |
 //! | `joins` | inner, outer and lateral joins; INTERSECT and EXCEPT |
 //! | `groups` | aggregation and windows |
+//! | `repeated_arguments` | volatile arguments that an aggregate needs twice |
 //! | `unions` | UNION ALL and recursion |
 
 pub(crate) mod groups;
 mod joins;
+pub(crate) mod repeated_arguments;
 pub(crate) mod sources;
 pub(crate) mod unions;
 
@@ -47,7 +49,7 @@ impl Compiler<'_> {
         })
     }
 
-    fn has_effects(&self, relation: &Relation) -> bool {
+    pub(crate) fn has_effects(&self, relation: &Relation) -> bool {
         relation.exprs().any(|expr| self.is_volatile(expr))
     }
 

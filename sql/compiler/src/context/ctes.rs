@@ -60,6 +60,12 @@ impl<'a> Ctes<'a> {
         }
     }
 
+    /// Whether they are those of the recursive term of a query, or of something in it.
+    pub(crate) fn is_in_recursion(&self) -> bool {
+        let levels = std::iter::successors(Some(self), |level| level.outer);
+        levels.flat_map(|it| &it.queries).any(|cte| matches!(cte.body, CteBody::WorkTable { .. }))
+    }
+
     /// The same with one more.
     pub(crate) fn with(&self, cte: Cte<'a>) -> Self {
         let mut more = self.clone();

@@ -125,6 +125,7 @@ impl Compiler<'_> {
             within_group,
         };
         self.check_distinct_order(&call, &function.order_by)?;
+        self.mark_arguments(&mut call)?;
         if let Some(filter) = &function.filter {
             let inside = env.inside("FILTER", false, false);
             let condition = self.condition(filter, &inside, "FILTER")?;

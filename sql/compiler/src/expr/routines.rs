@@ -7,6 +7,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::{Case, Expr};
+use functions::collation::{Derivation, common_collation};
 use functions::context::CastContext;
 use functions::resolve::routines::by_parameter;
 use functions::resolve::{self, SetReturning};
@@ -199,20 +200,20 @@ impl Compiler<'_> {
             return Ok(None);
         }
         let cx = self.cx();
-        let mut arguments = Vec::with_capacity(args.len());
-        let mut is_null: Option<Expr> = None;
+        let mut arguments: Vec<TypedExpr> = Vec::with_capacity(args.len());
         for (parameter, arg) in routine.parameters.iter().zip(args) {
             let RoutineType::Value(ty) = &parameter.ty else { return Ok(None) };
             let value =
                 resolve::cast(&cx, arg.clone(), ty.without_typmod(), CastContext::Implicit)?;
             let value = self.as_domain(value, parameter.domain)?;
-            if routine.is_strict {
-                let test = value.expr.clone().is_null();
-                is_null =
-                    Some(is_null.map_or_else(|| test.clone(), |before| before.or(test.clone())));
-            }
             arguments.push(value);
         }
+        let tests = arguments.iter().map(|value| value.expr.clone().is_null());
+        let is_null = tests.filter(|_| routine.is_strict).reduce(Expr::or);
+        // As in a call, the arguments have one collation together, and the result has it too.
+        let collation = common_collation(&arguments)?;
+        let implicit = collation.collation().map_or(Derivation::Default, Derivation::Implicit);
+        let arguments = arguments.into_iter().map(|it| in_collation(it, implicit)).collect();
         let mut inlining = self.inlining.clone();
         inlining.push(routine.oid);
         let inside = Compiler {
@@ -228,7 +229,7 @@ impl Compiler<'_> {
         }) else {
             return Ok(None);
         };
-        let value = self.as_domain(value, routine.result_domain)?;
+        let value = in_collation(self.as_domain(value, routine.result_domain)?, collation);
         // In a table's definition the declaration counts, not the body.
         if routine.is_immutable
             && !self.view.has_relations()
@@ -247,6 +248,11 @@ impl Compiler<'_> {
         let Some(is_null) = is_null else { return Ok(Some(value)) };
         null_if(is_null, value).map(Some)
     }
+}
+
+/// A value with the collation of a call, or else with that of its type.
+fn in_collation(value: TypedExpr, collation: Derivation) -> TypedExpr {
+    TypedExpr { decimal: value.decimal, ..TypedExpr::new(value.expr, value.ty) }.collated(collation)
 }
 
 /// `value`, or NULL where `is_null` holds.

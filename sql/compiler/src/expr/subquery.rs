@@ -5,9 +5,9 @@
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
-use common::types::Scalar;
+use common::types::{Scalar, SqlType};
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{Expr, lit, when};
+use datafusion::logical_expr::{Expr, case, lit, when};
 use functions::resolve::{self, AggregateCall};
 use functions::tid;
 use functions::typed_expr::TypedExpr;
@@ -20,6 +20,7 @@ use crate::context::placeholders::has_set;
 use crate::context::plan::Plan;
 use crate::context::relation::Relation;
 use crate::error::{CompileError, Result};
+use crate::expr::rows::constructor;
 
 /// The rows that decide a quantified comparison: those of which the operator says this.
 #[derive(Clone, Copy)]
@@ -119,6 +120,7 @@ impl Compiler<'_> {
         }
         if let ([value], true) = (left.as_slice(), is_join)
             && !value.expr.is_volatile()
+            && !self.is_volatile(&value.expr)
             && op.user_defined.is_empty()
             && let Expr::BinaryExpr(equal) =
                 self.binary("=", value.clone(), Self::one_column(&relation)?)?.expr
@@ -179,7 +181,7 @@ impl Compiler<'_> {
         &self,
         left: Vec<TypedExpr>,
         sought: DecidingRows<'_>,
-        relation: Relation,
+        mut relation: Relation,
         negated: bool,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
@@ -189,11 +191,17 @@ impl Compiler<'_> {
                 "row comparison operator must not return a set",
             ));
         }
-        if let Some(found) = self.in_array(&left, sought, &relation, env) {
+        let found = self.in_array(&left, sought, &relation, env);
+        if let Some(found) = found.or_else(|| self.in_rows(&left, sought, &relation)) {
             return Ok(TypedExpr::new(
                 if negated == sought.truth { !found } else { found },
                 Scalar::Bool,
             ));
+        }
+        // The left side of each outer row must meet the same rows.
+        let has_effects = self.has_effects(&relation.plan.relation);
+        if has_effects {
+            relation.plan = self.materialized(relation.plan);
         }
         let inner = left
             .iter()
@@ -211,6 +219,9 @@ impl Compiler<'_> {
                 negated,
             ));
         }
+        if has_effects {
+            return self.any_in_one_pass(relation.plan, matches, negated);
+        }
         let found = match self.found_by_bounds(&left, sought, &relation)? {
             Some(found) => found,
             None => self.has_row(self.filter(relation.plan.clone(), matches.clone())?),
@@ -222,8 +233,25 @@ impl Compiler<'_> {
         Ok(TypedExpr::new(answer, Scalar::Bool))
     }
 
+    /// [`Self::any`] for rows that may be read only once. It ranks the answer for each row, and
+    /// takes the best.
+    fn any_in_one_pass(&self, plan: Plan, matches: Expr, negated: bool) -> Result<TypedExpr> {
+        let (no, unknown, yes) = (lit(0_i32), lit(1_i32), lit(2_i32));
+        let rank = case(matches)
+            .when(lit(true), yes.clone())
+            .when(lit(false), no)
+            .otherwise(unknown.clone())?;
+        let best = AggregateCall::plain("max", vec![TypedExpr::new(rank, Scalar::Int4)]);
+        let best = self.aggregated(plan, resolve::aggregate(&self.cx(), best)?)?;
+        let answer = case(best.expr)
+            .when(yes, lit(!negated))
+            .when(unknown, lit(ScalarValue::Boolean(None)))
+            .otherwise(lit(negated))?;
+        Ok(TypedExpr::new(answer, Scalar::Bool))
+    }
+
     /// `x op ANY (ARRAY(…))` or ALL, for an `x` that has to stay where it is written: a volatile
-    /// one, or what may be a key of the groups.
+    /// one, or what may be a key of the groups. It also serves a query that may be read only once.
     fn in_array(
         &self,
         left: &[TypedExpr],
@@ -234,8 +262,12 @@ impl Compiler<'_> {
         let [value] = left else { return None };
         let is_of_groups =
             env.aggregates_allowed && env.collected.is_some_and(|collected| collected.has_groups);
-        let stays =
-            value.expr.is_volatile() || is_of_groups && !matches!(value.expr, Expr::Column(_));
+        let stays = value.expr.is_volatile()
+            || self.is_volatile(&value.expr)
+            || is_of_groups && !matches!(value.expr, Expr::Column(_))
+            || env.truth.get() == Truth::Value
+                && !tid::is_tid(value.ty)
+                && self.has_effects(&relation.plan.relation);
         if !stays || value.ty.is_array || !sought.op.user_defined.is_empty() {
             return None;
         }
@@ -245,6 +277,30 @@ impl Compiler<'_> {
                 .ok()?
                 .expr,
         )
+    }
+
+    /// The same for a volatile left side that is a row or an array.
+    fn in_rows(
+        &self,
+        left: &[TypedExpr],
+        sought: DecidingRows<'_>,
+        relation: &Relation,
+    ) -> Option<Expr> {
+        let is_volatile = left.iter().any(|value| self.is_volatile(&value.expr));
+        if !is_volatile || !sought.op.user_defined.is_empty() {
+            return None;
+        }
+        let (mut own, mut theirs) = (Vec::new(), Vec::new());
+        for (value, column) in left.iter().zip(&relation.columns) {
+            let operands = [value.clone(), column.value.clone()];
+            let [value, column] =
+                resolve::comparison_keys(&self.cx(), &sought.op.symbol, operands)?;
+            own.push(value);
+            theirs.push(column);
+        }
+        let rows = self.only_column(relation.plan.clone(), constructor(theirs)).ok()?;
+        let rows = self.array_of_rows(rows).ok()?.expr;
+        Some(resolve::any_all_rows(constructor(own).expr, &sought.op.symbol, rows, !sought.truth))
     }
 
     /// Whether the operator gives NULL for a row. A comparison of one value does so for NULLs
@@ -281,13 +337,7 @@ impl Compiler<'_> {
         else {
             return Ok(None);
         };
-        // The column's own order must be the comparison's.
-        let has_own_order = |side: &TypedExpr| {
-            matches!(side.ty.scalar, Scalar::Bpchar | Scalar::Citext | Scalar::Oid)
-        };
-        if value.collation != column.value.collation
-            || has_own_order(value) != has_own_order(&column.value)
-        {
+        if value.collation != column.value.collation || !keeps_order(column.value.ty, value.ty) {
             return Ok(None);
         }
         let Ok(bound) =
@@ -340,5 +390,23 @@ impl Compiler<'_> {
                 AggregateCall { order_by, ..AggregateCall::plain(name, vec![value]) },
             )?,
         ))
+    }
+}
+
+/// Whether the values of a column keep their order when they are compared with one of another type.
+/// Local times do not beside a `timestamptz`: one in a daylight saving gap passes later ones.
+fn keeps_order(column: SqlType, other: SqlType) -> bool {
+    use Scalar::{Date, Float4, Float8, Int2, Int4, Int8, Numeric};
+    use Scalar::{Text, Timestamp, Timestamptz, Unknown, Varchar};
+    match (column.scalar, other.scalar) {
+        (column, other) if column == other => true,
+        (_, Unknown)
+        | (Text | Varchar, Text | Varchar)
+        | (Date | Timestamp | Timestamptz, Date | Timestamp)
+        | (
+            Int2 | Int4 | Int8 | Numeric | Float4 | Float8,
+            Int2 | Int4 | Int8 | Numeric | Float4 | Float8,
+        ) => true,
+        _ => false,
     }
 }

@@ -18,7 +18,8 @@ type Named = Vec<(Column, Expr)>;
 
 impl Compiler<'_> {
     /// One row for each value of the keys. Its columns are the keys and the calls.
-    pub(crate) fn groups(&self, mut plan: Plan, keys: Named, aggregates: Named) -> Result<Plan> {
+    pub(crate) fn groups(&self, plan: Plan, keys: Named, mut aggregates: Named) -> Result<Plan> {
+        let mut plan = self.with_repeated_arguments(plan, &mut aggregates)?;
         let (mut all, mut calls) = (self.computed(&mut plan, keys)?, Vec::new());
         let keys = all.iter_mut().map(|key| self.own_slot(key)).collect();
         for mut result in self.typed(&mut plan, aggregates)? {
@@ -41,11 +42,12 @@ impl Compiler<'_> {
     /// The same for sets of indexes in `keys`. GROUPING has the keys' expressions as its arguments.
     pub(crate) fn grouping_sets(
         &self,
-        mut plan: Plan,
+        plan: Plan,
         named: &Named,
         sets: &[Vec<usize>],
-        aggregates: &Named,
+        mut aggregates: Named,
     ) -> Result<Plan> {
+        let mut plan = self.with_repeated_arguments(plan, &mut aggregates)?;
         let (values, mut slot_of_key) = (self.computed(&mut plan, named.clone())?, BTreeMap::new());
         // DataFusion gives the keys in the order in which the sets name them.
         let (mut all, mut keys) = (Vec::new(), Vec::new());
@@ -66,7 +68,7 @@ impl Compiler<'_> {
         };
         let mut calls = Vec::new();
         for (mut result, (_, written)) in
-            self.typed(&mut plan, aggregates.clone())?.into_iter().zip(aggregates)
+            self.typed(&mut plan, aggregates.clone())?.into_iter().zip(&aggregates)
         {
             if let (Some(arguments), Expr::AggregateFunction(call)) =
                 (grouping_arguments(written), &mut result.value)
@@ -87,6 +89,7 @@ impl Compiler<'_> {
     /// partitions and order are computed together.
     pub(crate) fn windows(&self, mut plan: Plan, calls: Vec<Expr>) -> Result<(Plan, Vec<Expr>)> {
         let mut rest: Named = calls.into_iter().map(|call| (self.new_name(""), call)).collect();
+        plan = self.with_repeated_arguments(plan, &mut rest)?;
         let results = rest.iter().map(|(name, _)| Expr::Column(name.clone())).collect();
         while let Some(window) = rest.first().map(|(_, call)| window_of(call)) {
             let mut same: Named =

@@ -73,7 +73,7 @@ impl Compiler<'_> {
     }
 
     /// The same rows each time that they are read.
-    fn materialized(&self, mut plan: Plan) -> Plan {
+    pub(crate) fn materialized(&self, mut plan: Plan) -> Plan {
         let (slots, outputs) = plan.columns.iter_mut().map(|it| self.own_slot(it)).unzip();
         let query = Query { relation: plan.relation, outputs };
         let rows = Subquery { query, needs: SlotSet::new(), has_effects: false, may_fail: false };

@@ -3,7 +3,7 @@
 //! Expressions are compiled over the rows first; [`Compiler::over_groups`] then replaces what
 //! equals a grouping expression by the group's column, and refuses any other column of the rows,
 //! unless its table is grouped by its primary key: then the column joins the grouping, which
-//! changes no group.
+//! changes no group. Inheritance children may repeat a key, so there a group shows its first value.
 
 use common::sqlstate::SqlState;
 use datafusion::common::Column;
@@ -19,11 +19,12 @@ use crate::context::environment::{Collected, Environment};
 use crate::context::placeholders::{SET, has_set, placeholders, replace_placeholders};
 use crate::context::plan::Plan;
 use crate::context::relation::Output;
-use crate::context::scope::Scope;
+use crate::context::scope::{Scope, ScopeTable};
 use crate::context::{Compiler, plan_name};
 use crate::error::{CompileError, Result};
 use crate::expr::aggregates::named_aggregates;
 use crate::expr::positions::at_beginning;
+use crate::operators::repeated_arguments::replace;
 
 /// As in PostgreSQL.
 const SETS_MAX: usize = 4096;
@@ -35,7 +36,7 @@ struct Key {
     /// The form by which values are compared, and its column in the groups.
     compared: Expr,
     name: Column,
-    /// If that form is another one: the column with one value of the group, and its aggregate.
+    /// If that form is another one: the column with one value of the group, and that value.
     shown: Option<(Column, Expr)>,
 }
 
@@ -47,6 +48,8 @@ pub(crate) struct Grouping {
     sets: Option<Vec<Vec<usize>>>,
     /// The output columns that it names.
     named: Vec<usize>,
+    /// The values that are no keys, each with the column that shows the first of a group.
+    dependent: Vec<(Column, Expr)>,
 }
 
 impl Grouping {
@@ -66,7 +69,7 @@ impl Grouping {
             for expr in [
                 Some(&mut key.value),
                 Some(&mut key.compared),
-                key.shown.as_mut().map(|(_, call)| call),
+                key.shown.as_mut().map(|(_, value)| value),
             ]
             .into_iter()
             .flatten()
@@ -93,11 +96,21 @@ impl Grouping {
 
     /// The aggregation on a plan.
     pub(crate) fn plan(
-        &self,
+        mut self,
         compiler: &Compiler<'_>,
-        input: Plan,
+        mut input: Plan,
         mut aggregates: Vec<Expr>,
     ) -> Result<Plan> {
+        // A group must show the very value that it was formed by.
+        for key in &mut self.keys {
+            if let Some((_, value)) = &mut key.shown
+                && compiler.is_volatile(value)
+            {
+                let written = value.clone();
+                input = compiler.as_column(input, value)?;
+                replace(&mut key.compared, &written, value)?;
+            }
+        }
         for aggregate in &mut aggregates {
             if let Expr::AggregateFunction(call) = aggregate
                 && call.func.name() == "grouping"
@@ -106,10 +119,13 @@ impl Grouping {
             }
         }
         let mut calls = named_aggregates(aggregates);
-        calls.extend(self.keys.iter().filter_map(|key| key.shown.clone()));
+        let shown = self.keys.iter().filter_map(|key| key.shown.as_ref()).chain(&self.dependent);
+        calls.extend(
+            shown.map(|(name, value)| (name.clone(), first_value(value.clone(), Vec::new()))),
+        );
         let keys = self.keys.iter().map(|key| (key.name.clone(), key.compared.clone())).collect();
         let Some(sets) = &self.sets else { return compiler.groups(input, keys, calls) };
-        let mut groups = compiler.grouping_sets(input, &keys, sets, &calls)?;
+        let mut groups = compiler.grouping_sets(input, &keys, sets, calls)?;
         // A key that a set leaves out is shown as NULL. The new column hides the old one of its
         // name.
         for key in &self.keys {
@@ -286,8 +302,7 @@ impl Compiler<'_> {
         let value = resolve::settle_unknown(&cx, value)?;
         let compared = resolve::group_key_expr(&cx, value.clone())?;
         let new_name = |label| Column::from_name(plan_name(label, &self.unique("k")));
-        let shown = (compared.expr != value.expr)
-            .then(|| (new_name("first"), first_value(value.expr, Vec::new())));
+        let shown = (compared.expr != value.expr).then(|| (new_name("first"), value.expr));
         // A column keeps its name, so that the references of subqueries still find it.
         let own = compared.expr.try_as_col().filter(|_| !has_set(&compared.expr));
         let name = own.cloned().unwrap_or_else(|| new_name("key"));
@@ -373,6 +388,33 @@ impl Compiler<'_> {
         Ok(())
     }
 
+    /// A column of a table whose primary key is among the keys, as one of the groups.
+    fn dependent_column(
+        &self,
+        table: &ScopeTable,
+        value: &TypedExpr,
+        grouping: &mut Grouping,
+    ) -> Result<Expr> {
+        if table.row.as_ref().is_some_and(|row| row.has_descendants) {
+            let known = grouping.dependent.iter().find(|(_, known)| *known == value.expr);
+            if let Some((name, _)) = known {
+                return Ok(Expr::Column(name.clone()));
+            }
+            let name = Column::from_name(plan_name("first", &self.unique("k")));
+            grouping.dependent.push((name.clone(), value.expr.clone()));
+            return Ok(Expr::Column(name));
+        }
+        // Its type need not have an equality: all rows of a group have the very same bytes.
+        let ty = if resolve::check_equality(value.ty).is_ok() {
+            value.ty
+        } else {
+            common::types::Scalar::Bytea.into()
+        };
+        let at = self.add_key(TypedExpr { ty, ..value.clone() }, grouping)?;
+        grouping.sets.iter_mut().flatten().for_each(|set| set.push(at));
+        Ok(grouping.keys[at].result())
+    }
+
     /// A column that is no grouping expression: fine when the primary key of its table is.
     fn ungrouped(
         &self,
@@ -398,15 +440,7 @@ impl Compiler<'_> {
                 })
             };
             if !table.primary_key.is_empty() && table.primary_key.iter().all(is_key) {
-                // Its type need not have an equality: all rows of a group have the very same bytes.
-                let ty = if resolve::check_equality(found.value.ty).is_ok() {
-                    found.value.ty
-                } else {
-                    common::types::Scalar::Bytea.into()
-                };
-                let at = self.add_key(TypedExpr { ty, ..found.value.clone() }, grouping)?;
-                grouping.sets.iter_mut().flatten().for_each(|set| set.push(at));
-                return Ok(grouping.keys[at].result());
+                return self.dependent_column(table, &found.value, grouping);
             }
             let name = if table.name.is_empty() {
                 found.name.clone()

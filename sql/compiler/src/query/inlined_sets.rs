@@ -59,7 +59,15 @@ impl Compiler<'_> {
             return Ok((source, true));
         }
         let base = Source { plan: one_row(), scope };
-        Ok((self.function_item(base, item, false, (outer, ctes))?, false))
+        let mut source = self.function_item(base, item, false, (outer, ctes))?;
+        // The query around it may run again, but a call without outer references is made once.
+        let may_repeat = outer.is_some()
+            || !self.owners.borrow().is_empty()
+            || ctes.is_some_and(Ctes::is_in_recursion);
+        if may_repeat && !source.plan.is_correlated() && self.has_effects(&source.plan.relation) {
+            source.plan = self.materialized(source.plan);
+        }
+        Ok((source, false))
     }
 
     fn inlined_set(&self, item: &FunctionItem<'_>, env: &Environment<'_>) -> Option<Source> {

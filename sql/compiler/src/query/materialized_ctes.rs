@@ -13,12 +13,13 @@
 //! A locking query runs once wherever it is compiled ([`crate::bound::LockingOrigin`]). One that
 //! was bound only to be checked or measured does not run.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 use common::error::Report;
 use common::types::SqlType;
-use datafusion::logical_expr::{JoinType, lit};
+use datafusion::logical_expr::{Expr, JoinType, lit};
+use functions::collation::Derivation;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use tree::{Body, Compared, Expr as Tree, ItemId, Kind, Node, Query, SourceKind, With};
@@ -72,17 +73,17 @@ impl Compiler<'_> {
         seen: Option<&Ctes<'_>>,
     ) -> Result<Relation> {
         let mut ctes = Ctes::of_clause(with, seen, outer);
-        let (mut arrays, reads) = (Vec::new(), Reads::of(query));
+        let (mut arrays, reads) = (Vec::new(), Reads::of(query, outer.is_some()));
         for cte in std::mem::take(&mut ctes.queries) {
             let locking = self.locking.borrow().len();
             // Nothing else would find its faults.
             if reads.count(cte.tree) == 0 {
                 self.cte_relation(&cte, &ctes)?;
             }
-            let shared =
-                (reads.count(cte.tree) > 1).then(|| self.measured_cte(&cte, &ctes)).transpose()?;
-            let Some((relation, _)) =
-                shared.filter(|(shared, is_large)| *is_large || shared.plan.is_volatile())
+            let is_shared = reads.count(cte.tree) > 1 || reads.is_repeated(cte.tree);
+            let shared = is_shared.then(|| self.measured_cte(&cte, &ctes)).transpose()?;
+            let Some((relation, _)) = shared
+                .filter(|(shared, is_large)| self.is_kept(cte.tree, &reads, shared, *is_large))
             else {
                 self.locking.borrow_mut().truncate(locking);
                 ctes.queries.push(cte);
@@ -104,6 +105,15 @@ impl Compiler<'_> {
                 body.columns,
             )
         })
+    }
+
+    /// Whether a WITH query must be computed once, and not where it is read.
+    fn is_kept(&self, cte: &tree::Cte, reads: &Reads, rows: &Relation, is_large: bool) -> bool {
+        if reads.count(cte) > 1 {
+            return is_large || rows.plan.is_volatile();
+        }
+        let is_volatile = |part: &Expr| part.is_volatile_node() && self.is_volatile(part);
+        reads.is_repeated(cte) && rows.plan.clone().into_query().has_part(is_volatile)
     }
 
     /// A reference to a WITH query, and whether it is too large to repeat.
@@ -132,14 +142,14 @@ impl Compiler<'_> {
 
     /// The WITH queries of a statement, with those that are carried out by themselves.
     fn statement_ctes<'t>(&self, with: &'t With, whole: &Query) -> Result<Ctes<'t>> {
-        let (mut ctes, reads) = (Ctes::of_clause(with, None, None), Reads::of(whole));
+        let (mut ctes, reads) = (Ctes::of_clause(with, None, None), Reads::of(whole, false));
         for cte in std::mem::take(&mut ctes.queries) {
             let (tree, locking) = (cte.tree, self.locking.borrow().len());
             let body = if tree.query.is_dml() {
                 self.change_part(tree, &ctes, reads.count(tree) == 0)?
             } else {
                 let (relation, is_large) = self.measured_cte(&cte, &ctes)?;
-                if (is_large || relation.plan.is_volatile()) && reads.count(tree) > 1 {
+                if self.is_kept(tree, &reads, &relation, is_large) {
                     self.query_part(relation)?
                 } else {
                     self.locking.borrow_mut().truncate(locking);
@@ -176,7 +186,8 @@ impl Compiler<'_> {
         let outputs = columns.map(|columns| {
             columns.into_iter().map(|c| Output {
                 name: c.name,
-                value: null(c.ty),
+                value: null(c.ty)
+                    .collated(c.collation.map_or(Derivation::Default, Derivation::Implicit)),
                 origin: c.origin,
             })
         });
@@ -215,7 +226,8 @@ impl Compiler<'_> {
         let fields = plan.names();
         let outputs = columns.iter().zip(fields);
         let outputs = outputs.map(|(column, field)| Output {
-            value: TypedExpr::new(datafusion::logical_expr::Expr::Column(field), column.value.ty),
+            value: TypedExpr::new(Expr::Column(field), column.value.ty)
+                .collated(column.value.collation),
             ..column.clone()
         });
         self.project(plan, outputs.collect())
@@ -230,11 +242,16 @@ fn has_several_plans(query: &Query) -> bool {
 }
 
 /// How often a query may read each of its WITH queries.
-struct Reads(HashMap<ItemId, usize>);
+struct Reads {
+    counts: HashMap<ItemId, usize>,
+    /// Those that a correlated query or a recursive term reads, which may run any number of times.
+    repeated: HashSet<ItemId>,
+}
 
 impl Reads {
-    /// A read in a subquery that may run for each row counts twice.
-    fn of<'t>(whole: &'t Query) -> Self {
+    /// A read in a subquery that may run for each row counts twice. Only a query that
+    /// `is_nested` can itself be correlated.
+    fn of<'t>(whole: &'t Query, is_nested: bool) -> Self {
         let repeated = |tree: &'t Tree| match &tree.kind {
             Kind::Subquery(query) | Kind::Exists(query) | Kind::ArrayQuery(query) => Some(&**query),
             Kind::Comparison(it) => match &it.right {
@@ -247,17 +264,48 @@ impl Reads {
             _ => None,
         };
         let mut counts = HashMap::new();
-        for query in Node::Query(whole).expressions().filter_map(repeated).chain([whole]) {
-            for source in Node::Query(query).sources() {
-                if let SourceKind::Cte(id) = source.kind {
-                    *counts.entry(id).or_default() += 1;
-                }
-            }
+        let subqueries = Node::Query(whole).expressions().filter_map(repeated);
+        for id in subqueries.chain([whole]).flat_map(ctes_read_by) {
+            *counts.entry(id).or_default() += 1;
         }
-        Self(counts)
+        let queries = || Node::Query(whole).queries();
+        let correlated = queries().skip(usize::from(!is_nested)).filter(|it| is_correlated(it));
+        let ctes = queries().filter_map(|query| query.with.as_ref()).flat_map(|it| &it.queries);
+        let terms = ctes.filter_map(recursive_term);
+        Self { counts, repeated: correlated.chain(terms).flat_map(ctes_read_by).collect() }
     }
 
     fn count(&self, cte: &tree::Cte) -> usize {
-        self.0.get(&cte.item.id).copied().unwrap_or(0)
+        self.counts.get(&cte.item.id).copied().unwrap_or(0)
     }
+
+    fn is_repeated(&self, cte: &tree::Cte) -> bool {
+        self.repeated.contains(&cte.item.id)
+    }
+}
+
+/// The WITH query of each read in a query.
+fn ctes_read_by(query: &Query) -> impl Iterator<Item = ItemId> {
+    Node::Query(query).sources().filter_map(|source| match source.kind {
+        SourceKind::Cte(id) => Some(id),
+        _ => None,
+    })
+}
+
+fn recursive_term(cte: &tree::Cte) -> Option<&Query> {
+    match &cte.query.body {
+        Body::SetOperations { others, .. } if cte.is_recursive => Some(&others.last()?.right),
+        _ => None,
+    }
+}
+
+/// Whether a query may name the columns of one around it. A merged column of USING counts too.
+fn is_correlated(query: &Query) -> bool {
+    let own: HashSet<ItemId> = Node::Query(query).sources().map(|it| it.item.id).collect();
+    !query.is_dml()
+        && Node::Query(query).expressions().any(|tree| match &tree.kind {
+            Kind::Column(column) => !own.contains(&column.item),
+            Kind::WholeRow(item) => !own.contains(item),
+            _ => false,
+        })
 }
