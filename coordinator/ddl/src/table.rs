@@ -3,9 +3,10 @@
 //! | file | statements |
 //! | --- | --- |
 //! | `create_table` | CREATE TABLE, CREATE TABLE AS |
-//! | `alter_children`, `alter_table` | an action of ALTER TABLE on an inheritance tree; on one table |
-//! | `inherited_constraints` | actions on constraints in an inheritance tree |
-//! | `alter_column`, `identity` | actions on columns |
+//! | `alter_table`, `alteration` | the passes of ALTER TABLE; the state of one such statement |
+//! | `only`, `alter_rows` | what ONLY may do; the one rewrite, and the validation of constraints |
+//! | `add_column`, `drop_column`, `column_type`, `alter_column`, `identity` | actions on columns |
+//! | `alter_constraints`, `alter_check`, `named_not_null` | actions on constraints |
 //! | `add_key`, `drop_key`, `using_index`, `alter_foreign_key`, `collated_keys` | actions on keys |
 //! | `storage_hints` | SET UNLOGGED, REPLICA IDENTITY and other actions that are only recorded |
 //! | `rewrite` | copying all rows into a new definition, for the actions that need it |
@@ -15,25 +16,30 @@
 //! | `partition_bounds` | FOR VALUES |
 //! | `truncate`, `temporary` | TRUNCATE; ON COMMIT and DISCARD TEMP |
 
+mod add_column;
 mod add_key;
-pub(crate) mod alter_children;
+mod alter_check;
 mod alter_column;
+mod alter_constraints;
 mod alter_foreign_key;
+mod alter_rows;
 pub(crate) mod alter_table;
+mod alteration;
 mod collated_keys;
+mod column_type;
 pub(crate) mod create_table;
+mod drop_column;
 mod drop_key;
 mod identity;
-mod inherited_constraints;
 mod inherits;
 mod mirror;
 mod named_not_null;
+mod only;
 mod partition_bounds;
 mod partitions;
 pub(crate) mod repartition;
 pub(crate) mod rewrite;
 pub(crate) mod salting;
-mod set_expression;
 pub(crate) mod split_merge;
 pub(crate) mod storage_hints;
 pub(crate) mod temporary;

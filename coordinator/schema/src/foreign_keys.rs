@@ -365,26 +365,3 @@ impl TableKeys {
         concerns_child || concerns_parent
     }
 }
-
-/// The name of the key or foreign key of `other` that says the same as one of `table`.
-pub fn same_key<'a>(table: &Table, name: &str, other: &'a Table) -> Option<&'a str> {
-    let names = |table: &Table, attnums: &[i16]| -> Vec<String> {
-        attnums.iter().filter_map(|a| Some(table.column(*a)?.name.clone())).collect()
-    };
-    if let Some(key) = table.keys().find(|key| key.name == name) {
-        let found = other.keys().find(|own| {
-            own.is_primary == key.is_primary
-                && names(other, &own.columns) == names(table, &key.columns)
-        });
-        return found.map(|own| own.name.as_str());
-    }
-    let key = table.foreign_keys.iter().find(|key| key.name == name)?;
-    let meaning = |table, key: &ForeignKey| {
-        (names(table, &key.columns), key.referenced, key.unique, key.on_delete, key.on_update)
-    };
-    other
-        .foreign_keys
-        .iter()
-        .find(|own| meaning(other, own) == meaning(table, key))
-        .map(|own| own.name.as_str())
-}

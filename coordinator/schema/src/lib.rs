@@ -9,6 +9,7 @@
 //!   partition). [`rerouting`] follows partitions that have moved. [`sync_index`] and [`mirror`]
 //!   add the writes that go with a row. `target_writes` turns a changed row into writes, and
 //!   `duplicate_keys` a refused write into its error.
+//! - [`counterparts`]: when a constraint or an index of a partition is the same as its table's.
 //! - The change stream: [`capture`] (what a table's writers note, and what publications demand of
 //!   them) and [`notes`] (the format).
 //! - Access control: [`privileges`], [`session_roles`] and [`passwords`].
@@ -31,6 +32,7 @@
 
 pub mod built_in;
 pub mod capture;
+pub mod counterparts;
 mod duplicate_keys;
 pub mod foreign_keys;
 pub mod isolation;

@@ -227,7 +227,7 @@ impl SchemaView {
     }
 
     /// The default that a domain, or the nearest that it is made over, gives.
-    fn domain_default(&self, domain: Oid) -> Option<Stored> {
+    pub fn domain_default(&self, domain: Oid) -> Option<Stored> {
         let types = self.state.user_types();
         types.domain_chain(domain).into_iter().find_map(|ty| ty.domain()?.default.clone())
     }

@@ -388,6 +388,26 @@ impl TargetTable {
         for (at, guard) in &self.domains {
             check_domain(guard, &visible[*at])?;
         }
+        self.check_constraints(visible, format)
+    }
+
+    /// The same for the new form of a stored row. A value that stays is not checked again, because
+    /// it may be older than a NOT VALID constraint of its domain.
+    pub fn check_update(
+        &self,
+        old: &[Datum],
+        visible: &[Datum],
+        format: &FormatSettings,
+    ) -> Result<(), Report> {
+        for (at, guard) in &self.domains {
+            if visible[*at] != old[self.visible[*at]] {
+                check_domain(guard, &visible[*at])?;
+            }
+        }
+        self.check_constraints(visible, format)
+    }
+
+    fn check_constraints(&self, visible: &[Datum], format: &FormatSettings) -> Result<(), Report> {
         for (column, value) in self.table.visible_columns().zip(visible) {
             if value.is_null()
                 && (column.not_null || not_null::unvalidated(&self.table, column).is_some())

@@ -16,6 +16,7 @@ use common::ids::{CatalogVersion, Oid};
 use functions::context::SessionSettings;
 use types::format_settings::FormatSettings;
 
+use crate::counterparts::Counterparts;
 use crate::partition_routing::PartitionRouter;
 use crate::schema_view::SchemaView;
 use crate::target_table::TargetTable;
@@ -170,41 +171,21 @@ impl Member {
             return Ok(arbiter);
         }
         let arbiter = arbiter.map(|arbiter| {
-            let names = |target: &TargetTable, unique: &UniqueConstraint| -> Vec<String> {
-                unique
-                    .columns
-                    .iter()
-                    .filter_map(|attnum| target.table.column(*attnum))
-                    .map(|column| column.name.clone())
-                    .collect()
-            };
+            let pairs = Counterparts::among(
+                (&named.table, &named.unique_indexes),
+                (&self.target.table, &self.target.unique_indexes),
+            );
             let oid = |unique: &UniqueConstraint| match unique.enforced_by {
                 Enforcement::TableKey => unique.oid,
                 Enforcement::Index(index) => index,
             };
-            let wanted = named
-                .table
-                .uniques
-                .iter()
-                .find(|unique| oid(unique) == arbiter)
-                .map(|unique| names(named, unique));
-            let own = self
-                .target
-                .table
-                .uniques
-                .iter()
-                .find(|unique| Some(names(&self.target, unique)) == wanted);
+            let own = pairs.keys().into_iter().find(|(model, _)| oid(model) == arbiter);
+            let own = own.and_then(|(_, own)| own);
+            // Any unique index with the same definition finds the same conflicts.
             let by_index = || {
-                let wanted = named
-                    .unique_indexes
-                    .iter()
-                    .find(|index| index.oid == arbiter)?
-                    .definition(&named.table);
-                self.target
-                    .unique_indexes
-                    .iter()
-                    .find(|index| index.definition(&self.target.table) == wanted)
-                    .map(|index| index.oid)
+                let model = named.unique_indexes.iter().find(|index| index.oid == arbiter)?;
+                let mut indexes = self.target.unique_indexes.iter();
+                indexes.find(|own| pairs.is_same_index(model, own)).map(|own| own.oid)
             };
             own.map(oid).or_else(by_index).ok_or_else(|| {
                 Report::unsupported("ON CONFLICT on a unique index that a partition lacks")

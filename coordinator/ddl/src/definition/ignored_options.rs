@@ -120,19 +120,41 @@ pub(crate) fn check_table(
             check_cluster_index(state, table, index)
         }
         TableAction::Storage { hint: StorageHint::ReplicaIdentity(index), .. } => {
-            match index_of(state, table, index)? {
-                Some(index) if !index.unique => Err(Report::new(
-                    SqlState::WRONG_OBJECT_TYPE,
-                    format!("cannot use non-unique index \"{}\" as replica identity", index.name),
-                )),
-                _ => Ok(()),
-            }
+            index_of(state, table, index)?.map_or(Ok(()), |index| check_identity(table, &index))
         }
         _ => Ok(()),
     }
 }
 
-/// The same of an index.
+/// Refuses an index that does not identify each row at all times.
+fn check_identity(table: &Table, index: &Index) -> Result<(), Report> {
+    let name = &index.name;
+    let refused = |state, kind: &str| {
+        Err(Report::new(state, format!("cannot use {kind} index \"{name}\" as replica identity")))
+    };
+    let key = table.keys().find(|key| key.enforced_by == Enforcement::Index(index.oid));
+    if key.is_some_and(|key| table.timing_of(key).is_some()) {
+        return refused(SqlState::FEATURE_NOT_SUPPORTED, "non-immediate");
+    }
+    if !index.unique {
+        return refused(SqlState::WRONG_OBJECT_TYPE, "non-unique");
+    }
+    if index.columns.iter().any(|column| column.expression.is_some()) {
+        return refused(SqlState::FEATURE_NOT_SUPPORTED, "expression");
+    }
+    if index.predicate.is_some() {
+        return refused(SqlState::FEATURE_NOT_SUPPORTED, "partial");
+    }
+    let mut columns = index.columns.iter().filter_map(|column| table.column(column.attnum));
+    let Some(nullable) = columns.find(|column| !column.not_null) else { return Ok(()) };
+    let message = format!(
+        "index \"{name}\" cannot be used as replica identity because column \"{}\" is nullable",
+        nullable.name
+    );
+    Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message))
+}
+
+/// Checks what an action says of the storage of an index.
 pub(crate) fn check_index(name: &str, action: &TableAction) -> Result<(), Report> {
     match action {
         TableAction::Options(options) => check_parameters(

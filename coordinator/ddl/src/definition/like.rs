@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use catalog::objects::privileges::{ObjectClass, Privileges};
-use catalog::objects::{Column, Enforcement, Generated, Index, Inheritance, Table};
+use catalog::objects::{
+    Column, Enforcement, Generated, Index, Inheritance, Table, UniqueConstraint,
+};
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -104,33 +106,35 @@ pub(crate) fn take_indexes(draft: &mut TableDraft, other: &Arc<Table>, context: 
     };
     let indexes = context.state.indexes_of(other).filter(|index| !of_constraint(index));
     draft.indexes.extend(indexes.map(|index| (Arc::clone(other), Arc::clone(index))));
-    for unique in &other.uniques {
-        let columns = unique
-            .columns
-            .iter()
-            .filter_map(|a| other.column(*a))
-            .map(|c| c.name.clone())
-            .collect();
-        let index = if let Enforcement::Index(index) = unique.enforced_by {
-            context.state.index(index)
-        } else {
-            None
-        };
-        let nulls_not_distinct = index.as_ref().is_some_and(|index| index.nulls_not_distinct);
-        let exclusion = index
-            .filter(|_| unique.is_exclusion())
-            .map(|index| Exclusion::Like(Arc::clone(other), index, unique.operators.clone()));
-        let timing = other.timing_of(unique);
-        draft.uniques.push(UniqueDraft {
-            name: None,
-            is_primary: unique.is_primary,
-            columns,
-            nulls_not_distinct,
-            timing,
-            exclusion,
-            temporal: unique.temporal,
-            ..UniqueDraft::default()
-        });
+    draft.uniques.extend(other.uniques.iter().map(|key| copied_key(context, other, key)));
+}
+
+/// A key or an exclusion constraint that is the same as one of another table, but for its name and
+/// the parameters of its index.
+pub(crate) fn copied_key(
+    context: &DdlContext,
+    other: &Arc<Table>,
+    key: &UniqueConstraint,
+) -> UniqueDraft {
+    let names = |attnums: &[i16]| {
+        attnums.iter().filter_map(|attnum| Some(other.column(*attnum)?.name.clone())).collect()
+    };
+    let draft = UniqueDraft {
+        is_primary: key.is_primary,
+        columns: names(&key.columns),
+        timing: other.timing_of(key),
+        temporal: key.temporal,
+        ..UniqueDraft::default()
+    };
+    let Enforcement::Index(index) = key.enforced_by else { return draft };
+    let Some(index) = context.state.index(index) else { return draft };
+    UniqueDraft {
+        nulls_not_distinct: index.nulls_not_distinct,
+        include: names(&index.include),
+        exclusion: key
+            .is_exclusion()
+            .then(|| Exclusion::Like(Arc::clone(other), index, key.operators.clone())),
+        ..draft
     }
 }
 

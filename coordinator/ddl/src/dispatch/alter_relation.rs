@@ -1,7 +1,5 @@
 //! ALTER TABLE and its like for views, indexes, sequences and materialized views: which actions a
-//! relation has, and in which order they are carried out. What an action does to a table is in
-//! [`crate::table::alter_table`], and where tables inherit from each other in
-//! [`crate::table::alter_children`].
+//! relation has. What the actions do to a table is in [`crate::table::alter_table`].
 
 use std::sync::Arc;
 
@@ -18,7 +16,6 @@ use schema::storage_parameters::shown::is_temporary;
 use syntax::clause::object_kind::ObjectKind;
 use syntax::statement::role::OwnedObject;
 use syntax::table::action::{AlterTable, TableAction};
-use syntax::table::constraint::{ConstraintKind, Key};
 
 use crate::change::table_locks::{locked, locked_as};
 use crate::change::transaction::refuse_pending;
@@ -29,7 +26,7 @@ use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{key_constraint, skipped_relation, unsupported_action, wrong_kind};
 use crate::permissions::privileges::must_own;
 use crate::role::{owners, roles};
-use crate::table::{alter_children, repartition, storage_hints};
+use crate::table::{alter_table, repartition, storage_hints};
 use crate::view::views;
 
 pub(super) async fn execute(
@@ -184,12 +181,11 @@ async fn of_table(
     alter: &AlterTable,
     table: &Arc<Table>,
 ) -> Result<(), Report> {
-    let mut actions: Vec<&TableAction> = alter.actions.iter().collect();
-    actions.sort_by_key(|action| pass(action));
-    for action in &actions {
+    let actions = &alter.actions;
+    for action in actions {
         refuse_by_kind(table, action)?;
     }
-    let renames = |action: &&TableAction| matches!(action, TableAction::RenameColumn { .. });
+    let renames = |action: &TableAction| matches!(action, TableAction::RenameColumn { .. });
     if !actions.iter().all(renames) {
         refuse_pending(session, table, "ALTER TABLE")?;
     }
@@ -200,11 +196,11 @@ async fn of_table(
     };
     let oid = table.oid;
     let table = locked_as(session, oid, mode).await?;
+    Box::pin(alter_table::execute(session, Arc::clone(&table), actions, alter.only)).await?;
     for action in actions {
         if let TableAction::PartitionBy { clause, options } = action {
             return repartition::partition_by(session, &table, clause, options).await;
         }
-        alter_children::action(session, table.oid, action, alter.only).await?;
         if let TableAction::Options(options) = action {
             let table = locked_as(session, oid, mode).await?;
             repartition::set(session, &table, options).await?;
@@ -243,30 +239,5 @@ fn refuse_by_kind(table: &Table, action: &TableAction) -> Result<(), Report> {
             Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot {what} typed table")))
         }
         None => Ok(()),
-    }
-}
-
-/// When an action's turn is among those of its statement, as in PostgreSQL: what goes goes before
-/// what comes, and what is new may refer to what has changed.
-fn pass(action: &TableAction) -> u8 {
-    match action {
-        TableAction::DropIdentity { .. }
-        | TableAction::DropExpression { .. }
-        | TableAction::DropColumn { .. }
-        | TableAction::DropConstraint { .. }
-        | TableAction::SetDefault { value: None, .. }
-        | TableAction::SetNotNull { is_not_null: false, .. } => 0,
-        TableAction::SetType { .. } | TableAction::SetExpression { .. } => 1,
-        TableAction::AddColumn { .. } => 2,
-        TableAction::SetNotNull { .. } => 3,
-        TableAction::AddConstraint(added)
-            if matches!(added.kind, ConstraintKind::Key(Key { index: None, .. })) =>
-        {
-            4
-        }
-        TableAction::AddIdentity { .. }
-        | TableAction::AddConstraint(_)
-        | TableAction::SetDefault { .. } => 5,
-        _ => 6,
     }
 }

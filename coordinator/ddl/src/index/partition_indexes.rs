@@ -1,52 +1,43 @@
-//! The indexes of a partitioned table, and those of its partitions that belong to them: of each
-//! partition the first with the same definition.
+//! The indexes of a partitioned table, and their counterparts in its partitions
+//! ([`schema::counterparts`]).
 
 use std::sync::Arc;
 
-use catalog::objects::{Index, Table};
+use catalog::objects::{Enforcement, Index, Table, UniqueConstraint};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use schema::counterparts::Counterparts;
 use schema::names::split_name;
 use syntax::ast::ObjectName;
 
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::key_constraint;
 
-/// The indexes of a table that are made as one of another table, the oldest first.
-fn alike(context: &DdlContext, table: &Table, of: &Table, index: &Index) -> Vec<Arc<Index>> {
-    let wanted = index.definition(of);
-    let mut alike: Vec<Arc<Index>> = context
-        .state
-        .indexes_of(table)
-        .filter(|own| own.definition(table) == wanted)
-        .cloned()
-        .collect();
-    alike.sort_by_key(|index| index.oid);
-    alike
+/// The index of a partition that belongs to one of its table.
+fn counterpart(pairs: &Counterparts<'_>, index: Oid) -> Option<Oid> {
+    let is_its = |key: &UniqueConstraint| key.enforced_by == Enforcement::Index(index);
+    match pairs.keys().into_iter().find(|(model, _)| is_its(model)) {
+        Some((_, own)) => match own?.enforced_by {
+            Enforcement::Index(own) => Some(own),
+            Enforcement::TableKey => None,
+        },
+        None => Some(pairs.indexes().into_iter().find(|(model, _)| model.oid == index)?.1?.oid),
+    }
 }
 
-/// The index of a partition that belongs to one of its table: of several that are alike each has
-/// its own.
-fn counterpart(
-    context: &DdlContext,
-    partition: &Table,
-    whole: &Table,
-    index: &Index,
-) -> Option<Arc<Index>> {
-    let position =
-        alike(context, whole, whole, index).iter().position(|other| other.oid == index.oid)?;
-    alike(context, partition, whole, index).into_iter().nth(position)
+fn is_of_constraint(table: &Table, index: Oid) -> bool {
+    table.uniques.iter().any(|key| key.enforced_by == Enforcement::Index(index))
 }
 
-/// Whether a partition has an index for each of its table that is alike.
+/// Whether a partition has the counterpart of an index of its table.
 pub(super) fn has_all(
     context: &DdlContext,
     partition: &Table,
     whole: &Table,
     index: &Index,
 ) -> bool {
-    alike(context, partition, whole, index).len() >= alike(context, whole, whole, index).len()
+    counterpart(&Counterparts::new(&context.state, whole, partition), index.oid).is_some()
 }
 
 /// The indexes of partitions that go with one of their table.
@@ -55,11 +46,12 @@ pub(crate) fn parts(context: &DdlContext, table: &Table, index: &Index) -> Vec<O
         return Vec::new();
     }
     let partitions = context.state.descendants(table.oid);
-    partitions
-        .iter()
-        .filter_map(|partition| counterpart(context, partition, table, index))
-        .map(|index| index.oid)
-        .collect()
+    let part = |partition: &Arc<Table>| {
+        let own = counterpart(&Counterparts::new(&context.state, table, partition), index.oid)?;
+        // A key that the partition has by itself keeps its index.
+        (is_of_constraint(table, index.oid) || !is_of_constraint(partition, own)).then_some(own)
+    };
+    partitions.iter().filter_map(part).collect()
 }
 
 /// 2BP01 for an index of a partition that belongs to one of the partitioned table.
@@ -68,16 +60,9 @@ pub(crate) fn refuse_part(
     table: &Table,
     index: &Index,
 ) -> Result<(), Report> {
-    let whole = table
-        .parents
-        .first()
-        .filter(|_| table.partition_bound.is_some())
-        .and_then(|whole| context.state.table(*whole));
-    let Some(whole) = whole else { return Ok(()) };
-    let is_of = |of_whole: &&Arc<Index>| {
-        counterpart(context, table, &whole, of_whole).is_some_and(|own| own.oid == index.oid)
-    };
-    let found = context.state.indexes_of(&whole).find(is_of);
+    let Some(pairs) = Counterparts::with_parent(&context.state, table) else { return Ok(()) };
+    let mut of_whole = context.state.indexes_of(pairs.whole());
+    let found = of_whole.find(|model| counterpart(&pairs, model.oid) == Some(index.oid));
     let Some(of_whole) = found else { return Ok(()) };
     let message =
         format!("cannot drop index {} because index {} requires it", index.name, of_whole.name);
@@ -115,11 +100,19 @@ pub(crate) fn attach(
             whole.name
         ));
     }
-    let is_alike = match (context.index(index)?, context.index(partition)?) {
-        (Some(index), Some(partition)) => index.definition(&whole) == partition.definition(&part),
-        // Keys that tables are sorted by.
-        (None, None) => true,
-        _ => whole.uniques.len() == part.uniques.len(),
+    let pairs = Counterparts::new(&context.state, &whole, &part);
+    let model = whole.keys().find(|key| key.name == index.last());
+    let own = part.keys().find(|key| key.name == partition.last());
+    let is_alike = match (model.zip(own), context.index(index)?, context.index(partition)?) {
+        (Some((model, own)), ..) => pairs.is_same_key(model, own),
+        (None, Some(model), Some(own)) => pairs.is_same_index(&model, &own),
+        // The partition's rows are stored by its key, which then has no index.
+        (None, Some(model), None) => own.is_some_and(|own| {
+            let of_whole = model.columns.iter().map(|it| Some(&whole.column(it.attnum)?.name));
+            let of_part = own.columns.iter().map(|attnum| Some(&part.column(*attnum)?.name));
+            model.unique && model.predicate.is_none() && of_whole.eq(of_part)
+        }),
+        (None, None, _) => false,
     };
     if !is_alike {
         return refused("The index definitions do not match.".to_owned());

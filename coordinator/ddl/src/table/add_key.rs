@@ -13,7 +13,6 @@ use common::sqlstate::SqlState;
 use executor::constraints::exclusion;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
-use schema::names::generated_name;
 use schema::storage_parameters::{IndexShape, OF_INDEXES};
 
 use crate::change::ids::Ids;
@@ -27,68 +26,89 @@ use crate::definition::table_builder::{
 };
 use crate::index::build::{build, refuse_duplicates};
 use crate::lookup::context::DdlContext;
-use crate::table::alter_column;
+use crate::lookup::new_names::refuse_taken_name;
+use crate::table::alter_constraints::refuse_taken_constraint;
+use crate::table::alteration::{current, invalid};
 use crate::table::rewrite::{Rewrite, rewrite};
 
-/// Adds a primary key or a unique constraint to one table.
+/// Adds a key or an exclusion constraint to one table. The columns of a primary key are NOT NULL
+/// already.
 pub(super) async fn add_unique(
     session: &mut SessionState,
     table: Oid,
     unique: UniqueDraft,
 ) -> Result<(), Report> {
-    let context = DdlContext::of(session);
-    let found = context
-        .state
-        .table(table)
-        .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
-    refuse_new_key(&found, &unique)?;
+    let found = current(session, table)?;
     if unique.is_declared_primary() {
-        if found.uniques.iter().any(UniqueConstraint::is_declared_primary) {
-            let message =
-                format!("multiple primary keys for table \"{}\" are not allowed", found.name);
-            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
-        }
-        if unique.is_primary {
-            return add_primary_key(session, &found, unique).await;
-        }
-        for column in &unique.columns {
-            alter_column::set_not_null(session, table, column).await?;
-        }
+        refuse_second_primary_key(&found)?;
     }
-    add_indexed(session, table, &unique).await
+    if let Some(keyed) = stored_by(session, &found, &unique).await? {
+        return rewrite_as(session, keyed).await;
+    }
+    refuse_unfit(&DdlContext::of(session), &found, &unique)?;
+    add_indexed(session, table, &unique).await?;
+    // The storage key has partition columns besides, so the index enforces the constraint.
+    let Some(wanted) = replacing_row_id(&found, &unique)? else { return Ok(()) };
+    rewrite_as(session, keyed_by(&*current(session, table)?, &wanted)?).await
 }
 
-async fn add_primary_key(
-    session: &mut SessionState,
-    table: &Table,
-    draft: UniqueDraft,
-) -> Result<(), Report> {
-    let wanted = attnums(&table.columns, &draft.columns, true)?;
-    let is_whole_key =
-        sorted(&keyed_by(table, &wanted)?.partitioning.key_columns) == sorted(&wanted);
+pub(super) fn has_primary_key(table: &Table) -> bool {
+    table.uniques.iter().any(UniqueConstraint::is_declared_primary)
+}
+
+pub(super) fn refuse_second_primary_key(table: &Table) -> Result<(), Report> {
+    if !has_primary_key(table) {
+        return Ok(());
+    }
+    Err(invalid(format!("multiple primary keys for table \"{}\" are not allowed", table.name)))
+}
+
+/// Refuses a key that partitions cannot enforce, or whose name is taken.
+fn refuse_unfit(context: &DdlContext, table: &Table, draft: &UniqueDraft) -> Result<(), Report> {
+    refuse_new_key(table, draft)?;
+    let Some(name) = &draft.name else { return Ok(()) };
+    refuse_taken_name(context, table.schema, name)?;
+    refuse_taken_constraint(table, name)
+}
+
+/// The columns of a new key, if they can identify stored rows in place of the row id.
+fn replacing_row_id(table: &Table, draft: &UniqueDraft) -> Result<Option<Vec<i16>>, Report> {
     // Rows cannot be stored by a key that may occur twice for a while.
-    let replaces_row_id = draft.timing.is_none() && compare_bytes(&table.columns, &wanted);
-    if replaces_row_id && is_whole_key {
-        refuse_parameters(table, &draft)?;
-        let oid = Ids::take(session, 1).await?.oid()?;
-        let name = draft.name.unwrap_or_else(|| generated_name(&table.name, "", "pkey"));
-        let key = UniqueConstraint {
-            oid,
-            name,
-            is_primary: true,
-            columns: wanted.clone(),
-            enforced_by: Enforcement::TableKey,
-            operators: Vec::new(),
-            temporal: None,
-        };
-        return replace_row_id(session, table.oid, &wanted, Some(key)).await;
+    if !draft.is_primary || draft.timing.is_some() {
+        return Ok(None);
     }
-    // The table's key has partition columns besides, so an index enforces the constraint.
-    for column in &draft.columns {
-        alter_column::set_not_null(session, table.oid, column).await?;
+    let wanted = attnums(&table.columns, &draft.columns, true)?;
+    Ok(compare_bytes(&table.columns, &wanted).then_some(wanted))
+}
+
+/// The table with a new primary key that is exactly its storage key, and so needs no index. `None`
+/// for any other key.
+pub(super) async fn stored_by(
+    session: &SessionState,
+    table: &Table,
+    draft: &UniqueDraft,
+) -> Result<Option<Table>, Report> {
+    let Some(columns) = replacing_row_id(table, draft)? else { return Ok(None) };
+    let mut keyed = keyed_by(table, &columns)?;
+    if sorted(&keyed.partitioning.key_columns) != sorted(&columns) {
+        return Ok(None);
     }
-    add_indexed(session, table.oid, &draft).await?;
-    if replaces_row_id { replace_row_id(session, table.oid, &wanted, None).await } else { Ok(()) }
+    let context = DdlContext::of(session);
+    refuse_unfit(&context, table, draft)?;
+    refuse_parameters(table, draft)?;
+    let mut ids = Ids::take(session, 1).await?;
+    let oid = ids.oid()?;
+    let mut builder = TableBuilder::of(&context, table, &mut ids);
+    keyed.uniques.push(UniqueConstraint {
+        oid,
+        name: builder.constraint_name(draft.name.clone(), &[], "pkey"),
+        is_primary: true,
+        columns,
+        enforced_by: Enforcement::TableKey,
+        operators: Vec::new(),
+        temporal: None,
+    });
+    Ok(Some(keyed))
 }
 
 /// A primary key that is the table's own key has no index that could be placed.
@@ -145,41 +165,34 @@ async fn add_indexed(
             if !is_built {
                 build(session, version, oid, "CREATE INDEX").await?;
             }
-            let session = &mut *AsOwner::of(session, table)?;
-            if unique.exclusion.is_some() {
-                return exclusion::validate(session, table, oid).await;
-            }
-            return if unique.timing.is_some() {
-                refuse_duplicates(session, oid).await
-            } else {
-                Ok(())
-            };
+            return validate(session, table, oid).await;
         }
     }
     Err(too_many_attempts())
 }
 
-/// Rewrites the table with these columns in its key in place of the row id.
-async fn replace_row_id(
+/// Validates the constraint of an index that does not refuse rows by itself: an exclusion
+/// constraint, or a deferrable key.
+pub(super) async fn validate(
     session: &mut SessionState,
-    oid: Oid,
-    wanted: &[i16],
-    key: Option<UniqueConstraint>,
+    table: Oid,
+    index: Oid,
 ) -> Result<(), Report> {
-    rewrite(session, oid, |_, old| {
-        let mut table = keyed_by(old, wanted)?;
-        table.uniques.extend(key);
-        Ok(Rewrite {
-            table,
-            values: Vec::new(),
-            fresh: Vec::new(),
-            dropped: Vec::new(),
-            more: Vec::new(),
-            source: None,
-        })
-    })
-    .await
-    .map(|_| ())
+    let found = current(session, table)?;
+    let session = &mut *AsOwner::of(session, table)?;
+    match found.uniques.iter().find(|key| key.enforced_by == Enforcement::Index(index)) {
+        Some(key) if key.is_exclusion() => exclusion::validate(session, table, index).await,
+        Some(key) if found.timing_of(key).is_some() => refuse_duplicates(session, index).await,
+        _ => Ok(()),
+    }
+}
+
+/// Rewrites a table under a definition with another storage key.
+async fn rewrite_as(session: &mut SessionState, table: Table) -> Result<(), Report> {
+    let oid = table.oid;
+    let (values, fresh, dropped, more) = Default::default();
+    let plan = Rewrite { table, values, fresh, dropped, more, source: None };
+    Box::pin(rewrite(session, oid, |_, _| Ok(plan))).await.map(drop)
 }
 
 /// The table with these columns in its key in place of the row id. The columns before the row id

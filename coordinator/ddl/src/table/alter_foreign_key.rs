@@ -7,17 +7,17 @@
 use std::sync::Arc;
 
 use catalog::objects::{ForeignKey, Table};
+use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::constraints::foreign_keys::{periods, violation_of_existing};
 use executor::inner_queries::rows_of;
-use executor::locks::lock_table::lock_table;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use rpc::worker_api::LockMode;
-use schema::foreign_keys::same_key;
+use schema::counterparts::Counterparts;
 use schema::names::collation_name;
 use syntax::ast::{
     Expr, FromItem, Join, JoinCondition, JoinKind, ObjectName, Query, Select, Source, Test,
@@ -25,236 +25,187 @@ use syntax::ast::{
 use syntax::table::constraint::Attributes;
 
 use crate::change::ids::Ids;
-use crate::change::proposal::{
-    ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs,
-};
-use crate::change::table_locks::locked;
+use crate::change::proposal::{redefine, with_next_epochs};
+use crate::change::table_locks::locked_as;
 use crate::definition::foreign_key::ForeignDraft;
 use crate::definition::table_builder::{NewTable, TableBuilder};
 use crate::lookup::context::DdlContext;
-use crate::table::alter_table;
+use crate::table::alter_constraints::{other_constraint, with_counterparts};
+use crate::table::alteration::{Alteration, current};
+use crate::table::only::Propagated;
 
-fn gone() -> Report {
-    Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile")
-}
-
-/// ADD FOREIGN KEY.
+/// Adds a foreign key to the named table, without its partitions.
 pub(super) async fn add(
+    alteration: &mut Alteration,
     session: &mut SessionState,
-    oid: Oid,
     draft: &ForeignDraft,
     is_validated: bool,
 ) -> Result<(), Report> {
-    let mut locked = None;
-    for _ in 0..ATTEMPTS_MAX {
-        let context = DdlContext::of(session);
-        let table = context.state.table(oid).ok_or_else(gone)?;
-        let mut ids = Ids::take(session, 1).await?;
-        let new = NewTable {
-            table: Table::clone(&table),
-            indexes: Vec::new(),
-            maps: Vec::new(),
-            sequences: Vec::new(),
-        };
-        let mut key = TableBuilder::of(&context, &table, &mut ids).foreign_key(&new, draft)?;
-        let is_validated = is_validated && !key.not_enforced;
-        key.is_validated = is_validated;
-        let parent = context.state.table(key.referenced).ok_or_else(gone)?;
-        // What has been locked stays locked.
-        if locked != Some(parent.storage) {
-            locked = Some(parent.storage);
-            lock_referenced(session, &context, &parent).await?;
-        }
-        let mut changes = vec![Change::PutPartitionMap(with_next_epochs(&context.state, &table)?)];
-        changes.extend(referenced_changes(&context, &parent, oid)?);
-        let mut table = new.table;
-        table.foreign_keys.push(key.clone());
-        changes.push(Change::AlterTable(table));
-        if propose(session, context.state.version(), &changes).await?.is_some() {
-            return if is_validated { validate_rows(session, oid, &key).await } else { Ok(()) };
-        }
-    }
-    Err(too_many_attempts())
+    let table = alteration.table(session)?;
+    let mut ids = Ids::take(session, 2).await?;
+    let (indexes, maps, sequences) = Default::default();
+    let new = NewTable { table: Table::clone(&table), indexes, maps, sequences };
+    let mut resolved =
+        |context: DdlContext| TableBuilder::of(&context, &table, &mut ids).foreign_key(&new, draft);
+    let parent = current(session, resolved(DdlContext::of(session))?.referenced)?;
+    alteration.check_only(session, Propagated::AddForeignKey(&parent.name))?;
+    // Whoever held the referenced table may have changed its keys.
+    lock_against_writers(session, parent.oid).await?;
+    let mut key = resolved(DdlContext::of(session))?;
+    key.is_validated &= is_validated;
+    put(alteration, session, table.oid, key).await
 }
 
-/// Adds the copy of a partitioned table's foreign key to a table that becomes a partition.
-pub(super) async fn add_copy(
+/// Gives one table a foreign key, which the end of the statement validates.
+pub(super) async fn put(
+    alteration: &mut Alteration,
     session: &mut SessionState,
     table: Oid,
     key: ForeignKey,
 ) -> Result<(), Report> {
-    let context = DdlContext::of(session);
-    let parent = context.state.table(key.referenced).ok_or_else(gone)?;
-    lock_referenced(session, &context, &parent).await?;
+    lock_against_writers(session, key.referenced).await?;
+    alteration.foreign_keys.insert((table, key.oid));
     redefine(session, table, |table, context| {
         table.foreign_keys.push(key.clone());
-        referenced_changes(
-            context,
-            &context.state.table(key.referenced).ok_or_else(gone)?,
-            table.oid,
-        )
+        referenced_changes(&context.state, key.referenced, table.oid)
     })
-    .await?;
-    validate_rows(session, table, &key).await
+    .await
 }
 
-/// A referenced table and its partitions.
-fn members(context: &DdlContext, parent: &Arc<Table>) -> Vec<Arc<Table>> {
-    let partitions = if parent.is_declaratively_partitioned() {
-        context.state.descendants(parent.oid)
-    } else {
-        Vec::new()
-    };
-    std::iter::once(Arc::clone(parent)).chain(partitions).collect()
+/// A table and its partitions.
+fn members(state: &CatalogState, table: Oid) -> Vec<Arc<Table>> {
+    let found = state.table(table);
+    let is_partitioned = found.as_ref().is_some_and(|it| it.is_declaratively_partitioned());
+    let partitions = if is_partitioned { state.descendants(table) } else { Vec::new() };
+    found.into_iter().chain(partitions).collect()
 }
 
-async fn lock_referenced(
+/// Locks a table and its partitions, so that their rows stay as a validation finds them.
+pub(super) async fn lock_against_writers(
     session: &mut SessionState,
-    context: &DdlContext,
-    parent: &Arc<Table>,
+    table: Oid,
 ) -> Result<(), Report> {
-    for member in members(context, parent) {
-        lock_table(session, &context.state, &member, LockMode::ShareRowExclusive).await?;
+    Box::pin(locked_as(session, table, LockMode::ShareRowExclusive)).await?;
+    for partition in members(&session.state(), table).iter().skip(1) {
+        Box::pin(locked_as(session, partition.oid, LockMode::ShareRowExclusive)).await?;
     }
     Ok(())
 }
 
 /// What refuses the writers of a referenced table that have planned without the key.
 fn referenced_changes(
-    context: &DdlContext,
-    parent: &Arc<Table>,
+    state: &CatalogState,
+    parent: Oid,
     child: Oid,
 ) -> Result<Vec<Change>, Report> {
     let mut changes = Vec::new();
-    for member in members(context, parent).iter().filter(|member| member.oid != child) {
+    for member in members(state, parent).iter().filter(|member| member.oid != child) {
         changes.extend([
-            Change::PutPartitionMap(with_next_epochs(&context.state, member)?),
+            Change::PutPartitionMap(with_next_epochs(state, member)?),
             Change::AlterTable(Table::clone(member)),
         ]);
     }
     Ok(changes)
 }
 
-async fn set_validated(session: &SessionState, table: Oid, key: Oid) -> Result<(), Report> {
-    redefine(session, table, |table, _| {
-        table
-            .foreign_keys
-            .iter_mut()
-            .filter(|other| other.oid == key)
-            .for_each(|key| key.is_validated = true);
-        Ok(Vec::new())
-    })
-    .await
-}
-
-/// VALIDATE CONSTRAINT: what is written is checked already, so that the rows that were there are
-/// looked at.
+/// VALIDATE CONSTRAINT. New rows are checked already, so writers need not wait.
 pub(super) async fn validate(
+    alteration: &mut Alteration,
     session: &mut SessionState,
-    table: Oid,
     name: &str,
 ) -> Result<(), Report> {
-    let found = session.state().table(table).ok_or_else(gone)?;
-    let unenforced = found.checks.iter().any(|it| it.name == name && it.not_enforced)
-        || found.foreign_keys.iter().any(|it| it.name == name && it.not_enforced);
-    if unenforced {
-        return Err(Report::new(
-            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            "cannot validate NOT ENFORCED constraint",
-        ));
-    }
-    let Some(key) = found.foreign_keys.iter().find(|key| key.name == name) else {
-        if let Some(check) = found.checks.iter().find(|check| check.name == name) {
-            if check.not_valid {
-                alter_table::validate_check(session, &found, check).await?;
-                redefine(session, table, |table, _| {
-                    table
-                        .checks
-                        .iter_mut()
-                        .filter(|other| other.oid == check.oid)
-                        .for_each(|check| check.not_valid = false);
-                    Ok(Vec::new())
-                })
-                .await?;
+    for (table, name) in with_counterparts(alteration, session, name).await? {
+        redefine(session, table, |table, _| {
+            for key in
+                table.foreign_keys.iter_mut().filter(|it| it.name == name && !it.is_validated)
+            {
+                key.is_validated = true;
+                alteration.foreign_keys.insert((table.oid, key.oid));
             }
-            return Ok(());
-        }
-        if found.uniques.iter().any(|unique| unique.name == name) {
-            let message = format!(
-                "constraint \"{name}\" of relation \"{}\" is not a foreign key or check constraint",
-                found.name
-            );
-            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message));
-        }
-        return Err(alter_table::missing_constraint(&found, name));
-    };
-    if key.is_validated {
-        return Ok(());
+            Ok(Vec::new())
+        })
+        .await?;
     }
-    validate_rows(session, table, key).await?;
-    set_validated(session, table, key.oid).await
+    Ok(())
 }
 
 /// ALTER CONSTRAINT: when it is checked, and whether.
 pub(super) async fn alter(
+    alteration: &mut Alteration,
     session: &mut SessionState,
-    table: Oid,
     name: &str,
     Attributes { timing, has_timing, is_enforced, .. }: Attributes,
 ) -> Result<(), Report> {
-    let context = DdlContext::of(session);
-    let keys = context.state.table_ref(table).map_or(&[][..], |table| &table.foreign_keys);
-    let switched =
-        keys.iter().find(|key| key.name == name && is_enforced == Some(key.not_enforced));
-    let parent = switched.and_then(|key| context.state.table(key.referenced));
-    if let Some(parent) = &parent {
-        lock_referenced(session, &context, parent).await?;
+    let table = alteration.table(session)?;
+    let Some(old) = table.foreign_keys.iter().find(|key| key.name == name) else {
+        return Err(other_constraint(&table, name, "foreign key"));
+    };
+    refuse_counterpart(&session.state(), &table, name)?;
+    let is_switched = is_enforced == Some(old.not_enforced);
+    if is_switched {
+        lock_against_writers(session, old.referenced).await?;
     }
-    redefine(session, table, |table, context| {
-        let others = table
-            .checks
-            .iter()
-            .map(|c| &c.name)
-            .chain(table.uniques.iter().map(|u| &u.name))
-            .any(|other| other == name);
-        if others {
-            let message = format!(
-                "constraint \"{name}\" of relation \"{}\" is not a foreign key constraint",
-                table.name
-            );
-            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message));
-        }
-        let missing = alter_table::missing_constraint(table, name);
-        let key = table.foreign_keys.iter_mut().find(|key| key.name == name).ok_or(missing)?;
-        if has_timing || is_enforced.is_none() {
-            (key.is_deferrable, key.initially_deferred) =
-                (timing.is_deferrable, timing.is_deferred);
-        }
-        let Some(parent) = &parent else { return Ok(Vec::new()) };
-        (key.not_enforced, key.is_validated) = (!key.not_enforced, false);
-        referenced_changes(context, &context.state.table(parent.oid).ok_or_else(gone)?, table.oid)
-    })
-    .await?;
-    if switched.is_some_and(|key| key.not_enforced) {
-        validate(session, table, name).await?;
+    for (member, name) in with_counterparts(alteration, session, name).await? {
+        redefine(session, member, |table, context| {
+            for key in table.foreign_keys.iter_mut().filter(|key| key.name == name) {
+                if has_timing || is_enforced.is_none() {
+                    key.is_deferrable = timing.is_deferrable;
+                    key.initially_deferred = timing.is_deferred;
+                }
+                if is_switched {
+                    (key.not_enforced, key.is_validated) = (!old.not_enforced, old.not_enforced);
+                    alteration.foreign_keys.insert((member, key.oid));
+                }
+            }
+            match is_switched {
+                true => referenced_changes(&context.state, old.referenced, member),
+                false => Ok(Vec::new()),
+            }
+        })
+        .await?;
     }
     Ok(())
 }
 
-/// The same for a partitioned table, whose partitions have copies of the key.
-pub(super) async fn alter_with_partitions(
-    session: &mut SessionState,
-    table: &Table,
-    name: &str,
-    attributes: Attributes,
-) -> Result<(), Report> {
-    alter(session, table.oid, name, attributes).await?;
-    for partition in session.state().descendants(table.oid) {
-        let Some(own) = same_key(table, name, &partition) else { continue };
-        locked(session, partition.oid).await?;
-        alter(session, partition.oid, own, attributes).await?;
+/// 55000 for a partition's foreign key that must stay the same as the partitioned table's.
+fn refuse_counterpart(state: &CatalogState, table: &Table, name: &str) -> Result<(), Report> {
+    let above = |table: &Table, name: &str| {
+        let pairs = Counterparts::with_parent(state, table)?;
+        Some((pairs.whole().oid, pairs.name_in_whole(name)?.to_owned()))
+    };
+    let next = |(whole, name): &(Oid, String)| above(state.table_ref(*whole)?, name);
+    let top = std::iter::successors(above(table, name), next).last();
+    let Some((whole, model)) = top.and_then(|(oid, name)| Some((state.table(oid)?, name))) else {
+        return Ok(());
+    };
+    let message = format!("cannot alter constraint \"{name}\" on relation \"{}\"", table.name);
+    Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_detail(format!(
+            "Constraint \"{name}\" is derived from constraint \"{model}\" of relation \"{}\".",
+            whole.name
+        ))
+        .with_hint("You may alter the constraint it derives from instead."))
+}
+
+/// The foreign keys of a column and to it, with their referencing tables.
+pub(super) fn keys_of_column(
+    state: &CatalogState,
+    table: &Arc<Table>,
+    attnum: i16,
+) -> Vec<(Arc<Table>, ForeignKey)> {
+    let own = table.foreign_keys.iter().filter(|key| key.columns.contains(&attnum));
+    let mut found: Vec<_> = own.map(|key| (Arc::clone(table), key.clone())).collect();
+    for (named, child) in state.referencing_rows_of(table) {
+        // A key names the columns of the partitioned table, which may be at other positions.
+        let column = table.column(attnum).zip(state.table_ref(named));
+        let Some(column) = column.and_then(|(own, whole)| whole.column_named(&own.name)) else {
+            continue;
+        };
+        let keys = child.foreign_keys.iter().filter(|key| key.referenced == named);
+        let keys = keys.filter(|key| key.referenced_columns.contains(&column.attnum));
+        found.extend(keys.map(|key| (Arc::clone(child), key.clone())));
     }
-    Ok(())
+    found
 }
 
 /// The violation of a row that is there, if there is one.
@@ -266,32 +217,9 @@ pub(super) async fn validate_rows(
     if key.not_enforced {
         return Ok(());
     }
-    let state = session.state();
-    let child = state.table(table).ok_or_else(gone)?;
-    let parent = state.table(key.referenced).ok_or_else(gone)?;
-    check_rows(session, key, (&child, source_of(&child, None)), (&parent, source_of(&parent, None)))
-        .await
-}
-
-/// A table in FROM; one column may have another value there.
-pub(super) fn source_of(table: &Table, changed: Option<(&str, &Expr)>) -> Source {
-    let name = ObjectName::of_oid(table.oid);
-    let rows =
-        if table.is_declaratively_partitioned() { Source::table(name) } else { Source::only(name) };
-    let Some((column, value)) = changed else { return rows };
-    let columns = table.visible_columns().map(|c| {
-        if c.name == column { value.clone() } else { Expr::column([&c.name]) }.named(&c.name)
-    });
-    Source::query(Select::of(columns).reading(rows))
-}
-
-/// Looks for a row of the referencing table that violates a foreign key.
-pub(super) async fn check_rows(
-    session: &mut SessionState,
-    key: &ForeignKey,
-    (child, child_source): (&Arc<Table>, Source),
-    (parent, parent_source): (&Arc<Table>, Source),
-) -> Result<(), Report> {
+    let child = &current(session, table)?;
+    let parent = current(session, key.referenced)?;
+    let (child_source, parent_source) = (source_of(child), source_of(&parent));
     if key.has_period {
         let session = &mut *AsOwner::of(session, child.oid)?;
         return periods::validate(session, child, key, (child_source, parent_source)).await;
@@ -319,4 +247,10 @@ pub(super) async fn check_rows(
         Some(values) => Err(violation_of_existing(&session.state(), child, key, &values, session)?),
         None => Ok(()),
     }
+}
+
+/// The rows of a table that a foreign key covers: those of its partitions, but not of its children.
+fn source_of(table: &Table) -> Source {
+    let name = ObjectName::of_oid(table.oid);
+    if table.is_declaratively_partitioned() { Source::table(name) } else { Source::only(name) }
 }

@@ -2,65 +2,46 @@
 //! is rewritten with another key: a primary key that remains, or else a hidden row id.
 
 use catalog::objects::{Enforcement, ForeignKey, IndexScope, PartitionMethod, Partitioning, Table};
-use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
-use executor::session::SessionState;
 
-use crate::change::proposal::propose_now;
-use crate::change::table_locks::locked;
 use crate::definition::table_builder::{key_schema, row_id, sorted};
-use crate::dependency::column_dependents::without_column;
 use crate::dependency::key_dependents::referencing_keys;
 use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
-use crate::table::repartition::global_indexes;
-use crate::table::rewrite::{Rewrite, rewrite};
 
-/// Drops the constraint that the storage key enforces, and a column of that key if one is given.
-pub(super) async fn drop_key(
-    session: &mut SessionState,
-    oid: Oid,
-    column: Option<i16>,
-) -> Result<(), Report> {
-    let old = locked(session, oid).await?;
-    let context = DdlContext::of(session);
-    let mut table = Table::clone(&old);
-    table.uniques.retain(|unique| unique.enforced_by != Enforcement::TableKey);
-    let (mut dropped, mut more) = (Vec::new(), Vec::new());
-    for change in column.into_iter().flat_map(|column| without_column(&mut table, column, &context))
-    {
-        match change {
-            Change::DropIndex(index) => dropped.push(index),
-            other => more.push(other),
-        }
-    }
-    let kept = kept_partition_columns(&context, &old, column, &dropped)?;
-    table.partitioning = partitioning(&mut table, kept)?;
-    dropped.extend(spare_primary_index(&context, &mut table));
-    let partitions = context.state.partition_map(old.storage).map_or(1, |map| map.partitions.len());
-    let mut remaining = Table::clone(&old);
-    remaining.indexes.retain(|index| !dropped.contains(index));
-    let changes = global_indexes(session, &context, &remaining, &mut table, partitions).await?;
-    if !changes.is_empty() {
-        propose_now(session, &changes).await?;
-    }
-    let plan =
-        Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped, more, source: None };
-    rewrite(session, oid, |_, _| Ok(plan)).await.map(drop)
+/// Whether a statement has dropped a column of the storage key, or the constraint because of which
+/// that key is unique.
+pub(super) fn has_lost_key(before: &Table, now: &Table) -> bool {
+    let mut key = now.partitioning.key_columns.iter().filter_map(|attnum| now.column(*attnum));
+    let has_row_id = key.clone().any(|column| column.hidden);
+    let mut gone =
+        before.uniques.iter().filter(|old| now.uniques.iter().all(|it| it.oid != old.oid));
+    key.any(|column| column.dropped)
+        || gone.any(|old| old.enforced_by == Enforcement::TableKey || old.is_primary && !has_row_id)
+}
+
+/// Gives such a table another storage key. Returns an index that this makes needless.
+pub(super) fn replace_key(
+    context: &DdlContext,
+    before: &Table,
+    table: &mut Table,
+) -> Result<Option<Oid>, Report> {
+    let kept = kept_partition_columns(context, before, table)?;
+    table.partitioning = partitioning(table, kept)?;
+    Ok(spare_primary_index(context, table))
 }
 
 /// The partition columns, if they stay.
 fn kept_partition_columns(
     context: &DdlContext,
     old: &Table,
-    column: Option<i16>,
-    dropped: &[Oid],
+    now: &Table,
 ) -> Result<Option<Vec<i16>>, Report> {
     let Partitioning { method, columns, .. } = &old.partitioning;
     let is_range = *method == PartitionMethod::Range;
     let follows_key = old.primary_key().is_some_and(|key| sorted(&key.columns) == sorted(columns));
-    if column.is_some_and(|column| columns.contains(&column)) {
+    if columns.iter().filter_map(|attnum| now.column(*attnum)).any(|column| column.dropped) {
         let is_chosen = old.partition_key.is_some() || old.colocated_with.is_some();
         if is_range || is_chosen && !follows_key {
             return Err(Report::unsupported("dropping a column of the partition key")
@@ -69,9 +50,8 @@ fn kept_partition_columns(
         return Ok(None);
     }
     // With other partition columns it would have to become a global index.
-    let has_local_key = context.state.indexes_of(old).any(|index| {
-        index.unique && index.scope == IndexScope::Local && !dropped.contains(&index.oid)
-    });
+    let has_local_key =
+        context.state.indexes_of(now).any(|index| index.unique && index.scope == IndexScope::Local);
     Ok((is_range || has_local_key || !follows_key).then(|| columns.clone()))
 }
 

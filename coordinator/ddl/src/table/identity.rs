@@ -1,10 +1,13 @@
 //! Identity columns in ALTER TABLE, and generated ones that become plain.
 
-use catalog::objects::Generated;
+use binder::expr::type_name;
+use catalog::objects::{Generated, SequenceOwner};
+use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::types::SqlType;
 use executor::session::SessionState;
 use syntax::clause::sequence::SequenceOptions;
 
@@ -87,13 +90,7 @@ pub(super) async fn alter(
             column.generated = Some(identity_kind(column.ty, is_always)?);
         }
         let attnum = column.attnum;
-        let is_its =
-            |owner: catalog::objects::SequenceOwner| owner.is_identity && owner.attnum == attnum;
-        sequence = context
-            .state
-            .sequences_of(table.oid)
-            .find(|sequence| sequence.owner.is_some_and(is_its))
-            .map(|sequence| sequence.oid);
+        sequence = sequence_of(&context.state, table.oid, attnum);
         Ok(Vec::new())
     })
     .await?;
@@ -101,6 +98,26 @@ pub(super) async fn alter(
         sequence::alter_by_oid(session, sequence, options).await?;
     }
     Ok(())
+}
+
+/// Gives the sequence of an identity column the column's new type, and the limits of that type.
+pub(super) async fn follow_type(
+    session: &mut SessionState,
+    table: Oid,
+    attnum: i16,
+    ty: SqlType,
+) -> Result<(), Report> {
+    identity_kind(ty, false)?;
+    let Some(sequence) = sequence_of(&session.state(), table, attnum) else { return Ok(()) };
+    let ty = Some(Box::new(type_name::name_of(ty.scalar.into())?));
+    let options = SequenceOptions { ty, ..SequenceOptions::default() };
+    Box::pin(sequence::alter_by_oid(session, sequence, &options)).await
+}
+
+/// The sequence of an identity column.
+fn sequence_of(state: &CatalogState, table: Oid, attnum: i16) -> Option<Oid> {
+    let is_its = |owner: SequenceOwner| owner.is_identity && owner.attnum == attnum;
+    state.sequences_of(table).find(|it| it.owner.is_some_and(is_its)).map(|it| it.oid)
 }
 
 /// DROP IDENTITY, and DROP EXPRESSION: the values that are there stay.
@@ -130,12 +147,8 @@ pub(super) async fn drop_generated(
         }
         (table.columns[at].generated, table.columns[at].is_virtual) = (None, false);
         table.columns[at].default = None;
-        let attnum = table.columns[at].attnum;
-        let owned = context
-            .state
-            .sequences_of(table.oid)
-            .filter(|s| s.owner.is_some_and(|o| o.attnum == attnum && o.is_identity));
-        Ok(owned.map(|s| Change::DropSequence(s.oid)).collect())
+        let owned = sequence_of(&context.state, table.oid, table.columns[at].attnum);
+        Ok(owned.into_iter().map(Change::DropSequence).collect())
     })
     .await?;
     session.notices.extend(notice);

@@ -3,7 +3,7 @@
 //! A table that inherits has the columns and CHECK constraints of its parents as its own;
 //! [`Inheritance`] says of each how many parents have it. What its parents' names mean to a query
 //! is in [`query::access::table_tree`], what a change of a parent does to it in
-//! [`crate::table::alter_children`].
+//! [`crate::table::alter_table`].
 
 use std::sync::Arc;
 
@@ -24,6 +24,7 @@ use crate::expression::stored_expression::is_same;
 use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
+use crate::table::alteration::notice;
 
 /// The tables that a new one inherits from.
 pub(super) fn parents(
@@ -85,10 +86,6 @@ fn inherited_twice(parent: &Table) -> Report {
     )
 }
 
-fn notice(message: String) -> Report {
-    Report::new(SqlState::SUCCESSFUL_COMPLETION, message)
-}
-
 /// The definition with what the parents have: their columns come first.
 pub(super) fn merge(
     own: TableDraft,
@@ -141,7 +138,6 @@ pub(super) fn merge(
         conflicting.retain(|name| *name != column.name || column.default.is_none());
         inherited.inheritance.is_inherited_only = false;
         inherited.not_null |= column.not_null;
-        inherited.domain = inherited.domain.or(column.domain);
         if column.default.is_some() || column.generated.is_some() {
             (inherited.default, inherited.generated) = (column.default, column.generated);
             inherited.is_virtual = column.is_virtual;
@@ -171,8 +167,13 @@ fn taken_over(column: &Column, attnum: i16) -> Column {
     }
 }
 
+/// A domain is another type than its base: it accepts fewer values.
+fn has_same_type(column: &Column, other: &Column) -> bool {
+    (column.ty, column.domain) == (other.ty, other.domain)
+}
+
 fn refuse_other_type(column: &Column, other: &Column, what: &str) -> Result<(), Report> {
-    if column.ty != other.ty {
+    if !has_same_type(column, other) {
         let message = format!("{what} \"{}\" has a type conflict", column.name);
         return Err(Report::new(SqlState::DATATYPE_MISMATCH, message)
             .with_detail(format!("{} versus {}", column.ty, other.ty)));
@@ -273,6 +274,9 @@ pub(super) async fn alter(
             format!("cannot change inheritance of {what}"),
         ))
     };
+    if inherits && table.of_type.is_some() {
+        return wrong("typed table");
+    }
     if table.partition_bound.is_some() {
         return wrong("a partition");
     }
@@ -300,7 +304,11 @@ pub(super) async fn alter(
     .await
 }
 
-fn refuse_circle(context: &DdlContext, table: &Table, parent: &Table) -> Result<(), Report> {
+pub(super) fn refuse_circle(
+    context: &DdlContext,
+    table: &Table,
+    parent: &Table,
+) -> Result<(), Report> {
     if table.parents.contains(&parent.oid) {
         return Err(inherited_twice(parent));
     }
@@ -323,6 +331,10 @@ pub(super) fn inherit(
     settings: &SessionSettings,
 ) -> Result<(), Report> {
     let mismatch = |message: String| Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
+    let columns = table.columns.clone();
+    let is_same = |one: &Stored, other: &Stored| {
+        is_same(&Expr::stored(one), &Expr::stored(other), &columns, settings)
+    };
     for inherited in parent.visible_columns() {
         let name = &inherited.name;
         let Some(column) = table
@@ -343,13 +355,29 @@ pub(super) fn inherit(
                 "column \"{name}\" in child table {must} be a generated column"
             ));
         }
+        if let Some((own, other)) = column.default.as_ref().zip(inherited.default.as_ref())
+            && is_generated(column)
+            && !is_same(own, other)
+        {
+            return mismatch(format!(
+                "column \"{name}\" in child table has a conflicting generation expression"
+            ));
+        }
         column.inheritance.parents += 1;
     }
+    let child = format!("child table \"{}\"", table.name);
     for inherited in parent.checks.iter().filter(|check| !check.no_inherit) {
         let Some(at) = table.checks.iter().position(|check| check.name == inherited.name) else {
             return mismatch(format!("child table is missing constraint \"{}\"", inherited.name));
         };
-        refuse_different_check(table, &table.checks[at], &inherited.expression, settings)?;
+        if !is_same(&table.checks[at].expression, &inherited.expression) {
+            let name = &inherited.name;
+            return mismatch(format!(
+                "{child} has different definition for check constraint \"{name}\""
+            ));
+        }
+        let wanted = (!inherited.not_valid, !inherited.not_enforced);
+        refuse_weaker_check(&table.checks[at], wanted, &child)?;
         table.checks[at].inheritance.parents += 1;
     }
     table.parents.push(parent.oid);
@@ -368,7 +396,7 @@ pub(super) fn refuse_different(
             format!("child table \"{child}\" has different {what} for column \"{}\"", column.name),
         ))
     };
-    if column.ty != inherited.ty {
+    if !has_same_type(column, inherited) {
         return different(SqlState::DATATYPE_MISMATCH, "type");
     }
     if column.collation != inherited.collation {
@@ -377,28 +405,22 @@ pub(super) fn refuse_different(
     Ok(())
 }
 
-/// As [`refuse_different`], for a constraint.
-pub(super) fn refuse_different_check(
-    Table { name: child, columns, .. }: &Table,
-    check: &Check,
-    expression: &Stored,
-    settings: &SessionSettings,
+/// 42P17 if a constraint of the table that `on` describes holds for fewer rows than the one with the
+/// same condition that it is to stand for.
+pub(super) fn refuse_weaker_check(
+    own: &Check,
+    (is_valid, is_enforced): (bool, bool),
+    on: &str,
 ) -> Result<(), Report> {
-    let name = &check.name;
-    if !is_same(&Expr::stored(&check.expression), &Expr::stored(expression), columns, settings) {
-        let message = format!(
-            "child table \"{child}\" has different definition for check constraint \"{name}\""
-        );
-        return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
-    }
-    if check.no_inherit {
-        let message = format!(
-            "constraint \"{name}\" conflicts with non-inherited constraint on child table \
-             \"{child}\""
-        );
-        return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-    }
-    Ok(())
+    let weakness = match own {
+        Check { no_inherit: true, .. } => "non-inherited",
+        Check { not_enforced: true, .. } if is_enforced => "NOT ENFORCED",
+        Check { not_valid: true, .. } if is_valid => "NOT VALID",
+        _ => return Ok(()),
+    };
+    let message =
+        format!("constraint \"{}\" conflicts with {weakness} constraint on {on}", own.name);
+    Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message))
 }
 
 /// Makes what the table has from a parent its own.
@@ -422,6 +444,12 @@ pub(super) fn leave(table: &mut Table, parent: &Table) -> Result<(), Report> {
         check.inheritance = without_parent(check.inheritance);
     }
     Ok(())
+}
+
+/// A parent has dropped a column or a constraint. If it `stays`, it becomes the table's own.
+pub(super) fn one_parent_less(inheritance: &mut Inheritance, stays: bool) {
+    inheritance.parents -= 1;
+    inheritance.is_inherited_only &= !stays;
 }
 
 /// One parent less has it, and it stays.

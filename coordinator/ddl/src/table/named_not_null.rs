@@ -3,7 +3,6 @@
 
 use catalog::objects::Table;
 use common::error::Report;
-use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use schema::not_null;
 use syntax::ast::Ident;
@@ -14,16 +13,17 @@ use crate::change::proposal::redefine;
 use crate::definition::draft::CheckDraft;
 use crate::definition::table_builder::name_not_null;
 use crate::lookup::columns::column_index;
-use crate::table::alter_children;
-use crate::table::inherited_constraints::add_check;
+use crate::table::alter_constraints::inherited_constraint;
+use crate::table::alteration::Alteration;
+use crate::table::{alter_check, alter_column};
 
 /// Carries out an action if it is such a one, and answers whether it was.
-pub(crate) async fn action(
+pub(super) async fn action(
+    alteration: &mut Alteration,
     session: &mut SessionState,
-    table: &Table,
     action: &TableAction,
-    only: bool,
 ) -> Result<bool, Report> {
+    let table = &*alteration.table(session)?;
     let (state, version) = (session.state(), session.settings.version());
     let named = |name: &Ident| not_null::named(&state, table, &name.name, version);
     let unvalidated = |name: &Ident| {
@@ -40,7 +40,7 @@ pub(crate) async fn action(
             if added.attributes.is_not_valid {
                 let draft =
                     unvalidated_draft(added, not_null::default_name(table, column), &column.name);
-                return add_check(session, table.oid, draft, only).await.map(|()| true);
+                return alter_check::add(alteration, session, draft).await.map(|()| true);
             }
             (column, Some(true), added.name.as_ref())
         }
@@ -54,19 +54,16 @@ pub(crate) async fn action(
         }
         TableAction::DropConstraint { name, .. } if let Some(column) = named(name) => {
             if not_null::inherited(&state, table, column).next().is_some() {
-                let message = format!(
-                    "cannot drop inherited constraint \"{}\" of relation \"{}\"",
-                    name.name, table.name
-                );
-                return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
+                return Err(inherited_constraint(table, &name.name));
             }
             (column, Some(false), None)
         }
         _ => return Ok(false),
     };
-    if let Some(is_not_null) = is_not_null {
-        let change = TableAction::SetNotNull { column: Ident::new(&column.name), is_not_null };
-        Box::pin(alter_children::action(session, table.oid, &change, only)).await?;
+    match is_not_null {
+        Some(true) => alter_column::set_not_null(alteration, session, &column.name).await?,
+        Some(false) => alter_column::drop_not_null(alteration, session, &column.name).await?,
+        None => {}
     }
     if let Some(name) = name {
         let rename = |table: &mut Table, _: &_| {

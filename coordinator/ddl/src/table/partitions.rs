@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use catalog::objects::declarative_partitions::{PartitionBound, PartitionKey};
-use catalog::objects::{ForeignKey, Table};
+use catalog::objects::{ForeignKey, Table, UniqueConstraint};
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
@@ -15,9 +15,10 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use executor::inner_queries::rows_of;
 use executor::session::SessionState;
-use schema::foreign_keys::same_key;
+use schema::counterparts::Counterparts;
 use schema::names::generated_name;
 use schema::partition_routing::Membership;
+use schema::storage_parameters::Parameter;
 use syntax::ast::{Expr, ObjectName, Select, Source};
 use syntax::table::partition_clause;
 
@@ -31,7 +32,8 @@ use crate::index::create_index;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
 use crate::table::add_key::add_unique;
-use crate::table::alter_table::has_rows;
+use crate::table::alter_rows::has_row_where;
+use crate::table::alteration::{Alteration, current};
 use crate::table::partition_bounds::{bound, condition, has_row_now};
 use crate::table::{alter_foreign_key, inherits};
 
@@ -63,7 +65,7 @@ pub(super) async fn prepare(session: &mut SessionState, table: Oid) -> Result<Ar
     if context.state.children(table.oid).next().is_some() {
         return Err(Report::unsupported("a partition of a table that others inherit from"));
     }
-    if has_rows(session, &table).await? {
+    if has_row_where(session, &table, true.into()).await? {
         let message = format!(
             "cannot give table \"{}\" a partition because it has rows of its own",
             table.name
@@ -146,50 +148,70 @@ pub(super) fn complete(
     Ok(draft)
 }
 
-/// The foreign keys of the partitioned table, for a partition.
+/// The foreign keys of the partitioned table, for a new partition.
 pub(super) fn foreign_keys(
     parent: &Table,
     partition: &Table,
     ids: &mut Ids,
 ) -> Result<Vec<ForeignKey>, Report> {
-    let own = |attnums: &[i16]| -> Vec<i16> {
-        let column = |attnum: &i16| {
-            partition.column_named(&parent.column(*attnum)?.name).map(|column| column.attnum)
-        };
-        attnums.iter().filter_map(column).collect()
+    let mut copies = partition.clone();
+    for key in &parent.foreign_keys {
+        let copy = copied_foreign_key(parent, key, &copies, ids.oid()?);
+        copies.foreign_keys.push(copy);
+    }
+    Ok(copies.foreign_keys.split_off(partition.foreign_keys.len()))
+}
+
+/// The counterpart of a foreign key, for a partition that lacks one. It has the same name if that
+/// is free.
+fn copied_foreign_key(whole: &Table, key: &ForeignKey, partition: &Table, oid: Oid) -> ForeignKey {
+    let names = |attnums: &[i16]| -> Vec<&str> {
+        attnums.iter().filter_map(|attnum| Some(whole.column(*attnum)?.name.as_str())).collect()
     };
-    let copied = parent.foreign_keys.iter().map(|key| {
-        Ok(ForeignKey {
-            oid: ids.oid()?,
-            columns: own(&key.columns),
-            set_columns: own(&key.set_columns),
-            ..key.clone()
-        })
-    });
-    copied.collect()
+    let own = |attnums: &[i16]| -> Vec<i16> {
+        names(attnums)
+            .iter()
+            .filter_map(|name| Some(partition.column_named(name)?.attnum))
+            .collect()
+    };
+    let columns = names(&key.columns).join("_");
+    let labels = std::iter::once("fkey".to_owned()).chain((1..).map(|at| format!("fkey{at}")));
+    let others = labels.map(|label| generated_name(&partition.name, &columns, &label));
+    let is_free = |name: &String| partition.constraint_names().all(|taken| taken != name);
+    ForeignKey {
+        oid,
+        name: std::iter::once(key.name.clone()).chain(others).find(is_free).unwrap_or_default(),
+        columns: own(&key.columns),
+        set_columns: own(&key.set_columns),
+        ..key.clone()
+    }
 }
 
 /// ALTER TABLE … ATTACH PARTITION.
 pub(super) async fn attach(
+    alteration: &mut Alteration,
     session: &mut SessionState,
-    parent: Oid,
     partition: &ObjectName,
     tree: Option<&partition_clause::PartitionBound>,
 ) -> Result<(), Report> {
-    let parent = prepare(session, parent).await?;
-    let context = DdlContext::of(session);
-    let found = context.table(partition)?.ok_or_else(|| missing_relation(partition))?;
-    let table = locked(session, found.oid).await?;
-    refuse_unfit(&context, &parent, &table)?;
+    let parent = prepare(session, alteration.named).await?;
+    let found = DdlContext::of(session).table(partition)?;
+    let found = found.ok_or_else(|| missing_relation(partition))?;
+    let members = alteration.open_tree(session, found.oid).await?;
+    let (context, table) = (DdlContext::of(session), &members[0]);
+    refuse_unfit(&context, &parent, table)?;
     let bound = bound(session, &parent, &table.name, tree).await?;
-    if has_row_outside(session, &parent, &table, &bound).await? {
+    // Its columns and checks must fit before anything is built over them.
+    inherits::inherit(&mut Table::clone(table), &parent, &context.settings)?;
+    for member in &members {
+        add_keys(session, &parent, member.oid, |_| Some(Vec::new())).await?;
+        Box::pin(create_index::add_missing(session, &parent, member.oid)).await?;
+        add_foreign_keys(alteration, session, &parent, member.oid).await?;
+    }
+    if has_row_outside(session, &parent, table, &bound).await? {
         let message =
             format!("partition constraint of relation \"{}\" is violated by some row", table.name);
         return Err(Report::new(SqlState::CHECK_VIOLATION, message));
-    }
-    for member in std::iter::once(Arc::clone(&table)).chain(context.state.descendants(table.oid)) {
-        locked(session, member.oid).await?;
-        add_missing(session, &parent, &member).await?;
     }
     redefine(session, table.oid, |table, context| {
         inherits::inherit(table, &parent, &context.settings)?;
@@ -206,37 +228,40 @@ pub(super) async fn attach(
     partition_triggers::spread(session, table.oid).await
 }
 
-/// Gives a table the keys, indexes and foreign keys of a partitioned table that it lacks.
-pub(super) async fn add_missing(
+/// Gives a table the counterparts that it lacks of a partitioned table's keys. `wanted` returns the
+/// parameters of the new index, or `None` to leave a key out.
+pub(super) async fn add_keys(
     session: &mut SessionState,
-    parent: &Table,
-    table: &Table,
+    whole: &Arc<Table>,
+    table: Oid,
+    wanted: impl Fn(&UniqueConstraint) -> Option<Vec<Parameter>>,
 ) -> Result<(), Report> {
-    for unique in parent.keys().filter(|unique| same_key(parent, &unique.name, table).is_none()) {
-        let columns = unique
-            .columns
-            .iter()
-            .filter_map(|attnum| parent.column(*attnum))
-            .map(|column| column.name.clone())
-            .collect();
-        let draft = UniqueDraft {
-            is_primary: unique.is_primary,
-            columns,
-            timing: parent.timing_of(unique),
-            ..UniqueDraft::default()
-        };
-        add_unique(session, table.oid, draft).await?;
-    }
-    create_index::add_missing(session, parent, table.oid).await?;
-    let mut ids = Ids::take(session, 1 + parent.foreign_keys.len()).await?;
-    for mut key in foreign_keys(parent, table, &mut ids)?
-        .into_iter()
-        .filter(|key| same_key(parent, &key.name, table).is_none())
-    {
-        if table.constraint_names().any(|taken| *taken == key.name) {
-            key.name = generated_name(&table.name, &key.name, "fkey");
+    let (context, table) = (DdlContext::of(session), current(session, table)?);
+    for (key, own) in Counterparts::new(&context.state, whole, &table).keys() {
+        if own.is_none()
+            && let Some(parameters) = wanted(key)
+        {
+            let copy = UniqueDraft { parameters, ..like::copied_key(&context, whole, key) };
+            Box::pin(add_unique(session, table.oid, copy)).await?;
         }
-        alter_foreign_key::add_copy(session, table.oid, key).await?;
+    }
+    Ok(())
+}
+
+/// Gives a table the counterparts that it lacks of a partitioned table's foreign keys.
+pub(super) async fn add_foreign_keys(
+    alteration: &mut Alteration,
+    session: &mut SessionState,
+    whole: &Table,
+    table: Oid,
+) -> Result<(), Report> {
+    let (state, found) = (session.state(), current(session, table)?);
+    for (key, own) in Counterparts::new(&state, whole, &found).foreign_keys() {
+        if own.is_none() {
+            let oid = Ids::take(session, 1).await?.oid()?;
+            let copy = copied_foreign_key(whole, key, &*current(session, table)?, oid);
+            Box::pin(alter_foreign_key::put(alteration, session, table, copy)).await?;
+        }
     }
     Ok(())
 }
@@ -301,8 +326,18 @@ async fn has_row_outside(
 
 fn refuse_unfit(context: &DdlContext, parent: &Table, table: &Table) -> Result<(), Report> {
     let wrong = |message: String| Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message));
+    if table.materialized.is_some() {
+        let name = &table.name;
+        let message =
+            format!("ALTER action ATTACH PARTITION cannot be performed on relation \"{name}\"");
+        return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message)
+            .with_detail("This operation is not supported for materialized views."));
+    }
     if table.partition_bound.is_some() {
         return wrong(format!("\"{}\" is already a partition", table.name));
+    }
+    if table.of_type.is_some() {
+        return wrong("cannot attach a typed table as partition".to_owned());
     }
     if !table.parents.is_empty() {
         return wrong("cannot attach inheritance child as partition".to_owned());
@@ -310,15 +345,7 @@ fn refuse_unfit(context: &DdlContext, parent: &Table, table: &Table) -> Result<(
     if !table.is_declaratively_partitioned() && context.state.children(table.oid).next().is_some() {
         return wrong("cannot attach inheritance parent as partition".to_owned());
     }
-    if table.oid == parent.oid
-        || context.state.descendants(table.oid).iter().any(|heir| heir.oid == parent.oid)
-    {
-        return Err(Report::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed")
-            .with_detail(format!(
-                "\"{}\" is already a child of \"{}\".",
-                parent.name, table.name
-            )));
-    }
+    inherits::refuse_circle(context, table, parent)?;
     let is_temporary =
         context.state.schema(table.schema).is_some_and(|schema| schema.owner.is_some());
     refuse_persistence(context, parent, is_temporary, "attach")?;

@@ -36,6 +36,7 @@ use crate::change::proposal::propose_now;
 use crate::change::table_locks::locked;
 use crate::definition::index_keys::with_current_keys;
 use crate::definition::vector_index;
+use crate::dependency::column_dependents::reads;
 use crate::expression::index_expression::bound_again;
 
 /// What becomes of a table.
@@ -44,7 +45,7 @@ pub(crate) struct Rewrite {
     pub(crate) table: Table,
     /// Values over the old row for columns that do not stay as they are, by attnum.
     pub(crate) values: Vec<(i16, Expr)>,
-    /// Columns that take their defaults, by attnum.
+    /// Generated columns that are computed again, by attnum.
     pub(crate) fresh: Vec<i16>,
     /// Indexes that go.
     pub(crate) dropped: Vec<Oid>,
@@ -82,8 +83,7 @@ pub(crate) async fn rewrite_into(
     let state = session.state();
     let rewrite = plan(&state, &old)?;
     let hidden = hidden(session, &state, &old, &rewrite, layout).await?;
-    let mut changes =
-        vec![Change::CreateTable(Table { indexes: Vec::new(), ..hidden.table.clone() })];
+    let mut changes = vec![Change::CreateTable(while_filled(&old, &hidden.table, &rewrite))];
     changes.extend(hidden.indexes.iter().map(|(_, index)| Change::CreateIndex(index.clone())));
     changes.extend(hidden.maps.iter().cloned().map(Change::PutPartitionMap));
     propose_now(session, &changes).await?;
@@ -92,6 +92,28 @@ pub(crate) async fn rewrite_into(
         .map_err(|error| named_as(error, &hidden, &old.name))?;
     propose_now(session, &exchange(&old, &hidden, rewrite)).await?;
     Ok(count)
+}
+
+/// The definition of the hidden table. It computes and checks only what has to do with new values,
+/// because the other values must stay even if a function or a domain has changed since they were
+/// stored.
+fn while_filled(old: &Table, hidden: &Table, rewrite: &Rewrite) -> Table {
+    let given = rewrite.values.iter().map(|(attnum, _)| attnum);
+    let changed: Vec<i16> = given.chain(&rewrite.fresh).copied().collect();
+    let mut table = Table { indexes: Vec::new(), ..hidden.clone() };
+    for column in &mut table.columns {
+        if !rewrite.fresh.contains(&column.attnum) {
+            (column.generated, column.default) = (None, None);
+        }
+        if !changed.contains(&column.attnum) && rewrite.source.is_none() {
+            column.domain = None;
+        }
+    }
+    table.checks.retain(|check| {
+        old.checks.iter().all(|known| known.oid != check.oid)
+            || changed.iter().any(|attnum| reads(&check.expression, hidden, *attnum))
+    });
+    table
 }
 
 /// The table and the indexes that get the rows.
@@ -252,8 +274,7 @@ async fn fill(
 ) -> Result<u64, Report> {
     let (mut names, mut values) = (Vec::new(), Vec::new());
     for column in hidden.visible_columns() {
-        let is_stored = column.generated == Some(catalog::objects::Generated::Stored);
-        if is_stored || rewrite.fresh.contains(&column.attnum) {
+        if rewrite.fresh.contains(&column.attnum) {
             continue;
         }
         names.push(Ident::new(&column.name));
@@ -263,9 +284,6 @@ async fn fill(
             .find(|(attnum, _)| *attnum == column.attnum)
             .map(|(_, value)| value.clone());
         values.extend(value.or_else(|| Some(Expr::column([&old.column(column.attnum)?.name]))));
-    }
-    if names.is_empty() {
-        return Err(Report::unsupported("rewriting a table without other columns"));
     }
     let own = || Select::of(values).reading(Source::only(ObjectName::of_oid(old.oid)));
     let source = Query::from(rewrite.source.clone().unwrap_or_else(own));

@@ -28,6 +28,10 @@ pub(super) async fn set(
             None => None,
             Some(of) => {
                 let of = composite_type(context, of)?;
+                if !table.parents.is_empty() {
+                    let message = "typed tables cannot inherit";
+                    return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message));
+                }
                 check_columns(table, of)?;
                 Some(of.oid)
             }
@@ -50,7 +54,10 @@ fn check_columns(table: &Table, of: &RowDefinition) -> Result<(), Report> {
                     column.name, wanted.name
                 ));
             }
-            Some(column) if column.ty != wanted.ty || column.ty.alias != wanted.ty.alias => {
+            Some(column)
+                if (column.ty, column.ty.alias, column.collation)
+                    != (wanted.ty, wanted.ty.alias, wanted.collation) =>
+            {
                 return refused(format!(
                     "table \"{}\" has different type for column \"{}\"",
                     table.name, wanted.name

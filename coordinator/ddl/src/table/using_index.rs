@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use catalog::objects::storage_hints::ReplicaIdentity;
 use catalog::objects::{Enforcement, Index, Table, UniqueConstraint};
 use catalog::state::changes::Change;
 use common::error::Report;
@@ -14,13 +15,18 @@ use syntax::table::constraint::Constraint;
 use crate::change::ids::Ids;
 use crate::change::proposal::redefine;
 use crate::definition::draft::UniqueDraft;
+use crate::dependency::key_dependents::referencing_keys;
+use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::refuse_taken_name;
-use crate::table::add_key::add_unique;
+use crate::table::add_key::{add_unique, refuse_second_primary_key};
+use crate::table::alter_column::set_not_null;
+use crate::table::alter_constraints::refuse_taken_constraint;
+use crate::table::alteration::Alteration;
 
 pub(super) async fn add(
+    alteration: &mut Alteration,
     session: &mut SessionState,
-    table: Oid,
     given: &Constraint,
     index: &Ident,
     is_primary: bool,
@@ -29,10 +35,13 @@ pub(super) async fn add(
         return Err(Report::unsupported("a deferrable unique constraint"));
     }
     let context = DdlContext::of(session);
-    let found = context
-        .state
-        .table(table)
-        .ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
+    let found = alteration.table(session)?;
+    let table = found.oid;
+    if found.is_declaratively_partitioned() {
+        let message =
+            "ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables";
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
     let old = index.name.clone();
     let index = fitting(&context, &found, &old)?;
     let name = given.name.as_ref().map_or(&old, |it| &it.name).clone();
@@ -45,21 +54,25 @@ pub(super) async fn add(
     let column_name =
         |attnum: i16| found.column(attnum).map(|column| column.name.clone()).unwrap_or_default();
     if is_primary {
-        // The table is kept by its key from now on, which makes the index needless.
-        let columns = index.columns.iter().map(|column| column_name(column.attnum)).collect();
-        redefine(session, table, |_, _| Ok(vec![Change::DropIndex(index.oid)])).await?;
-        return add_unique(
-            session,
-            table,
-            UniqueDraft { name: Some(name), is_primary, columns, ..UniqueDraft::default() },
-        )
-        .await;
+        refuse_second_primary_key(&found)?;
+        let columns: Vec<_> = index.columns.iter().map(|it| column_name(it.attnum)).collect();
+        for column in &columns {
+            set_not_null(alteration, session, column).await?;
+        }
+        if !is_relied_on(&context, &found, index.oid) {
+            // The table is kept by its key from now on, which makes the index needless.
+            redefine(session, table, |_, _| Ok(vec![Change::DropIndex(index.oid)])).await?;
+            let key =
+                UniqueDraft { name: Some(name), is_primary, columns, ..UniqueDraft::default() };
+            return Box::pin(add_unique(session, table, key)).await;
+        }
     }
     let oid = Ids::take(session, 1).await?.oid()?;
     redefine(session, table, |table, context| {
         if name != old {
             refuse_taken_name(context, table.schema, &name)?;
         }
+        refuse_taken_constraint(table, &name)?;
         let columns = index.columns.iter().map(|column| column.attnum).collect();
         let enforced_by = Enforcement::Index(index.oid);
         table.uniques.push(UniqueConstraint {
@@ -74,6 +87,14 @@ pub(super) async fn add(
         Ok(vec![Change::AlterIndex(Index { name: name.clone(), ..Index::clone(&index) })])
     })
     .await
+}
+
+/// Whether a foreign key, the replica identity or an index of the partitioned table names an index.
+fn is_relied_on(context: &DdlContext, table: &Table, index: Oid) -> bool {
+    let is_part = |it: Arc<Index>| partition_indexes::refuse_part(context, table, &it).is_err();
+    !referencing_keys(context, table, "", |_, key| key.unique == index).is_empty()
+        || table.hints.replica_identity == ReplicaIdentity::Index(index)
+        || context.state.index(index).is_some_and(is_part)
 }
 
 /// The index of that name, if it can be a constraint's.

@@ -19,6 +19,7 @@ use syntax::table::create::ColumnDefinition;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::change::table_locks::locked;
 use crate::definition::draft;
 use crate::lookup::collation_names::column_collation;
 use crate::lookup::context::DdlContext;
@@ -117,10 +118,10 @@ pub(crate) async fn alter(
             ..UserType::clone(&ty)
         };
         if propose(session, context.state.version(), &[Change::AlterType(new)]).await?.is_some() {
+            let actions: Vec<_> = changes.iter().map(|(change, _)| of_table(change)).collect();
             for table in typed {
-                for (change, _) in changes {
-                    alter_table::action(session, table, &of_table(change)).await?;
-                }
+                let table = locked(session, table).await?;
+                Box::pin(alter_table::execute(session, table, &actions, false)).await?;
             }
             return Ok(StatementResult::Command("ALTER TYPE".into()));
         }

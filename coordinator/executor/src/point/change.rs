@@ -313,7 +313,7 @@ impl PointChange {
             subqueries.assigned.iter().zip(values).for_each(|(at, value)| new[*at] = value);
         }
         target.generate(&mut new)?;
-        target.check(&new, session.settings.format())?;
+        target.check_update(&old, &new, session.settings.format())?;
         let returned = shown(&new)?;
         let stored = target.changed(&old, new);
         target.add_update(writes, key.clone(), &old, &stored, Precondition::None)?;

@@ -30,4 +30,6 @@ pub enum Rewritten {
     Default = 2,
     /// A column gets another type.
     Type = 4,
+    /// One statement has both reasons.
+    DefaultAndType = 6,
 }

@@ -62,6 +62,31 @@ impl<'a> RowChecks<'a> {
         visible: &mut [Datum],
     ) -> Result<(), Report> {
         let target = &member.target;
+        self.generate_and_admit(session, member, kind, visible).await?;
+        answering(session, target, |format| target.check(visible, format)).await
+    }
+
+    /// The same for the new form of the stored row `old`.
+    pub(crate) async fn complete_update(
+        &self,
+        session: &mut SessionState,
+        member: &Member,
+        old: &[Datum],
+        visible: &mut [Datum],
+    ) -> Result<(), Report> {
+        let target = &member.target;
+        self.generate_and_admit(session, member, &RowCheckKind::Updated, visible).await?;
+        answering(session, target, |format| target.check_update(old, visible, format)).await
+    }
+
+    async fn generate_and_admit(
+        &self,
+        session: &mut SessionState,
+        member: &Member,
+        kind: &RowCheckKind,
+        visible: &mut [Datum],
+    ) -> Result<(), Report> {
+        let target = &member.target;
         answering(session, target, |_| target.generate(visible)).await?;
         for check in &self.0 {
             if check.bound.kind == *kind
@@ -70,7 +95,7 @@ impl<'a> RowChecks<'a> {
                 return Err(Report::internal("a policy has neither passed nor refused a row"));
             }
         }
-        answering(session, target, |format| target.check(visible, format)).await
+        Ok(())
     }
 
     /// 44000 for a visible row that a view with CHECK OPTION would not show.

@@ -319,7 +319,7 @@ pub(crate) async fn add_new_row(
     writes: &mut WriteSet,
 ) -> Result<(), Report> {
     let target = &member.target;
-    checks.complete(session, member, &RowCheckKind::Updated, new).await?;
+    checks.complete_update(session, member, old, new).await?;
     checks.check_views(session, member, new).await?;
     let stored = target.changed(old, new.to_vec());
     writes.stamp = session.statement.stamp;

@@ -1,5 +1,7 @@
 //! Values for columns: SET lists, defaults, and the columns that refuse a value.
 
+use std::sync::Arc;
+
 use binder::schema::{ColumnInfo, Generated, RelationInfo};
 use common::datum::Datum;
 use common::error::Report;
@@ -14,6 +16,7 @@ use crate::context::environment::Environment;
 use crate::context::scope::ScopeTable;
 use crate::dml::target::column_index;
 use crate::error::{CompileError, Result};
+use crate::expr::domain::domain_conditions;
 use crate::view::updatable::assigned_twice;
 
 /// How many parts of one column a statement may assign to.
@@ -64,11 +67,18 @@ impl Compiler<'_> {
         if !steps.is_empty() {
             return self.assign_part(column, (at, steps), value, env, assigned);
         }
-        assigned.whole(
-            column,
-            at,
-            resolve::assignment_cast(&self.cx(), value, column.ty, &column.name)?.expr,
-        )
+        let enters_domain = column.ty.alias.is_some() && value.ty.alias != column.ty.alias;
+        let mut value = resolve::assignment_cast(&self.cx(), value, column.ty, &column.name)?;
+        // The write checks only values that change. One that is assigned must satisfy its domain
+        // even if the row has had it since before a NOT VALID constraint.
+        if enters_domain
+            && let Some(conditions) =
+                domain_conditions(column.ty, column.ty.alias_oid(), &self.settings)?
+            && !conditions.calls_routines()
+        {
+            value = resolve::in_domain(value, Arc::new(conditions));
+        }
+        assigned.whole(column, at, value.expr)
     }
 
     /// `SET a[1] = x`, `SET c.f = x`: the column with one part changed, on top of the parts that

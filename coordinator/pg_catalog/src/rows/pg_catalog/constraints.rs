@@ -14,7 +14,7 @@ use common::ids::Oid;
 use common::user_types::{DomainCheck, UserType};
 use schema::built_in::objects::ListedIndex;
 use schema::built_in::{functions, pg_type};
-use schema::foreign_keys::same_key;
+use schema::counterparts::Counterparts;
 use schema::not_null;
 
 use super::{relations, types};
@@ -237,10 +237,9 @@ fn foreign_key_row(state: &CatalogState, table: &Table, key: &ForeignKey) -> Row
     row[4] = Datum::Bool(key.is_deferrable);
     row[5] = Datum::Bool(key.initially_deferred);
     row[6] = Datum::Bool(key.is_validated);
-    let whole = table.partition_bound.as_ref().and_then(|_| state.table(*table.parents.first()?));
-    let inherited = whole.as_deref().and_then(|whole| {
-        let name = same_key(table, &key.name, whole)?;
-        whole.foreign_keys.iter().find(|own| own.name == name)
+    let inherited = Counterparts::with_parent(state, table).and_then(|above| {
+        let mut pairs = above.foreign_keys().into_iter();
+        pairs.find(|(_, own)| own.is_some_and(|own| own.oid == key.oid)).map(|(model, _)| model)
     });
     if let Some(inherited) = inherited {
         (row[10], row[15], row[16]) = (oid(inherited.oid), FALSE, Datum::Int4(1));
