@@ -14,6 +14,8 @@
 //! | [`pending`] | schema changes of transactions that have not committed |
 //! | [`claims`] | which schema changes conflict |
 //! | `index_changes` | which reads keep their plans when indexes change |
+//! | `storage_changes` | what old snapshots read of a table that has got another key space |
+//! | `outdated_writers` | which writers must bind their statements again after a commit |
 //! | [`rebalancing`] | plans, and the partitions that are moving or have moved |
 //! | `placements` | which nodes and groups suit a placement, and the layout that a table has |
 //! | [`streams`] | slots, the members of the change stream, and which tables are captured |
@@ -40,6 +42,7 @@ pub mod delta;
 pub(crate) mod derived;
 mod index_changes;
 mod lookups;
+mod outdated_writers;
 pub mod pending;
 mod placements;
 mod policies;
@@ -49,6 +52,7 @@ mod renumbering;
 mod roles;
 mod row_types;
 mod statistics;
+mod storage_changes;
 pub mod streams;
 mod temporary;
 pub(crate) mod terms;

@@ -75,6 +75,7 @@ fn map(storage: u32) -> Change {
         raised_at: Timestamp::MIN,
         readable_from: None,
         origin: None,
+        complete_from: Timestamp::MIN,
     })
 }
 

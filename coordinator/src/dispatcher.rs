@@ -218,6 +218,7 @@ async fn run(
     if kind.queries() {
         session.transaction.begin_query(&session.coordinator).await?;
     }
+    let _in_use = session.cursors.use_tables(prepared);
     if views::read::applies(prepared) {
         return Arc::clone(&session.hosts.statements)
             .execute_over_views(session, prepared, parameters)

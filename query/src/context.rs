@@ -112,7 +112,7 @@ impl Reader<'_> {
     /// Whether the snapshot's rows are in a key space that the table has had before.
     pub fn is_before_repartition(&self, table: &Table) -> bool {
         let ReadAt::Snapshot(at) = self.read.at else { return false };
-        self.catalog.partition_map(table.storage).is_some_and(|map| map.origin_at(at).is_some())
+        self.catalog.partition_map(table.storage).is_some_and(|map| map.is_newer_than(at))
     }
 
     /// The entries in some spans that an asynchronous index may lack at the snapshot, as keys and

@@ -180,11 +180,7 @@ impl Core {
             .routes(relation)
             .or_else(|| state.routes(self.targets.table_of(&state, relation)?))
         {
-            return if map.origin_at(at).is_some() {
-                Err(WorkerError::Repartitioned)
-            } else {
-                Ok(())
-            };
+            return if map.is_newer_than(at) { Err(WorkerError::Repartitioned) } else { Ok(()) };
         }
         let dropped =
             state.dropped_since(CatalogVersion(0)).find(|(dropped, _)| *dropped == relation);

@@ -44,7 +44,7 @@ pub enum WorkerError {
     #[error("snapshot too old")]
     SnapshotTooOld,
     /// The snapshot is from before the key space was complete.
-    #[error("could not serialize access because the table was repartitioned")]
+    #[error("could not serialize access because the table was repartitioned or rewritten")]
     Repartitioned,
     /// A call from before a ROLLBACK TO that came after it.
     #[error("transaction {0} was rolled back to a savepoint meanwhile")]

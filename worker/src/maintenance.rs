@@ -12,6 +12,8 @@ mod verify;
 use std::sync::Arc;
 
 use common::ids::{CatalogVersion, RelationId, Timestamp, TransactionId};
+use futures::future::select_all;
+use rpc::locks::{EndOfWait, LockMode, LockTarget, LockWait};
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::stream_api::StreamRequest;
 use rpc::worker_api::{PartitionRef, ReadContext};
@@ -20,8 +22,10 @@ use storage::{Frame, ScanRange};
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::index::build::OLD_WRITERS_LIMIT;
+use crate::locks::{LockKey, Owner};
 use crate::read::read;
 use crate::sizes::sample::sample;
+use crate::txn::participants::Participant;
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::maintenance`].
@@ -83,25 +87,67 @@ impl Core {
         self.append_fenced(version, None, |_| Some(Frame::new())).await.map(drop)
     }
 
+    /// Waits for the transactions that hold something in a table, and may not know that version.
     async fn await_users(
         self: &Arc<Self>,
         version: CatalogVersion,
         relation: RelationId,
     ) -> Result<()> {
         self.learn(version).await?;
-        let partitions: Vec<_> =
-            self.owned(&self.cache.current(), relation).into_iter().map(|owned| owned.id).collect();
-        let users: Vec<_> = self
-            .users(&partitions)
-            .into_iter()
-            .filter_map(|id| self.participants.get(id))
-            .collect();
-        self.writers.wait_for_version(relation, version, OLD_WRITERS_LIMIT).await?;
-        let ended = futures::future::join_all(users.iter().map(|user| user.ended()));
-        tokio::time::timeout(OLD_WRITERS_LIMIT, ended)
-            .await
-            .map(drop)
-            .map_err(|_| WorkerError::OldWriters)
+        let state = self.cache.current();
+        let partitions: Vec<_> = self.owned(&state, relation).iter().map(|it| it.id).collect();
+        let (mut users, mut waiter) = (self.users(&partitions), None);
+        // A lock on the table that was taken before its mirror existed would end with the exchange.
+        let has_mirror = state.table_of_storage(relation).is_some_and(|it| it.mirror().is_some());
+        for (owner, modes) in self.locks.holders(&LockKey::Table(relation)) {
+            let Owner::Transaction(id) = owner else { continue };
+            if modes.contains(LockMode::ShareUpdateExclusive) {
+                waiter = self.participants.get(id);
+            } else if has_mirror {
+                users.push(id);
+            }
+        }
+        let ended = self.await_ends(users, waiter, relation);
+        tokio::time::timeout(OLD_WRITERS_LIMIT, ended).await.or(Err(WorkerError::OldWriters))??;
+        self.writers.wait_for_version(relation, version, OLD_WRITERS_LIMIT).await
+    }
+
+    /// Waits until transactions have ended. Deadlock detection sees it as a wait of `waiter`, the
+    /// transaction that has locked the table for an online change.
+    async fn await_ends(
+        &self,
+        mut users: Vec<TransactionId>,
+        waiter: Option<Arc<Participant>>,
+        relation: RelationId,
+    ) -> Result<()> {
+        let mut noted = waiter.filter(|_| !users.is_empty()).map(|waiter| {
+            let wait = LockWait { session: waiter.session(), ..LockWait::FOREVER };
+            let target = LockTarget::Table(relation);
+            self.locks.note_wait(Owner::Transaction(waiter.id), target, LockMode::Share, wait)
+        });
+        loop {
+            let left: Vec<_> = users.iter().filter_map(|id| self.participants.get(*id)).collect();
+            if left.is_empty() {
+                return Ok(());
+            }
+            users = left.iter().map(|user| user.id).collect();
+            let any_ended = select_all(left.iter().map(|user| Box::pin(user.ended())));
+            let Some(noted) = &mut noted else {
+                any_ended.await;
+                continue;
+            };
+            noted.set_blockers(users.iter().copied().map(Owner::Transaction).collect());
+            tokio::select! {
+                biased;
+                why = noted.ended() => {
+                    let EndOfWait::Deadlock(detail) = why else {
+                        return Err(WorkerError::WaitCanceled);
+                    };
+                    return Err(WorkerError::Deadlock { detail });
+                }
+                _ = any_ended => {}
+            }
+        }
     }
 
     async fn has_changed(

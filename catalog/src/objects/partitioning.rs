@@ -157,9 +157,12 @@ pub struct PartitionMap {
     /// name any of them.
     #[serde(default)]
     pub readable_from: Option<Epoch>,
-    /// Of a table whose partitioning was changed online.
+    /// Of a table that has had another key space, whose rows have the same columns.
     #[serde(default)]
     pub origin: Option<Arc<Origin>>,
+    /// Of a key space that has replaced another: the first snapshot that finds all rows here.
+    #[serde(default)]
+    pub complete_from: Timestamp,
 }
 
 /// Where the rows of a table were before, for the snapshots that are too old for its key space.
@@ -174,7 +177,14 @@ pub struct Origin {
 impl PartitionMap {
     /// The map of a new key space.
     pub fn new(relation: RelationId, partitions: Vec<Partition>) -> Self {
-        Self { relation, partitions, raised_at: Timestamp::MIN, readable_from: None, origin: None }
+        Self {
+            relation,
+            partitions,
+            raised_at: Timestamp::MIN,
+            readable_from: None,
+            origin: None,
+            complete_from: Timestamp::MIN,
+        }
     }
 
     /// The lower bounds of its partitions.
@@ -203,6 +213,11 @@ impl PartitionMap {
         let readable_from = self.readable_from.or(self.partitions.first().map(|first| first.epoch));
         self.raise_epochs();
         self.readable_from = readable_from;
+    }
+
+    /// Whether the key space lacks rows that a snapshot sees, because it was filled later.
+    pub fn is_newer_than(&self, snapshot: Timestamp) -> bool {
+        snapshot < self.origin.as_ref().map_or(self.complete_from, |origin| origin.complete_from)
     }
 
     /// Where the rows are that a snapshot sees, if not here.

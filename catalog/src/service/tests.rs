@@ -50,6 +50,7 @@ fn what_a_silent_coordinator_has_left_goes() {
             raised_at: Timestamp::MIN,
             readable_from: None,
             origin: None,
+            complete_from: Timestamp::MIN,
         };
         Step::Add(PendingChanges {
             node: node.to_owned(),

@@ -25,6 +25,7 @@ impl CatalogState {
         next.made_at = at;
         apply_all(&mut next, changes)?;
         super::index_changes::keep_readable(self.contents(), &mut next);
+        super::storage_changes::note_replaced(self.contents(), &mut next);
         streams::refuse_old_plans(self.contents(), &mut next);
         if changes.iter().any(Change::is_schema_change) {
             next.schema_version = next.version;

@@ -12,6 +12,8 @@
 //! | `WRITES` | changes anything else of it, or takes a name | `WRITES`, `REDEFINES`, `DROPS` |
 //! | `REDEFINES` | changes what others may rely on | all but `EXISTS` |
 //! | `DROPS` | drops it | all |
+//!
+//! A new foreign key also claims the [rows](Resource::Rows) of the table that it references.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +30,9 @@ use crate::objects::{Sequence, Table};
 use crate::state::changes::Change;
 use crate::state::collection::{Collection, Difference, Key};
 use crate::state::contents::Contents;
+use crate::state::outdated_writers::{
+    is_constrained_otherwise, with_derived_types, with_partitions,
+};
 use crate::state::renumbering::mentioned;
 use crate::state::terms::CLUSTER;
 
@@ -49,6 +54,8 @@ pub enum Resource {
     Object(Oid),
     /// The hash of a name, or of an attribute that is stored apart from its object.
     Key(u64),
+    /// The rows of a table. The claim's mode is that of a lock on the table.
+    Rows(Oid),
 }
 
 impl Resource {
@@ -180,6 +187,7 @@ impl<'a> Step<'a> {
             default_privileges WRITES "defaults", |of| (of.database, (of.role, of.schema, of.class));
         }
         self.tables();
+        self.domains();
         self.sequences();
         self.queries();
         self.memberships();
@@ -234,6 +242,32 @@ impl<'a> Step<'a> {
             for key in &new.uniques {
                 if changed.old.is_none_or(|old| !old.uniques.contains(key)) {
                     self.key(RELATIONS, new.schema, &key.name);
+                }
+            }
+            // Validation needs no such claim, because it is the writers who must wait.
+            let earlier = changed.old.map_or(&[][..], |old| &old.foreign_keys);
+            for key in
+                new.foreign_keys.iter().filter(|key| earlier.iter().all(|it| it.oid != key.oid))
+            {
+                for table in with_partitions(self.new, key.referenced) {
+                    if self.locked.is_none() && self.public.tables.contains_key(&table) {
+                        self.claim(Resource::Rows(table), LockMode::ShareRowExclusive);
+                    }
+                }
+            }
+        }
+    }
+
+    /// The constraints of a domain hold for the types that are defined in terms of it.
+    fn domains(&mut self) {
+        for changed in self.changed(|contents| &contents.types) {
+            if changed
+                .old
+                .zip(changed.new)
+                .is_some_and(|(old, new)| is_constrained_otherwise(old, new))
+            {
+                for ty in with_derived_types(self.new, *changed.key) {
+                    self.object(ty, REDEFINES);
                 }
             }
         }

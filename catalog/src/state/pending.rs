@@ -367,6 +367,7 @@ fn publish(
     let storages = remove(contents, transaction);
     let start = contents.clone();
     apply_all(contents, changes)?;
+    super::outdated_writers::refuse(&start, contents);
     let kept = contents
         .changed_storages(&start)
         .into_iter()

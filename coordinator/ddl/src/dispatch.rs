@@ -16,7 +16,7 @@ use syntax::statement::Statement;
 use syntax::statement::role::RoleStatement;
 use syntax::table::action::TableAction;
 
-use crate::change::transaction::{end_alone, refuse_in_block};
+use crate::change::transaction::{NewestRows, end_alone, refuse_in_block};
 use crate::database::schemas::{create_schema, rename_schema};
 use crate::database::{databases, extension};
 use crate::dispatch::drop_owned::drop_objects;
@@ -137,14 +137,10 @@ async fn execute_in_transaction(
             session.begin_schema_changes().await?;
         }
         statement_checks::of_statement(session, tree)?;
-        if !matches!(tree, Statement::CreateIndex(_) | Statement::AlterTable(_)) {
+        if runs_query(tree) {
             return execute_open(session, prepared, tree, parameters).await;
         }
-        // These concern all rows that there are now, whatever the transaction sees.
-        let snapshot = session.transaction.exchange_snapshot(None);
-        let done = execute_open(session, prepared, tree, parameters).await;
-        session.transaction.exchange_snapshot(snapshot);
-        done
+        execute_open(NewestRows::of(session).await?.session(), prepared, tree, parameters).await
     };
     let done = match work.await {
         Ok(done) => Box::pin(consequences.carry_out(session)).await.map(|()| done),
@@ -165,6 +161,15 @@ async fn execute_in_transaction(
         _ => {}
     }
     Ok(done)
+}
+
+/// Whether the rows that a statement reads are those of a user's query, which sees the
+/// transaction's snapshot.
+fn runs_query(tree: &Statement) -> bool {
+    match tree {
+        Statement::CreateTable(create) => create.contents.is_some(),
+        other => matches!(other, Statement::CreateView(_) | Statement::Refresh { .. }),
+    }
 }
 
 /// Whether PostgreSQL says where an error is. It does not for the errors that it finds after it has

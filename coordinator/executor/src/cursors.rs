@@ -4,7 +4,8 @@
 //! A cursor reads a query's rows as they are asked for ([`scroll::ScrollRows`]). It belongs to its
 //! block, and to the savepoint after which it was declared; one WITH HOLD has all its rows read
 //! when the block commits, and stays until the session ends. Portals of the protocol become cursors
-//! when a statement names them.
+//! when a statement names them. WHERE CURRENT OF finds a cursor's row by its key, which it follows
+//! through the transaction's own changes ([`MovedRows`]).
 
 pub(crate) mod scroll;
 mod spool;
@@ -18,10 +19,14 @@ use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt32Type;
 use catalog::state::CatalogState;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{Oid, RelationId};
 use common::sqlstate::SqlState;
-use compiler::bound::OutputColumn;
+use compiler::bound::{BoundStatement, OutputColumn};
 use parking_lot::Mutex;
+use schema::write_set::WriteSet;
+use txn::moved_rows::MovedRows;
+
+use crate::prepared::Prepared;
 
 pub use scroll::{Scroll, ScrollRows};
 
@@ -39,6 +44,8 @@ pub struct CursorParts {
     /// The columns that it shows. After them its rows have [`KEY_COLUMNS`] for each of `keys`.
     pub columns: Arc<[OutputColumn]>,
     pub keys: Vec<Oid>,
+    /// The relations that its query names.
+    pub relations: Vec<Oid>,
     pub is_binary: bool,
     /// The format codes in which the protocol sends its columns.
     pub formats: Vec<i16>,
@@ -56,6 +63,9 @@ pub struct Cursor {
     pub keys: Vec<Oid>,
     /// The catalog by which those keys were made.
     state: Arc<CatalogState>,
+    /// The first step of [`MovedRows`] that its snapshot does not see.
+    first_move: usize,
+    relations: Vec<Oid>,
     pub is_binary: bool,
     pub formats: Vec<i16>,
     pub is_holdable: bool,
@@ -69,13 +79,15 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    fn new(parts: CursorParts) -> Self {
+    fn new(parts: CursorParts, first_move: usize) -> Self {
         Self {
             name: parts.name,
             statement: parts.statement,
             columns: parts.columns,
             keys: parts.keys,
             state: parts.state,
+            first_move,
+            relations: parts.relations,
             is_binary: parts.is_binary,
             formats: parts.formats,
             is_holdable: parts.is_holdable,
@@ -108,6 +120,12 @@ impl Cursor {
         if !self.keys.is_empty() {
             *self.current.lock() = current;
         }
+    }
+
+    /// Whether it may have keys of the rows in a key space.
+    fn has_keys_of(&self, storage: RelationId) -> bool {
+        let table = self.state.table_of_storage(storage).filter(|table| table.storage == storage);
+        table.is_some_and(|table| self.keys.contains(&table.oid) || !table.parents.is_empty())
     }
 
     /// The key of the current row of a table, and the table that it is in: the same, or one that
@@ -151,7 +169,21 @@ struct Entry {
 
 /// The cursors of a session by name.
 #[derive(Default)]
-pub struct Cursors(Mutex<HashMap<String, Entry>>);
+pub struct Cursors {
+    by_name: Mutex<HashMap<String, Entry>>,
+    moved: Arc<MovedRows>,
+    /// The statements that are running and may run others, the innermost last.
+    running: Mutex<Vec<Arc<Prepared>>>,
+}
+
+/// A statement whose tables are in use like those of a cursor, until this is dropped.
+pub struct InUse(Arc<Cursors>);
+
+impl Drop for InUse {
+    fn drop(&mut self) {
+        self.0.running.lock().pop();
+    }
+}
 
 /// 34000.
 pub fn missing(name: &str) -> Report {
@@ -166,7 +198,7 @@ pub fn duplicate(name: &str) -> Report {
 impl Cursors {
     /// Opens a cursor in a block with so many savepoints.
     pub fn open(&self, parts: CursorParts, level: usize) -> Result<(), Report> {
-        let mut cursors = self.0.lock();
+        let mut cursors = self.by_name.lock();
         if cursors.len() >= CURSORS_MAX {
             return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many open cursors"));
         }
@@ -174,34 +206,70 @@ impl Cursors {
             return Err(duplicate(&parts.name));
         }
         let name = parts.name.clone();
-        cursors.insert(name, Entry { cursor: Arc::new(Cursor::new(parts)), level: Some(level) });
+        let cursor = Arc::new(Cursor::new(parts, self.moved.steps()));
+        cursors.insert(name, Entry { cursor, level: Some(level) });
         Ok(())
     }
 
     /// The cursor of that name.
     pub fn get(&self, name: &str) -> Option<Arc<Cursor>> {
-        self.0.lock().get(name).map(|entry| Arc::clone(&entry.cursor))
+        self.by_name.lock().get(name).map(|entry| Arc::clone(&entry.cursor))
     }
 
     /// Ends a cursor; answers whether there was one.
     pub fn close(&self, name: &str) -> bool {
-        self.0.lock().remove(name).is_some()
+        self.by_name.lock().remove(name).is_some()
     }
 
     /// Ends all of them.
     pub fn close_all(&self) {
-        self.0.lock().clear();
+        self.by_name.lock().clear();
     }
 
     /// All cursors, by name.
     pub fn all(&self) -> Vec<Arc<Cursor>> {
         let mut all: Vec<_> =
-            self.0.lock().values().map(|entry| Arc::clone(&entry.cursor)).collect();
+            self.by_name.lock().values().map(|entry| Arc::clone(&entry.cursor)).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     }
 
-    /// The key of the row of a table where a cursor stands, and the table that the row is in.
+    /// Notes a query or a DML statement whose functions or triggers could change the definition of
+    /// a table under it.
+    pub fn use_tables(self: &Arc<Self>, statement: &Arc<Prepared>) -> Option<InUse> {
+        let is_utility = matches!(
+            statement.bound.statement,
+            BoundStatement::Utility(_) | BoundStatement::Call(_)
+        );
+        ((statement.bound.calls_routines || statement.has_triggers) && !is_utility).then(|| {
+            self.running.lock().push(Arc::clone(statement));
+            InUse(Arc::clone(self))
+        })
+    }
+
+    /// Whether a cursor of the open block, or a statement that is running, names a relation.
+    pub fn is_in_use(&self, relation: Oid) -> bool {
+        let reads = |it: &Entry| it.level.is_some() && it.cursor.relations.contains(&relation);
+        let names = |statement: &Arc<Prepared>| {
+            statement.bound.accesses.relations.iter().any(|used| used.relation == relation)
+        };
+        self.by_name.lock().values().any(reads) || self.running.lock().iter().any(names)
+    }
+
+    /// Logs the rows of open cursors that these writes delete or move; returns the log if it has
+    /// looked for any.
+    pub(crate) fn note_writes(&self, writes: &WriteSet) -> Option<&Arc<MovedRows>> {
+        let cursors = self.by_name.lock();
+        let updatable =
+            || cursors.values().filter(|it| it.level.is_some() && !it.cursor.keys.is_empty());
+        updatable().next()?;
+        self.moved
+            .add(writes.left_keys(|storage| updatable().any(|it| it.cursor.has_keys_of(storage))));
+        Some(&self.moved)
+    }
+
+    /// The present key of the row of a table where a cursor stands, and the table that the row is
+    /// in. The key of a row that the transaction has deleted is empty.
     pub fn row_key(
         &self,
         now: &CatalogState,
@@ -213,21 +281,17 @@ impl Cursors {
         let (key, table) = cursor.row_key(relation, relation_name)?;
         let [before, after] =
             [&*cursor.state, now].map(|state| state.table(table).map(|table| table.storage));
-        let is_repartitioned = before != after
-            && after
-                .and_then(|storage| now.partition_map(storage))
-                .is_some_and(|map| map.origin.is_some());
-        if is_repartitioned {
-            Err(query::access::table::repartitioned(relation_name))
-        } else {
-            Ok((key, table))
-        }
+        let storage = before
+            .filter(|_| before == after)
+            .ok_or_else(|| query::access::table::repartitioned(relation_name))?;
+        let key = self.moved.follow(storage, key.into(), cursor.first_move)?;
+        Ok((key.unwrap_or_default().into(), table))
     }
 
     /// Before the block commits: reads what the cursors that outlive it have not read yet.
     pub(crate) async fn hold(&self) -> Result<(), Report> {
         let held: Vec<Arc<Cursor>> = self
-            .0
+            .by_name
             .lock()
             .values()
             .filter(|e| e.cursor.is_holdable && e.level.is_some())
@@ -241,7 +305,8 @@ impl Cursors {
 
     /// The block has ended.
     pub fn end_block(&self, committed: bool) {
-        self.0.lock().retain(|_, entry| {
+        self.moved.truncate(0);
+        self.by_name.lock().retain(|_, entry| {
             let stays = entry.level.is_none() || (committed && entry.cursor.is_holdable);
             entry.level = None;
             stays
@@ -250,12 +315,12 @@ impl Cursors {
 
     /// Rolls back to the savepoint at that index (from 0): later cursors are removed.
     pub(crate) fn roll_back_to(&self, savepoint: usize) {
-        self.0.lock().retain(|_, entry| entry.level.is_none_or(|level| level <= savepoint));
+        self.by_name.lock().retain(|_, entry| entry.level.is_none_or(|level| level <= savepoint));
     }
 
     /// Forgets the savepoints from that index on.
     pub(crate) fn release(&self, savepoint: usize) {
-        for level in self.0.lock().values_mut().filter_map(|entry| entry.level.as_mut()) {
+        for level in self.by_name.lock().values_mut().filter_map(|entry| entry.level.as_mut()) {
             *level = (*level).min(savepoint);
         }
     }

@@ -5,10 +5,12 @@
 //! - `for_update`: queries with FOR UPDATE and its weaker forms. Each runs before the statement
 //!   that contains it.
 //! - `called_locking`: those that depend on an outer row, and run for each one instead.
+//! - `key_slots`: the locks under which deferrable keys are checked.
 //! - [`lock_table`]: LOCK TABLE, and the same locks for DDL.
 
 pub(crate) mod called_locking;
 pub(crate) mod for_update;
+pub(crate) mod key_slots;
 pub mod lock_rows;
 pub mod lock_table;
 pub(crate) mod locked_value;

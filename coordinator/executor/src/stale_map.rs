@@ -62,6 +62,17 @@ pub(crate) async fn retrying<W: Routed>(
     }
 }
 
+/// Turns a stale map into 40001, for work that cannot be attempted again. A COMMIT that ran again
+/// would find no transaction, and report success.
+pub(crate) fn as_conflict(error: Report) -> Report {
+    if !is_stale(&error) {
+        return error;
+    }
+    let message = "could not serialize access due to concurrent schema change";
+    Report::new(SqlState::SERIALIZATION_FAILURE, message)
+        .with_hint("The transaction might succeed if retried.")
+}
+
 /// Waits until this node knows of a switch of partitions after that version, or for the whole
 /// pause.
 async fn pause(coordinator: &Coordinator, routed: CatalogVersion) {

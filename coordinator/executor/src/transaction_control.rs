@@ -12,6 +12,7 @@ use syntax::statement::transaction::{self as tree, IsolationLevel, TransactionSt
 
 use crate::result::StatementResult;
 use crate::session::SessionState;
+use crate::stale_map;
 
 /// What a statement is to the transaction that it runs in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -251,7 +252,7 @@ async fn end(
     } else {
         session.modes()
     };
-    let committed = end_block(session, commit).await?;
+    let committed = end_block(session, commit).await.map_err(stale_map::as_conflict)?;
     if chain {
         chain_block(session, modes)?;
     }
@@ -302,7 +303,7 @@ pub async fn next_implicit(
     chain: bool,
 ) -> Result<(), Report> {
     let modes = session.modes();
-    end_block(session, commit).await?;
+    end_block(session, commit).await.map_err(stale_map::as_conflict)?;
     session.open_block(true);
     if chain { session.transaction.set_modes(modes.into()) } else { Ok(()) }
 }

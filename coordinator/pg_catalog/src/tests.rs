@@ -77,6 +77,7 @@ fn map(relation: u32, first: u64, bound: Bytes) -> PartitionMap {
         raised_at: Timestamp::MIN,
         readable_from: None,
         origin: None,
+        complete_from: Timestamp::MIN,
     }
 }
 

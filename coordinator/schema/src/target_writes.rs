@@ -33,6 +33,7 @@ impl TargetTable {
             let (old, new) = (old.map(<[Datum]>::to_vec), new.map(<[Datum]>::to_vec));
             writes.add_event(RowEvent {
                 table: self.table.oid,
+                storage: self.table.storage,
                 key: key.clone(),
                 old,
                 new,
@@ -165,6 +166,7 @@ impl TargetTable {
         self.note(writes, &new_key, Some(old), Some(new), new_key != key);
         tally::count(self.table.oid.0, Use::Update, 0, 1);
         if new_key != key {
+            writes.note_new_key(self.table.storage, key.clone(), new_key.clone());
             self.remove(writes, key, old, precondition)?;
             return self.put(writes, new_key, new);
         }

@@ -1,5 +1,7 @@
 //! The rows that a statement writes, sorted by the group and partition that own them.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use catalog::objects::PartitionMap;
 use catalog::state::CatalogState;
@@ -45,6 +47,8 @@ pub struct WriteSet {
     rows: usize,
     /// What foreign keys must know of the rows.
     events: Vec<RowEvent>,
+    /// The new keys of the rows that an UPDATE takes from their old ones.
+    new_keys: BTreeMap<(RelationId, Bytes), Bytes>,
     /// Of a set that has grown large: see [`Self::reserve`].
     memory: Option<Reservation>,
     /// The `xmin` that the next rows of tables are [stamped](common::row::stamp) with.
@@ -166,6 +170,27 @@ impl WriteSet {
         self.events.push(event);
     }
 
+    /// Notes that a row has got another key in the same key space.
+    pub(crate) fn note_new_key(&mut self, relation: RelationId, old: Bytes, new: Bytes) {
+        self.new_keys.insert((relation, old), new);
+    }
+
+    /// The keys that rows leave in the wanted key spaces, each with the row's new key, or `None` if
+    /// the row is deleted.
+    pub fn left_keys(
+        &self,
+        is_wanted: impl Fn(RelationId) -> bool,
+    ) -> impl Iterator<Item = ((RelationId, Bytes), Option<Bytes>)> {
+        let parts = self.by_group.iter().flat_map(|(_, parts)| parts);
+        parts.filter(move |part| is_wanted(part.relation)).flat_map(move |part| {
+            part.writes.iter().filter(|write| write.row.is_none()).map(move |write| {
+                let old = (part.relation, write.key.clone());
+                let new = self.new_keys.get(&old).cloned();
+                (old, new)
+            })
+        })
+    }
+
     /// Says that the row whose removal was added last lives on in another partition.
     pub fn note_move(&mut self, table: Oid, key: &Bytes, new: impl FnOnce() -> Vec<Datum>) {
         if let Some(event) =
@@ -224,6 +249,10 @@ impl WriteSet {
         }
         self.by_group.retain(|(_, parts)| !parts.is_empty());
         self.bytes -= piece.bytes;
+        if !self.new_keys.is_empty() {
+            let left = piece.left_keys(|_| true);
+            piece.new_keys = left.filter_map(|(old, _)| self.new_keys.remove_entry(&old)).collect();
+        }
         self.rows -= piece.rows;
         if self.is_empty() {
             piece.events = self.take_events();
@@ -255,6 +284,7 @@ impl WriteSet {
         self.bytes = 0;
         self.rows = 0;
         self.memory = None;
+        self.new_keys.clear();
         for part in self
             .by_group
             .iter_mut()
@@ -335,7 +365,9 @@ impl Refusal {
 #[derive(Clone, Debug)]
 pub struct RowEvent {
     pub table: Oid,
-    /// Its key in the table, as it is now.
+    /// The key space that the table had when the row was written.
+    pub storage: RelationId,
+    /// Its key there, after the write.
     pub key: Bytes,
     /// The stored row before; `None` for a new one.
     pub old: Option<Vec<Datum>>,

@@ -319,6 +319,7 @@ impl Client {
             statement: prepared.statement.source().into(),
             columns: Arc::clone(prepared.columns()),
             keys: Vec::new(),
+            relations: Vec::new(),
             state: Arc::clone(prepared.view.state()),
             is_binary: false,
             formats: portal.formats.codes().to_vec(),

@@ -9,7 +9,7 @@ use catalog::objects::ReferentialAction;
 use catalog::objects::triggers::ConstraintTiming;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{Oid, RelationId};
 use common::sqlstate::SqlState;
 use schema::foreign_keys::CompiledKey;
 use schema::write_set::RowEvent;
@@ -28,11 +28,12 @@ pub struct Task {
 /// See [`Task`].
 #[derive(Clone, Debug)]
 pub enum What {
-    /// The row at that key of the referencing table references these values.
-    Referencing { row: Bytes, values: Vec<Datum> },
-    /// These values are no longer those of a referenced row; with the new ones, when it is still
-    /// there.
-    Gone { action: ReferentialAction, old: Vec<Datum>, new: Option<Vec<Datum>> },
+    /// The row at that key references these values. `storage` is the key space that the referencing
+    /// table had when the row was written.
+    Referencing { storage: RelationId, row: Bytes, values: Vec<Datum> },
+    /// These values are no longer those of a referenced row of `table`; with the new ones, when it
+    /// is still there.
+    Gone { table: Oid, action: ReferentialAction, old: Vec<Datum>, new: Option<Vec<Datum>> },
     /// A constraint's trigger runs for this row.
     Fires(Box<RowEvent>),
 }
@@ -99,9 +100,12 @@ impl Deferred {
         self.tasks.is_empty()
     }
 
-    /// Whether a row of a table has yet to be looked at.
+    /// Whether the change of a row of a table has yet to be looked at.
     pub(crate) fn is_about(&self, table: Oid) -> bool {
-        self.tasks.iter().any(|task| task.child == table && !matches!(task.what, What::Gone { .. }))
+        self.tasks.iter().any(|task| match task.what {
+            What::Gone { table: referenced, .. } => referenced == table,
+            What::Referencing { .. } | What::Fires(_) => task.child == table,
+        })
     }
 
     /// Keeps tasks.

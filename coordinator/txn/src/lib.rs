@@ -6,7 +6,8 @@
 //! - [`transaction`]: the work at the groups under one id, and its commit. [`transaction_block`]:
 //!   BEGIN … COMMIT and savepoints. [`deferred`]: checks and triggers that wait for the commit.
 //!   [`commit_phase`]: when a statement cannot be cancelled. [`keep_alive`]: heartbeats to
-//!   participants. `ids`: of transactions and rows, taken in runs.
+//!   participants. `ids`: of transactions and rows, taken in runs. [`moved_rows`]: where the rows
+//!   of cursors have gone.
 //! - [`snapshots`], [`exported_snapshots`] and [`transaction_numbers`]: the snapshots in use,
 //!   `pg_export_snapshot`, and `pg_xact_status`.
 //! - [`replicas`]: who leads each group, and how far its copies are. `stale_reads`: a snapshot that
@@ -43,6 +44,7 @@ pub mod exported_snapshots;
 mod ids;
 pub mod keep_alive;
 pub mod maintenance;
+pub mod moved_rows;
 mod notification_outbox;
 mod notifications;
 pub mod peers;

@@ -37,6 +37,7 @@ use self::buffer::{Buffered, WriteBuffer};
 use self::inserted::InsertedRows;
 use self::moves::WrittenPartitions;
 use crate::coordinator::Coordinator;
+use crate::moved_rows::MovedRows;
 
 pub use commit::commit_statement;
 pub use moves::is_stale;
@@ -95,6 +96,8 @@ pub struct Mark {
     buffer: WriteBuffer,
     /// How many partitions were written before it.
     partitions: usize,
+    /// How many steps [`MovedRows`] had.
+    moves: usize,
 }
 
 /// What a serializable transaction has read, and when.
@@ -126,6 +129,8 @@ pub struct Transaction {
     /// Whether it has locked a row of a commit that was not durable yet.
     has_dependencies: bool,
     inserted: InsertedRows,
+    /// The log of the session's cursors, once it has steps of this transaction.
+    moved: Option<Arc<MovedRows>>,
     serializable: Option<SerializableReads>,
     ended: bool,
 }
@@ -148,6 +153,7 @@ impl Transaction {
             unanswered: Vec::new(),
             has_dependencies: false,
             inserted: InsertedRows::default(),
+            moved: None,
             serializable: None,
             ended: false,
         })
@@ -176,6 +182,11 @@ impl Transaction {
     /// Whether a row that was [noted](Self::note_inserted) is known to be there still.
     pub fn has_inserted(&self, relation: RelationId, key: &[u8]) -> bool {
         self.inserted.contains(relation, key)
+    }
+
+    /// Undoing its writes will undo their steps in this log too.
+    pub fn undo_with(&mut self, log: &Arc<MovedRows>) {
+        self.moved = Some(Arc::clone(log));
     }
 
     /// Its id.
@@ -231,6 +242,7 @@ impl Transaction {
             has_written: self.has_written,
             buffer: self.buffer.clone(),
             partitions: self.partitions.len(),
+            moves: self.moved.as_ref().map_or(0, |log| log.steps()),
         }
     }
 
@@ -266,6 +278,7 @@ impl Transaction {
         self.has_written = to.has_written;
         self.buffer = to.buffer.clone();
         self.partitions.truncate(to.partitions);
+        self.moved.iter().for_each(|log| log.truncate(to.moves));
         Ok(())
     }
 

@@ -297,10 +297,12 @@ impl TransactionBlock {
     /// takes it.
     pub async fn begin_query(&mut self, coordinator: &Coordinator) -> Result<(), Report> {
         let Some(block) = self.0.as_mut().filter(|block| !block.failed) else { return Ok(()) };
-        block.has_queried = true;
-        if block.snapshot.is_none() && block.modes.isolation.keeps_snapshot() {
+        // A later statement that finds no snapshot runs inside work that reads the newest rows.
+        if !block.has_queried && block.snapshot.is_none() && block.modes.isolation.keeps_snapshot()
+        {
             block.read_at(coordinator.snapshots.keep(coordinator.timestamp().await?));
         }
+        block.has_queried = true;
         Ok(())
     }
 

@@ -143,7 +143,7 @@ impl TableProvider for PartitaTable {
     }
 }
 
-/// The table as it was partitioned at the statement's snapshot, if that was changed online since.
+/// The table as it was stored at the statement's snapshot, if it has got another key space since.
 fn retired_layout(
     statement: &StatementContext,
     table: &Table,
@@ -153,7 +153,11 @@ fn retired_layout(
     else {
         return Ok(None);
     };
-    let Some(origin) = map.origin_at(at) else { return Ok(None) };
+    if !map.is_newer_than(at) {
+        return Ok(None);
+    }
+    let origin = map.origin_at(at).filter(|origin| !origin.map.is_newer_than(at));
+    let origin = origin.ok_or_else(|| repartitioned(&table.name))?;
     // What the transaction has written since then may not be there.
     if statement.read.own.as_ref().is_some_and(|own| own.writes.up_to >= origin.complete_from) {
         return Err(repartitioned(&table.name));
@@ -167,11 +171,13 @@ fn retired_layout(
     Ok(Some((Arc::new(retired), origin.map.clone())))
 }
 
-/// The error of a transaction that cannot go on with a table because its partitioning has changed.
+/// The error of a transaction that cannot go on with a table because its storage was replaced.
 pub fn repartitioned(table: &str) -> Report {
     Report::new(
         SqlState::SERIALIZATION_FAILURE,
-        format!("could not serialize access because table \"{table}\" was repartitioned"),
+        format!(
+            "could not serialize access because table \"{table}\" was repartitioned or rewritten"
+        ),
     )
     .with_hint("The transaction might succeed if retried.")
 }

@@ -5,6 +5,7 @@ mod indexes;
 mod leases;
 mod serial_order;
 mod size;
+mod storage;
 
 use std::sync::Barrier;
 use std::time::Duration;

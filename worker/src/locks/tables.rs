@@ -7,7 +7,8 @@
 //! 1. Who locks the table announces it ([`super::LockTable::announce_table`]). From now on every
 //!    writer, and everybody who locks rows, takes ROW EXCLUSIVE or ROW SHARE on the table too
 //!    ([`Core::enter_table`]), and so waits in the same queue as everybody else.
-//! 2. It takes its mode in the lock table.
+//! 2. It enters ROW SHARE for those who have locked rows before, and takes its own mode in the lock
+//!    table.
 //! 3. A mode that no writer may be beside waits for the writers that were there before the
 //!    announcement; they are entered before they look for announcements, so that one of both sees
 //!    the other.
@@ -59,6 +60,9 @@ impl Core {
             .is_some_and(|map| map.has_moved_since(request.catalog_version))
         {
             return Err(WorkerError::StaleMap);
+        }
+        if state.partition_map(request.relation).is_some() {
+            self.participants.enter_row_shares(request.relation);
         }
         let before = self.writers.next_number();
         let mut held = Held::new(&self.locks, owner);

@@ -22,6 +22,7 @@ use bytes::Bytes;
 use common::ids::{GroupId, IdMap, IdSet, PartitionId, RelationId, Timestamp, TransactionId};
 use common::tasks::Flag;
 use parking_lot::Mutex;
+use rpc::locks::LockMode;
 use rpc::worker_api::{Outcome, PartitionWrites};
 use smallvec::SmallVec;
 use tokio::sync::Notify;
@@ -30,7 +31,7 @@ use crate::error::{Result, WorkerError};
 use crate::locks::announcement::AnnouncedTable;
 use crate::locks::early_release::Offer;
 use crate::locks::writers::Writing;
-use crate::locks::{Held, LockTable, Owner};
+use crate::locks::{Held, LockKey, LockTable, Owner};
 use crate::sizes::SizeChange;
 use crate::txn::explicit_locks::ExplicitLocks;
 use crate::txn::plan::Plan;
@@ -67,6 +68,7 @@ struct TransactionResources {
     /// With the stages in which they came.
     writing: Vec<(u32, Writing)>,
     tables: Vec<(u32, AnnouncedTable)>,
+    row_shares: SmallVec<[RowShare; 2]>,
     /// By the timestamps of the writes.
     sizes: Vec<(Timestamp, Vec<(PartitionId, SizeChange)>)>,
     /// Of a serializable transaction: what it has written, what was undone included.
@@ -81,6 +83,15 @@ struct TransactionResources {
     participants: Vec<GroupId>,
     /// The partitions that it has used, which stay in this group until it ends.
     partitions: BTreeSet<PartitionId>,
+}
+
+/// The ROW SHARE lock on a table whose rows a transaction has locked. It enters the lock table only
+/// when another transaction locks that table ([`crate::locks::tables`]).
+#[derive(Debug)]
+struct RowShare {
+    stage: u32,
+    relation: RelationId,
+    held: Option<Box<Held>>,
 }
 
 /// A row that a transaction has from a commit which was not durable then.
@@ -115,6 +126,7 @@ impl Participant {
             explicit: ExplicitLocks::default(),
             writing: Vec::new(),
             tables: Vec::new(),
+            row_shares: SmallVec::new(),
             sizes: Vec::new(),
             written: KeySets::default(),
             entered: None,
@@ -259,6 +271,14 @@ impl Participant {
         self.resources.lock().tables.push((stage, table));
     }
 
+    /// Notes that it is about to lock rows of a relation.
+    pub(crate) fn note_row_share(&self, stage: u32, relation: RelationId) {
+        let shares = &mut self.resources.lock().row_shares;
+        if shares.iter().all(|share| share.relation != relation) {
+            shares.push(RowShare { stage, relation, held: None });
+        }
+    }
+
     /// Keeps a catalog state from being passed.
     pub(crate) fn keep_writing(&self, stage: u32, writing: Writing) {
         let mut resources = self.resources.lock();
@@ -274,6 +294,7 @@ impl Participant {
         resources.explicit.go_back(stage);
         resources.writing.retain(|(came, _)| *came <= stage);
         resources.tables.retain(|(came, _)| *came <= stage);
+        resources.row_shares.retain(|share| share.stage <= stage);
     }
 
     /// Adds to what its commit changes of partitions' sizes.
@@ -385,6 +406,20 @@ impl Participants {
         Ok(participant)
     }
 
+    /// Enters ROW SHARE into the lock table for each transaction that has locked rows of a table.
+    /// The table must be announced, so that later ones take that lock themselves.
+    pub(crate) fn enter_row_shares(&self, relation: RelationId) {
+        for participant in self.all() {
+            let shares = &mut participant.resources.lock().row_shares;
+            let is_missing = |it: &&mut RowShare| it.relation == relation && it.held.is_none();
+            let Some(share) = shares.iter_mut().find(is_missing) else { continue };
+            let mut held = Held::new(&self.locks, Owner::Transaction(participant.id));
+            if held.take_free(&LockKey::Table(relation), LockMode::RowShare) {
+                share.held = Some(Box::new(held));
+            }
+        }
+    }
+
     /// Notes a sign of life of those that are here.
     pub(crate) fn hear(&self, ids: &[TransactionId], now: Duration) {
         let live = self.live.lock();
@@ -402,11 +437,12 @@ impl Participants {
     ) -> Vec<(PartitionId, SizeChange)> {
         self.forbid(participant.id);
         self.live.lock().remove(&participant.id);
-        let (held, writing, tables, sizes, entered) = {
+        let (held, row_shares, writing, tables, sizes, entered) = {
             let mut resources = participant.resources.lock();
             let none = Held::new(&self.locks, Owner::Transaction(participant.id));
             (
                 std::mem::replace(&mut resources.held, none),
+                std::mem::take(&mut resources.row_shares),
                 std::mem::take(&mut resources.writing),
                 std::mem::take(&mut resources.tables),
                 std::mem::take(&mut resources.sizes),
@@ -416,6 +452,7 @@ impl Participants {
         participant.set_phase(Phase::Ended(outcome));
         participant.aborting.raise();
         drop(entered);
+        drop(row_shares);
         drop(held);
         drop(writing);
         drop(tables);

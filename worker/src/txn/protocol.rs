@@ -11,6 +11,7 @@ use rpc::worker_api::{
     CommitRequest, CommitResponse, Outcome, PartitionRef, PartitionWrites, PrepareRequest,
     PrepareResponse, UndoRequest, Validation, WriteRequest, WriteResponse,
 };
+use smallvec::SmallVec;
 use storage::{Frame, Record, TransactionState};
 use tokio::sync::OwnedMutexGuard;
 
@@ -371,7 +372,15 @@ impl Core {
                 self.admit_participant(participant, (version, stage), &writes, &mut held, wait)
                     .await?
             };
+            let deletes = |part: &&PartitionWrites| part.writes.iter().any(|it| it.row.is_none());
+            let deleting = writes.iter().filter(|part| !is_admitted && deletes(part));
+            let deleting: SmallVec<[_; 4]> =
+                deleting.map(|it| (it.relation, it.partition)).collect();
             let mut planned = plan(self, state, writes, Some(participant), &mut held, wait).await?;
+            // A transaction that held one of these rows may have changed what references them.
+            for (relation, partition) in deleting {
+                self.check_writable(&self.cache.peek(), relation, partition)?;
+            }
             if let (Planned::Ready(plan), Some(notes)) = (&mut planned, notes) {
                 self.await_version(version).await?;
                 plan.notes = Box::pin(self.admit_notes(notes, participant.id.0)).await?;

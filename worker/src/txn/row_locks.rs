@@ -58,6 +58,8 @@ impl Core {
             self.use_partitions(held.owner(), &[request.partition.id]).await?;
             if purpose == Purpose::Write {
                 self.admit_writer(&participant, &request, &mut held).await?;
+            } else if !request.keys.is_empty() {
+                participant.note_row_share(request.stage, request.relation);
             }
             self.take_rows(&request, &mut held).await
         };

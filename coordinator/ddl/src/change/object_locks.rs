@@ -14,20 +14,16 @@ use common::error::Report;
 use common::ids::{GroupId, RelationId};
 use common::sqlstate::SqlState;
 use executor::locks::lock_table::lock_at;
+pub(crate) use executor::locks::lock_table::outdated;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
 use txn::advisory_locks::keeper_id;
 use txn::schema_changes::SchemaChanges;
 
+use crate::change::table_locks::locked_in;
+
 /// Above the numbers of all relations.
 const RESOURCES: u32 = 1 << 31;
-
-/// The error that makes the executor undo a statement, bind it again and repeat it.
-pub(crate) fn outdated() -> Report {
-    let message = "the schema kept changing while the statement ran";
-    Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-        .with(|fields| fields.retryable = true)
-}
 
 /// Locks the claims that a statement has added, and validates them.
 pub(crate) async fn lock_claims(
@@ -36,6 +32,12 @@ pub(crate) async fn lock_claims(
 ) -> Result<(), Report> {
     let (claims, locked) = changes.claims();
     let (added, public) = (claims.since(&locked), session.coordinator.state());
+    // Tables come first, as in a statement that locks them before it computes its changes.
+    let (rows, added): (Vec<_>, Vec<_>) =
+        added.into_iter().partition(|(resource, _)| matches!(resource, Resource::Rows(_)));
+    for (resource, mode) in rows {
+        lock(session, resource, mode).await?;
+    }
     let tables: BTreeSet<_> =
         added.iter().filter_map(|claim| table_lock(&public, *claim)).collect();
     for (storage, group, mode) in tables {
@@ -82,6 +84,7 @@ pub(crate) async fn lock(
     let number = match resource {
         Resource::Object(oid) => oid.0,
         Resource::Key(hash) => hash as u32,
+        Resource::Rows(table) => return locked_in(session, table, mode).await.map(drop),
     };
     // A REVOKE must not depend on a worker. Without one, validation alone finds the conflicts.
     if session.coordinator.state().live_groups().next().is_none() {

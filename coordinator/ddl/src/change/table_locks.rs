@@ -7,12 +7,11 @@ use catalog::objects::Table;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
-use executor::locks::lock_table::lock_table;
+use executor::locks::lock_table::lock_current;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
 
 use crate::change::object_locks::outdated;
-use crate::change::proposal::{ATTEMPTS_MAX, too_many_attempts};
 
 /// A table that is to be changed, locked against all others until the end of the transaction.
 pub(crate) async fn locked(session: &mut SessionState, oid: Oid) -> Result<Arc<Table>, Report> {
@@ -40,21 +39,14 @@ pub(crate) async fn locked_in(
     oid: Oid,
     mode: LockMode,
 ) -> Result<Option<Arc<Table>>, Report> {
-    for _ in 0..ATTEMPTS_MAX {
-        let state = session.state();
-        let Some(table) = state.table(oid) else { return Ok(None) };
-        if session.schema_changes.as_ref().is_some_and(|changes| changes.has_made(&table)) {
-            return Ok(Some(table));
-        }
-        lock_table(session, &state, &table, mode).await?;
-        session.coordinator.await_committed_changes().await?;
-        if let Some(changes) = &session.schema_changes {
-            changes.note_read(oid);
-        }
-        // The transaction that was waited for may have moved the rows to other storage.
-        if let Some(now) = session.state().table(oid).filter(|now| now.storage == table.storage) {
-            return Ok(Some(now));
-        }
+    let changes = session.schema_changes.clone();
+    let own = session.state().table(oid);
+    if own.as_ref().is_none_or(|table| changes.as_ref().is_some_and(|it| it.has_made(table))) {
+        return Ok(own);
     }
-    Err(too_many_attempts())
+    lock_current(session, oid, mode).await?;
+    if let Some(changes) = changes {
+        changes.note_read(oid);
+    }
+    Ok(session.state().table(oid))
 }

@@ -1,5 +1,7 @@
-//! The transaction around a statement: ending an implicit one, and refusing statements that cannot
-//! run in the current one.
+//! The transaction around a statement: reading past its snapshot, ending an implicit one, and
+//! refusing statements that cannot run in the current one.
+
+use std::sync::Arc;
 
 use catalog::objects::Table;
 use common::error::Report;
@@ -7,8 +9,35 @@ use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::transaction_control::end_implicit;
+use txn::snapshots::Snapshot;
 
 use crate::change::object_locks::{lock_claims, outdated};
+
+/// A session that reads the newest rows whatever its transaction's snapshot, until this is dropped.
+/// A schema change must copy and validate all the rows that there are.
+pub(crate) struct NewestRows<'a> {
+    session: &'a mut SessionState,
+    snapshot: Option<Arc<Snapshot>>,
+}
+
+impl<'a> NewestRows<'a> {
+    /// A transaction that keeps a snapshot takes it first, if it has none yet.
+    pub(crate) async fn of(session: &'a mut SessionState) -> Result<Self, Report> {
+        session.transaction.begin_query(&session.coordinator).await?;
+        let snapshot = session.transaction.exchange_snapshot(None);
+        Ok(Self { session, snapshot })
+    }
+
+    pub(crate) fn session(&mut self) -> &mut SessionState {
+        self.session
+    }
+}
+
+impl Drop for NewestRows<'_> {
+    fn drop(&mut self) {
+        self.session.transaction.exchange_snapshot(self.snapshot.take());
+    }
+}
 
 /// Ends a statement: locks what it has claimed, and ends its transaction if it stands alone.
 pub(crate) async fn end_alone(
@@ -51,17 +80,20 @@ pub(crate) fn refuse_in_block(session: &SessionState, command: &str) -> Result<(
     if session.transaction.is_begun() { refused("run inside a transaction block") } else { Ok(()) }
 }
 
-/// 55006 for a table whose constraints' triggers or foreign keys have yet to look at rows of this
-/// transaction.
+/// 55006 for a table that a query of this session is still using, or whose changed rows wait for
+/// a deferred trigger or check.
 pub(crate) fn refuse_pending(
     session: &SessionState,
     table: &Table,
     command: &str,
 ) -> Result<(), Report> {
-    if !session.transaction.has_deferred_of(table.oid) {
+    let reason = if session.cursors.is_in_use(table.oid) {
+        "it is being used by active queries in this session"
+    } else if session.transaction.has_deferred_of(table.oid) {
+        "it has pending trigger events"
+    } else {
         return Ok(());
-    }
-    let message =
-        format!("cannot {command} \"{}\" because it has pending trigger events", table.name);
+    };
+    let message = format!("cannot {command} \"{}\" because {reason}", table.name);
     Err(Report::new(SqlState::OBJECT_IN_USE, message))
 }

@@ -144,7 +144,7 @@ async fn are_locked(
     for table in gone.iter().filter_map(|oid| context.state.table(*oid)) {
         refuse_pending(session, &table, "DROP TABLE")?;
         if !session.schema_changes.as_ref().is_some_and(|changes| changes.has_made(&table)) {
-            lock_to_drop(session, &context.state, &table).await?;
+            lock_to_drop(session, table.oid).await?;
         }
         if session.state().table(table.oid).is_none_or(|now| now != table) {
             return Ok(false);

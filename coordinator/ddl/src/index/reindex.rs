@@ -29,7 +29,7 @@ use syntax::statement::maintenance::ReindexTarget;
 use crate::change::ids::Ids;
 use crate::change::proposal::{propose_now, with_next_epochs};
 use crate::change::table_locks::locked_in;
-use crate::change::transaction::{end_alone, refuse_in_block};
+use crate::change::transaction::{NewestRows, end_alone, refuse_in_block};
 use crate::definition::index_builder::{IndexDraft, copied_index};
 use crate::definition::index_keys::{FUNCTIONS_PROTOCOL, with_current_keys};
 use crate::definition::inverted::with_tokens;
@@ -112,10 +112,11 @@ async fn rebuild_all(
 ) -> Result<(), Report> {
     for (table, index) in work {
         let is_alone = session.open_block(true);
-        // It concerns all rows that there are now, whatever the transaction sees.
-        let snapshot = session.transaction.exchange_snapshot(None);
-        let done = rebuild_table(session, table, index, concurrently).await;
-        session.transaction.exchange_snapshot(snapshot);
+        let rebuilding = async {
+            rebuild_table(NewestRows::of(session).await?.session(), table, index, concurrently)
+                .await
+        };
+        let done = rebuilding.await;
         end_alone(session, is_alone, done.map(|()| StatementResult::Empty)).await?;
     }
     Ok(())

@@ -1,7 +1,8 @@
 //! Changes the partitioning of a table while others read and write it.
 //!
-//! 1. A *mirror* gets the new key and indexes. From then on, whoever writes or locks a row does the
-//!    same there ([`schema::mirror`]).
+//! 1. A *mirror* gets the new key and indexes. From then on, whoever writes a row, or locks a row,
+//!    a constraint's key or the table, does the same there ([`schema::mirror`],
+//!    [`executor::locks`]).
 //! 2. When the transactions from before that have ended, all rows are [copied](fill).
 //! 3. Table and mirror exchange their key spaces in one change of the catalog. No lock is needed:
 //!    each open transaction has all its writes and locks in both. Writers go on writing both, so a
@@ -41,8 +42,6 @@ use crate::table::rewrite::{Hidden, Rewrite, hidden};
 /// After it, those that keep a snapshot can read the table but not write it.
 const OLD_SNAPSHOTS_WAIT: Duration = Duration::from_secs(2);
 const OLD_SNAPSHOTS_POLL: Duration = Duration::from_millis(20);
-/// The earlier key spaces of a table that old snapshots can read.
-const ORIGINS_MAX: usize = 3;
 
 /// A table with its indexes.
 #[derive(Clone, PartialEq)]
@@ -230,7 +229,7 @@ impl Exchange {
         let origin = Origin {
             complete_from,
             partitioning: self.old.table.partitioning.clone(),
-            map: with_origins(&old, ORIGINS_MAX - 1),
+            map: old.clone(),
         };
         Ok([old, PartitionMap { origin: Some(Arc::new(origin)), ..new }])
     }
@@ -283,14 +282,6 @@ fn raised(state: &CatalogState, relation: RelationId) -> Result<PartitionMap, Re
     let mut map = Arc::unwrap_or_clone(state.partition_map(relation).ok_or_else(changed)?);
     map.raise_epochs_for_writers();
     Ok(map)
-}
-
-/// The map with only its last origins.
-fn with_origins(map: &PartitionMap, count: usize) -> PartitionMap {
-    let shortened = |origin: &Arc<Origin>| {
-        Arc::new(Origin { map: with_origins(&origin.map, count - 1), ..Origin::clone(origin) })
-    };
-    PartitionMap { origin: map.origin.as_ref().filter(|_| count > 0).map(shortened), ..map.clone() }
 }
 
 async fn await_old_snapshots(session: &SessionState, caller: i32) {

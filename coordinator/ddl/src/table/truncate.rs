@@ -8,11 +8,9 @@ use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::sqlstate::SqlState;
-use executor::locks::lock_table::lock_table;
 use executor::result::StatementResult;
 use executor::session::{SessionState, definer};
 use executor::triggers::{Event, fire_for_statement, of_table};
-use rpc::worker_api::LockMode;
 use schema::names::split_name;
 use schema::notes::Truncation;
 use schema::target_table::TargetTable;
@@ -22,9 +20,10 @@ use syntax::parse::ParsedStatement;
 use syntax::table::Truncate;
 
 use crate::change::ids::Ids;
+use crate::change::object_locks::outdated;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, propose_now, too_many_attempts};
 use crate::change::table_locks::locked;
-use crate::change::transaction::refuse_pending;
+use crate::change::transaction::{NewestRows, refuse_pending};
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
 use crate::permissions::privileges::may_truncate;
@@ -44,6 +43,7 @@ pub(crate) async fn truncate(
     truncate: &Truncate,
     is_alone: bool,
 ) -> Result<StatementResult, Report> {
+    lock_all(session, truncate).await?;
     let (tables, _) = truncated_tables(&DdlContext::of(session), truncate)?;
     if !is_alone
         || tables.iter().any(|table| table.triggers.iter().any(|trigger| trigger.events.truncate))
@@ -58,11 +58,21 @@ pub(crate) async fn truncate(
     done
 }
 
+/// Locks the tables. The statement runs again if it names others after the wait.
+async fn lock_all(session: &mut SessionState, truncate: &Truncate) -> Result<(), Report> {
+    let tables = |session: &SessionState| truncated_tables(&DdlContext::of(session), truncate);
+    let before = tables(session)?.0;
+    for table in &before {
+        refuse_pending(session, table, "TRUNCATE")?;
+        locked(session, table.oid).await?;
+    }
+    let now = tables(session)?.0;
+    let is_same = now.iter().map(|it| it.oid).eq(before.iter().map(|it| it.oid));
+    if is_same { Ok(()) } else { Err(outdated()) }
+}
+
 async fn renew(session: &mut SessionState, truncate: &Truncate) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        for table in truncated_tables(&DdlContext::of(session), truncate)?.0 {
-            locked(session, table.oid).await?;
-        }
         let context = DdlContext::of(session);
         let (tables, notices) = truncated_tables(&context, truncate)?;
         // The change stream must have it exactly if it commits.
@@ -236,10 +246,6 @@ async fn delete_all(
     let context = DdlContext::of(session);
     let (tables, notices) = truncated_tables(&context, truncate)?;
     session.notices.extend(notices);
-    for table in &tables {
-        refuse_pending(session, table, "TRUNCATE")?;
-        lock_table(session, &context.state, table, LockMode::AccessExclusive).await?;
-    }
     let view = session.view();
     let mut written = Vec::new();
     for table in &tables {
@@ -248,10 +254,7 @@ async fn delete_all(
     }
     fire_for_statement(session, &written, true).await?;
     session.statement.ignores_row_events = true;
-    // It removes all rows that there are now, whatever the transaction sees.
-    let snapshot = session.transaction.exchange_snapshot(None);
     let done = delete_from(session, &tables).await;
-    session.transaction.exchange_snapshot(snapshot);
     session.statement.ignores_row_events = false;
     done?;
     write_notes(session, &mut notes_of(session, truncate, &tables)?).await?;
@@ -267,12 +270,13 @@ async fn delete_all(
 }
 
 async fn delete_from(session: &mut SessionState, tables: &[Arc<Table>]) -> Result<(), Report> {
+    let mut newest = NewestRows::of(session).await?;
     for table in tables {
         let parsed = ParsedStatement::built(Query::delete(
             RelationName::only(ObjectName::of_oid(table.oid)),
             None,
         ));
-        let session = &mut *definer::AsOwner::of(session, table.oid)?;
+        let session = &mut *definer::AsOwner::of(newest.session(), table.oid)?;
         let delete = definer::prepare_as_server(session, &parsed, Vec::new())?;
         executor::execute::execute_inside(session, &delete).await?;
     }

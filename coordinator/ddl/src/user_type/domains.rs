@@ -14,13 +14,16 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use functions::context::SessionSettings;
+use rpc::worker_api::LockMode;
 use syntax::ast::{Expr, ObjectName, Select, Source, Test, TypeName};
 use syntax::statement::user_type::{DomainChange, VALUE};
 use syntax::table::constraint::{Constraint, ConstraintKind, Key};
 use syntax::table::create::ColumnDefinition;
 
 use crate::change::ids::Ids;
+use crate::change::object_locks::outdated;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::change::table_locks::locked_as;
 use crate::expression::defaults::stored_default;
 use crate::lookup::collation_names::column_collation;
 use crate::lookup::context::DdlContext;
@@ -272,8 +275,7 @@ async fn change(
 }
 
 /// Checks that the values in columns of the domain, and of domains made over it, fulfil a
-/// condition. A row that is written while the domain changes may slip through: then it stays as a
-/// row under NOT VALID does.
+/// condition. Their tables stay locked against writers until the transaction ends.
 async fn check_rows(
     session: &mut SessionState,
     context: &DdlContext,
@@ -282,6 +284,10 @@ async fn check_rows(
     constraint: Option<&str>,
 ) -> Result<(), Report> {
     for (table, attnum) in context.columns_of_domain(ty)? {
+        // The column may have been renamed, retyped or dropped during the wait.
+        if locked_as(session, table.oid, LockMode::Share).await?.columns != table.columns {
+            return Err(outdated());
+        }
         let name = table.column(attnum).map(|column| column.name.as_str()).unwrap_or_default();
         let values = Select::of([Expr::column([name]).named(VALUE)])
             .reading(Source::only(ObjectName::of_oid(table.oid)));

@@ -36,7 +36,7 @@ use types::format_settings::FormatSettings;
 use types::value::text_output::to_text;
 
 use crate::inner_queries::{index_names, index_value, is_present, rows_with};
-use crate::locks::lock_rows::lock_keys;
+use crate::locks::lock_rows::lock_values;
 use crate::session::SessionState;
 
 /// So many rows are always checked one by one where that reads the table, and where it reads an
@@ -303,10 +303,7 @@ impl<'a> Constraint<'a> {
         let transaction = block.ok_or_else(|| {
             Report::internal("an exclusion constraint is checked outside of a transaction")
         })?;
-        let (target, keys) = (self.target, keys.into_iter().collect());
-        lock_keys(transaction, target.version, target.destination(), keys, mode, wait)
-            .await
-            .map(drop)
+        lock_values(transaction, self.target, keys.into_iter().collect(), (mode, wait)).await
     }
 
     /// 23514 for an empty range in a key with WITHOUT OVERLAPS: among the written values, or else

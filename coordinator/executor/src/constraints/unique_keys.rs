@@ -11,7 +11,7 @@ use common::datum::Datum;
 use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use query::stored_expression::{IndexedValues, entry_key};
+use query::stored_expression::IndexedValues;
 use rpc::worker_api::{LockMode, LockWait};
 use schema::names;
 use schema::sync_index::{SyncIndex, table_key};
@@ -22,6 +22,7 @@ use txn::transaction::Transaction;
 
 use crate::constraints::exclusion;
 use crate::inner_queries::{first_text, index_names, index_value, literal};
+use crate::locks::key_slots;
 use crate::locks::lock_rows::{lock_at, lock_keys, lock_rows};
 use crate::session::SessionState;
 
@@ -159,14 +160,15 @@ pub async fn check(
     constraint: Oid,
     rows: &[RowEvent],
 ) -> Result<(), Report> {
-    let Some(target) = session.view().target_table(table, &session.expression_settings())? else {
+    let view = session.view();
+    let Some(target) = view.target_table(table, &session.expression_settings())? else {
         return Ok(());
     };
     let Some(unique) = target.table.uniques.iter().find(|unique| unique.oid == constraint) else {
         return Ok(());
     };
     let Enforcement::Index(index) = unique.enforced_by else { return Ok(()) };
-    let state = session.state();
+    let state = Arc::clone(view.state());
     let index = state
         .index(index)
         .ok_or_else(|| Report::internal("the index of a deferrable key has gone"))?;
@@ -178,19 +180,16 @@ pub async fn check(
     };
     let mut written = Vec::new();
     for row in rows {
-        let Some(new) = row.new.as_ref().map(key_of) else { continue };
+        let Some((stored, new)) = row.new.as_ref().map(|it| (it.as_slice(), key_of(it))) else {
+            continue;
+        };
         if !new.iter().any(Datum::is_null) && row.old.as_ref().map(key_of).as_ref() != Some(&new) {
-            written.push((row.key.clone(), new));
+            written.push((stored, new));
         }
     }
-    let wait = session.lock_wait();
-    let coordinator = Arc::clone(&session.coordinator);
-    let block = session.transaction.transaction(&coordinator).await?;
-    let transaction = block
-        .ok_or_else(|| Report::internal("a deferrable key is checked outside of a transaction"))?;
-    lock_slots(transaction, &target, &index, &written, wait).await?;
+    key_slots::lock(session, &view, &index, &written).await?;
     let columns = unique.columns.iter().filter_map(|attnum| target.table.column(*attnum));
-    let is_it = |(_, values): &(Bytes, Vec<Datum>)| {
+    let is_it = |(_, values): &(&[Datum], Vec<Datum>)| {
         Expr::all(columns.clone().zip(values).map(|(column, value)| {
             Expr::column([&column.name]).binary("=", literal(value, column.ty))
         }))
@@ -209,42 +208,6 @@ pub async fn check(
     let report = Report::new(SqlState::UNIQUE_VIOLATION, message)
         .with_violation(Violation::Duplicate { key, is_new: true });
     Err(target.named(report, Some(&unique.name)))
-}
-
-/// Locks what the entries of keys would be if no others could be like them.
-async fn lock_slots(
-    transaction: &mut Transaction,
-    target: &TargetTable,
-    index: &Index,
-    written: &[(Bytes, Vec<Datum>)],
-    wait: LockWait,
-) -> Result<(), Report> {
-    let mode = LockMode::ForUpdate;
-    if let IndexScope::Global { .. } = &index.scope {
-        let sync = target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid);
-        let sync = sync
-            .ok_or_else(|| Report::internal("the index of a deferrable key is not synchronous"))?;
-        let keys = written.iter().map(|(_, values)| entry_key(&target.table, index, values));
-        let keys = keys.collect::<Result<Vec<_>, Report>>()?;
-        return lock_keys(transaction, target.version, sync.destination(), keys, mode, wait)
-            .await
-            .map(|_| ());
-    }
-    for (row, values) in written {
-        let at = target.destination().route(row);
-        let position =
-            [&at.1.id.0.to_be_bytes()[..], &entry_key(&target.table, index, values)?].concat();
-        lock_at(
-            transaction,
-            target.version,
-            index.storage,
-            at,
-            vec![position.into()],
-            (mode, wait),
-        )
-        .await?;
-    }
-    Ok(())
 }
 
 /// A key of an index that more than one row has, among those that a condition holds for.

@@ -74,6 +74,28 @@ async fn lock_mirror(
         .map(drop)
 }
 
+/// Locks the copy of a row that the point path has locked.
+pub(crate) async fn lock_copy(
+    transaction: &mut Transaction,
+    target: &TargetTable,
+    row: &FoundRow,
+    how: (LockMode, LockWait),
+) -> Result<(), Report> {
+    let key = mirror_key(target, &LockedRow::Found(row.clone()))?;
+    lock_mirror(transaction, target, Vec::from_iter(key), how).await
+}
+
+/// Locks keys that no row has, and that stand for the values of a constraint.
+pub(crate) async fn lock_values(
+    transaction: &mut Transaction,
+    target: &TargetTable,
+    keys: Vec<Bytes>,
+    (mode, wait): (LockMode, LockWait),
+) -> Result<(), Report> {
+    try_lock_keys(transaction, target.version, target.destination(), &keys, mode, wait).await?;
+    lock_mirror(transaction, target, keys, (mode, wait)).await
+}
+
 /// Locks rows of several tables, in the order of their oids. `take` is given each answer as it
 /// comes, with the index of its row.
 pub(crate) async fn lock_each_tree_row(

@@ -1,5 +1,9 @@
-//! LOCK TABLE: at each worker that has partitions of the table, in the order of the workers. What
-//! it means there is in `worker::locks::tables`.
+//! Table locks, of LOCK TABLE and of schema changes.
+//!
+//! A table is locked at each worker that has partitions of it, in the order of the workers. What it
+//! means there is in `worker::locks::tables`. Workers know only key spaces, and the transaction
+//! that was waited for may have given the table another one. So the lock follows the table until it
+//! is held on the key space that the table has now.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,15 +17,20 @@ use common::ids::{CatalogVersion, GroupId, Oid, RelationId};
 use common::sqlstate::SqlState;
 use rpc::worker_api::{LockMode, LockTableRequest, LockWait, WaitLimit};
 use schema::privileges;
-use schema::schema_view::has_option;
+use schema::schema_view::{SchemaView, has_option};
+use syntax::ast::RelationName;
 use syntax::statement::session::{Lock, TableLockMode};
+use txn::maintenance::owners;
 
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::SessionState;
 use crate::stale_map::{self, Routed};
 
-/// Runs it.
+/// How often a lock follows its table to another key space.
+const ATTEMPTS_MAX: usize = 100;
+
+/// LOCK TABLE.
 pub async fn execute(
     session: &mut SessionState,
     prepared: &Prepared,
@@ -36,30 +45,47 @@ pub async fn execute(
     let mode = mode_of(lock.mode);
     let wait = session.lock_wait();
     let wait = if lock.nowait { wait.with_limit(WaitLimit::No) } else { wait };
-    let settings = session.expression_settings();
+    let wanted = LockRequest { mode, stops_readers: mode == LockMode::AccessExclusive, wait };
     for target in &lock.tables {
-        let info = binder::find_relation(&target.name, prepared.view.as_ref(), &settings)
-            .map_err(|e| e.report())?;
-        let state = prepared.view.state();
-        if matches!(info.kind, RelationKind::Sequence | RelationKind::MaterializedView) {
-            let kind = privileges::relation_kind(state, info.oid);
-            return Err(Report::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!("cannot lock relation \"{}\"", info.name),
-            )
-            .with_detail(format!("This operation is not supported for {kind}s.")));
+        let tables = resolve(session, &prepared.view, target, mode)?;
+        for table in &tables {
+            lock_following(session, *table, wanted, |_, _| true).await?;
         }
-        for table in tables_of(state, session.role(), info.oid, target.is_only, mode)? {
-            lock_at_owners(
-                session,
-                state,
-                &table,
-                LockRequest { mode, stops_readers: mode == LockMode::AccessExclusive, wait },
-            )
-            .await?;
+        // After a wait the name may mean another table, or one with other partitions.
+        if resolve(session, &session.view(), target, mode)? != tables {
+            return Err(outdated());
         }
     }
     Ok(StatementResult::Command("LOCK TABLE".to_owned()))
+}
+
+/// The tables that a name in LOCK TABLE stands for.
+fn resolve(
+    session: &SessionState,
+    view: &SchemaView,
+    target: &RelationName,
+    mode: LockMode,
+) -> Result<Vec<Oid>, Report> {
+    let info = binder::find_relation(&target.name, view, &session.expression_settings())
+        .map_err(|e| e.report())?;
+    let state = view.state();
+    if matches!(info.kind, RelationKind::Sequence | RelationKind::MaterializedView) {
+        let kind = privileges::relation_kind(state, info.oid);
+        return Err(Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("cannot lock relation \"{}\"", info.name),
+        )
+        .with_detail(format!("This operation is not supported for {kind}s.")));
+    }
+    let tables = tables_of(state, session.role(), info.oid, target.is_only, mode)?;
+    Ok(tables.iter().map(|table| table.oid).collect())
+}
+
+/// The error that makes the executor undo a statement, bind it again and repeat it.
+pub fn outdated() -> Report {
+    let message = "the schema kept changing while the statement ran";
+    Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with(|fields| fields.retryable = true)
 }
 
 /// The tables that locking a relation locks: itself with those that inherit from it, or all that a
@@ -129,76 +155,98 @@ struct LockRequest {
     wait: LockWait,
 }
 
-/// Locks a table for the open block; plain reads go on.
+/// Locks a table for the open block; plain reads go on. Afterwards the session sees all changes of
+/// the transactions that it has waited for.
+pub async fn lock_current(
+    session: &mut SessionState,
+    table: Oid,
+    mode: LockMode,
+) -> Result<(), Report> {
+    let wanted = LockRequest { mode, stops_readers: false, wait: session.lock_wait() };
+    lock_following(session, table, wanted, |_, _| true).await
+}
+
+/// The same for a table that a state has, which may be outdated.
 pub async fn lock_table(
     session: &mut SessionState,
     state: &CatalogState,
     table: &Table,
     mode: LockMode,
 ) -> Result<(), Report> {
-    let wait = session.lock_wait();
-    lock_at_owners(session, state, table, LockRequest { mode, stops_readers: false, wait }).await
+    lock_current(session, table.oid, mode).await?;
+    let is_same = session.state().table_ref(table.oid) == state.table_ref(table.oid);
+    if is_same { Ok(()) } else { Err(outdated()) }
 }
 
 /// Locks a table that is being dropped at the workers that are up. Whatever one that is down still
 /// writes goes with the table: it learns of the drop from the catalog when it returns, and removes
 /// the rows then.
-pub async fn lock_to_drop(
-    session: &mut SessionState,
-    state: &CatalogState,
-    table: &Table,
-) -> Result<(), Report> {
+pub async fn lock_to_drop(session: &mut SessionState, table: Oid) -> Result<(), Report> {
     let wanted = LockRequest {
         mode: LockMode::AccessExclusive,
         stops_readers: false,
         wait: session.lock_wait(),
     };
-    lock_following(session, state, table, wanted, CatalogState::is_live).await
+    lock_following(session, table, wanted, CatalogState::is_live).await
 }
 
-async fn lock_at_owners(
-    session: &mut SessionState,
-    state: &CatalogState,
-    table: &Table,
-    wanted: LockRequest,
-) -> Result<(), Report> {
-    lock_following(session, state, table, wanted, |_, _| true).await
-}
-
-/// Locks at those owners that `is_asked` names, and again with a newer map when a partition has
-/// moved. None leaves a group where the table is locked.
+/// Locks a table's key spaces at those owners that `is_asked` names, until they stay the same.
 async fn lock_following(
     session: &mut SessionState,
-    state: &CatalogState,
-    table: &Table,
+    table: Oid,
     wanted: LockRequest,
     is_asked: fn(&CatalogState, GroupId) -> bool,
 ) -> Result<(), Report> {
-    stale_map::retrying(session, &mut TableLock { state, newer: None, table, wanted, is_asked })
-        .await
+    for _ in 0..ATTEMPTS_MAX {
+        let (state, storages) = storages_of(session, table, wanted.mode);
+        for &storage in &storages {
+            let mut lock = TableLock { state: Arc::clone(&state), storage, wanted, is_asked };
+            stale_map::retrying(session, &mut lock).await?;
+        }
+        session.coordinator.await_committed_changes().await?;
+        if storages_of(session, table, wanted.mode).1.iter().all(|now| storages.contains(now)) {
+            return Ok(());
+        }
+    }
+    Err(outdated())
 }
 
-struct TableLock<'a> {
-    state: &'a CatalogState,
-    /// Replaces `state` after a refusal.
-    newer: Option<Arc<CatalogState>>,
-    table: &'a Table,
+/// The key spaces in which other sessions meet a lock on a table, and a state that has their maps.
+/// A mode that lets an online change go on must also hold in the mirror that replaces the table.
+fn storages_of(
+    session: &SessionState,
+    table: Oid,
+    mode: LockMode,
+) -> (Arc<CatalogState>, Vec<RelationId>) {
+    let committed = session.coordinator.state();
+    let state = if committed.table_ref(table).is_some() { committed } else { session.state() };
+    let table = state.table_ref(table);
+    let admits_change = !mode.conflicts().contains(LockMode::ShareUpdateExclusive);
+    let mirror = table.filter(|_| admits_change).and_then(|it| state.table_ref(it.mirror()?));
+    let storages = table.into_iter().chain(mirror).map(|table| table.storage).collect();
+    (state, storages)
+}
+
+/// The lock of one key space. It is asked for again with a newer map when a partition has moved.
+/// None leaves a group where the table is locked.
+struct TableLock {
+    state: Arc<CatalogState>,
+    storage: RelationId,
     wanted: LockRequest,
     is_asked: fn(&CatalogState, GroupId) -> bool,
 }
 
-impl Routed for TableLock<'_> {
+impl Routed for TableLock {
     type Output = ();
 
     fn version(&self, _: &SessionState) -> CatalogVersion {
-        self.newer.as_deref().unwrap_or(self.state).version()
+        self.state.version()
     }
 
     async fn attempt(&mut self, session: &mut SessionState) -> Result<(), Report> {
-        let state = self.newer.as_deref().unwrap_or(self.state);
-        for group in owners(state, self.table)? {
-            if (self.is_asked)(state, group) {
-                ask(session, group, state.version(), self.table.storage, self.wanted).await?;
+        for group in owners(&self.state, [self.storage]) {
+            if (self.is_asked)(&self.state, group) {
+                ask(session, group, self.state.version(), self.storage, self.wanted).await?;
             }
         }
         Ok(())
@@ -206,19 +254,9 @@ impl Routed for TableLock<'_> {
 
     async fn reroute(&mut self, session: &mut SessionState, refusal: Report) -> Result<(), Report> {
         session.coordinator.catch_up().await?;
-        let state = session.state();
-        if state.partition_map(self.table.storage).is_none() {
-            return Err(refusal);
-        }
-        self.newer = Some(state);
-        Ok(())
+        self.state = session.state();
+        self.state.partition_map(self.storage).map(drop).ok_or(refusal)
     }
-}
-
-fn owners(state: &CatalogState, table: &Table) -> Result<BTreeSet<GroupId>, Report> {
-    let missing = || Report::internal(format!("table \"{}\" has no partition map", table.name));
-    let map = state.partition_map(table.storage).ok_or_else(missing)?;
-    Ok(map.partitions.iter().map(|partition| partition.group).collect())
 }
 
 /// Locks the number of a name for the open block: at this worker, or while it is down at the first

@@ -9,6 +9,8 @@ use rpc::worker_api::{FoundRow, LockMode, LockRequest, LockWait, LockedRow, Part
 use schema::target_table::TargetTable;
 use txn::transaction::Transaction;
 
+use crate::locks::lock_rows::lock_copy;
+
 /// The lock of one row.
 #[derive(Clone, Copy)]
 pub(super) struct RowLock<'a> {
@@ -72,6 +74,9 @@ impl RowLock<'_> {
             transaction.note_dependency();
         }
         let row = transaction.buffered(target.table.storage, key).unwrap_or(stored);
+        if let (Some(_), Some(row)) = (&target.mirror, &row) {
+            Box::pin(lock_copy(transaction, target, row, (mode, self.wait))).await?;
+        }
         crate::usage::count_lookup(target, partition, row.is_some());
         Ok(Locked { row, is_admitted })
     }

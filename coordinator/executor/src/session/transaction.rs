@@ -301,7 +301,16 @@ impl SessionState {
         writes: &mut WriteSet,
     ) -> Result<bool, Report> {
         let transaction = self.transaction.transaction(&self.coordinator).await?;
-        let is_buffered = transaction.is_some_and(|it| it.buffer(version, writes));
+        // A single write moves no row. If it is sent after all, a deletion is harmlessly noted
+        // twice.
+        let is_buffered = transaction.is_some_and(|transaction| {
+            if writes.len() == 1
+                && let Some(log) = self.cursors.note_writes(writes)
+            {
+                transaction.undo_with(log);
+            }
+            transaction.buffer(version, writes)
+        });
         if is_buffered {
             self.keep_events(writes);
         }
@@ -324,6 +333,9 @@ impl SessionState {
     ) -> Result<Option<Refusal>, Report> {
         self.keep_events(writes);
         if let Some(transaction) = self.transaction.transaction(&self.coordinator).await? {
+            if let Some(log) = self.cursors.note_writes(writes) {
+                transaction.undo_with(log);
+            }
             return transaction.write(version, writes, wait).await;
         }
         match commit_statement(&self.coordinator, version, writes, wait).await? {

@@ -63,7 +63,7 @@ pub(super) async fn tables(
 /// The oid of a table that has not been split, and is known to have no row.
 async fn if_empty(statement: &StatementContext, table: &Table) -> Option<Oid> {
     let map = statement.catalog.partition_map(table.storage)?;
-    let ([only], None) = (map.partitions.as_slice(), &map.origin) else { return None };
+    let [only] = map.partitions.as_slice() else { return None };
     let partition = PartitionRef { id: only.id, epoch: only.epoch, shard: only.shard };
     let request = ReadRequest {
         context: statement.read.at_group(only.group),

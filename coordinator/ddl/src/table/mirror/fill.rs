@@ -151,12 +151,13 @@ async fn batch(
         (target.mirror.as_ref().ok_or_else(changed)?, Arc::clone(&session.coordinator));
     let (mut transaction, mut writes, mut skipped) =
         (Transaction::begin(&coordinator).await?, WriteSet::default(), Vec::new());
+    // Writing the copy takes this mode in the mirror, where it must not wait for a row's sharers.
     let rows = try_lock_keys(
         &mut transaction,
         target.version,
         target.destination(),
         &keys,
-        LockMode::ForShare,
+        LockMode::ForNoKeyUpdate,
         wait,
     )
     .await?;

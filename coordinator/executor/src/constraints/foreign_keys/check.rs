@@ -7,7 +7,7 @@ use bytes::Bytes;
 use catalog::objects::ReferentialAction;
 use common::datum::{Datum, are_identical};
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid};
+use common::ids::{CatalogVersion, Oid, RelationId};
 use common::sqlstate::SqlState;
 use futures::future::BoxFuture;
 use schema::foreign_keys::CompiledKey;
@@ -107,9 +107,11 @@ pub(crate) fn run_deferred<'a>(
         let (fired, tasks): (Vec<Task>, Vec<Task>) =
             tasks.into_iter().partition(|task| matches!(task.what, What::Fires(_)));
         if !fired.is_empty() {
-            triggers::after_deferred(session, &fired).await?;
+            triggers::after_deferred(session, &fired).await.map_err(stale_map::as_conflict)?;
         }
-        stale_map::retrying(session, &mut DeferredChecks(tasks)).await
+        stale_map::retrying(session, &mut DeferredChecks(tasks))
+            .await
+            .map_err(stale_map::as_conflict)
     })
 }
 
@@ -184,7 +186,7 @@ fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>,
             {
                 continue;
             }
-            add(key, What::Referencing { row: event.key.clone(), values });
+            add(key, What::Referencing { storage: event.storage, row: event.key.clone(), values });
         }
     }
     Ok((tasks, keys))
@@ -213,7 +215,7 @@ fn add_gone(
         Some(_) => key.definition.on_update,
         None => key.definition.on_delete,
     };
-    add(key, What::Gone { action, old, new });
+    add(key, What::Gone { table: event.table, action, old, new });
 }
 
 /// Runs tasks and returns the first violation. With `missing`, a reference to a missing row is not
@@ -232,14 +234,15 @@ async fn run(
     for task in tasks {
         let key = &keys[&task.constraint];
         match task.what {
-            What::Gone { action, old, new } => {
+            What::Gone { action, old, new, .. } => {
                 let canonical = key.canonical(&old)?;
                 let gone = gone.entry((task.constraint, new.is_some())).or_default();
                 gone.push(RemovedParent { number: task.number, action, canonical, old, new });
             }
-            What::Referencing { row, values } => {
+            What::Referencing { storage, row, values } => {
                 referencing.entry(task.constraint).or_default().push(Reference {
                     number: task.number,
+                    storage,
                     row,
                     values,
                 });
@@ -287,6 +290,7 @@ async fn run(
 /// A row of the referencing table, and what it references.
 struct Reference {
     number: usize,
+    storage: RelationId,
     row: Bytes,
     values: Vec<Datum>,
 }
@@ -349,7 +353,9 @@ async fn check_references(
     }
     for row in violating {
         // What was written later may have taken the row away.
-        if Box::pin(parents::still_references(session, key, &row.row, &row.values)).await? {
+        if Box::pin(parents::still_references(session, key, (row.storage, &row.row), &row.values))
+            .await?
+        {
             return Ok(Some((row.number, unmatched(session, key, &row.values))));
         }
     }
@@ -378,7 +384,9 @@ async fn check_periods(
         }
         if let Some(missing) = &mut missing {
             missing.insert(row.row);
-        } else if parents::still_references(session, key, &row.row, &row.values).await? {
+        } else if parents::still_references(session, key, (row.storage, &row.row), &row.values)
+            .await?
+        {
             return Ok(Some((row.number, unmatched(session, key, &row.values))));
         }
     }

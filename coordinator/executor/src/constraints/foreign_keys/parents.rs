@@ -14,6 +14,7 @@ use catalog::objects::{Index, IndexScope};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::{GroupId, Oid, PartitionId, RelationId, Timestamp};
+use common::types::Scalar;
 use futures::future::try_join_all;
 use rpc::worker_api::{
     FoundRow, GetRequest, LockMode, LockedRow, PartitionRef, ReadAt, Reading, WaitLimit,
@@ -24,9 +25,11 @@ use schema::partition_routing::PartitionRouter;
 use schema::schema_view::SchemaView;
 use schema::sync_index::table_key;
 use schema::target_table::{TargetTable, position};
+use syntax::ast::{Expr, ObjectName, Query, Select, Source, Test};
 use txn::coordinator::Coordinator;
 
 use super::ATTEMPTS_MAX;
+use crate::constraints::exclusion::rows_in_newest;
 use crate::locks::lock_rows::{lock_rows, try_lock_rows};
 use crate::point::is_lossless;
 use crate::session::SessionState;
@@ -250,15 +253,19 @@ fn location_in(target: &TargetTable, key: Bytes) -> Location {
     Location { group, partition, key }
 }
 
-/// Whether the row at a key of the referencing table still references these values.
+/// Whether the row at a key of the referencing table still references these values. If the table
+/// has got another key space since, that key means nothing, and any row counts.
 pub(super) async fn still_references(
-    session: &SessionState,
+    session: &mut SessionState,
     key: &CompiledKey,
-    row: &Bytes,
+    (storage, row): (RelationId, &Bytes),
     values: &[Datum],
 ) -> Result<bool, Report> {
     let found = session.view().target_table(key.child, &session.expression_settings())?;
     let target = found.ok_or_else(|| Report::internal("a referencing table has gone"))?;
+    if target.table.storage != storage {
+        return Box::pin(any_references(session, key, values)).await;
+    }
     let reading = session.reading(target.version, ReadAt::Newest);
     let locations = vec![Some(location_in(&target, row.clone()))];
     let found =
@@ -267,6 +274,27 @@ pub(super) async fn still_references(
         Some(found) => Ok(key.child_values(&target.decode(&found.row)?) == values),
         None => Ok(false),
     }
+}
+
+/// Whether any row of the referencing table has these values.
+async fn any_references(
+    session: &mut SessionState,
+    key: &CompiledKey,
+    values: &[Datum],
+) -> Result<bool, Report> {
+    let (mut conditions, mut parameters) = (Vec::new(), Vec::new());
+    for (((_, name), ty), value) in key.child_columns.iter().zip(&key.child_types).zip(values) {
+        let column = Expr::column([name]);
+        if value.is_null() {
+            conditions.push(column.is(Test::Null));
+        } else {
+            parameters.push((ty.without_alias().without_typmod(), value.clone()));
+            conditions.push(column.binary("=", Expr::parameter(parameters.len())));
+        }
+    }
+    let rows = Select::of([Expr::number(1)]).reading(Source::only(ObjectName::of_oid(key.child)));
+    let query = Query::from(rows.filtered(Expr::all(conditions))).limited(1);
+    Ok(!rows_in_newest(session, query, parameters, &[Scalar::Int4.into()]).await?.is_empty())
 }
 
 /// How referenced rows are found.
