@@ -278,6 +278,10 @@ pub struct LockWaiter {
     pub waited_ms: u64,
     /// Who holds or is to get it before, in a mode that conflicts.
     pub blockers: Vec<LockOwner>,
+    /// The blockers that only come earlier in the queue, if the request may still overtake them.
+    /// This is a hint, which older nodes neither send nor read.
+    #[serde(default)]
+    pub queued_ahead: Vec<LockOwner>,
 }
 
 /// Why another session ends a wait.
@@ -287,6 +291,9 @@ pub enum EndOfWait {
     Deadlock(String),
     /// 57014: the statement is cancelled.
     Canceled,
+    /// The request goes to the head of its queue instead, and is not ended. Only a node that has
+    /// reported [`LockWaiter::queued_ahead`] is sent this.
+    Overtake,
 }
 
 /// A lock that is held, as `pg_locks` shows it: tables and advisory locks one by one, rows only as

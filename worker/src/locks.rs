@@ -101,6 +101,8 @@ struct Wait {
     check_at: Instant,
     check_every: Duration,
     session: i32,
+    /// A wait overtakes its queue only once, so that two waits cannot swap places forever.
+    has_overtaken: bool,
     /// For a wait that is in no queue.
     other: Option<OtherWait>,
 }
@@ -124,6 +126,7 @@ impl Wait {
             check_at: since + check_every,
             check_every,
             session: wait.session,
+            has_overtaken: false,
             other: None,
         }
     }
@@ -138,6 +141,8 @@ pub(crate) struct SeenWait {
     pub(crate) mode: LockMode,
     pub(crate) waited: Duration,
     pub(crate) blockers: Vec<Owner>,
+    /// See [`rpc::locks::LockWaiter::queued_ahead`].
+    pub(crate) queued_ahead: Vec<Owner>,
 }
 
 /// How many lock a table or want to.
@@ -384,13 +389,18 @@ impl LockTable {
         let mut waits = self.waits.lock();
         let Some(wait) = waits.get_mut(&ticket) else { return };
         let id = wait.id;
-        if let Some(other) = wait.other.take() {
+        if why == EndOfWait::Overtake {
+            wait.has_overtaken = true;
+        } else if let Some(other) = wait.other.take() {
             let _gone = other.end.send(why);
             return;
         }
         drop(waits);
         self.at(id, |entry| {
-            entry.refuse(ticket, why);
+            match why {
+                EndOfWait::Overtake => entry.overtake(ticket),
+                EndOfWait::Deadlock(_) | EndOfWait::Canceled => entry.refuse(ticket, why),
+            }
             false
         });
     }
@@ -412,7 +422,7 @@ impl LockTable {
     /// All who wait.
     pub(crate) fn seen_waits(&self) -> Vec<SeenWait> {
         let now = Instant::now();
-        let noted: Vec<(SeenWait, LockId)> = self
+        let noted: Vec<(SeenWait, LockId, bool)> = self
             .waits
             .lock()
             .iter()
@@ -428,17 +438,26 @@ impl LockTable {
                         mode: w.mode,
                         waited,
                         blockers,
+                        queued_ahead: Vec::new(),
                     },
                     w.id,
+                    w.has_overtaken,
                 )
             })
             .collect();
-        let blocked = |(wait, id): (SeenWait, LockId)| {
+        let blocked = |(wait, id, has_overtaken): (SeenWait, LockId, bool)| {
             if !wait.blockers.is_empty() {
                 return wait;
             }
             let shard = self.shard(id).lock();
-            SeenWait { blockers: shard.blockers(id, wait.ticket), ..wait }
+            let blockers = shard.blockers(id, wait.ticket);
+            let holders = shard.holders(id);
+            let holds = |owner: &Owner| {
+                holders.iter().any(|(by, modes)| by == owner && modes.conflicts_with(wait.mode))
+            };
+            let queued_ahead =
+                blockers.iter().copied().filter(|it| !has_overtaken && !holds(it)).collect();
+            SeenWait { blockers, queued_ahead, ..wait }
         };
         noted.into_iter().map(blocked).filter(|wait| !wait.blockers.is_empty()).collect()
     }

@@ -8,6 +8,9 @@
 //! youngest transaction's, so that two workers that find a cycle at the same time choose the same
 //! victim, and the one that has done most goes on.
 //!
+//! A cycle needs no victim if one of its sessions waits for the next one only because that came
+//! earlier in a lock's queue. That session overtakes the queue instead.
+//!
 //! A session that waits at several workers at once needs all of these locks, so any cycle is a
 //! deadlock.
 
@@ -52,15 +55,13 @@ async fn look(core: &Arc<Core>, due: &[WaitTicket]) {
     tokio::time::sleep(CONFIRM_PAUSE).await;
     let second = all_waits(core).await;
     for cycle in cycles.into_iter().filter(|cycle| is_still_there(cycle, &second)) {
-        let Some((group, victim)) = cycle.iter().max_by_key(|(_, wait)| age(wait.owner)) else {
-            continue;
-        };
+        let Some(((group, victim), why)) = remedy(&cycle) else { continue };
         tracing::info!(
             session = victim.owner.session,
             waiting = cycle.len(),
+            overtakes = why == EndOfWait::Overtake,
             "a deadlock is ended"
         );
-        let why = EndOfWait::Deadlock(describe(&cycle));
         if *group == core.id {
             core.locks.end_wait(victim.ticket, why);
         } else if let Ok(api) = core.directory.leader(*group)
@@ -177,6 +178,21 @@ fn is_still_there(cycle: &[Wait], waits: &[Wait]) -> bool {
     })
 }
 
+/// The wait that breaks a cycle, and how: the longest one that may overtake its queue, or else that
+/// of the youngest transaction, which fails.
+fn remedy(cycle: &[Wait]) -> Option<(&Wait, EndOfWait)> {
+    let next = cycle.iter().cycle().skip(1).map(|(_, wait)| Session::of(wait.owner));
+    let may_overtake = |((_, wait), next): &(&Wait, Session)| {
+        wait.queued_ahead.iter().any(|ahead| Session::of(*ahead) == *next)
+    };
+    let overtaking = cycle.iter().zip(next).filter(may_overtake).map(|(wait, _)| wait);
+    if let Some(longest) = overtaking.max_by_key(|(_, wait)| wait.waited_ms) {
+        return Some((longest, EndOfWait::Overtake));
+    }
+    let youngest = cycle.iter().max_by_key(|(_, wait)| age(wait.owner))?;
+    Some((youngest, EndOfWait::Deadlock(describe(cycle))))
+}
+
 /// PostgreSQL's detail: a line for each wait.
 fn describe(cycle: &[Wait]) -> String {
     let lines = (0..cycle.len()).map(|at| {
@@ -213,6 +229,7 @@ impl Core {
             mode: wait.mode,
             waited_ms: u64::try_from(wait.waited.as_millis()).unwrap_or(u64::MAX),
             blockers: wait.blockers.into_iter().map(|owner| self.lock_owner(owner)).collect(),
+            queued_ahead: wait.queued_ahead.into_iter().map(|it| self.lock_owner(it)).collect(),
         });
         waiters.collect()
     }
@@ -272,7 +289,15 @@ mod tests {
         let (target, mode) = (LockTarget::Row(RelationId(1)), LockMode::ForUpdate);
         (
             GroupId(group),
-            LockWaiter { ticket, owner: owner(who), target, mode, waited_ms: 0, blockers },
+            LockWaiter {
+                ticket,
+                owner: owner(who),
+                target,
+                mode,
+                waited_ms: 0,
+                blockers,
+                queued_ahead: Vec::new(),
+            },
         )
     }
 

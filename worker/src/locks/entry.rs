@@ -7,6 +7,7 @@
 //!   another row that the first holder wants.
 //! - Who holds the lock and wants a stronger mode waits before those who hold nothing: they wait
 //!   for him anyway.
+//! - A waiter overtakes the queue if that ends a [deadlock](super::deadlocks).
 //! - After each release the queue is gone through from its head, by the same rule.
 //! - The head of the queue may pass holders that have [offered](super::early_release) their row.
 //!
@@ -355,6 +356,16 @@ impl Entry {
             let _gone = waiter.wake.send(Err(why));
         }
         self.wake();
+    }
+
+    /// Moves a waiter to the head of the queue, and grants what has become free.
+    pub(crate) fn overtake(&mut self, ticket: WaitTicket) {
+        let Some(more) = &mut self.more else { return };
+        let at = more.waiters.iter().position(|waiter| waiter.ticket == ticket);
+        if let Some(waiter) = at.and_then(|at| more.waiters.remove(at)) {
+            more.waiters.push_front(waiter);
+            self.wake();
+        }
     }
 
     /// Who is in the way of a waiter in the queue: holders, and those who come before, in a mode

@@ -137,7 +137,9 @@ impl Held {
                     Ok(Err(EndOfWait::Deadlock(detail))) => {
                         return Err(WorkerError::Deadlock { detail });
                     }
-                    Ok(Err(EndOfWait::Canceled)) | Err(_) => return Err(WorkerError::WaitCanceled),
+                    Ok(Err(EndOfWait::Canceled | EndOfWait::Overtake)) | Err(_) => {
+                        return Err(WorkerError::WaitCanceled);
+                    }
                 }
                 waiting.is_taken = true;
                 before.map_or(Request::Granted, Request::Raised)

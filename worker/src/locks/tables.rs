@@ -132,7 +132,7 @@ impl Core {
                 () = left => {}
                 why = noted.ended() => return Err(match why {
                     EndOfWait::Deadlock(detail) => WorkerError::Deadlock { detail },
-                    EndOfWait::Canceled => WorkerError::WaitCanceled,
+                    EndOfWait::Canceled | EndOfWait::Overtake => WorkerError::WaitCanceled,
                 }),
                 () = too_late => return Err(WorkerError::LockTimeout),
             }
