@@ -85,6 +85,11 @@ impl ReadLog {
         parts.entry((group, partition.id, relation)).or_insert_with(new).ranges.add(lo, hi);
     }
 
+    /// Whether anything was read in a key space that fulfils the condition.
+    pub fn has_read(&self, mut is_wanted: impl FnMut(RelationId) -> bool) -> bool {
+        self.0.lock().keys().any(|(_, _, relation)| is_wanted(*relation))
+    }
+
     /// All reads, by the group that must validate them.
     pub fn by_group(&self) -> BTreeMap<GroupId, Vec<PartitionReads>> {
         let mut out: BTreeMap<GroupId, Vec<PartitionReads>> = BTreeMap::new();

@@ -231,6 +231,10 @@ pub enum WriteOutcome {
         constraint: Option<Oid>,
         /// The existing row's table key (encoded), for ON CONFLICT.
         existing: Bytes,
+        /// For a serializable transaction: whether another one has lately written that row or entry
+        /// after reading its relation. This is a hint, which older nodes neither send nor read.
+        #[serde(default)]
+        is_contested: bool,
     },
     /// The precondition [`Precondition::Version`] failed: the row was changed or deleted since it
     /// was read.

@@ -346,7 +346,7 @@ impl Refusal {
         use rpc::worker_api::WriteOutcome;
         let (at, kind) = match outcome {
             WriteOutcome::Done => return Ok(None),
-            WriteOutcome::Duplicate { at, constraint, existing } => (
+            WriteOutcome::Duplicate { at, constraint, existing, .. } => (
                 *at,
                 RefusalKind::Duplicate { constraint: *constraint, existing: existing.clone() },
             ),

@@ -12,6 +12,7 @@ mod commit;
 mod inserted;
 pub(crate) mod leases;
 mod moves;
+mod refusals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -402,8 +403,7 @@ impl Transaction {
             )
         });
         let requests = requests.collect();
-        let reads = self.serializable.as_ref().map(|reads| Arc::clone(&reads.log));
-        Writing { requests, written: Arc::clone(&self.written), reads }
+        Writing { requests, written: Arc::clone(&self.written), reads: self.serializable.clone() }
     }
 
     /// Aborts and waits until the participants that answer have freed its locks.
@@ -472,7 +472,7 @@ struct Writing {
     requests: Vec<(GroupId, Known, WriteRequest)>,
     written: Arc<AtomicU64>,
     /// Of a serializable transaction: what it has read.
-    reads: Option<Arc<ReadLog>>,
+    reads: Option<SerializableReads>,
 }
 
 impl Writing {
@@ -481,7 +481,7 @@ impl Writing {
         let mut calls = self.requests.into_iter().map(|(group, known, request)| {
             let leader = coordinator.leader(group);
             async move {
-                let sent = request.partitions.clone();
+                let (sent, version) = (request.partitions.clone(), request.catalog_version);
                 let response = leader?.write(request).await?;
                 known.set();
                 match response {
@@ -491,9 +491,15 @@ impl Writing {
                     }
                     WriteResponse::Refused(outcome) => {
                         let refusal = Refusal::find(&sent, &outcome)?;
-                        // The sender has learnt that the row is there.
                         if let (Some(refusal), Some(reads)) = (&refusal, reads) {
-                            note_refusal(reads, group, &sent, refusal);
+                            let place = (group, version);
+                            Box::pin(reads.note_refusal(
+                                coordinator,
+                                place,
+                                &sent,
+                                (refusal, &outcome),
+                            ))
+                            .await?;
                         }
                         Ok(refusal)
                     }
@@ -523,17 +529,6 @@ pub(crate) fn late_refusal(coordinator: &Coordinator, refusal: &Refusal) -> Repo
         SqlState::UNIQUE_VIOLATION,
         format!("duplicate key value violates unique constraint \"{name}\""),
     )
-}
-
-fn note_refusal(reads: &ReadLog, group: GroupId, sent: &[PartitionWrites], refusal: &Refusal) {
-    if let Some(part) = sent.iter().find(|part| {
-        part.relation == refusal.relation && part.writes.iter().any(|w| w.key == refusal.key)
-    }) {
-        reads.add_key(group, part.partition, part.relation, &refusal.key);
-        if let RefusalKind::Duplicate { existing, .. } = &refusal.kind {
-            reads.add_key(group, part.partition, part.relation, existing);
-        }
-    }
 }
 
 async fn decide(

@@ -300,6 +300,7 @@ impl WorkerApi for FakeWorker {
             at: (0, 1),
             constraint: Some(Oid(17000)),
             existing: Bytes::from_static(b"there"),
+            is_contested: false,
         };
         Ok(WriteResponse::Refused(duplicate))
     }
@@ -390,6 +391,7 @@ impl WorkerApi for FakeWorker {
             at: (0, 1),
             constraint: Some(Oid(17000)),
             existing: Bytes::from_static(b"there"),
+            is_contested: false,
         };
         Ok(if index == Oid(1) { Ok(12) } else { Err(duplicate) })
     }
@@ -422,6 +424,7 @@ pub(crate) fn lock_waiter() -> LockWaiter {
         mode: LockMode::Exclusive,
         waited_ms: 1_000,
         blockers: vec![LockOwner { session: 5, transaction: None }],
+        queued_ahead: vec![LockOwner { session: 5, transaction: None }],
     }
 }
 

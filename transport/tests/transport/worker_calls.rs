@@ -154,6 +154,7 @@ async fn writes_cross_the_network() {
         at: (0, 1),
         constraint: Some(Oid(17000)),
         existing: Bytes::from_static(b"there"),
+        is_contested: false,
     };
     assert_eq!(
         client.write(write.clone()).await.unwrap(),

@@ -440,6 +440,7 @@ impl Build {
                     at: (0, 0),
                     constraint: Some(self.maker.oid),
                     existing,
+                    is_contested: false,
                 }));
             }
         }

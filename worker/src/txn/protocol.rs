@@ -58,9 +58,13 @@ impl Core {
             is_admitted: request.is_admitted,
             leased: request.leased,
         };
+        let sent = if request.is_serializable { request.partitions.clone() } else { Vec::new() };
         let mut plan =
             match self.plan_for(&participant, entry, request.partitions, request.wait).await? {
-                Planned::Refused(outcome) => return Ok(WriteResponse::Refused(outcome)),
+                Planned::Refused(mut outcome) => {
+                    self.validator.mark_contested(&sent, &mut outcome);
+                    return Ok(WriteResponse::Refused(outcome));
+                }
                 Planned::Ready(plan) => plan,
             };
         if plan.is_empty() {

@@ -72,6 +72,9 @@ impl Core {
         self.use_partitions(Owner::Transaction(id), &partitions).await?;
         let (core, asked) = (Arc::clone(self), validation);
         let (reads, validation) = read(false, move || Ok((core.read_keys(&asked)?, asked))).await?;
+        self.validator.note_contested(&writes, |relation| {
+            validation.reads.iter().any(|part| part.rows_of.unwrap_or(part.relation) == relation)
+        });
         let entered = self
             .validator
             .enter(id, Footprint { reads: Reads::Keys(reads.clone()), writes })

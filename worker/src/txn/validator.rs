@@ -3,7 +3,7 @@
 //!
 //! This is step 1 of [`super::validation`], which explains the algorithm.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,12 +11,16 @@ use bytes::Bytes;
 use common::ids::{RelationId, TransactionId};
 use parking_lot::Mutex;
 use partition::range_set::RangeSet;
+use rpc::worker_api::{PartitionWrites, WriteOutcome};
 use tokio::sync::Notify;
 
 use crate::error::{Result, WorkerError};
 
 /// How long one waits for the outcome of an older transaction before it fails.
 const OUTCOME_WAIT: Duration = Duration::from_secs(2);
+
+/// How many sets of keys are remembered that transactions wrote after reading their relation.
+const CONTESTED_MAX: usize = 256;
 
 /// Keys by relation.
 #[derive(Clone, Debug, Default)]
@@ -67,6 +71,8 @@ pub(crate) struct Validator {
     entered: Mutex<BTreeMap<TransactionId, Footprint>>,
     /// Signals that one has left.
     left: Notify,
+    /// The keys that the latest of them wrote in relations that they had read.
+    contested: Mutex<VecDeque<(RelationId, RangeSet)>>,
 }
 
 /// One of them, until it is dropped.
@@ -118,6 +124,28 @@ impl Validator {
                 Ok(Ok(Entered { validator: Arc::clone(self), id }))
             }
         }
+    }
+
+    /// Remembers what a transaction writes in the relations that it has read.
+    pub(super) fn note_contested(&self, writes: &KeySets, has_read: impl Fn(RelationId) -> bool) {
+        for (relation, keys) in writes.0.iter().filter(|(relation, _)| has_read(**relation)) {
+            let (noted, mut contested) = ((*relation, keys.clone()), self.contested.lock());
+            if contested.len() == CONTESTED_MAX {
+                contested.pop_front();
+            }
+            contested.push_back(noted);
+        }
+    }
+
+    /// Says in the refusal of a duplicate whether the transaction that wrote the first row had read
+    /// the relation. As in PostgreSQL, only two that have both looked fail to serialize.
+    pub(crate) fn mark_contested(&self, sent: &[PartitionWrites], outcome: &mut WriteOutcome) {
+        let WriteOutcome::Duplicate { at, existing, is_contested, .. } = outcome else { return };
+        let Some(part) = sent.get(at.0 as usize) else { return };
+        let key = part.writes.get(at.1 as usize).map_or(&*existing, |write| &write.key);
+        *is_contested = self.contested.lock().iter().any(|(relation, keys)| {
+            *relation == part.relation && (keys.overlaps_key(key) || keys.overlaps_key(existing))
+        });
     }
 
     /// Enters a prepare that was found in the log.

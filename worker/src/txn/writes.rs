@@ -284,6 +284,7 @@ impl Planner {
                         at,
                         constraint: part.constraint,
                         existing,
+                        is_contested: false,
                     }));
                 }
                 (Precondition::Version(wanted), old)
@@ -417,6 +418,7 @@ impl Planner {
                     at,
                     constraint: Some(maker.oid),
                     existing: other.row.clone(),
+                    is_contested: false,
                 }));
             }
             // Where the row's own entry stays, nobody else's can be.
@@ -448,6 +450,7 @@ impl Planner {
                             at: edit.at,
                             constraint,
                             existing,
+                            is_contested: false,
                         }));
                     }
                 }

@@ -51,6 +51,7 @@ async fn a_unique_index_refuses_a_second_row() {
         at: (0, 0),
         constraint: Some(index.oid),
         existing: table.row_key(1),
+        is_contested: false,
     };
     assert_eq!(answer, CommitResponse::Refused(duplicate));
 
@@ -214,6 +215,7 @@ async fn a_unique_index_is_not_built_over_duplicates() {
         at: (0, 0),
         constraint: Some(index.oid),
         existing: table.row_key(1),
+        is_contested: false,
     };
     assert_eq!(built, Err(duplicate));
 }

@@ -34,6 +34,7 @@ async fn rows_are_written_and_read() {
         at: (0, 0),
         constraint: Some(table.oid),
         existing: table.row_key(1),
+        is_contested: false,
     };
     assert_eq!(refused, CommitResponse::Refused(duplicate));
 
