@@ -5,6 +5,7 @@
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::datum::Datum;
 use common::error::Report;
@@ -19,6 +20,11 @@ use schema::settings::Settings;
 use txn::coordinator::ConnectedSession;
 
 use crate::dispatcher::{self, Dispatcher};
+
+/// How long the end of a session waits for the locks on what depends on its temporary objects.
+const CLEANUP_LIMIT: Duration = Duration::from_secs(10);
+/// How often it begins again because others have changed those objects.
+const CLEANUP_ATTEMPTS_MAX: usize = 10;
 
 /// A client's session. It dereferences to its state.
 pub struct Session {
@@ -52,6 +58,29 @@ impl Session {
         parameters: Vec<Datum>,
     ) -> impl Future<Output = Result<StatementResult, Report>> {
         dispatcher::execute(&mut self.state, prepared, parameters, Origin::Client)
+    }
+
+    /// Drops the temporary objects of a session that ends, before it releases its advisory locks.
+    /// What is left is dropped by [`txn::schema_changes::drop_abandoned`].
+    pub(crate) async fn drop_temporary_objects(&mut self) {
+        if self.temporary_schema.is_none() {
+            return;
+        }
+        let dropping = async {
+            self.state.rollback().await;
+            for _ in 1..CLEANUP_ATTEMPTS_MAX {
+                match ddl::discard_temporary(&mut self.state).await {
+                    Err(error) if error.retryable => {}
+                    done => return done,
+                }
+            }
+            ddl::discard_temporary(&mut self.state).await
+        };
+        match tokio::time::timeout(CLEANUP_LIMIT, dropping).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::warn!(%error, "temporary objects could not be dropped yet"),
+            Err(_) => tracing::warn!("temporary objects could not be dropped in time"),
+        }
     }
 }
 

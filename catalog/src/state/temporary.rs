@@ -6,14 +6,21 @@
 
 use common::ids::Oid;
 
-use crate::objects::SchemaOwner;
+use crate::objects::{SchemaOwner, Table};
 use crate::state::CatalogState;
 use crate::state::changes::Change;
 use crate::state::terms::Term;
 
 impl CatalogState {
-    /// Drops all that a temporary schema has. Nothing outside of it depends on these things.
-    pub fn emptied(&self, schema: Oid) -> Vec<Change> {
+    /// Whether a table is temporary, and of another session than the one with the temporary schema
+    /// `own`. A statement on its parent leaves such a table out.
+    pub fn is_of_other_session(&self, table: &Table, own: Option<&str>) -> bool {
+        self.schema(table.schema)
+            .is_some_and(|schema| schema.owner.is_some() && own != Some(schema.name.as_str()))
+    }
+
+    /// Drops all that a temporary schema has.
+    fn emptied(&self, schema: Oid) -> Vec<Change> {
         let routines = self.routines_in(schema).map(|routine| Change::DropRoutine(routine.oid));
         let views = self.views_in(schema).map(|v| Change::DropView(v.oid));
         let tables = self.tables_in(schema).map(|t| Change::DropTable(t.oid));

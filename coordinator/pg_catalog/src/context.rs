@@ -293,7 +293,8 @@ impl SystemContext {
 
     pub(super) fn is_user_type_visible(&self, oid: Oid) -> Option<bool> {
         let (ty, _) = self.user_type(oid)?;
-        let found = self.catalog.user_types().visible(&self.settings.search_path, &ty.name);
+        let schemas: Vec<String> = self.settings.relation_schemas().map(str::to_owned).collect();
+        let found = self.catalog.user_types().visible(&schemas, &ty.name);
         Some(found.is_some_and(|found| found.oid == ty.oid))
     }
 

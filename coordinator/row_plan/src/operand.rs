@@ -28,6 +28,9 @@ pub struct Arguments<'a> {
     /// For functions that read the clock, the settings or the catalog.
     pub session: Option<Arc<ConfigOptions>>,
     pub zone: TimeZone,
+    /// The schema of the session's temporary tables. Plans are not shared with sessions that have
+    /// another.
+    pub temporary_schema: Option<Arc<str>>,
 }
 
 impl<'a> Arguments<'a> {

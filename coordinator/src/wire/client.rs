@@ -79,11 +79,15 @@ impl Client {
 
     /// Serves the client until it goes or has to go.
     pub(super) async fn run(mut self) -> io::Result<()> {
-        match self.serve().await {
+        let served = match self.serve().await {
             Ok(()) => Ok(()),
             Err(ConnectionError::Io(error)) => Err(error),
             Err(ConnectionError::Fatal(report)) => self.connection.farewell(&report).await,
-        }
+        };
+        let Self { mut session, connection, portals, .. } = self;
+        drop((connection, portals));
+        Box::pin(session.drop_temporary_objects()).await;
+        served
     }
 
     async fn serve(&mut self) -> Result<(), ConnectionError> {

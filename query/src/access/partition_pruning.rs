@@ -31,11 +31,13 @@ pub(crate) fn is_left_out(
 }
 
 /// Of a table and those that inherit from it, each of those that hold rows, and may hold some for
-/// these conditions: those that are nearer come first.
+/// these conditions: those that are nearer come first. The only temporary tables among them are
+/// those in the reader's `temporary_schema`.
 pub fn members(
     state: &CatalogState,
     table: &Arc<Table>,
     conditions: &Constraints,
+    temporary_schema: Option<&str>,
 ) -> Vec<Arc<Table>> {
     if is_left_out(state, table, conditions) {
         return Vec::new();
@@ -50,7 +52,7 @@ pub fn members(
                 // Only a table that inherits otherwise may do so from several.
                 _ => !found.iter().any(|other| other.oid == child.oid),
             };
-            if is_wanted {
+            if is_wanted && !state.is_of_other_session(child, temporary_schema) {
                 found.push(Arc::clone(child));
             }
         }

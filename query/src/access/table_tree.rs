@@ -149,7 +149,9 @@ impl TableProvider for TableTree {
         let wanted: Vec<usize> =
             projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
         let known = Constraints::of(filters, |name| self.type_of(name));
-        let members = partition_pruning::members(&statement.catalog, &table, &known);
+        let temporary_schema = statement.settings.temporary_schema.as_deref();
+        let members =
+            partition_pruning::members(&statement.catalog, &table, &known, temporary_schema);
         let is_never = |filter: &Expr| {
             matches!(
                 filter,

@@ -131,10 +131,16 @@ impl SchemaDependents<'_> {
             self.defaults(oid, what);
         } else if context.state.routine(oid).is_some() {
             self.callers(oid, what);
-        } else if let Some(ty) = context.state.user_type(oid) {
+        }
+        let row_type = || context.state.user_types().of_relation(oid);
+        if let Some(ty) = context.state.user_type(oid).or_else(row_type) {
             let dependents = context.dependents(ty, &self.gone).outside(self.schema);
             self.listed.extend(dependents.listed());
-            self.changes.extend(dependents.dropped(context)?);
+            for change in dependents.dropped(context)? {
+                if !self.changes.contains(&change) {
+                    self.changes.push(change);
+                }
+            }
         }
         for (name, _, change) in attached_elsewhere(context, &self.gone, &[oid]) {
             if !self.changes.contains(&change) {
@@ -247,6 +253,35 @@ fn combined(context: &DdlContext, changes: Vec<Change>) -> Vec<Change> {
     out
 }
 
+/// All that a schema has, and all that depends on it.
+fn contents<'a>(context: &'a DdlContext, schema: &Schema) -> Result<SchemaDependents<'a>, Report> {
+    let parts = schema_parts(context, schema);
+    let gone = parts.iter().map(|(oid, ..)| *oid).collect();
+    let mut dependents = SchemaDependents {
+        context,
+        schema: schema.oid,
+        gone,
+        listed: Vec::new(),
+        changes: Vec::new(),
+    };
+    let of_schema = format!("schema {}", schema.name);
+    for (oid, what, _) in &parts {
+        if !what.is_empty() {
+            dependents.list(what.clone(), &of_schema);
+        }
+        dependents.follow(*oid, what)?;
+    }
+    dependents.follow_extensions()?;
+    dependents.changes = combined(context, dependents.changes);
+    dependents.changes.extend(parts.into_iter().map(|(_, _, change)| change));
+    Ok(dependents)
+}
+
+/// The changes that drop the contents of a schema with their dependents, and keep the schema.
+pub(crate) fn emptied(context: &DdlContext, schema: &Schema) -> Result<Vec<Change>, Report> {
+    Ok(contents(context, schema)?.changes)
+}
+
 /// The changes of DROP SCHEMA.
 pub(crate) fn drop_schema(
     context: &DdlContext,
@@ -270,24 +305,8 @@ pub(crate) fn drop_schema(
             format!("schema \"{name}\" does not exist"),
         ));
     };
-    let parts = schema_parts(context, schema);
-    let gone = parts.iter().map(|(oid, ..)| *oid).collect();
-    let mut dependents = SchemaDependents {
-        context,
-        schema: schema.oid,
-        gone,
-        listed: Vec::new(),
-        changes: Vec::new(),
-    };
-    let of_schema = format!("schema {name}");
-    for (oid, what, _) in &parts {
-        if !what.is_empty() {
-            dependents.list(what.clone(), &of_schema);
-        }
-        dependents.follow(*oid, what)?;
-    }
-    dependents.follow_extensions()?;
-    if !parts.is_empty() && !cascade {
+    let dependents = contents(context, schema)?;
+    if !dependents.changes.is_empty() && !cascade {
         let lines: Vec<String> =
             dependents.listed.iter().map(|(name, on)| format!("{name} depends on {on}")).collect();
         let message = format!("cannot drop schema {name} because other objects depend on it");
@@ -300,8 +319,7 @@ pub(crate) fn drop_schema(
             &dependents.listed.into_iter().map(|(name, _)| name).collect::<Vec<_>>(),
         ));
     }
-    changes.extend(combined(context, dependents.changes));
-    changes.extend(parts.into_iter().map(|(_, _, change)| change));
+    changes.extend(dependents.changes);
     changes.push(Change::DropSchema(schema.oid));
     Ok(())
 }

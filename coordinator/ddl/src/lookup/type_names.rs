@@ -20,8 +20,12 @@ impl DdlContext {
         let (schema, name) = split_name(name)?;
         let types = self.state.user_types();
         Ok(match schema {
-            Some(schema) => types.named(&schema, &name),
-            None => types.visible(&self.settings.search_path, &name),
+            Some(schema) => types.named(self.settings.schema_meant(&schema), &name),
+            None => {
+                let schemas: Vec<String> =
+                    self.settings.relation_schemas().map(str::to_owned).collect();
+                types.visible(&schemas, &name)
+            }
         }
         .cloned())
     }

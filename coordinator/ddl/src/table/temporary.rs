@@ -6,11 +6,14 @@
 use catalog::objects::OnCommit;
 use catalog::state::changes::Change;
 use common::error::Report;
+use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::session::temporary_tables::tables_of_commit;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::change::transaction::end_alone;
+use crate::database::drop_schema;
 use crate::dependency::relation_dependents::{drop_dependents, heirs};
 use crate::lookup::context::DdlContext;
 use crate::table::truncate;
@@ -56,15 +59,26 @@ pub async fn after_commit(session: &mut SessionState) -> Result<(), Report> {
     Err(too_many_attempts())
 }
 
-/// DISCARD TEMP.
+/// DISCARD TEMP, and the end of a session: drops its temporary objects, and the objects elsewhere
+/// that depend on them.
 pub async fn discard(session: &mut SessionState) -> Result<(), Report> {
     let Some(name) = session.temporary_schema.clone() else { return Ok(()) };
-    session.begin_schema_changes().await?;
+    let is_alone = session.open_block(true);
+    let done = Box::pin(empty(session, &name)).await;
+    let done = done.map(|()| StatementResult::Command(String::new()));
+    end_alone(session, is_alone, done).await.map(drop)
+}
+
+async fn empty(session: &mut SessionState, schema: &str) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let state = session.state();
-        let Some(schema) = state.schema_named(&name) else { return Ok(()) };
-        let changes = state.emptied(schema.oid);
-        if changes.is_empty() || propose(session, state.version(), &changes).await?.is_some() {
+        let context = DdlContext::of(session);
+        let Some(schema) = context.state.schema_named(schema) else { return Ok(()) };
+        let changes = drop_schema::emptied(&context, schema)?;
+        if changes.is_empty() {
+            return Ok(());
+        }
+        session.begin_schema_changes().await?;
+        if propose(session, context.state.version(), &changes).await?.is_some() {
             return Ok(());
         }
     }

@@ -157,7 +157,10 @@ fn truncated_tables(
                 "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
             ));
         }
-        let heirs = if target.is_only { Vec::new() } else { context.state.descendants(table.oid) };
+        let mut heirs =
+            if target.is_only { Vec::new() } else { context.state.descendants(table.oid) };
+        let own = context.settings.temporary_schema.as_deref();
+        heirs.retain(|heir| !context.state.is_of_other_session(heir, own));
         for table in std::iter::once(table).chain(heirs) {
             if !tables.iter().any(|known| known.oid == table.oid) {
                 tables.push(table);

@@ -19,6 +19,7 @@ use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::change::temporary_schema::prepare_temporary_schema;
 use crate::dependency::type_dependents::{dropped_with, orphaned_casts};
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::cascades_to;
@@ -32,6 +33,15 @@ pub(crate) async fn execute(
     session: &mut SessionState,
     TypeStatement { name, action }: &TypeStatement,
 ) -> Result<StatementResult, Report> {
+    if matches!(
+        action,
+        TypeAction::CreateEnum(_)
+            | TypeAction::CreateComposite(_)
+            | TypeAction::CreateRange(_)
+            | TypeAction::CreateDomain(_)
+    ) {
+        prepare_temporary_schema(session, name, false).await?;
+    }
     match action {
         TypeAction::CreateEnum(labels) => create_enum(session, name, labels).await,
         TypeAction::CreateComposite(attributes) => {

@@ -145,6 +145,7 @@ impl<'a> ByRows<'a> {
             parameters: self.parameters,
             session: None,
             zone: session.settings.format().time_zone,
+            temporary_schema: session.temporary_schema.clone(),
         }
     }
 

@@ -60,6 +60,7 @@ impl<'a> InContext<'a> {
             parameters: &self.parameters,
             session: self.settings.clone(),
             zone: self.zone,
+            temporary_schema: self.context.settings.temporary_schema.clone(),
         };
         Execution {
             reader: self.context.reader(),

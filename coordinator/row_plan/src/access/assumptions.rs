@@ -37,7 +37,10 @@ impl Assumption {
             Self::Members(table, restrictions, oids) => {
                 let constraints =
                     restrictions.iter().map(|one| (one.position, one.evaluate(arguments)));
-                members(catalog, table, constraints).iter().map(|member| &member.oid).eq(oids)
+                members(catalog, table, constraints, arguments)
+                    .iter()
+                    .map(|member| &member.oid)
+                    .eq(oids)
             }
             Self::Count(count, class) => count_of(count, arguments).map(size_class) == *class,
             Self::Rows(tracked, restriction, class) => {

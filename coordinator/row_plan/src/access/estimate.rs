@@ -209,7 +209,7 @@ impl Estimator<'_> {
         let constraints =
             restrictions.iter().map(|one| (one.position, one.evaluate(self.arguments)));
         let (mut members, mut basis) =
-            (members(self.catalog, table, constraints), self.basis.borrow_mut());
+            (members(self.catalog, table, constraints, self.arguments), self.basis.borrow_mut());
         basis.has_trees = true;
         if self.source.is_none() {
             members.truncate(1);

@@ -133,6 +133,7 @@ pub(crate) fn members(
     catalog: &CatalogState,
     table: &Arc<Table>,
     constraints: impl IntoIterator<Item = (usize, Option<Constraint>)>,
+    arguments: &Arguments<'_>,
 ) -> Vec<Arc<Table>> {
     let mut all = Constraints::default();
     for (position, constraint) in constraints {
@@ -140,5 +141,5 @@ pub(crate) fn members(
             all.add(table.columns[position].name.clone(), constraint);
         }
     }
-    partition_pruning::members(catalog, table, &all)
+    partition_pruning::members(catalog, table, &all, arguments.temporary_schema.as_deref())
 }

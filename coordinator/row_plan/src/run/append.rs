@@ -131,7 +131,7 @@ impl Run<'_> {
                     .push((restriction.position, restriction.constraint(&values, arguments.zone)));
             }
             left.extend(
-                members(self.execution.reader.catalog, &tree.table, constraints)
+                members(self.execution.reader.catalog, &tree.table, constraints, arguments)
                     .iter()
                     .map(|member| member.oid),
             );

@@ -77,10 +77,15 @@ fn found<'s>(name: &[String], settings: &'s SessionSettings) -> Option<(&'s Arc<
     match name {
         // Schemas of releases without `xml` may have a substitute of that name.
         [single] if scalar_named(single).is_some_and(|it| it != Scalar::Xml) => None,
-        [single] => settings.types.found_or_array(&settings.search_path, single),
+        [single] => {
+            let schemas: Vec<String> = settings.relation_schemas().map(str::to_owned).collect();
+            settings.types.found_or_array(&schemas, single)
+        }
         [schema, single] => match Oid::of_reference(schema) {
             Some(oid) => settings.types.by_either_oid(oid),
-            None => settings.types.found_or_array(std::slice::from_ref(schema), single),
+            None => {
+                settings.types.found_or_array(&[settings.schema_meant(schema).to_owned()], single)
+            }
         },
         [database, _, _] if **database == *settings.database => found(&name[1..], settings),
         _ => None,
