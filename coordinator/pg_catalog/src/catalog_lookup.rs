@@ -59,7 +59,14 @@ impl SystemContext {
         };
         match (name, args) {
             ("pg_blocking_pids", [Datum::Int4(pid)]) => {
-                Ok(locks::blocking_pids(coordinator, *pid).await)
+                let blockers = locks::blocking_pids(coordinator, *pid).await;
+                Ok(Datum::Array(blockers.into_iter().map(Datum::Int4).collect()))
+            }
+            ("pg_isolation_test_session_is_blocked", [Datum::Int4(pid), Datum::Array(others)]) => {
+                let blockers = locks::blocking_pids(coordinator, *pid).await;
+                let blocks =
+                    |other: &Datum| matches!(other, Datum::Int4(it) if blockers.contains(it));
+                Ok(Datum::Bool(others.iter().any(blocks)))
             }
             ("pg_export_snapshot", []) if let Some(connected) = &self.connected => {
                 exported_snapshots::export(coordinator, connected, self.exporter.as_ref())

@@ -2,12 +2,13 @@
 //! target.
 //!
 //! `cargo test --workspace --test scripted -- [SUITE] [FILTER] [OPTIONS]` runs the suite `logic`,
-//! `isolation` or `clients`, or all three.
+//! `isolation`, `specs` or `clients`, or all of them.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod clients;
 mod isolation;
 mod logic;
+mod specs;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,8 +21,12 @@ use tests::postgres::Postgres;
 /// A name, and the function that lists the tests.
 type Suite = (&'static str, fn() -> Vec<Trial>);
 
-const SUITES: [Suite; 3] =
-    [("logic", logic::suite), ("isolation", isolation::suite), ("clients", clients::suite)];
+const SUITES: [Suite; 4] = [
+    ("logic", logic::suite),
+    ("isolation", isolation::suite),
+    ("specs", specs::suite),
+    ("clients", clients::suite),
+];
 
 static POSTGRES_USED: AtomicBool = AtomicBool::new(false);
 

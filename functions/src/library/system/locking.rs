@@ -16,6 +16,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
     }
     out.push(ask("pg_advisory_unlock_all() void"));
     out.push(ask("pg_blocking_pids(int4) int4[]"));
+    out.push(ask("pg_isolation_test_session_is_blocked(int4,int4[]) bool"));
     out.push(ask("pg_cancel_backend(int4) bool"));
     out.push(ask("pg_terminate_backend(int4) bool"));
     out.push(ask("pg_terminate_backend(int4,int8) bool"));

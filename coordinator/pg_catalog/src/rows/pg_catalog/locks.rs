@@ -50,12 +50,10 @@ pub(crate) async fn all_waits(coordinator: &Coordinator) -> Vec<(GroupId, LockWa
 }
 
 /// `pg_blocking_pids`: the sessions that block a session.
-pub(crate) async fn blocking_pids(coordinator: &Coordinator, pid: i32) -> Datum {
+pub(crate) async fn blocking_pids(coordinator: &Coordinator, pid: i32) -> BTreeSet<i32> {
     let waits = all_waits(coordinator).await;
     let own = waits.iter().filter(|(_, wait)| wait.owner.session == pid);
-    let blockers: BTreeSet<i32> =
-        own.flat_map(|(_, wait)| wait.blockers.iter().map(|blocker| blocker.session)).collect();
-    Datum::Array(blockers.into_iter().map(Datum::Int4).collect())
+    own.flat_map(|(_, wait)| wait.blockers.iter().map(|blocker| blocker.session)).collect()
 }
 
 /// As `locktype` and `wait_event` name it.
